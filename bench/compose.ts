@@ -4,7 +4,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { mustRun } from "../test/lab/run-command.ts";
+import { runOrThrow } from "../test/lab/run-command.ts";
 import { median, type Row } from "./statistics.ts";
 
 const SERVICES = 500;
@@ -63,7 +63,7 @@ export async function measureCompose(runs: number): Promise<readonly Row[]> {
   const directory = mkdtempSync(join(tmpdir(), "davit-bench-compose-"));
   const script = join(import.meta.dirname, "compose-run.ts");
   const run = async (...more: readonly string[]): Promise<Partial<Timings>> =>
-    JSON.parse(await mustRun([process.execPath, script, directory, String(SERVICES), ...more])) as Partial<Timings>;
+    JSON.parse(await runOrThrow([process.execPath, script, directory, String(SERVICES), ...more])) as Partial<Timings>;
   try {
     writeFiles(directory);
     const all: Partial<Timings>[] = [];

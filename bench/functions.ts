@@ -6,7 +6,7 @@ import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Cluster } from "../test/lab/cluster.ts";
-import { mustRun } from "../test/lab/run-command.ts";
+import { runOrThrow } from "../test/lab/run-command.ts";
 import { LabStack } from "../test/lab/stack.ts";
 import { parseLibraryPaths } from "../workers/agent/engine/function-engine.ts";
 import { DirectEngine } from "./engine.ts";
@@ -45,7 +45,7 @@ export async function measureFunctions(cluster: Cluster, runs: number): Promise<
 async function pushImage({ lab, nodes }: Cluster, folder: string, runs: number): Promise<string> {
   for (let version = 0; version <= runs; version++)
     writeFileSync(join(folder, `v${version}.ts`), `export default { fetch: () => new Response("v${version}") };\n`);
-  for (const path of parseLibraryPaths(await mustRun(["ldd", process.execPath])))
+  for (const path of parseLibraryPaths(await runOrThrow(["ldd", process.execPath])))
     cpSync(path, join(folder, path), { dereference: true });
   cpSync(process.execPath, join(folder, "bun"));
   await lab.pushImage("bun:bench", folder, ["/bun", "/v0.ts"], ["PORT=8080", "NODE_ENV=production"]);

@@ -4,7 +4,7 @@
 
 import { type Cluster, waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
-import { mustRun, runCommand } from "../test/lab/run-command.ts";
+import { runOrThrow, runCommand } from "../test/lab/run-command.ts";
 import { pushTalker } from "../test/lab/talker-image.ts";
 import { median, type Row } from "./statistics.ts";
 
@@ -144,13 +144,13 @@ async function measureRate(lab: Lab, scheme: Scheme, port: number): Promise<numb
   const hosts = `${lab.directory}/bench-hosts`;
   await Bun.write(hosts, `127.0.0.1 localhost\n${lab.ip(NODE)} ${HOST}\n`);
   const wrk = `mount --bind ${hosts} /etc/hosts && exec wrk -t 1 -c ${CONNECTIONS} -d ${SECONDS}s ${url}`;
-  const said = await mustRun(["unshare", "--mount", "sh", "-c", wrk]);
+  const said = await runOrThrow(["unshare", "--mount", "sh", "-c", wrk]);
   if (/Non-2xx|Socket errors/.test(said)) throw new Error(`requests to port ${port} failed: ${said}`);
   return Number(/Requests\/sec:\s+([\d.]+)/.exec(said)?.[1]);
 }
 
 async function installWrk(): Promise<void> {
   if ((await runCommand(["sh", "-c", "command -v wrk"])).exitCode === 0) return;
-  await mustRun(["apt-get", "-qq", "update"]);
-  await mustRun(["apt-get", "-y", "-qq", "--no-install-recommends", "install", "wrk"]);
+  await runOrThrow(["apt-get", "-qq", "update"]);
+  await runOrThrow(["apt-get", "-y", "-qq", "--no-install-recommends", "install", "wrk"]);
 }

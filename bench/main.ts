@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { cleanLab, type Cluster, startCluster } from "../test/lab/cluster.ts";
 import { BENCH_PLACE, Lab, placeFrom } from "../test/lab/lab.ts";
-import { mustRun } from "../test/lab/run-command.ts";
+import { runOrThrow } from "../test/lab/run-command.ts";
 import { measureApi } from "./api.ts";
 import { measureCompose } from "./compose.ts";
 import { measureDashboard } from "./dashboard.ts";
@@ -82,7 +82,7 @@ async function main(): Promise<number> {
     console.error(`bench: no part ${unknown.join(", ")}; there are ${Object.keys(BENCHMARKS).join(", ")}`);
     return 2;
   }
-  await mustRun([process.execPath, join(ROOT, "scripts", "build.ts"), "--target", "linux-x64"], { cwd: ROOT });
+  await runOrThrow([process.execPath, join(ROOT, "scripts", "build.ts"), "--target", "linux-x64"], { cwd: ROOT });
   const lab = new Lab(placeFrom(process.env, BENCH_PLACE));
   await lab.prepare();
   process.on("SIGINT", () => void cleanLab(lab).finally(() => process.exit(130)));

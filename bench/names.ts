@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { waitUntil } from "../test/lab/cluster.ts";
-import { mustRun, runCommand } from "../test/lab/run-command.ts";
+import { runOrThrow, runCommand } from "../test/lab/run-command.ts";
 import { median, percentile, type Row } from "./statistics.ts";
 
 const NAMES = 1_000;
@@ -93,6 +93,6 @@ async function runDnsperf(server: Server, questions: string, options: readonly s
 async function installTools(): Promise<void> {
   const missing = (await runCommand(["sh", "-c", "command -v dnsperf && command -v dnsmasq"])).exitCode !== 0;
   if (!missing) return;
-  await mustRun(["apt-get", "-qq", "update"]);
-  await mustRun(["apt-get", "-y", "-qq", "--no-install-recommends", "install", "dnsperf", "dnsmasq-base"]);
+  await runOrThrow(["apt-get", "-qq", "update"]);
+  await runOrThrow(["apt-get", "-y", "-qq", "--no-install-recommends", "install", "dnsperf", "dnsmasq-base"]);
 }

@@ -4,7 +4,7 @@
 
 import { join } from "node:path";
 import { BINARY, cleanLab, joinNodes, waitUntil } from "../test/lab/cluster.ts";
-import { mustRun } from "../test/lab/run-command.ts";
+import { runOrThrow } from "../test/lab/run-command.ts";
 import { pushShopImages } from "./demo/shop-images.ts";
 import {
   createDemoEnvironment,
@@ -50,7 +50,7 @@ async function main(): Promise<number> {
 async function prepare(): Promise<void> {
   reporter.section("Bare hosts");
   await reporter.step("builds davit", async () => {
-    await mustRun([process.execPath, join(ROOT, "scripts", "build.ts"), "--target", "linux-x64"], { cwd: ROOT });
+    await runOrThrow([process.execPath, join(ROOT, "scripts", "build.ts"), "--target", "linux-x64"], { cwd: ROOT });
   });
   await reporter.step("takes down what an earlier demo left", () => cleanLab(lab));
   await reporter.step("boots three hosts with systemd and an SSH server, and nothing of Docker", async () => {

@@ -6,7 +6,7 @@ import process from "node:process";
 /** The coordinator code that the CLI needs, loaded on demand. */
 const coordinatorLoaders = {
   restorer: async () => (await import("./coordinator/main.ts")).createDataRestorer(),
-  helpOfUp: async () => (await import("./coordinator/options.ts")).UP_HELP,
+  upCommandHelp: async () => (await import("./coordinator/options.ts")).UP_HELP,
 };
 
 async function main(argv: readonly string[]): Promise<number> {

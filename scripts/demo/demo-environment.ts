@@ -5,7 +5,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { CoordinatorProcess } from "../../test/lab/cluster.ts";
 import { DEMO_PLACE, type EngineContainer, Lab, placeFrom } from "../../test/lab/lab.ts";
-import { mustRun } from "../../test/lab/run-command.ts";
+import { runOrThrow } from "../../test/lab/run-command.ts";
 
 export const SHOP = join(import.meta.dirname, "..", "..", "examples", "shop");
 export const WEB_PORT = 8080;
@@ -74,7 +74,7 @@ export async function fetchThroughIngress(demo: DemoEnvironment, host: string): 
   await writeFile(authority, await coordinator.must(["certificate", "authority"]));
   const url = `https://${SHOP_HOST}/?${crypto.randomUUID()}`;
   const at = `${SHOP_HOST}:443:${lab.ip(host)}`;
-  const text = await mustRun(["curl", "-sS", "--fail", "-m", "10", "--cacert", authority, "--resolve", at, url]);
+  const text = await runOrThrow(["curl", "-sS", "--fail", "-m", "10", "--cacert", authority, "--resolve", at, url]);
   return { url, text };
 }
 

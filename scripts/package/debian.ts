@@ -6,7 +6,7 @@ import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import packageJson from "../../package.json" with { type: "json" };
 import { COMPLETION_SCRIPTS } from "../../src/cli/system/completion.ts";
-import { PACKAGED_BINARY, renderUnit, UNIT_NAME } from "../../src/cli/system/unit.ts";
+import { DEBIAN_BINARY_PATH, renderUnit, UNIT_NAME } from "../../src/cli/system/unit.ts";
 import { ar, type Entry, gzip, type Packer, MTIME_S } from "./archive.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -35,7 +35,7 @@ export type DebianInput = {
 
 export async function debianPackage(input: DebianInput, packer: Packer): Promise<Uint8Array> {
   const files = [
-    ...input.binaries.map((entry) => ({ ...entry, path: `${dirname(PACKAGED_BINARY).slice(1)}/${entry.path}` })),
+    ...input.binaries.map((entry) => ({ ...entry, path: `${dirname(DEBIAN_BINARY_PATH).slice(1)}/${entry.path}` })),
     ...(await otherFiles(input)),
   ];
   const scripts = SCRIPTS.map(async (name) => ({ ...file(name, await read(`debian/${name}`)), isExecutable: true }));
@@ -54,8 +54,8 @@ export async function debianPackage(input: DebianInput, packer: Packer): Promise
 async function otherFiles({ version, licenses }: DebianInput): Promise<readonly Entry[]> {
   const docs = "usr/share/doc/davit";
   return [
-    { kind: "link", path: "usr/bin/davit", to: `..${PACKAGED_BINARY.slice("/usr".length)}` },
-    file(`usr/lib/systemd/system/${UNIT_NAME}`, renderUnit(PACKAGED_BINARY)),
+    { kind: "link", path: "usr/bin/davit", to: `..${DEBIAN_BINARY_PATH.slice("/usr".length)}` },
+    file(`usr/lib/systemd/system/${UNIT_NAME}`, renderUnit(DEBIAN_BINARY_PATH)),
     file("usr/share/man/man1/davit.1.gz", gzip(await read("debian/davit.1"), 9)),
     file("usr/share/lintian/overrides/davit", await read("debian/lintian-overrides")),
     file(`${docs}/copyright`, Buffer.concat([Buffer.from(COMMON_LICENSES), licenses])),

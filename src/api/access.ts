@@ -12,7 +12,7 @@ import type { State } from "../core/model/world.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type * as contract from "../contract/access.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend, options } = deps;
@@ -36,7 +36,7 @@ export function accessHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/registries": () =>
       [...backend.world().state.registryLogin.values()].map(registryView).sort((a, b) => (a.host < b.host ? -1 : 1)),
     "PUT /v1/registries/{host}": async ({ params: { host }, body: { username, password }, actor, ifMatch }) => {
-      const putCommand = putRegistryLogin({ host, username, sealedPassword: backend.seal(password) });
+      const putCommand = putRegistryLogin({ host, username, sealedPassword: backend.encrypt(password) });
       const command = ifUnchanged(`login to ${host}`, ifMatch, findLogin(host), putCommand);
       return registryView((await mutate(deps, actor, "registry.login", command)).result);
     },
@@ -55,10 +55,10 @@ export function tokenView(token: UserToken, lastUsedMs: number | undefined): Tok
     role: token.role,
     ...optionalField("stack", token.stack),
     ...optionalField("confined", token.confined),
-    createdAt: iso(token.createdAtMs),
-    expiresAt: iso(token.expiresAtMs),
-    ...optionalField("revokedAt", token.revokedAtMs === undefined ? undefined : iso(token.revokedAtMs)),
-    ...optionalField("lastUsedAt", lastUsedMs === undefined ? undefined : iso(lastUsedMs)),
+    createdAt: toIsoTime(token.createdAtMs),
+    expiresAt: toIsoTime(token.expiresAtMs),
+    ...optionalField("revokedAt", token.revokedAtMs === undefined ? undefined : toIsoTime(token.revokedAtMs)),
+    ...optionalField("lastUsedAt", lastUsedMs === undefined ? undefined : toIsoTime(lastUsedMs)),
     index: token.index,
   };
 }

@@ -133,7 +133,7 @@ function addAuthAndLimits(app: OpenAPIHono<ApiEnv>, deps: ApiDependencies): void
   app.use(async (c, next) => {
     const { transport, allowAnyHost = options.allowAnyHost } = c.env;
     if (transport === "tcp" && allowAnyHost !== true) checkHost(c.req.header("host"));
-    if (options.isActing?.() === false)
+    if (options.isActingPrimary?.() === false)
       throw new DavitError("unavailable", "this coordinator is no longer the primary", {
         kind: "no_primary",
         hint: "try again",
@@ -168,7 +168,7 @@ async function authenticate(
     verifier: options.verifier,
     issuer: cluster?.id ?? "",
     nowMs: backend.nowMs(),
-    find: (id) => state.userToken.get(id),
+    findRecord: (id) => state.userToken.get(id),
   });
   backend.recordTokenUse(record.id);
   // Adds a suffix to a token named "socket", so that the audit log does not confuse it with the socket's owner. Token

@@ -17,7 +17,7 @@ import type { NodeTrafficStats } from "../core/model/traffic-stats.ts";
 import type { AuditDraft, AuditEntry, DavitEvent, Node, SshAddress, Volume } from "../core/model/records.ts";
 import type { SecretValue } from "../core/model/secret.ts";
 import type { BackupSource, Snapshot } from "../core/model/volume-backup.ts";
-import type { DeletePrevious, ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
+import type { DeletePreviousOptions, ImportedArchive } from "../core/protocol/volume-transfer-calls.ts";
 import type { VolumeTransfer } from "../core/model/volume-transfer.ts";
 import type { World } from "../core/model/world.ts";
 import type { StorageStatus } from "../core/problems/coordinator.ts";
@@ -93,7 +93,7 @@ export interface Backend {
   /** Runs a command on the current state without committing. Returns its result or throws its error. */
   dryRun<Result>(command: Command<Result>): Result;
   /** Writes an audit entry for a refused request. Never fails. */
-  auditRefusal(entry: AuditDraft): void;
+  auditDeniedRequest(entry: AuditDraft): void;
   /**
    * Calls the listener after every commit and whenever a node's presence changes between "ready", "silent" (not
    * responding) and "lost" (considered down). Returns a function that unsubscribes.
@@ -111,13 +111,13 @@ export interface Backend {
    */
   backup(): Promise<PackedBackup>;
   /** Returns the recovery key, which decrypts the state backups on the nodes, and the age of those backups. */
-  recovery(): RecoveryView;
+  recoveryInfo(): RecoveryView;
   /** The status of each controller, in the order in which they started. */
   controllers(): readonly ControllerStatus[];
   /** Whether a node's ingress serves the dashboard, and if not, why. */
   dashboardStatusOf(id: NodeId): Omit<DashboardView["nodes"][number], "name">;
   /** The free space of the coordinator's disk, and whether its store can be written. */
-  storage(): StorageStatus;
+  storageStatus(): StorageStatus;
   /** Inspects an image in a node's container engine. */
   inspectImage(node: NodeId, request: InspectImageRequest): Promise<InspectImageResponse>;
   /** Makes a node ask the image's registry for its digest. Rejects with `not_found` if its agent is too old. */
@@ -128,7 +128,7 @@ export interface Backend {
    * Adds a host to the cluster on behalf of `actor`, and resolves with the node's id once it is ready. Rejects with
    * DavitError. Aborting stops the join at its next step.
    */
-  join(
+  joinNode(
     request: JoinRequest,
     onProgress: (progress: JoinProgress) => void,
     signal: AbortSignal,
@@ -207,15 +207,15 @@ export interface Backend {
     id: NodeId,
     volume: Volume,
     archive: AsyncIterable<Uint8Array>,
-    deletePrevious?: DeletePrevious,
+    deletePrevious?: DeletePreviousOptions,
   ): Promise<ImportedArchive>;
   /** Deletes the data that `receiveVolume` unpacked into the staging area. */
-  discardVolume(id: NodeId, volume: Volume): Promise<void>;
+  discardStagedImport(id: NodeId, volume: Volume): Promise<void>;
   /**
    * Checks a volume move before it starts. Rejects with `conflict` if the move would fail at its last step, given the
    * nodes' current state.
    */
-  checkMove(transfer: VolumeTransfer): Promise<void>;
+  checkVolumeMove(transfer: VolumeTransfer): Promise<void>;
   /** Lists the backups of a volume, oldest first. The given node reads them, and needs restic for that. */
   volumeSnapshots(
     volume: Volume,
@@ -223,7 +223,7 @@ export interface Backend {
     options: { readonly mayInstall: boolean },
   ): Promise<readonly Snapshot[]>;
   /** Like `volumeSnapshots`, but for any repository and volume name, so the volume need not exist in the cluster. */
-  sourceSnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
+  repositorySnapshots(source: BackupSource, viaNode: NodeId): Promise<readonly Snapshot[]>;
   /** The state of the notification channels, and the latest messages. */
   readonly notifications: NotificationBackend;
   /** The standby coordinator. */
@@ -249,15 +249,15 @@ export interface Backend {
   /** Asks a node's agent to measure the connection to another node. Takes a few seconds. */
   measurePeer(id: NodeId, peer: NodeId, measureThroughput: boolean): Promise<PeerMeasurement>;
   /** Returns the status of the coordinator's session with a node. */
-  nodeContact(id: NodeId): NodeContact;
+  nodeSessionStatus(id: NodeId): NodeSessionStatus;
   /** Encrypts a confidential string for storage. */
-  seal(text: string): string;
+  encrypt(text: string): string;
   /** Encrypts the value of a secret. Its id is a keyed digest that only this cluster can compute. */
-  sealSecret(name: string, bytes: Uint8Array): SecretValue;
+  encryptSecret(name: string, bytes: Uint8Array): SecretValue;
   /** Validates a user-supplied certificate and encrypts it. Throws `invalid_input` with all validation errors. */
-  sealCertificate(name: string, certificatePem: string, keyPem: string): SealedCertificate;
+  encryptCertificate(name: string, certificatePem: string, keyPem: string): SealedCertificate;
   /** Returns a number from 0 to 1 that is stable for a name. It spreads certificate renewals over time. */
-  jitterOf(name: string): number;
+  renewalJitterOf(name: string): number;
   /** Records that a user token was used. */
   recordTokenUse(id: TokenId): void;
   /** Returns when a token was last used (wall-clock milliseconds), if known. */
@@ -275,16 +275,16 @@ export type JoiningHost = {
 };
 
 /** The status of the coordinator's session with a node. */
-export type NodeContact = {
+export type NodeSessionStatus = {
   /** Why the node is disconnected, or which data cannot be sent to it. Empty if there is no problem. */
   readonly message: string;
   readonly failure?: ConnectionFailure | undefined;
   /** True if the versions of the agent and the coordinator are incompatible. */
   readonly needsUpgrade: boolean;
   /** Set if the node refuses this coordinator: the reason, and the command that fixes it. */
-  readonly refusal?: string | undefined;
+  readonly rejectionReason?: string | undefined;
   /** Set while the coordinator has paused all changes, because too few nodes accept it as their coordinator. */
   readonly pause?: CoordinatorPause | undefined;
   /** How long the node has been running with outdated routes (its network configuration), in milliseconds. */
-  readonly routesBehindMs: number;
+  readonly routesLagMs: number;
 };

@@ -6,7 +6,7 @@ import type { Next } from "hono";
 import type { Access, AnyEndpoint, ParamsOf } from "../contract/endpoint.ts";
 import type { Infer } from "../contract/infer.ts";
 import { confinementOfScopes, isAllowed, mayDeployAnyStack, roleOfScopes, stackOfScopes } from "../auth/roles.ts";
-import { auditEntry, type Command, withAudit } from "../core/commands/command.ts";
+import { truncateAuditEntry, type Command, withAudit } from "../core/commands/command.ts";
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { MutationResult } from "./backend.ts";
@@ -50,8 +50,7 @@ type AnyHandler = Handler<unknown, unknown, unknown, unknown>;
 type BindContext = { readonly app: OpenAPIHono<ApiEnv>; readonly cache: ViewCache; readonly deps: ApiDependencies };
 
 /**
- * Registers an endpoint and its handler with the application. An endpoint's `takes` and `sends` are the formats of its
- * request and response bodies, if these are not JSON.
+ * Registers an endpoint and its handler with the application.
  */
 export function bindEndpoint(api: BindContext, name: string, endpoint: AnyEndpoint, handle: AnyHandler): void {
   const { access } = endpoint;
@@ -147,7 +146,7 @@ function checkAccess(api: BindContext, c: ApiContext, access: Access, action: st
     access === "deploy"
       ? mayDeployAnyStack(actor.scopes)
       : isAllowed(actor.scopes, access === "read" ? "api:read" : "api:admin");
-  if (!allowed) throw auditedForbiddenError(api.deps, actor, action, new URL(c.req.url).pathname);
+  if (!allowed) throw auditAndCreateForbiddenError(api.deps, actor, action, new URL(c.req.url).pathname);
 }
 
 /** Throws `forbidden` if the caller is confined and the endpoint is closed to such callers. */
@@ -158,7 +157,9 @@ function checkConfinement({ deps }: BindContext, c: ApiContext, { route }: AnyEn
   if (reason === undefined) return;
   const message = `the token '${actor.name}' is confined to the stack ${pattern}, but ${reason}`;
   const subject = new URL(c.req.url).pathname;
-  deps.backend.auditRefusal(auditEntry({ actor: actor.name, action, subject, outcome: "refused", message }));
+  deps.backend.auditDeniedRequest(
+    truncateAuditEntry({ actor: actor.name, action, subject, outcome: "refused", message }),
+  );
   throw new DavitError("forbidden", `permission denied: ${message}`, { hint: "ask an admin" });
 }
 
@@ -173,7 +174,7 @@ export function requireStackAccess(
   stack: string | undefined,
 ): void {
   if (isAllowed(actor.scopes, "api:deploy", stack)) return;
-  const error = auditedForbiddenError(deps, actor, action, stack ?? "no stack");
+  const error = auditAndCreateForbiddenError(deps, actor, action, stack ?? "no stack");
   const ownStack = stackOfScopes(actor.scopes);
   if (ownStack === undefined) throw error;
   const confinedFlag = confinementOfScopes(actor.scopes) === undefined ? "" : " --confined";
@@ -190,9 +191,16 @@ export function requireStackAccess(
   );
 }
 
-function auditedForbiddenError(deps: ApiDependencies, actor: Actor, action: string, subject: string): DavitError {
+function auditAndCreateForbiddenError(
+  deps: ApiDependencies,
+  actor: Actor,
+  action: string,
+  subject: string,
+): DavitError {
   const message = `the scopes of ${actor.name} are ${actor.scopes.join(" ")}`;
-  deps.backend.auditRefusal(auditEntry({ actor: actor.name, action, subject, outcome: "refused", message }));
+  deps.backend.auditDeniedRequest(
+    truncateAuditEntry({ actor: actor.name, action, subject, outcome: "refused", message }),
+  );
   return new DavitError(
     "forbidden",
     `permission denied: the token '${actor.name}' is not allowed to do this, because its role is ${roleOfScopes(actor.scopes)}`,
@@ -221,7 +229,7 @@ export async function writeAuditEntry(
   subject: string,
   message: string,
 ): Promise<void> {
-  const audit = [auditEntry({ actor: actor.name, action, subject, outcome: "ok", message })];
+  const audit = [truncateAuditEntry({ actor: actor.name, action, subject, outcome: "ok", message })];
   await deps.backend.mutate(() => ({ changes: [], preconditions: [], events: [], audit, result: undefined }));
 }
 

@@ -4,12 +4,12 @@ import type { CertificateView } from "../contract/ingress.ts";
 import { renewalAt } from "../core/ingress/plan-certificates.ts";
 import type { Certificate } from "../core/model/certificate.ts";
 import type { ViewDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 /** Returns all certificates, sorted by name. */
 export function certificateViews({ backend }: ViewDependencies): readonly CertificateView[] {
   return [...backend.world().state.certificate.values()]
-    .map((record) => certificateView(record, (name) => backend.jitterOf(name)))
+    .map((record) => certificateView(record, (name) => backend.renewalJitterOf(name)))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
@@ -29,17 +29,17 @@ export function certificateView(record: Certificate, jitterOf: (name: string) =>
     hosts: [...hosts],
     state: certificateState(record),
     ...optionalField("issuer", issuer),
-    ...optionalField("notBefore", notBeforeMs === undefined ? undefined : iso(notBeforeMs)),
-    ...optionalField("notAfter", notAfterMs === undefined ? undefined : iso(notAfterMs)),
-    ...optionalField("renewsAt", renewsAtMs === undefined ? undefined : iso(Math.round(renewsAtMs))),
+    ...optionalField("notBefore", notBeforeMs === undefined ? undefined : toIsoTime(notBeforeMs)),
+    ...optionalField("notAfter", notAfterMs === undefined ? undefined : toIsoTime(notAfterMs)),
+    ...optionalField("renewsAt", renewsAtMs === undefined ? undefined : toIsoTime(Math.round(renewsAtMs))),
     ...optionalField("trouble", lastError),
-    ...optionalField("nextTryAt", nextTryAtMs === undefined ? undefined : iso(nextTryAtMs)),
+    ...optionalField("nextTryAt", nextTryAtMs === undefined ? undefined : toIsoTime(nextTryAtMs)),
     index,
   };
 }
 
-/** A certificate that has been issued (`sealedPem`, its encrypted PEM) is `valid`, even if its renewal is failing. */
+/** A certificate that has been issued is `valid`, even if its renewal is failing. */
 export function certificateState(record: Certificate | undefined): CertificateView["state"] {
-  if (record?.sealedPem !== undefined) return "valid";
+  if (record?.encryptedPem !== undefined) return "valid";
   return record?.lastError === undefined ? "waiting" : "failing";
 }

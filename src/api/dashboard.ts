@@ -1,4 +1,4 @@
-// Handles the API endpoints for the dashboard at a host name of the ingress, and for invitations to it.
+// Handles the API endpoints that publish the dashboard through the ingress, and that create invitation links to it.
 
 import { createHash, randomBytes } from "node:crypto";
 import type * as contract from "../contract/dashboard.ts";
@@ -10,7 +10,7 @@ import { tokenView } from "./access.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 const INVITATION_SECRET_BYTES = 24;
 
@@ -33,7 +33,7 @@ export function dashboardHandlers(deps: ApiDependencies): Handlers<typeof contra
       return {
         // Browsers and link previews do not send the fragment, so the secret reaches no access log.
         url: `https://${host}/#invitation=${secret}`,
-        expiresAt: iso(expiresAtMs),
+        expiresAt: toIsoTime(expiresAtMs),
         token: tokenView(token, backend.tokenLastUsedMs(token.id)),
       };
     },
@@ -48,7 +48,7 @@ function dashboardView(backend: Backend): contract.DashboardView {
   return {
     enabled: true,
     url: `https://${settings.host}`,
-    ...optionalField("certificateSource", certificate?.sealedPem === undefined ? undefined : certificate.source),
+    ...optionalField("certificateSource", certificate?.encryptedPem === undefined ? undefined : certificate.source),
     ...optionalField("certificateError", certificate?.lastError),
     nodes: [...state.node.values()]
       .map(({ id, name }) => ({ name, ...backend.dashboardStatusOf(id) }))

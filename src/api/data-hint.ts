@@ -4,9 +4,9 @@
 
 import { dataNodesOf } from "../core/facts/tied-nodes.ts";
 import { nodeName } from "../core/commands/volumes/volume-deletions.ts";
-import { engineCondition } from "../core/facts/nodes.ts";
+import { engineDownCondition } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
-import { volumeHold } from "../core/facts/volume-holds.ts";
+import { volumeBlockReason } from "../core/facts/blocked-volumes.ts";
 import type { Node, Service, Task, Volume } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
@@ -14,14 +14,19 @@ import { recoveryAdvice } from "../core/problems/data-advice.ts";
 import { volumeView } from "./volumes/volume-views.ts";
 
 /** Returns the hint for the volumes that a task mounts. */
-export function taskDataHint(world: World, nowMs: number, task: Task | undefined): string | undefined {
+export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Task | undefined): string | undefined {
   if (task === undefined) return undefined;
   const [service, template] = [world.state.service.get(task.serviceId), templateOf(world.state, task)];
-  return service && template && dataHint(world, nowMs, service, volumeNames(template, task.slot));
+  return service && template && unavailableVolumeHint(world, nowMs, service, volumeNames(template, task.slot));
 }
 
 /** Returns the hint for the first of these volumes whose data is unavailable. */
-export function dataHint(world: World, nowMs: number, { mode }: Service, names: readonly string[]): string | undefined {
+export function unavailableVolumeHint(
+  world: World,
+  nowMs: number,
+  { mode }: Service,
+  names: readonly string[],
+): string | undefined {
   // A global service has a separate volume on each node.
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const volumes = [...world.state.volume.values()].filter(({ name }) => names.includes(name));
@@ -34,13 +39,13 @@ export function dataHint(world: World, nowMs: number, { mode }: Service, names: 
 
 export function isDataUnavailable(world: World, service: Service, names: readonly string[]): boolean {
   // The time affects only the wording of a hint, so any value will do.
-  return dataHint(world, 0, service, names) !== undefined;
+  return unavailableVolumeHint(world, 0, service, names) !== undefined;
 }
 
 function hintForVolume(world: World, nowMs: number, volume: Volume): string | undefined {
   const { state } = world;
   const { id, name } = volume;
-  const blocker = volumeHold(state, volume);
+  const blocker = volumeBlockReason(state, volume);
   if (blocker !== undefined) return blocker.hint;
   const pin = state.volumePin.get(id);
   const view = volumeView(state, volume);
@@ -57,12 +62,12 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
  * restore or `davit volume forget` can assign a single volume to another node.
  */
 function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): string | undefined {
-  const located = volumes.flatMap(({ id, name }) => {
+  const pinnedVolumes = volumes.flatMap(({ id, name }) => {
     const [nodeId, ...otherNodeIds] = dataNodesOf(state.volumePin.get(id));
     return nodeId === undefined || otherNodeIds.length > 0 ? [] : [{ name, node: nodeName(state, nodeId) }];
   });
-  const [first] = located;
-  const other = located.find(({ node }) => node !== first?.node);
+  const [first] = pinnedVolumes;
+  const other = pinnedVolumes.find(({ node }) => node !== first?.node);
   if (first === undefined || other === undefined) return undefined;
   const moves = `davit volume move ${other.name} ${first.node}, or davit volume move ${first.name} ${other.node}`;
   return `${first.name} is on ${first.node} and ${other.name} is on ${other.node}, but a task needs both on one node. Run ${moves}. To go on without the data on ${other.node}, run davit volume forget ${other.name} --node ${first.node}`;
@@ -75,21 +80,21 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
  */
 function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: readonly Volume[]): string | undefined {
   const pins = volumes.map((volume) => ({ volume, nodeIds: [], staleNodeIds: [], ...state.volumePin.get(volume.id) }));
-  const located = pins.find(({ nodeIds }) => nodeIds.length > 0);
+  const pinWithData = pins.find(({ nodeIds }) => nodeIds.length > 0);
   const usableIds = [...state.node.values()]
     .filter(({ id, availability }) => availability === "active" && presence.get(id) === "ready")
     .map(({ id }) => id);
   // For each candidate node, find an unassigned volume that has an outdated copy there.
-  const blockingPins = (located?.nodeIds ?? usableIds).map((nodeId) =>
+  const blockingPins = (pinWithData?.nodeIds ?? usableIds).map((nodeId) =>
     pins.find(({ nodeIds, staleNodeIds }) => nodeIds.length === 0 && staleNodeIds.some((id) => id === nodeId)),
   );
   const volume = blockingPins[0]?.volume;
   if (volume === undefined || blockingPins.includes(undefined)) return undefined;
   const { name } = volume;
-  const [nodeId] = located?.nodeIds ?? [];
-  if (located !== undefined && nodeId !== undefined) {
+  const [nodeId] = pinWithData?.nodeIds ?? [];
+  if (pinWithData !== undefined && nodeId !== undefined) {
     const node = nodeName(state, nodeId);
-    return `${located.volume.name} is on ${node}, which has an old copy of ${name}. To go on with that copy, run davit volume use ${name} --node ${node}. To start with an empty volume, run davit volume move ${located.volume.name} NODE`;
+    return `${pinWithData.volume.name} is on ${node}, which has an old copy of ${name}. To go on with that copy, run davit volume use ${name} --node ${node}. To start with an empty volume, run davit volume move ${pinWithData.volume.name} NODE`;
   }
   return recoveryAdvice(volumeView(state, volume), (time) => nowMs - Date.parse(time));
 }
@@ -107,7 +112,7 @@ function hintForNode(
     return `if ${node.name} works again, run davit node activate ${node.name}. Otherwise ${adviceIfNodeIsGone}`;
   if (world.presence.get(node.id) !== "ready")
     return `bring the node back. If it is gone for good, ${adviceIfNodeIsGone}`;
-  if (engineCondition(world.state, node.id) !== undefined) return `start or restart Docker on ${node.name}`;
+  if (engineDownCondition(world.state, node.id) !== undefined) return `start or restart Docker on ${node.name}`;
   if (node.availability === "active") return undefined;
   return `run davit node activate ${node.name}, or move the data with davit volume move ${volume}`;
 }

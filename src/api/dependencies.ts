@@ -23,8 +23,8 @@ export type ApiOptions = {
    * Accept any Host header. Set when the TCP listener is not on loopback, because clients may then use any name for it.
    */
   readonly allowAnyHost?: boolean;
-  /** Returns false once a standby may have replaced this coordinator. It then answers every request with 503. */
-  readonly isActing?: () => boolean;
+  /** Returns false once a standby may have replaced this coordinator. Every request then gets status 503. */
+  readonly isActingPrimary?: () => boolean;
   /** Interval between keep-alive comments on event streams. Default: 15 s. */
   readonly keepAliveMs?: number;
 };
@@ -48,7 +48,7 @@ export type ApiDependencies = {
 export type ViewDependencies = {
   readonly backend: Pick<
     Backend,
-    "world" | "nowMs" | "nodeContact" | "jitterOf" | "controllers" | "storage" | "notifications"
+    "world" | "nowMs" | "nodeSessionStatus" | "renewalJitterOf" | "controllers" | "storageStatus" | "notifications"
   > &
     Partial<Pick<Backend, "standby">>;
 };

@@ -40,7 +40,7 @@ export function eventStream(
     bufferedBytes: () => bufferedBytes(),
   });
   const abortController = new AbortController();
-  const reads = new EventTarget();
+  const readEvents = new EventTarget();
   let keepAliveTimer: ReturnType<typeof setInterval> | undefined;
   const cleanUp = (): void => {
     clearInterval(keepAliveTimer);
@@ -61,7 +61,7 @@ export function eventStream(
         };
         keepAliveTimer = setInterval(() => write(": alive\n\n"), deps.options.keepAliveMs ?? KEEP_ALIVE_INTERVAL_MS);
         write(": open\n\n");
-        const sink = createSink(write, bufferedBytes, reads, abortController.signal);
+        const sink = createSink(write, bufferedBytes, readEvents, abortController.signal);
         const close = (): void => {
           if (abortController.signal.aborted) return;
           cleanUp();
@@ -75,7 +75,7 @@ export function eventStream(
           .catch((error: unknown) => sink.send("problem", problemOf(asDavitError(error, deps.options.log))))
           .then(close);
       },
-      pull: () => void reads.dispatchEvent(new Event("read")),
+      pull: () => void readEvents.dispatchEvent(new Event("read")),
       cancel: cleanUp,
     },
     new ByteLengthQueuingStrategy({ highWaterMark: maxBufferedBytes }),
@@ -89,7 +89,7 @@ export function eventStream(
 function createSink(
   write: (text: string) => void,
   bufferedBytes: () => number,
-  reads: EventTarget,
+  readEvents: EventTarget,
   signal: AbortSignal,
 ): EventSink {
   const isCongested = (): boolean => !signal.aborted && bufferedBytes() > GUARANTEED_BUFFER_BYTES / 2;
@@ -98,7 +98,7 @@ function createSink(
     nextRead?.resolve();
     nextRead = undefined;
   };
-  reads.addEventListener("read", wake);
+  readEvents.addEventListener("read", wake);
   signal.addEventListener("abort", wake);
   return {
     send: (event, data, id) =>

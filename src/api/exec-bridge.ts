@@ -49,17 +49,17 @@ export type ExecContext = {
  */
 export async function bridgeExec(
   { deps, actor, c, node, encodeFrame = ({ type, payload }) => encodeExecFrame(type, payload) }: ExecContext,
-  open: () => Promise<Duplex>,
+  openStream: () => Promise<Duplex>,
 ): Promise<Response> {
   let stream: Duplex | undefined;
   const tokenInvalidated = Promise.withResolvers<DavitError>();
-  const releases = [
+  const releaseCallbacks = [
     deps.streams.open(actor, { end: tokenInvalidated.resolve, bufferedBytes: () => stream?.writableLength ?? 0 }),
   ];
-  const release = (): void => releases.forEach((releaseOne) => releaseOne());
+  const releaseStreamSlots = (): void => releaseCallbacks.forEach((releaseOne) => releaseOne());
   try {
-    if (node !== undefined) releases.push(deps.nodeStreamLimits.acquire(actor, node));
-    stream = await open();
+    if (node !== undefined) releaseCallbacks.push(deps.nodeStreamLimits.acquire(actor, node));
+    stream = await openStream();
     stream.pause();
     const isOverCallerLimit = (): boolean => deps.streams.isOverBufferLimit(actor);
     if (
@@ -67,7 +67,7 @@ export async function bridgeExec(
         c.req.raw,
         createSocketHandlers({
           stream,
-          release,
+          releaseStreamSlots,
           tokenInvalidated: tokenInvalidated.promise,
           isOverCallerLimit,
           encodeFrame,
@@ -77,7 +77,7 @@ export async function bridgeExec(
     )
       throw new DavitError("invalid_input", "exec: the connection could not be upgraded to a WebSocket");
   } catch (error) {
-    release();
+    releaseStreamSlots();
     stream?.destroy();
     throw error;
   }
@@ -87,7 +87,7 @@ export async function bridgeExec(
 
 type Bridge = {
   readonly stream: Duplex;
-  readonly release: () => void;
+  readonly releaseStreamSlots: () => void;
   /** Resolves if the caller's token becomes invalid during the session. */
   readonly tokenInvalidated: Promise<DavitError>;
   /** Whether the caller's streams together exceed their buffer limit. */
@@ -97,7 +97,7 @@ type Bridge = {
 };
 
 function createSocketHandlers(bridge: Bridge): SocketHandlers {
-  const { stream, release, tokenInvalidated, isOverCallerLimit, encodeFrame, sendsAcks } = bridge;
+  const { stream, releaseStreamSlots, tokenInvalidated, isOverCallerLimit, encodeFrame, sendsAcks } = bridge;
   const decoder = new ExecFrameDecoder();
   let isClosed = false;
   let forwardedBytes = 0;
@@ -139,7 +139,7 @@ function createSocketHandlers(bridge: Bridge): SocketHandlers {
     drain: () => void stream.resume(),
     close: () => {
       isClosed = true;
-      release();
+      releaseStreamSlots();
       stream.destroy();
     },
   };

@@ -18,7 +18,7 @@ export function explainView(world: World, nowMs: number, service: Service): Serv
   const { checkedTask, waiting, nodes } = explainService(world, nowMs, service);
   const task = checkedTask === undefined ? undefined : taskName(checkedTask, world.state);
   const isGlobal = service.mode.kind === "global" || service.mode.kind === "global-job";
-  const eligibleNodes = nodes.filter(({ takes }) => takes).map(({ node }) => node.name);
+  const eligibleNodes = nodes.filter(({ isEligible }) => isEligible).map(({ node }) => node.name);
   const summary =
     checkedTask?.waitReason !== undefined
       ? `${task} waits: ${checkedTask.waitReason}`
@@ -33,16 +33,16 @@ export function explainView(world: World, nowMs: number, service: Service): Serv
     ...optionalField("task", task),
     summary,
     waiting,
-    nodes: nodes.map(({ node, takes, reason, missingLabel, rank, scores, tasks }) => ({
+    nodes: nodes.map(({ node, isEligible, reason, missingLabel, rank, scores, taskCount }) => ({
       node: node.name,
       nodeId: node.id,
-      takes,
+      takes: isEligible,
       reason,
       ...optionalField("missingLabel", missingLabel),
       ...optionalField("unmetConstraint", unmetConstraintOf(world, service, node)),
       ...optionalField("rank", isGlobal ? undefined : rank),
       scores,
-      tasks,
+      tasks: taskCount,
     })),
   };
 }

@@ -4,7 +4,7 @@
 import type { ClusterProblem } from "../contract/status.ts";
 import type { JobRun } from "../core/model/job.ts";
 import type { ClusterViews } from "../core/problems/find-problems.ts";
-import { familyLines, type MetricLabels, type Sample } from "./prometheus-text.ts";
+import { metricFamilyLines, type MetricLabels, type Sample } from "./prometheus-text.ts";
 
 export function healthMetricLines(views: ClusterViews, problems: readonly ClusterProblem[]): readonly string[] {
   return [...serviceLines(views), ...jobLines(views), ...diskLines(views), ...problemLines(problems)];
@@ -19,17 +19,17 @@ function serviceLines({ services, jobs, tasks }: ClusterViews): readonly string[
   const jobIds = new Set(jobs.map(({ id }) => id));
   const longRunning = services.filter(({ id }) => !jobIds.has(id));
   return [
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_service_desired_replicas",
       "Tasks that the service should have now, without those that have completed",
       longRunning.map((service) => [serviceLabels(service), Math.max(0, service.desired - (service.completed ?? 0))]),
     ),
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_service_healthy_replicas",
       "Healthy tasks of the service",
       longRunning.map((service) => [serviceLabels(service), service.healthy]),
     ),
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_task_restarts_total",
       "Attempts to start the task's container after the first one",
       tasks.flatMap(({ service, node, name, id, attempt }): Sample[] =>
@@ -48,22 +48,22 @@ function jobLines({ jobs, runs }: ClusterViews): readonly string[] {
   const samplesOf = (valueOf: (runs: readonly JobRun[]) => number | undefined): readonly Sample[] =>
     jobs.map((job) => [serviceLabels(job), valueOf(runsByJob.get(job.id) ?? [])]);
   return [
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_job_active_runs",
       "Runs of the job that are in progress",
       jobs.map((job) => [serviceLabels(job), job.active.length]),
     ),
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_job_failed",
       "1 if a run of the job has failed and none has succeeded since",
       samplesOf((ended) => Number(ended.at(-1)?.state === "failed")),
     ),
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_job_last_success_timestamp_seconds",
       "End of the last successful run in the job's history; 0: there is none",
       samplesOf((ended) => (ended.findLast(({ state }) => state === "succeeded")?.endedAtMs ?? 0) / 1_000),
     ),
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_job_last_duration_seconds",
       "Duration of the last run that succeeded or failed",
       samplesOf((ended) => {
@@ -78,20 +78,20 @@ function diskLines({ nodes, storage }: ClusterViews): readonly string[] {
   // The last measurement of a disconnected node is stale.
   const connected = nodes.filter(({ presence }) => presence === "ready");
   return [
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_node_disk_free_bytes",
       "Free space of the node's disk",
       connected.map(({ name, measured }) => [{ node: name }, measured?.diskFreeBytes]),
     ),
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_node_disk_capacity_bytes",
       "Size of the node's disk",
       connected.map(({ name, measured }) => [{ node: name }, measured?.diskTotalBytes]),
     ),
-    ...familyLines("davit_coordinator_disk_free_bytes", "Free space of the file system of the data directory", [
+    ...metricFamilyLines("davit_coordinator_disk_free_bytes", "Free space of the file system of the data directory", [
       [{}, storage.disk?.freeBytes],
     ]),
-    ...familyLines("davit_coordinator_disk_capacity_bytes", "Size of the file system of the data directory", [
+    ...metricFamilyLines("davit_coordinator_disk_capacity_bytes", "Size of the file system of the data directory", [
       [{}, storage.disk?.totalBytes],
     ]),
   ];
@@ -99,7 +99,7 @@ function diskLines({ nodes, storage }: ClusterViews): readonly string[] {
 
 function problemLines(problems: readonly ClusterProblem[]): readonly string[] {
   return [
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_problems",
       "Number of problems that davit status shows",
       (["error", "warning"] as const).map((severity) => [
@@ -107,7 +107,7 @@ function problemLines(problems: readonly ClusterProblem[]): readonly string[] {
         problems.filter((problem) => problem.severity === severity).length,
       ]),
     ),
-    ...familyLines(
+    ...metricFamilyLines(
       "davit_problem",
       "1 for each problem that davit status shows",
       problems.map(({ id, kind, severity, subject, causedByNode }) => [

@@ -51,18 +51,18 @@ export class IdempotencyCache {
     if (key === "" || key.length > MAX_KEY_LENGTH)
       throw new DavitError("invalid_input", `invalid Idempotency-Key: it must have 1–${MAX_KEY_LENGTH} characters`);
     const { pathname, search } = new URL(c.req.url);
-    const id = JSON.stringify([c.req.method, pathname, search, key]);
+    const entryKey = JSON.stringify([c.req.method, pathname, search, key]);
     const bodyHash = createHash("sha256").update(body).digest("hex");
     this.#evictExpired();
     const caller = c.get("actor").id;
     // If the first request fails with a transient error, the next waiting request runs instead, and the remaining
     // requests wait for its response.
-    for (let existing = this.#find(caller, id); existing !== undefined; existing = this.#find(caller, id)) {
+    for (let existing = this.#find(caller, entryKey); existing !== undefined; existing = this.#find(caller, entryKey)) {
       if (existing.bodyHash !== bodyHash) return keyConflictResponse();
       const cached = await existing.response;
       if (cached !== undefined) return new Response(cached.body, { status: cached.status, headers: cached.headers });
     }
-    await this.#runAndCache(c, caller, id, bodyHash, next);
+    await this.#runAndCache(c, caller, entryKey, bodyHash, next);
     return undefined;
   }
 

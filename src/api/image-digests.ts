@@ -3,7 +3,7 @@
 
 import type { ImageCheckView } from "../contract/images.ts";
 import type { Command, DigestLookup, DigestSource } from "../core/commands/command.ts";
-import { followsTag, runningDigest } from "../core/commands/image-digests.ts";
+import { shouldResolveTag, runningDigest } from "../core/commands/image-digests.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
@@ -18,7 +18,7 @@ import { optionalField } from "./view-helpers.ts";
 const MAX_INSPECTED_NODES = 32;
 /** Maximum number of nodes that query the registry. Several nodes do so, because some may be unable to reach it. */
 const MAX_RESOLVING_NODES = 3;
-const LOCAL_IMAGE = { reason: "it was built or loaded on a node" } as const;
+const LOCAL_ONLY_IMAGE_RESULT = { reason: "it was built or loaded on a node" } as const;
 
 type ResolvedCommand<Result> = { readonly command: Command<Result>; readonly warnings: readonly string[] };
 
@@ -60,7 +60,7 @@ export async function withImageDigests<Result>(
       });
     // Without a digest, a node would run whatever it has under the tag, which may be an image that was rolled back.
     const fallback =
-      pinnedImages.has(lookup.image) || result === LOCAL_IMAGE
+      pinnedImages.has(lookup.image) || result === LOCAL_ONLY_IMAGE_RESULT
         ? undefined
         : runningDigest(backend.world().state, lookup.image);
     if (fallback !== undefined) digests.set(keyOf(lookup), fallback);
@@ -76,7 +76,7 @@ export async function checkImages(backend: Backend, stack: string | undefined): 
   const versions = [...state.service.values()]
     .filter((service) => stack === undefined || service.stack === stack)
     .map((service) => currentVersion(state, service))
-    .filter(({ spec }) => followsTag(spec))
+    .filter(({ spec }) => shouldResolveTag(spec))
     .toSorted((a, b) => (a.spec.name < b.spec.name ? -1 : 1));
   const lookups = new Map<string, Promise<ResolveImageResponse>>();
   const views = versions.map(async ({ spec, imageDigest }): Promise<ImageCheckView> => {
@@ -112,7 +112,7 @@ async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): P
   if (nodes.length === 0)
     return { reason: "no node can query the image's registry: the nodes are down, or their agents need davit upgrade" };
   const localDigests = new Set(nodes.filter(({ isPresent }) => isPresent).map(({ digest }) => digest));
-  if (!refresh && localDigests.has(undefined)) return LOCAL_IMAGE;
+  if (!refresh && localDigests.has(undefined)) return LOCAL_ONLY_IMAGE_RESULT;
   // As in Docker, an image that a node already has is not updated. The registry is still asked for that image's digest,
   // because the other nodes must be able to pull the same image.
   const reference = !refresh && localDigests.size === 1 ? `${image}@${[...localDigests].join("")}` : image;

@@ -3,12 +3,12 @@
 
 import { posix } from "node:path";
 import type { UnmountedVolumeView } from "../contract/images.ts";
-import { runningContainers } from "../core/facts/running-containers.ts";
+import { runningContainersByService } from "../core/facts/running-containers.ts";
 import type { Backend } from "./backend.ts";
 
 /** Examines one running container of each service. Leaves out services whose node does not answer. */
 export async function unmountedVolumes(backend: Backend, stack: string): Promise<readonly UnmountedVolumeView[]> {
-  const views = [...runningContainers(backend.world()).values()].map(async ([container]) => {
+  const views = [...runningContainersByService(backend.world()).values()].map(async ([container]) => {
     if (container === undefined || container.version.spec.stack !== stack) return [];
     const { nodeId, containerId, version } = container;
     const { image, mounts } = version.spec.template.container;

@@ -3,7 +3,7 @@
 
 import type { ImageView } from "../contract/images.ts";
 import type * as contract from "../contract/images.ts";
-import { addImage, imageUsers, removeImage } from "../core/commands/images.ts";
+import { addImage, mapImagesToServices, removeImage } from "../core/commands/images.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { blobsOf, MAX_IMAGE_BYTES, type StoredImage, totalBytes } from "../core/model/image.ts";
 import { hasAllBlobs, readImageContent } from "../images/config.ts";
@@ -13,7 +13,7 @@ import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { checkImages } from "./image-digests.ts";
 import { unmountedVolumes } from "./image-volumes.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 /** An upload that sends no data for this long is aborted, so that a retry can resume it. */
 const UPLOAD_IDLE_TIMEOUT_MS = 30_000;
@@ -22,7 +22,7 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
   const { backend, uploads, nodeQueries } = deps;
   const { blobs } = backend;
   const sortedViews = (images: readonly StoredImage[]): Promise<readonly ImageView[]> => {
-    const servicesByImage = imageUsers(backend.world().state);
+    const servicesByImage = mapImagesToServices(backend.world().state);
     const sorted = images.toSorted((a, b) =>
       a.name === b.name ? b.pushedAtMs - a.pushedAtMs : a.name < b.name ? -1 : 1,
     );
@@ -50,7 +50,7 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const blob = { digest, sizeBytes: size };
       const bytes = deps.streams.whileAuthorized(actor, readUploadBody(deps, c.req.raw));
       await uploads.run(actor, blob, () => blobs.receive(blob, offset, bytes));
-      // Clients wait for an upload without a time limit, but not for the request that adds the image.
+      // Copy the layer to the standby now: clients set no timeout on uploads, but do on the request that adds an image.
       if ((await blobs.sizeOf(digest)) === size) await backend.standby.copyLayers([blob]);
       return undefined;
     },
@@ -59,9 +59,9 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const content = await readImageContent(blobs, body.config);
       await backend.standby.copyLayers(blobsOf(content));
       const { result } = await mutate(deps, actor, "image.push", addImage(body, content));
-      await blobs.release(blobsOf(content));
+      await blobs.markPushFinished(blobsOf(content));
       uploads.release(blobsOf(content));
-      return await imageView(backend, result, imageUsers(backend.world().state));
+      return await imageView(backend, result, mapImagesToServices(backend.world().state));
     },
     "DELETE /v1/images/{name}": async ({ params, query, actor }) => {
       requireStackAccess(deps, actor, "image.remove", query.stack);
@@ -88,9 +88,9 @@ async function* readUploadBody({ options }: ApiDependencies, { body, headers }: 
 async function imageView(
   { blobs }: Backend,
   image: StoredImage,
-  servicesByImage: ReturnType<typeof imageUsers>,
+  servicesByImage: ReturnType<typeof mapImagesToServices>,
 ): Promise<ImageView> {
-  const { name, stack, reference, digest, platform, isCurrent, pushedAtMs } = image;
+  const { name, stack, reference, digest, platform, isTagged, pushedAtMs } = image;
   return {
     name,
     ...optionalField("stack", stack),
@@ -98,9 +98,9 @@ async function imageView(
     digest,
     platform,
     sizeBytes: totalBytes(blobsOf(image)),
-    isCurrent,
+    isCurrent: isTagged,
     isComplete: await hasAllBlobs(blobs, image),
-    pushedAt: iso(pushedAtMs),
+    pushedAt: toIsoTime(pushedAtMs),
     services: [...(servicesByImage.get(reference) ?? [])].sort(),
   };
 }

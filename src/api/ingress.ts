@@ -20,12 +20,13 @@ import { renderMetrics } from "./metrics.ts";
 import type * as contract from "../contract/ingress.ts";
 import { summarizeService, serviceView } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { clusterViews, isVisible, stackLimitOf } from "./status.ts";
+import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
 import { optionalField } from "./view-helpers.ts";
 
 export function ingressHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
-  const toView = (record: Certificate): CertificateView => certificateView(record, (name) => backend.jitterOf(name));
+  const toView = (record: Certificate): CertificateView =>
+    certificateView(record, (name) => backend.renewalJitterOf(name));
 
   return {
     "GET /v1/ingress": () => ingressRouteViews(backend.world().state),
@@ -60,8 +61,8 @@ function certificateWriteHandlers(deps: ApiDependencies, toView: (record: Certif
   ): Command<Result> => ifUnchanged(`certificate ${name}`, ifMatch, (state) => state.certificate.get(name), command);
   return {
     "PUT /v1/certificates/{name}": async ({ params: { name }, body, actor, ifMatch }) => {
-      const sealed = deps.backend.sealCertificate(name, body.certificatePem, body.keyPem);
-      const command = withPrecondition(name, ifMatch, commands.putCertificate(name, sealed));
+      const encrypted = deps.backend.encryptCertificate(name, body.certificatePem, body.keyPem);
+      const command = withPrecondition(name, ifMatch, commands.putCertificate(name, encrypted));
       return toView((await mutate(deps, actor, "certificate.add", command)).result);
     },
     "DELETE /v1/certificates/{name}": async ({ params: { name }, actor, ifMatch }) => {
@@ -80,20 +81,22 @@ function trafficHandlers(deps: ApiDependencies) {
   const { backend } = deps;
   let inFlight: ReturnType<typeof collectTrafficStats> | undefined;
   // Concurrent requests share one query of the nodes, so that callers cannot overload them.
-  const collect = (): ReturnType<typeof collectTrafficStats> =>
+  const collectSharedStats = (): ReturnType<typeof collectTrafficStats> =>
     (inFlight ??= collectTrafficStats(backend).finally(() => void (inFlight = undefined)));
 
   return {
     "GET /v1/ingress/stats": async ({ query }) => {
       const serviceId =
         query.service === undefined ? undefined : resolveService(backend.world().state, query.service).id;
-      return ingressStatsView(backend.world().state, await collect(), serviceId);
+      return ingressStatsView(backend.world().state, await collectSharedStats(), serviceId);
     },
     "GET /v1/metrics": async ({ actor }) => {
-      const [collected, readings] = await Promise.all([collect(), backend.usage.readings()]);
-      const [views, stackLimit] = [clusterViews(deps), stackLimitOf(deps, actor)];
-      const problems = findProblems(views, backend.nowMs()).filter((problem) => isVisible(problem, stackLimit));
-      return new Response(renderMetrics(backend.world(), collected, readings, healthMetricLines(views, problems)), {
+      const [trafficStats, readings] = await Promise.all([collectSharedStats(), backend.usage.rawCounters()]);
+      const [views, allowedStack] = [clusterViews(deps), allowedStackOf(deps, actor)];
+      const problems = findProblems(views, backend.nowMs()).filter((problem) =>
+        isProblemVisible(problem, allowedStack),
+      );
+      return new Response(renderMetrics(backend.world(), trafficStats, readings, healthMetricLines(views, problems)), {
         headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8", "cache-control": "no-store" },
       });
     },

@@ -2,7 +2,7 @@
 // commands. A command that starts a run waits until the run ends. It does not wait for runs that start on a schedule or
 // after other jobs; it only reports when the job runs next.
 
-import { cancelJobRuns, resolveJob, runJob, suspendJob } from "../core/commands/jobs.ts";
+import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "../core/commands/jobs.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { deploymentKey, runsOf } from "../core/facts/jobs.ts";
@@ -17,10 +17,10 @@ import type { ProgressView } from "../contract/system.ts";
 import { versionKey, type World } from "../core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import { isHistoryQuery, type LogSubject, logStream, orNotFound } from "./logs/log-stream.ts";
+import { isHistoryQuery, type LogSubject, logStream, lookUpOrFallback } from "./logs/log-stream.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/jobs.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -29,7 +29,10 @@ export function jobHandlers(deps: ApiDependencies): Handlers<typeof contract> {
     (action: string, suspended: boolean): Handlers<typeof contract>["POST /v1/jobs/{ref}/suspend"] =>
     async ({ params, actor, ifMatch }) => {
       const ref = authorizeJob(deps, actor, action, params.ref);
-      return jobViewById(deps, (await mutate(deps, actor, action, suspendJob({ ref, ifMatch, suspended }))).result.id);
+      return jobViewById(
+        deps,
+        (await mutate(deps, actor, action, setJobSuspended({ ref, ifMatch, suspended }))).result.id,
+      );
     };
 
   return {
@@ -63,12 +66,14 @@ function authorizeJob(deps: ApiDependencies, actor: Actor, action: string, ref: 
   return service.id;
 }
 
-/** Returns all jobs, sorted by name. The temporary jobs of `davit run` (`oneOffOf`) are left out. */
+/** Returns all jobs, sorted by name. The temporary jobs of `davit run` are left out. */
 export function jobViews(world: World, stack?: string): readonly JobView[] {
   return [...world.state.service.values()]
     .filter(
       (service) =>
-        isJobMode(service.mode) && service.oneOffOf === undefined && (stack === undefined || service.stack === stack),
+        isJobMode(service.mode) &&
+        service.oneOffSourceId === undefined &&
+        (stack === undefined || service.stack === stack),
     )
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map((service) => jobView(world, service));
@@ -78,7 +83,7 @@ function jobView(world: World, service: Service): JobView {
   const { spec } = currentVersion(world.state, service);
   const runs = runsOf(world, service);
   const lastRun = runs.at(-1);
-  const nextTickAtMs = world.state.job.get(service.id)?.nextTickAtMs;
+  const nextTickAtMs = world.state.job.get(service.id)?.nextScheduledAtMs;
   return {
     id: service.id,
     index: service.index,
@@ -90,7 +95,7 @@ function jobView(world: World, service: Service): JobView {
     after: spec.job?.after ?? [],
     suspended: service.job?.suspended === true,
     ...optionalField("stopped", service.stopped),
-    ...optionalField("nextRunAt", nextTickAtMs === undefined ? undefined : iso(nextTickAtMs)),
+    ...optionalField("nextRunAt", nextTickAtMs === undefined ? undefined : toIsoTime(nextTickAtMs)),
     ...optionalField("lastRun", lastRun === undefined ? undefined : runView(world, lastRun)),
     active: runs.filter(({ state }) => state === "running").map(({ number }) => number),
   };
@@ -103,10 +108,7 @@ function jobDetailView(world: World, service: Service): JobDetailView {
   return { ...jobView(world, service), runs: runs.map((run) => runView(world, run)), spec: job };
 }
 
-/**
- * Builds the view of one run. `wanted` is the number of tasks that must complete, `tickAt` is the run's scheduled time,
- * and `missed` is the number of scheduled times that were missed.
- */
+/** Builds the view of one run. */
 function runView(world: World, run: JobRun): RunView {
   const { state } = world;
   const mode = state.serviceVersion.get(versionKey(run.serviceId, run.specVersion))?.spec.mode;
@@ -114,17 +116,17 @@ function runView(world: World, run: JobRun): RunView {
   const completedSlots = new Set<string | number>();
   for (const task of state.task.values()) {
     if (task.serviceId !== run.serviceId || task.run !== run.number) continue;
-    if (state.taskStatus.get(task.id)?.state === "complete") completedSlots.add(task.onlyNode ?? task.slot);
+    if (state.taskStatus.get(task.id)?.state === "complete") completedSlots.add(task.boundNodeId ?? task.slot);
   }
   return {
     number: run.number,
     version: run.specVersion,
     cause: run.cause,
     state: run.state,
-    createdAt: iso(run.createdAtMs),
-    ...optionalField("endedAt", run.endedAtMs === undefined ? undefined : iso(run.endedAtMs)),
-    ...optionalField("tickAt", run.tickAtMs === undefined ? undefined : iso(run.tickAtMs)),
-    ...optionalField("missed", run.missed),
+    createdAt: toIsoTime(run.createdAtMs),
+    ...optionalField("endedAt", run.endedAtMs === undefined ? undefined : toIsoTime(run.endedAtMs)),
+    ...optionalField("tickAt", run.scheduledAtMs === undefined ? undefined : toIsoTime(run.scheduledAtMs)),
+    ...optionalField("missed", run.missedRunCount),
     message: run.message,
     completed: completedSlots.size,
     wanted: requiredCompletions,
@@ -140,9 +142,9 @@ const ZERO_COUNTS = { desired: 0, healthy: 0, updated: 0 } as const;
  * tasks of the job.
  */
 export function jobProgress(world: World, service: Service, tasks: readonly Task[]): JobProgress {
-  const blocked = unmetDependency(world, service, currentVersion(world.state, service), tasks);
-  if (blocked !== undefined && isRunPending(world, service))
-    return { ...ZERO_COUNTS, state: "converging", done: false, ok: true, message: blocked.reason };
+  const unmet = unmetDependency(world, service, currentVersion(world.state, service), tasks);
+  if (unmet !== undefined && isRunPending(world, service))
+    return { ...ZERO_COUNTS, state: "converging", done: false, ok: true, message: unmet.reason };
   if (isRunPending(world, service))
     return { ...ZERO_COUNTS, state: "converging", done: false, ok: true, message: "its run is about to start" };
   const lastRun = runToReport(runsOf(world, service));
@@ -171,7 +173,7 @@ function isAutomaticRun({ cause }: JobRun): boolean {
 }
 
 /**
- * Whether a manual request or a deploy needs a run that the control loop has not created yet. `requested` counts manual
+ * Whether a manual request or a deploy needs a run that the control loop has not created yet. `requestedRunCount` counts manual
  * requests; `deploymentKey` identifies the last deployment that started a run.
  */
 function isRunPending(world: World, service: Service): boolean {
@@ -179,7 +181,7 @@ function isRunPending(world: World, service: Service): boolean {
   const version = currentVersion(state, service);
   const { job: spec } = version.spec;
   const jobState = state.job.get(service.id);
-  if ((service.job?.requested ?? 0) > (jobState?.requested ?? 0)) return true;
+  if ((service.job?.requestedRunCount ?? 0) > (jobState?.requestedRunCount ?? 0)) return true;
   const runsAtDeploy = spec?.schedule === undefined && spec?.after.length === 0 && service.job?.suspended !== true;
   return runsAtDeploy && jobState?.deploymentKey !== deploymentKey(service, version);
 }
@@ -190,9 +192,9 @@ function activeRunProgress(
   tasks: readonly Task[],
   completedText: string,
 ): Pick<JobProgress, "state" | "done" | "ok" | "message"> {
-  const liveTasks = tasks.filter((task) => task.run === run.number && task.desired === "running");
-  const unscheduledTask = liveTasks.find((task) => task.nodeId === undefined && task.waitReason !== undefined);
-  const hasPlacedTask = liveTasks.some((task) => task.nodeId !== undefined);
+  const activeTasks = tasks.filter((task) => task.run === run.number && task.desired === "running");
+  const unscheduledTask = activeTasks.find((task) => task.nodeId === undefined && task.waitReason !== undefined);
+  const hasPlacedTask = activeTasks.some((task) => task.nodeId !== undefined);
   if (unscheduledTask !== undefined && !hasPlacedTask)
     return {
       state: "unplaceable",
@@ -200,7 +202,7 @@ function activeRunProgress(
       ok: false,
       message: `${taskName(unscheduledTask, world.state)}: ${unscheduledTask.waitReason}`,
     };
-  const taskWithReason = liveTasks.find((task) => (world.state.taskStatus.get(task.id)?.reason ?? "") !== "");
+  const taskWithReason = activeTasks.find((task) => (world.state.taskStatus.get(task.id)?.reason ?? "") !== "");
   const reason = taskWithReason === undefined ? "" : world.state.taskStatus.get(taskWithReason.id)?.reason;
   const reasonSuffix = taskWithReason === undefined ? "" : `; ${taskName(taskWithReason, world.state)}: ${reason}`;
   return {
@@ -214,21 +216,30 @@ function activeRunProgress(
 function describeNextRun(world: World, service: Service): string {
   if (service.job?.suspended === true) return "it is suspended";
   const { job } = currentVersion(world.state, service).spec;
-  const nextTickAtMs = world.state.job.get(service.id)?.nextTickAtMs;
+  const nextTickAtMs = world.state.job.get(service.id)?.nextScheduledAtMs;
   if (job !== undefined && job.after.length > 0) return `it runs after ${job.after.join(", ")}`;
-  return nextTickAtMs === undefined ? "it has a schedule" : `it runs next at ${iso(nextTickAtMs)}`;
+  return nextTickAtMs === undefined ? "it has a schedule" : `it runs next at ${toIsoTime(nextTickAtMs)}`;
 }
 
 /** Selects the requested run. Without one, it selects the latest run, or all runs for a search of the history. */
-function jobLogSubject(world: World, ref: string, requestedRun: number | undefined, isHistory: boolean): LogSubject {
-  const { value: service, notFound } = orNotFound<Service | undefined>(() => resolveJob(world.state, ref), undefined);
+function jobLogSubject(
+  world: World,
+  ref: string,
+  requestedRun: number | undefined,
+  isHistorySearch: boolean,
+): LogSubject {
+  const { value: service, notFoundError } = lookUpOrFallback<Service | undefined>(
+    () => resolveJob(world.state, ref),
+    undefined,
+  );
   if (service === undefined) {
     const run = requestedRun === undefined ? {} : { run: { number: requestedRun } };
-    return { serviceRefs: [ref], ...run, ...optionalField("notFound", notFound) };
+    return { serviceRefs: [ref], ...run, ...optionalField("notFound", notFoundError) };
   }
   const runs = runsOf(world, service);
   // A skipped run has no tasks, and therefore no logs.
-  const number = requestedRun ?? (isHistory ? undefined : runs.findLast(({ state }) => state !== "skipped")?.number);
+  const number =
+    requestedRun ?? (isHistorySearch ? undefined : runs.findLast(({ state }) => state !== "skipped")?.number);
   if (number === undefined) return { serviceRefs: [service.id] };
   const subject = { serviceRefs: [service.id], run: { serviceId: service.id, number } };
   if (runs.some((run) => run.number === number)) return subject;

@@ -1,15 +1,15 @@
 // Renders metrics in the Prometheus text format, one metric family after another. Ingress counters restart from zero
 // when a service's routes are recreated; Prometheus treats that as a counter reset. Pure.
 
-import { engineCondition } from "../core/facts/nodes.ts";
+import { engineDownCondition } from "../core/facts/nodes.ts";
 import { CONDITION_NAMES } from "../core/model/node-conditions.ts";
 import { serviceNameOf, taskName } from "../core/facts/tasks.ts";
 import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import type { World } from "../core/model/world.ts";
-import { tasksIn } from "../core/usage/reading.ts";
+import { assignedTasksInReading } from "../core/usage/reading.ts";
 import { type NodeStatsResult, ingressStatsView } from "./ingress-stats.ts";
 import { headerLines, type MetricType, sampleLine } from "./prometheus-text.ts";
-import { iso } from "./view-helpers.ts";
+import { toIsoTime } from "./view-helpers.ts";
 import type { NodeReading } from "./usage-backend.ts";
 import { volumeBackupView } from "./volumes/volume-backups.ts";
 
@@ -22,24 +22,24 @@ type MetricFamily = {
 
 /** Ingress metrics. Each is exported per service and node. */
 const INGRESS_FAMILIES: readonly MetricFamily[] = [
-  counter(
+  ingressCounter(
     "requests",
     "Requests that were routed to the service (SNI routes count connections instead)",
     (stats) => stats.requests,
   ),
-  counter("received_bytes", "Bytes from clients", (stats) => stats.bytesIn),
-  counter("sent_bytes", "Bytes to clients", (stats) => stats.bytesOut),
-  counter("rejected", "Requests that an option of the route rejected", (stats) => stats.rejected),
-  counter("retries", "Retries of connections to containers", (stats) => stats.retries),
-  counter("unreached", "Requests for which no container could be reached", (stats) => stats.unreached),
-  counter("broken", "Responses of containers that were incomplete or not HTTP", (stats) => stats.broken),
-  gauge("open", "Open requests or connections", (stats) => stats.open),
-  gauge(
+  ingressCounter("received_bytes", "Bytes from clients", (stats) => stats.bytesIn),
+  ingressCounter("sent_bytes", "Bytes to clients", (stats) => stats.bytesOut),
+  ingressCounter("rejected", "Requests that an option of the route rejected", (stats) => stats.rejected),
+  ingressCounter("retries", "Retries of connections to containers", (stats) => stats.retries),
+  ingressCounter("unreached", "Requests for which no container could be reached", (stats) => stats.unreached),
+  ingressCounter("broken", "Responses of containers that were incomplete or not HTTP", (stats) => stats.broken),
+  ingressGauge("open", "Open requests or connections", (stats) => stats.open),
+  ingressGauge(
     "first_byte_seconds",
     "Time until the first byte of the response, mean of the last 1024 requests",
     (stats) => stats.firstByteMs / 1_000,
   ),
-  gauge(
+  ingressGauge(
     "duration_seconds",
     "Time until the end of the response, mean of the last 1024 requests",
     (stats) => stats.tookMs / 1_000,
@@ -78,7 +78,7 @@ export function renderMetrics(
       sampleLine(
         "davit_node_ready",
         { node: node.name },
-        world.presence.get(node.id) === "ready" && engineCondition(world.state, node.id) === undefined ? 1 : 0,
+        world.presence.get(node.id) === "ready" && engineDownCondition(world.state, node.id) === undefined ? 1 : 0,
       ),
     ),
     ...headerLines("davit_node_condition", "gauge", "1 if the node's latest report includes this problem"),
@@ -123,7 +123,7 @@ function usageLines({ state }: World, readings: readonly NodeReading[]): readonl
   const rows = {
     node: successfulReadings.map(({ node, reading }) => ({ counters: reading.node, labels: { node: node.name } })),
     task: successfulReadings.flatMap(({ node, reading }) =>
-      tasksIn(state, node.id, reading).map(({ task, counters }) => ({
+      assignedTasksInReading(state, node.id, reading).map(({ task, counters }) => ({
         counters,
         labels: { service: serviceNameOf(task, state), node: node.name, task: taskName(task, state), id: task.id },
       })),
@@ -166,7 +166,7 @@ function backupLines({ state }: World): readonly string[] {
       "Time of the volume's last backup; 0: there is none",
     ),
     ...backups.map(({ volume, lastAt }) =>
-      sampleLine("davit_volume_backup_timestamp_seconds", { volume }, Date.parse(lastAt ?? iso(0)) / 1_000),
+      sampleLine("davit_volume_backup_timestamp_seconds", { volume }, Date.parse(lastAt ?? toIsoTime(0)) / 1_000),
     ),
     ...headerLines(
       "davit_volume_backup_failed",
@@ -183,10 +183,10 @@ function backupLines({ state }: World): readonly string[] {
   ];
 }
 
-function counter(name: string, help: string, getValue: MetricFamily["getValue"]): MetricFamily {
+function ingressCounter(name: string, help: string, getValue: MetricFamily["getValue"]): MetricFamily {
   return { name: `davit_ingress_${name}_total`, type: "counter", help, getValue };
 }
 
-function gauge(name: string, help: string, getValue: MetricFamily["getValue"]): MetricFamily {
+function ingressGauge(name: string, help: string, getValue: MetricFamily["getValue"]): MetricFamily {
   return { name: `davit_ingress_${name}`, type: "gauge", help, getValue };
 }

@@ -2,11 +2,11 @@
 // and its current measurements.
 
 import { createHash } from "node:crypto";
-import { checkIndex } from "../core/commands/change-set.ts";
+import { checkRecordVersion } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
-import { abandonRemovedNode, confirmDead, confirmUnknownHostDead, updateNode } from "../core/commands/nodes.ts";
+import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "../core/commands/nodes.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
-import { hasTerminated, isPresent } from "../core/facts/tasks.ts";
+import { hasTerminated, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
@@ -16,10 +16,10 @@ import type { JoiningHostView, JoinProgress, NodeView, PeerCheckView, RemovedNod
 import type { Node, SshAddress, Task } from "../core/model/records.ts";
 import type { ResourceAmounts } from "../core/model/service-spec.ts";
 import { type State, versionKey, type World } from "../core/model/world.ts";
-import { countOf } from "../core/place/node-usage.ts";
+import { genericResourceCount } from "../core/place/node-usage.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
 import { meshNodeOf } from "../core/routes/cluster-routes.ts";
-import type { JoiningHost, NodeContact } from "./backend.ts";
+import type { JoiningHost, NodeSessionStatus } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { asDavitError, problemOf } from "./errors.ts";
@@ -27,7 +27,7 @@ import { type EventSink, eventStream } from "./event-stream.ts";
 import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/nodes.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 
@@ -39,7 +39,7 @@ export function findNode({ backend }: ApiDependencies, ref: string): Node {
   return findByNameOrId("node", backend.world().state.node.values(), ref);
 }
 
-export function toView(deps: ApiDependencies, node: Node): NodeView {
+export function toNodeView(deps: ApiDependencies, node: Node): NodeView {
   const [firstView] = viewsOfNodes(deps, [node]);
   invariant(firstView !== undefined, `no view of ${node.name}`);
   return firstView;
@@ -48,7 +48,7 @@ export function toView(deps: ApiDependencies, node: Node): NodeView {
 function viewsOfNodes({ backend }: ViewDependencies, nodes: readonly Node[]): NodeView[] {
   const world = backend.world();
   const tasks = tasksByNode(world, nodes);
-  return nodes.map((node) => nodeView(world, node, backend.nodeContact(node.id), tasks.get(node.id) ?? []));
+  return nodes.map((node) => nodeView(world, node, backend.nodeSessionStatus(node.id), tasks.get(node.id) ?? []));
 }
 
 /** Returns all nodes, sorted by name. */
@@ -62,11 +62,13 @@ function nodeRecordHandlers(deps: ApiDependencies) {
 
   return {
     "GET /v1/nodes": () => nodeViews(deps),
-    "GET /v1/nodes/{ref}": ({ params }) => toView(deps, findNode(deps, params.ref)),
+    "GET /v1/nodes/{ref}": ({ params }) => toNodeView(deps, findNode(deps, params.ref)),
     "GET /v1/nodes/{ref}/tasks": ({ params }) => {
       const world = backend.world();
       const { id } = findNode(deps, params.ref);
-      const tasks = [...world.state.task.values()].filter((task) => task.nodeId === id && isPresent(world.state, task));
+      const tasks = [...world.state.task.values()].filter(
+        (task) => task.nodeId === id && isDesiredOrNotTerminated(world.state, task),
+      );
       return tasks.map((task) => taskView(world, task)).sort(compareTasks);
     },
     "GET /v1/nodes/{ref}/state": ({ params }) => backend.nodeState(findNode(deps, params.ref).id),
@@ -85,14 +87,14 @@ function nodeRecordHandlers(deps: ApiDependencies) {
           ? undefined
           : await backend.verifyHostKey(findNode(deps, ref).id, patch.hostKeyFingerprint, patch.address);
       const command = updateNode({ ref, patch, hostKeys, ifMatch });
-      return toView(deps, (await mutate(deps, actor, "node.update", command)).result);
+      return toNodeView(deps, (await mutate(deps, actor, "node.update", command)).result);
     },
     "POST /v1/nodes/{ref}/confirm-dead": async ({ params, actor, ifMatch }) => {
       const { id, name } = findNode(deps, params.ref);
       const isConnected = backend.world().presence.get(id) === "ready";
       const confirm = confirmDead({ ref: id, isConnected });
       const command = ifUnchanged(name, ifMatch, (state) => state.node.get(id), confirm);
-      return toView(deps, (await mutate(deps, actor, "node.confirm_dead", command)).result);
+      return toNodeView(deps, (await mutate(deps, actor, "node.confirm_dead", command)).result);
     },
     "POST /v1/unknown-hosts/{ref}/confirm-dead": async ({ params, actor }) => {
       await mutate(deps, actor, "node.confirm_dead", confirmUnknownHostDead(params.ref));
@@ -108,11 +110,12 @@ function removedNodeHandlers(deps: ApiDependencies) {
   return {
     "GET /v1/removed-nodes": () => {
       const { state } = backend.world();
-      const viewOf = (removed: RemovedNode) => removedNodeView(state, removed, backend.nodeContact(removed.id).message);
+      const viewOf = (removed: RemovedNode) =>
+        removedNodeView(state, removed, backend.nodeSessionStatus(removed.id).message);
       return [...state.removedNode.values()].map(viewOf).sort((a, b) => (a.removedAt < b.removedAt ? 1 : -1));
     },
     "DELETE /v1/removed-nodes/{ref}": async ({ params, actor }) => {
-      await mutate(deps, actor, "node.abandon", abandonRemovedNode(params.ref));
+      await mutate(deps, actor, "node.abandon", cancelHostCleanup(params.ref));
       return undefined;
     },
   } satisfies Partial<Handlers<typeof contract>>;
@@ -126,26 +129,26 @@ function hostOperationHandlers(deps: ApiDependencies) {
     "GET /v1/joins": () => backend.joiningHosts().map(joiningHostView),
     "POST /v1/nodes": ({ body, actor }) =>
       progressStream(deps, actor, async (onProgress, signal) => {
-        const id = await backend.join(body, onProgress, signal, actor.name);
+        const id = await backend.joinNode(body, onProgress, signal, actor.name);
         const node = backend.world().state.node.get(id);
         invariant(node !== undefined, "a joined node has no record");
-        return { node: toView(deps, node) };
+        return { node: toNodeView(deps, node) };
       }),
     "POST /v1/nodes/{ref}/upgrade": ({ params, body, actor, ifMatch }) => {
       const node = findNode(deps, params.ref);
       const { id, name } = node;
-      checkIndex(name, node, ifMatch);
+      checkRecordVersion(name, node, ifMatch);
       return progressStream(deps, actor, async (onProgress, signal) => {
         await backend.upgradeNode(id, body, onProgress, signal);
         await writeAuditEntry(deps, actor, "node.upgrade", name, body.previous === true ? "went back" : "upgraded");
-        return { node: toView(deps, findNode(deps, id)) };
+        return { node: toNodeView(deps, findNode(deps, id)) };
       });
     },
     "DELETE /v1/nodes/{ref}": ({ params, query, actor, ifMatch }) => {
       const node = findNode(deps, params.ref);
-      checkIndex(node.name, node, ifMatch);
+      checkRecordVersion(node.name, node, ifMatch);
       return progressStream(deps, actor, async (onProgress, signal) => {
-        const viewBeforeRemoval = toView(deps, node);
+        const viewBeforeRemoval = toNodeView(deps, node);
         await backend.removeNode(
           node.id,
           { force: query.force ?? false, volumes: query.volumes ?? false },
@@ -217,13 +220,13 @@ function tasksByNode(world: World, nodes: readonly Node[]): ReadonlyMap<string |
  * Builds the view of one node. `tasks` are the tasks that should run on it. The field `engineTrouble` holds an error
  * message. `refusal` says why the node refuses this coordinator. `unseenSince` is when a lost node was last seen.
  */
-function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonly Task[]): NodeView {
+function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, tasks: readonly Task[]): NodeView {
   const status = world.state.nodeStatus.get(node.id);
   const mesh = meshNodeOf(world.state, node);
   const conditions = conditionViews(world, node);
   const engineFailure = conditions.find(({ name }) => name === "engine");
   const engineError = engineFailure === undefined ? undefined : describeCondition("engine", engineFailure);
-  const routesStale = contact.routesBehindMs > DEREGISTRATION_TIMEOUT_MS;
+  const routesStale = sessionStatus.routesLagMs > DEREGISTRATION_TIMEOUT_MS;
   const reservations = tasks
     .filter((task) => !hasTerminated(world.state.taskStatus.get(task.id)))
     .map(
@@ -237,20 +240,20 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     name: node.name,
     address: formatAddress(node.address),
     availability: node.availability,
-    ...optionalField("drainUntil", node.drainUntilMs === undefined ? undefined : iso(node.drainUntilMs)),
+    ...optionalField("drainUntil", node.drainUntilMs === undefined ? undefined : toIsoTime(node.drainUntilMs)),
     presence: presenceOf(world, node),
-    message: withConditions(
+    message: prependConditionTexts(
       conditions,
-      statusMessage(contact, status?.networkError, world.shuttingDown?.has(node.id) === true),
+      statusMessage(sessionStatus, status?.networkError, world.shuttingDown?.has(node.id) === true),
     ),
     ...optionalField("fault", faultOf(world, node, routesStale)),
     ...optionalField("conditions", conditions.length === 0 ? undefined : conditions),
     ...optionalField("engineTrouble", engineError),
-    ...(contact.needsUpgrade ? { needsUpgrade: true as const } : {}),
-    ...optionalField("connectionFailure", contact.failure),
-    ...optionalField("refusal", contact.refusal),
+    ...(sessionStatus.needsUpgrade ? { needsUpgrade: true as const } : {}),
+    ...optionalField("connectionFailure", sessionStatus.failure),
+    ...optionalField("refusal", sessionStatus.rejectionReason),
     routesStale,
-    ...optionalField("unseenSince", status?.lastSeenAtMs === undefined ? undefined : iso(status.lastSeenAtMs)),
+    ...optionalField("unseenSince", status?.lastSeenAtMs === undefined ? undefined : toIsoTime(status.lastSeenAtMs)),
     labels: node.labels,
     engineLabels: status?.engineLabels ?? {},
     platform: status?.platform ?? { os: "", arch: "" },
@@ -269,7 +272,7 @@ function nodeView(world: World, node: Node, contact: NodeContact, tasks: readonl
     reservedByTasks: reservations.reduce(addResources, NO_RESOURCES),
     ...optionalField("measured", world.metrics.get(node.id)),
     tasks: tasks.length,
-    joinedAt: iso(node.joinedAtMs),
+    joinedAt: toIsoTime(node.joinedAtMs),
   };
 }
 
@@ -284,12 +287,12 @@ function conditionViews({ state, presence }: World, { id }: Node): ConditionView
   return CONDITION_NAMES.flatMap((name) => {
     const { reason, isReadOnly, sinceMs } = state.nodeStatus.get(id)?.conditions?.[name] ?? {};
     if (reason === undefined) return [];
-    const since = sinceMs === undefined ? undefined : iso(sinceMs);
+    const since = sinceMs === undefined ? undefined : toIsoTime(sinceMs);
     return [{ name, reason, ...optionalField("isReadOnly", isReadOnly), ...optionalField("since", since) }];
   });
 }
 
-function withConditions(conditions: ConditionViews, message: string): string {
+function prependConditionTexts(conditions: ConditionViews, message: string): string {
   const descriptions = conditions.map((condition) => describeCondition(condition.name, condition));
   return [...descriptions, message].filter((text) => text !== "").join("; ");
 }
@@ -297,7 +300,10 @@ function withConditions(conditions: ConditionViews, message: string): string {
 /** Adds the generic resources that a user configured. They take precedence over those that the agent detected. */
 function withGenericResources(detected: ResourceAmounts, configured: Node["generic"]): ResourceAmounts {
   if (configured === undefined) return detected;
-  const counts = Object.entries(configured).map(([kind, countOrIds]): [string, number] => [kind, countOf(countOrIds)]);
+  const counts = Object.entries(configured).map(([kind, countOrIds]): [string, number] => [
+    kind,
+    genericResourceCount(countOrIds),
+  ]);
   return { ...detected, generic: { ...detected.generic, ...Object.fromEntries(counts) } };
 }
 
@@ -314,18 +320,18 @@ function faultOf({ state, presence, shuttingDown }: World, { id }: Node, routesS
 }
 
 function statusMessage(
-  { message, routesBehindMs }: NodeContact,
+  { message, routesLagMs }: NodeSessionStatus,
   networkError: string | undefined,
   isShuttingDown: boolean,
 ): string {
   if (isShuttingDown) return message === "" ? "its host is shutting down" : `its host was shut down: ${message}`;
   if (message !== "") return message;
-  const stale =
-    routesBehindMs > DEREGISTRATION_TIMEOUT_MS
-      ? `its routes are out of date: it has not applied a change made ${Math.round(routesBehindMs / 1_000)} s ago`
+  const staleRoutesMessage =
+    routesLagMs > DEREGISTRATION_TIMEOUT_MS
+      ? `its routes are out of date: it has not applied a change made ${Math.round(routesLagMs / 1_000)} s ago`
       : undefined;
-  const network = networkError === undefined ? undefined : `network: ${networkError}`;
-  return [stale, network].filter((text) => text !== undefined).join("; ");
+  const networkMessage = networkError === undefined ? undefined : `network: ${networkError}`;
+  return [staleRoutesMessage, networkMessage].filter((text) => text !== undefined).join("; ");
 }
 
 /** Returns the node's connection state. "silent" means that it is not responding, but is not considered lost yet. */
@@ -356,16 +362,15 @@ function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): Jo
   return {
     address: formatAddress(address),
     ...optionalField("name", name),
-    startedAt: iso(startedAtMs),
+    startedAt: toIsoTime(startedAtMs),
     steps: [...steps].map(([step, message]) => ({ step, message })),
   };
 }
 
 /**
- * Builds the view of a removed node. `message` is the error of the last attempt to clean up the host.
- * `cleanup.abortReason` is the reason why the cleanup was abandoned.
+ * Builds the view of a removed node. It includes the state of the cleanup of its host.
  */
-function removedNodeView(state: State, removed: RemovedNode, message: string): RemovedNodeView {
+function removedNodeView(state: State, removed: RemovedNode, lastCleanupError: string): RemovedNodeView {
   const { id, name, address, removedAtMs, cleanup } = removed;
   const volumes = [...state.volume.values()].filter(({ id: volume }) =>
     state.volumePin.get(volume)?.nodeIds.includes(id),
@@ -374,9 +379,9 @@ function removedNodeView(state: State, removed: RemovedNode, message: string): R
     id,
     name,
     address: formatAddress(address),
-    removedAt: iso(removedAtMs),
+    removedAt: toIsoTime(removedAtMs),
     state: cleanup === undefined ? "clean" : cleanup.abortReason === undefined ? "cleaning" : "given_up",
-    message: cleanup === undefined ? "" : (cleanup.abortReason ?? message),
+    message: cleanup === undefined ? "" : (cleanup.abortReason ?? lastCleanupError),
     volumes: volumes.map((volume) => volume.name).sort(),
   };
 }

@@ -1,4 +1,4 @@
-// Handles the API endpoints for notification channels and sent messages. Addresses are sealed (encrypted) here, before
+// Handles the API endpoints for notification channels and sent messages. Addresses are encrypted here, before
 // any command sees them, and are never returned.
 
 import { randomBytes } from "node:crypto";
@@ -12,8 +12,8 @@ import { DavitError } from "../core/model/errors.ts";
 import { checkAddress } from "../core/notifications/address.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { stackLimitOf } from "./status.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { allowedStackOf } from "./status.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 /** Standard Webhooks allows 24 to 64 bytes. */
 const SIGNING_KEY_BYTES = 32;
@@ -29,12 +29,12 @@ export function notificationHandlers(deps: ApiDependencies): Handlers<typeof con
       const channel = {
         name,
         kind,
-        sealedAddress: backend.seal(address),
-        ...optionalField("sealedSigningSecret", signingSecret && backend.seal(signingSecret)),
+        encryptedAddress: backend.encrypt(address),
+        ...optionalField("sealedSigningSecret", signingSecret && backend.encrypt(signingSecret)),
       };
       const { result } = await mutate(deps, actor, "channel.add", addNotificationChannel(channel, replace));
       const pending = backend.notifications.channels().find((view) => view.name === name)?.pending ?? 0;
-      const createdAt = iso(result.createdAtMs);
+      const createdAt = toIsoTime(result.createdAtMs);
       return { name, kind, createdAt, state: "unused", pending, ...optionalField("signingSecret", signingSecret) };
     },
     "DELETE /v1/notification-channels/{name}": async ({ params, actor }) => {
@@ -47,7 +47,7 @@ export function notificationHandlers(deps: ApiDependencies): Handlers<typeof con
       return { channel: channel.name, ok: error === undefined, ...optionalField("error", error) };
     },
     "GET /v1/notifications": ({ actor }) => {
-      const stack = stackLimitOf(deps, actor);
+      const stack = allowedStackOf(deps, actor);
       if (stack === undefined) return backend.notifications.messages();
       throw new DavitError(
         "forbidden",

@@ -3,7 +3,7 @@
 
 import { Duplex } from "node:stream";
 import type { Command } from "../core/commands/command.ts";
-import { nodesWithoutOneOffs, removeOneOffs } from "../core/commands/one-off.ts";
+import { nodesWithoutOneOffSupport, removeOneOffs } from "../core/commands/one-off.ts";
 import { isOnLostNode } from "../core/facts/tasks.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { runKey } from "../core/model/job.ts";
@@ -79,10 +79,12 @@ function preparationOf(world: World, serviceId: string): Preparation {
   if (!state.service.has(serviceId)) return { kind: "failed", reason: "its stack was removed" };
   const run = state.run.get(runKey(serviceId, 1));
   if (run !== undefined && run.state !== "running") return { kind: "failed", reason: run.message };
-  const task = [...state.task.values()].find((one) => one.serviceId === serviceId && one.desired === "running");
+  const task = [...state.task.values()].find(
+    (candidate) => candidate.serviceId === serviceId && candidate.desired === "running",
+  );
   if (task === undefined) return { kind: "waiting" };
   if (task.waitReason !== undefined) {
-    const outdatedNodes = nodesWithoutOneOffs(state).map(({ name }) => name);
+    const outdatedNodes = nodesWithoutOneOffSupport(state).map(({ name }) => name);
     const upgradeHint =
       outdatedNodes.length === 0 ? "" : `; ${outdatedNodes.join(", ")} can run it only after davit upgrade`;
     return { kind: "failed", reason: `no node can run it: ${task.waitReason}${upgradeHint}` };

@@ -3,21 +3,21 @@
 
 import type { ProgressView } from "../contract/system.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
-import { engineCondition, isAnyNodeSilent, isAnyWatchdogUntested } from "../core/facts/nodes.ts";
+import { engineDownCondition, isAnyNodeUnresponsive, isAnyWatchdogUntested } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
 import {
   failedAttempts,
-  hasEndedEarly,
+  hasCompletedUnexpectedly,
   hasFailed,
   hasTaskLease,
-  isCurrent,
+  isTaskUpToDate,
   hasTerminated,
   isCompleted,
   isOnLostNode,
-  isPresent,
+  isDesiredOrNotTerminated,
   isResizing,
-  isStranded,
+  isDownDuringEngineOutage,
   taskName,
 } from "../core/facts/tasks.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
@@ -43,7 +43,7 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
   const { state } = world;
   const tasks = [...state.task.values()].filter((task) => task.serviceId === serviceId);
   const views = tasks
-    .filter((task) => isPresent(state, task))
+    .filter((task) => isDesiredOrNotTerminated(state, task))
     .map((task) => taskView(world, task))
     .sort(compareTasks);
   const service = state.service.get(serviceId);
@@ -66,16 +66,16 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
   if (isJobMode(service.mode))
     return { service: service.name, serviceId, ...jobProgress(world, service, tasks), tasks: views };
   const summary = summarizeService(world, service, tasks);
-  const settledTasks = summary.live.filter(
+  const healthyOrCompletedTasks = summary.activeTasks.filter(
     (task) => (summary.healthy.includes(task) && !isResizing(state, task)) || isCompleted(state, task),
   );
-  const updatedTasks = settledTasks.filter((task) => isCurrent(state, service, summary.version, task));
+  const updatedTasks = healthyOrCompletedTasks.filter((task) => isTaskUpToDate(state, service, summary.version, task));
   const outcome = serviceOutcome(world, summary, updatedTasks.length, tasks, waitMonitor);
   return {
     service: service.name,
     serviceId,
     ...outcome,
-    desired: summary.desired,
+    desired: summary.desiredTaskCount,
     healthy: summary.healthy.length,
     updated: updatedTasks.length,
     tasks: views,
@@ -99,7 +99,9 @@ function removalOutcome(world: World, tasks: readonly Task[]): Outcome {
 }
 
 function stopOutcome(world: World, tasks: readonly Task[]): Outcome {
-  const remainingTasks = tasks.filter((task) => mayHaveContainer(world, task) && !hasExitedForGood(world.state, task));
+  const remainingTasks = tasks.filter(
+    (task) => mayHaveContainer(world, task) && !hasExitedPermanently(world.state, task),
+  );
   const unreachableCount = remainingTasks.filter((task) => cannotBeStopped(world, task)).length;
   if (remainingTasks.length > unreachableCount)
     return {
@@ -116,7 +118,7 @@ function stopOutcome(world: World, tasks: readonly Task[]): Outcome {
  * Whether the task has exited and will not be restarted. The desired state does not show this: the task of a finished
  * job run may still have the desired state "running".
  */
-function hasExitedForGood(state: State, task: Task): boolean {
+function hasExitedPermanently(state: State, task: Task): boolean {
   const status = state.taskStatus.get(task.id);
   return status?.exhausted === true && hasTerminated(status);
 }
@@ -128,7 +130,8 @@ function stoppingMessage(count: number): string {
 /** Whether the task's node is lost, or the node's container engine does not answer. */
 function cannotBeStopped(world: World, task: Task): boolean {
   return (
-    isOnLostNode(world, task) || (task.desired !== "running" && engineCondition(world.state, task.nodeId) !== undefined)
+    isOnLostNode(world, task) ||
+    (task.desired !== "running" && engineDownCondition(world.state, task.nodeId) !== undefined)
   );
 }
 
@@ -152,8 +155,7 @@ function mayHaveContainer(world: World, task: Task): boolean {
 
 /**
  * Returns the outcome for a service that exists and is not a job. The rollout state "watching" is the monitor period
- * after all tasks are updated. `live` lists the tasks that should run and are not being stopped. `service.moves` lists
- * the unfinished task moves of a rebalance.
+ * after all tasks are updated. `service.moves` lists the unfinished task moves of a rebalance.
  */
 function serviceOutcome(
   world: World,
@@ -162,17 +164,19 @@ function serviceOutcome(
   tasks: readonly Task[],
   waitMonitor: boolean,
 ): Outcome {
-  const { service, live, desired } = summary;
+  const { service, activeTasks, desiredTaskCount } = summary;
   const rollout = world.state.rollout.get(service.id);
   const isCurrentRollout =
-    rollout !== undefined && rollout.toVersion === service.version && rollout.force === service.force;
+    rollout !== undefined &&
+    rollout.toVersion === service.version &&
+    rollout.forceUpdateCount === service.forceUpdateCount;
   const rolloutOutcome = isCurrentRollout
     ? (pausedOutcome(summary, rollout) ?? sideBySideOutcome(summary, rollout, waitMonitor))
     : undefined;
   if (rolloutOutcome !== undefined) return rolloutOutcome;
   const hasAllDesiredTasks =
-    updatedCount >= desired &&
-    live.length === desired &&
+    updatedCount >= desiredTaskCount &&
+    activeTasks.length === desiredTaskCount &&
     !tasks.some((task) => isStopping(task) && mayHaveContainer(world, task) && !cannotBeStopped(world, task));
   const hasRolloutEnded = isCurrentRollout && ["watching", "completed", "rolled_back"].includes(rollout.state);
   if (hasAllDesiredTasks && hasRolloutEnded && (service.moves ?? []).length === 0)
@@ -184,13 +188,15 @@ function serviceOutcome(
   const blockedOutcome = dependencyOutcome(world, summary, tasks);
   if (blockedOutcome !== undefined) return blockedOutcome;
   const permanentFailure =
-    restartLoopOutcome(world, summary) ?? (isCurrentRollout ? finalFailureOutcome(world, summary, rollout) : undefined);
+    restartLoopOutcome(world, summary) ??
+    (isCurrentRollout ? firstDeploymentFailureOutcome(world, summary, rollout) : undefined);
   if (permanentFailure !== undefined) return permanentFailure;
   const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
-    // A silent (unresponsive) node is not lost yet, and may still run the task.
+    // An unresponsive node is not lost yet, and may still run the task.
     const mayFitSoon =
-      isAnyNodeSilent(world) || (summary.version.spec.template.onLeaseLost === "stop" && isAnyWatchdogUntested(world));
+      isAnyNodeUnresponsive(world) ||
+      (summary.version.spec.template.onLeaseLost === "stop" && isAnyWatchdogUntested(world));
     const done = !hasStartingTask(world, summary) && !mayFitSoon;
     return { state: "unplaceable", done, ok: false, message: placementFailure };
   }
@@ -213,11 +219,11 @@ function dependencyOutcome(
   { service, version }: ServiceSummary,
   tasks: readonly Task[],
 ): Outcome | undefined {
-  const blocked = unmetDependency(world, service, version, tasks);
-  if (blocked === undefined) return undefined;
-  const dependency = progressView(world, blocked.blocker.id, false);
-  const hasDependencyFailed = dependency.done && !dependency.ok;
-  return { state: "converging", done: hasDependencyFailed, ok: !hasDependencyFailed, message: blocked.reason };
+  const unmet = unmetDependency(world, service, version, tasks);
+  if (unmet === undefined) return undefined;
+  const dependencyProgress = progressView(world, unmet.blocker.id, false);
+  const hasDependencyFailed = dependencyProgress.done && !dependencyProgress.ok;
+  return { state: "converging", done: hasDependencyFailed, ok: !hasDependencyFailed, message: unmet.reason };
 }
 
 function pausedOutcome({ service }: ServiceSummary, rollout: Rollout): Outcome | undefined {
@@ -255,7 +261,7 @@ function sideBySideOutcome(
 /** Returns the outcome when all desired tasks are running. An automatic rollback counts as a failed change. */
 function convergedOutcome(
   { state }: World,
-  { service, desired, live }: ServiceSummary,
+  { service, desiredTaskCount, activeTasks }: ServiceSummary,
   rollout: Rollout,
   waitMonitor: boolean,
 ): Outcome {
@@ -265,12 +271,12 @@ function convergedOutcome(
     return { state: "rolled_back", done: true, ok: service.isAutoRollback !== true, message: rollout.message };
   if (rollout.state === "watching")
     return { state: "watching", done: !waitMonitor, ok: true, message: rollout.message };
-  const ended = live.find((task) => hasEndedEarly(state, task));
-  if (ended !== undefined) {
-    const message = `${taskName(ended, state)} has ended; to start it again, run davit service restart ${service.name}`;
+  const endedTask = activeTasks.find((task) => hasCompletedUnexpectedly(state, task));
+  if (endedTask !== undefined) {
+    const message = `${taskName(endedTask, state)} has ended; to start it again, run davit service restart ${service.name}`;
     return { state: "converged", done: true, ok: true, message };
   }
-  if (desired > 0 && live.every((task) => isCompleted(state, task)))
+  if (desiredTaskCount > 0 && activeTasks.every((task) => isCompleted(state, task)))
     return {
       state: "converged",
       done: true,
@@ -282,7 +288,7 @@ function convergedOutcome(
     state: "converged",
     done: true,
     ok: true,
-    message: desired === 0 ? "no task is wanted" : "every task is healthy",
+    message: desiredTaskCount === 0 ? "no task is wanted" : "every task is healthy",
   };
 }
 
@@ -291,27 +297,33 @@ function convergedOutcome(
  * despite them, or they failed repeatedly. If a task has only restarted, the CLI command keeps waiting for it.
  */
 function persistentFailureOutcome(world: World, summary: ServiceSummary, rollout: Rollout): Outcome | undefined {
-  const { service, live, healthy, desired } = summary;
+  const { service, activeTasks, healthy, desiredTaskCount } = summary;
   const statusOf = ({ id }: Task): TaskStatus | undefined => world.state.taskStatus.get(id);
   const isLatestChange = (rollout.completedAtMs ?? 0) >= service.updatedAtMs;
-  const failingTasks = live.filter((task) => !healthy.includes(task) && hasFailed(statusOf(task)));
-  if (!isLatestChange || failingTasks.length === 0 || healthy.length + failingTasks.length < desired) return undefined;
+  const failingTasks = activeTasks.filter((task) => !healthy.includes(task) && hasFailed(statusOf(task)));
+  if (!isLatestChange || failingTasks.length === 0 || healthy.length + failingTasks.length < desiredTaskCount)
+    return undefined;
   const isPersistent = (task: Task): boolean =>
     statusOf(task)?.exhausted === true || failedAttempts(statusOf(task)) >= PERSISTENT_FAILURE_ATTEMPTS;
-  if (rollout.unhealthy === undefined && !failingTasks.some(isPersistent)) return undefined;
-  return { state: "converged", done: true, ok: false, message: describeUnhealthy(failingTasks.length, desired) };
+  if (rollout.unhealthyCount === undefined && !failingTasks.some(isPersistent)) return undefined;
+  return {
+    state: "converged",
+    done: true,
+    ok: false,
+    message: describeUnhealthy(failingTasks.length, desiredTaskCount),
+  };
 }
 
 /**
  * Returns a failure if a task has completed successfully more than once and its restart policy keeps restarting it. It
  * was probably meant to run once, so waiting is pointless.
  */
-function restartLoopOutcome(world: World, { service, version, live }: ServiceSummary): Outcome | undefined {
+function restartLoopOutcome(world: World, { service, version, activeTasks }: ServiceSummary): Outcome | undefined {
   if (version.spec.template.restart.condition !== "any") return undefined;
   const { state } = world;
-  const task = live.find((candidate) => {
+  const task = activeTasks.find((candidate) => {
     const status = state.taskStatus.get(candidate.id);
-    return status?.state === "complete" && status.attempt > 1 && isCurrent(state, service, version, candidate);
+    return status?.state === "complete" && status.attempt > 1 && isTaskUpToDate(state, service, version, candidate);
   });
   if (task === undefined) return undefined;
   return {
@@ -323,13 +335,13 @@ function restartLoopOutcome(world: World, { service, version, live }: ServiceSum
 }
 
 /** Returns a failure if a task of a first deployment has failed, and its restart policy allows no second attempt. */
-function finalFailureOutcome(
+function firstDeploymentFailureOutcome(
   { state }: World,
-  { version, live }: ServiceSummary,
+  { version, activeTasks }: ServiceSummary,
   rollout: Rollout,
 ): Outcome | undefined {
   if (rollout.fromVersion !== undefined || version.spec.template.restart.condition !== "none") return undefined;
-  const task = live.find(({ id }) => {
+  const task = activeTasks.find(({ id }) => {
     const status = state.taskStatus.get(id);
     return status?.exhausted === true && status.state !== "complete";
   });
@@ -344,12 +356,12 @@ function finalFailureOutcome(
 
 /** Returns why a task cannot be placed on a node. Waiting for its predecessor to stop does not count. */
 function placementFailureMessage(world: World, summary: ServiceSummary): string | undefined {
-  const live = summary.live.filter((task) => !isAboutToBeReplaced(world, summary, task));
-  const unplacedTask = live.find(
+  const activeTasks = summary.activeTasks.filter((task) => !isAboutToBeReplaced(world, summary, task));
+  const unplacedTask = activeTasks.find(
     (candidate) =>
       candidate.nodeId === undefined && candidate.waitReason !== undefined && !waitsForPredecessor(world, candidate),
   );
-  const lostTask = live.find(
+  const lostTask = activeTasks.find(
     (candidate) =>
       candidate.nodeId !== undefined && candidate.waitReason !== undefined && isOnLostNode(world, candidate),
   );
@@ -358,11 +370,15 @@ function placementFailureMessage(world: World, summary: ServiceSummary): string 
 }
 
 /**
- * Whether the task is stranded (down, on a node whose Docker does not respond) and will be replaced soon. The
+ * Whether the task is down on a node whose Docker does not respond, and will be replaced soon. The
  * replacement is delayed by only a few seconds, in case Docker is restarting.
  */
 function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary, task: Task): boolean {
-  if (!isStranded(world, task) || task.onlyNode !== undefined || version.spec.replaceAfterMs !== undefined)
+  if (
+    !isDownDuringEngineOutage(world, task) ||
+    task.boundNodeId !== undefined ||
+    version.spec.replaceAfterMs !== undefined
+  )
     return false;
   return !isDataUnavailable(world, service, task.volumes);
 }
@@ -380,8 +396,8 @@ function waitsForPredecessor(world: World, task: Task): boolean {
 }
 
 /** Whether some task is still starting. If so, capacity may still become free. */
-function hasStartingTask(world: World, { live, healthy }: ServiceSummary): boolean {
-  return live.some(
+function hasStartingTask(world: World, { activeTasks, healthy }: ServiceSummary): boolean {
+  return activeTasks.some(
     (task) =>
       task.nodeId !== undefined &&
       !healthy.includes(task) &&
@@ -392,10 +408,10 @@ function hasStartingTask(world: World, { live, healthy }: ServiceSummary): boole
 
 function waitingMessage(
   world: World,
-  { service, version, live, desired }: ServiceSummary,
+  { service, version, activeTasks, desiredTaskCount }: ServiceSummary,
   updatedCount: number,
 ): string {
-  for (const task of live) {
+  for (const task of activeTasks) {
     const status = world.state.taskStatus.get(task.id);
     if (hasFailed(status) && status !== undefined && status.reason !== "")
       return `${taskName(task, world.state)}: ${status.reason}`;
@@ -403,7 +419,7 @@ function waitingMessage(
   const rollout = world.state.rollout.get(service.id);
   if (rollout?.state === "trial" && rollout.toVersion === service.version)
     return `${updatedCount} new tasks are healthy beside the old ones`;
-  if (updatedCount >= desired) return "waiting for old tasks to stop";
-  const hasOutdatedTasks = live.some((task) => !isCurrent(world.state, service, version, task));
-  return `${updatedCount} of ${desired} tasks are ${hasOutdatedTasks ? "updated" : "healthy"}`;
+  if (updatedCount >= desiredTaskCount) return "waiting for old tasks to stop";
+  const hasOutdatedTasks = activeTasks.some((task) => !isTaskUpToDate(world.state, service, version, task));
+  return `${updatedCount} of ${desiredTaskCount} tasks are ${hasOutdatedTasks ? "updated" : "healthy"}`;
 }

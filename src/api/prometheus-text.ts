@@ -16,7 +16,7 @@ export function sampleLine(name: string, labels: MetricLabels, value: number): s
 }
 
 /** Formats a whole metric family. By Prometheus's convention, it is a counter if its name ends in `_total`. */
-export function familyLines(name: string, help: string, samples: readonly Sample[]): readonly string[] {
+export function metricFamilyLines(name: string, help: string, samples: readonly Sample[]): readonly string[] {
   return [
     ...headerLines(name, name.endsWith("_total") ? "counter" : "gauge", help),
     ...samples.flatMap(([labels, value]) => (value === undefined ? [] : [sampleLine(name, labels, value)])),

@@ -44,8 +44,8 @@ export class RequestBodyReader {
     if (Number(headers.get("content-length") ?? 0) > MAX_BODY_BYTES) throw tooLargeError();
     if (body === null) return { bytes: new Uint8Array(), release: () => undefined };
     let buffer = new Uint8Array();
-    const releases: (() => void)[] = [];
-    const release = (): void => releases.forEach((releaseOne) => releaseOne());
+    const releaseCallbacks: (() => void)[] = [];
+    const release = (): void => releaseCallbacks.forEach((releaseOne) => releaseOne());
     const reader = body.getReader();
     const progress = this.#watchProgress(() => void reader.cancel().catch(() => undefined));
     try {
@@ -57,7 +57,7 @@ export class RequestBodyReader {
         if (progress.size > MAX_BODY_BYTES) throw tooLargeError();
         if (progress.size > buffer.length) {
           const largerBuffer = new Uint8Array(Math.max(INITIAL_BUFFER_BYTES, 2 * buffer.length, progress.size));
-          releases.push(this.#memoryLimit.acquire(actor, largerBuffer.length - buffer.length));
+          releaseCallbacks.push(this.#memoryLimit.acquire(actor, largerBuffer.length - buffer.length));
           largerBuffer.set(buffer);
           buffer = largerBuffer;
         }

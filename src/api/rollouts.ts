@@ -14,7 +14,7 @@ import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/rollouts.ts";
 import { summarizeService, serviceView } from "./services.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function rolloutHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -98,10 +98,13 @@ function rolloutViewOf(state: State, service: Service): RolloutView | undefined 
     waitsForPromotion: isTrialHealthy && strategy?.holdMs === undefined,
     message: rollout.message,
     ...optionalField("progress", progressOf(rollout)),
-    startedAt: iso(rollout.startedAtMs),
-    ...optionalField("completedAt", rollout.completedAtMs === undefined ? undefined : iso(rollout.completedAtMs)),
-    ...optionalField("promotesAt", holdMs === undefined ? undefined : iso((rollout.healthySinceMs ?? 0) + holdMs)),
-    ...optionalField("keptUntil", keepMs === undefined ? undefined : iso((rollout.promotedAtMs ?? 0) + keepMs)),
+    startedAt: toIsoTime(rollout.startedAtMs),
+    ...optionalField("completedAt", rollout.completedAtMs === undefined ? undefined : toIsoTime(rollout.completedAtMs)),
+    ...optionalField(
+      "promotesAt",
+      holdMs === undefined ? undefined : toIsoTime((rollout.healthySinceMs ?? 0) + holdMs),
+    ),
+    ...optionalField("keptUntil", keepMs === undefined ? undefined : toIsoTime((rollout.promotedAtMs ?? 0) + keepMs)),
   };
 }
 
@@ -124,14 +127,16 @@ function versionView(
     stable: version.stable,
     image: version.spec.template.container.image,
     ...optionalField("imageDigest", version.imageDigest),
-    ...optionalField("by", version.by),
+    ...optionalField("by", version.createdBy),
     ...optionalField("reason", version.reason),
     ...optionalField("source", version.source),
-    createdAt: iso(version.createdAtMs),
+    createdAt: toIsoTime(version.createdAtMs),
     ...(supersedeCauseOf(version) === "rollback" ? { wasRolledBack: true as const } : {}),
     ...optionalField(
       "outcome",
-      outcome === undefined ? undefined : { state: outcome.state, message: outcome.message, at: iso(outcome.atMs) },
+      outcome === undefined
+        ? undefined
+        : { state: outcome.state, message: outcome.message, at: toIsoTime(outcome.atMs) },
     ),
     ...optionalField("comparedTo", previousVersion?.version),
     changes:

@@ -3,7 +3,7 @@
 // has its own instance.
 
 import type { ProgressView } from "../contract/system.ts";
-import { nodesBehind } from "../core/facts/nodes.ts";
+import { nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
@@ -15,11 +15,11 @@ const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
  * The state at one point in time. `revision` is the revision of `world`; `nowMs` can come from any clock that moves
  * forward.
  */
-type Observation = { readonly world: World; readonly revision: number; readonly nowMs: number };
+type WorldSnapshot = { readonly world: World; readonly revision: number; readonly nowMs: number };
 
 export class RoutePropagation {
   /** For each service, the time and revision at which it was first seen to be done. */
-  readonly #firstDone = new Map<string, Pick<Observation, "revision" | "nowMs">>();
+  readonly #firstDone = new Map<string, Pick<WorldSnapshot, "revision" | "nowMs">>();
   /** The services whose routes have reached all nodes. A node may lag again later, because of another service. */
   readonly #propagated = new Set<string>();
   #isWaiting = false;
@@ -33,12 +33,12 @@ export class RoutePropagation {
    * Keeps a service's `done` false until all connected nodes have applied its routes. The nodes must reach the revision
    * at which the service was first seen to be done. The timeout is the same as for deregistering a task.
    */
-  apply(observation: Observation, views: readonly ProgressView[]): readonly ProgressView[] {
+  apply(observation: WorldSnapshot, views: readonly ProgressView[]): readonly ProgressView[] {
     this.#isWaiting = false;
     return views.map((view) => this.#applyToView(observation, view));
   }
 
-  #applyToView({ world, revision, nowMs }: Observation, view: ProgressView): ProgressView {
+  #applyToView({ world, revision, nowMs }: WorldSnapshot, view: ProgressView): ProgressView {
     const mode = world.state.service.get(view.serviceId)?.mode;
     // Routes do not matter for a service that is unfinished, failed or without healthy tasks, nor for a job.
     if (!view.done || !view.ok || view.healthy === 0 || (mode !== undefined && isJobMode(mode))) {
@@ -49,7 +49,7 @@ export class RoutePropagation {
     if (this.#propagated.has(view.serviceId)) return view;
     const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
     this.#firstDone.set(view.serviceId, firstDone);
-    const laggingNodes = nodesBehind(world, firstDone.revision).map(({ name }) => name);
+    const laggingNodes = nodesWithOutdatedRoutes(world, firstDone.revision).map(({ name }) => name);
     if (laggingNodes.length === 0) {
       this.#propagated.add(view.serviceId);
       return view;

@@ -7,7 +7,7 @@ import { ifUnchanged } from "../core/commands/if-match.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
 import { servicesUsingSecret, volumesUsingSecret } from "../core/commands/secret-users.ts";
 import { putSecret, removeSecret } from "../core/commands/secrets.ts";
-import { secretNamed } from "../core/commands/stacks/stack-secrets.ts";
+import { findSecretByName } from "../core/commands/stacks/stack-secrets.ts";
 import { type Secret, secretValueProblem } from "../core/model/secret.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
 import type { State } from "../core/model/world.ts";
@@ -16,7 +16,7 @@ import type * as contract from "../contract/secrets.ts";
 import type { Backend } from "./backend.ts";
 import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -34,8 +34,8 @@ export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract>
       requireStackAccess(deps, actor, "secret.create", undefined);
       const { data, replace = ifMatch !== undefined } = body;
       throwIfInvalid(`create secret ${name}`, validateValue({ name, data }));
-      const putCommand = putSecret(toSealedSecret(backend, { name, data }), replace);
-      const command = ifUnchanged(`secret ${name}`, ifMatch, (state) => secretNamed(state, name), putCommand);
+      const putCommand = putSecret(toEncryptedSecret(backend, { name, data }), replace);
+      const command = ifUnchanged(`secret ${name}`, ifMatch, (state) => findSecretByName(state, name), putCommand);
       const { result } = await mutate(deps, actor, "secret.create", command);
       return secretView(backend.world().state, result);
     },
@@ -55,13 +55,13 @@ type SecretInput = NonNullable<StackSpec["secrets"]>[number];
  * Validates and seals the secrets of a request. Throws `invalid_input` with all validation errors; the errors never
  * contain the values.
  */
-export function sealSecrets(
-  backend: Pick<Backend, "sealSecret">,
+export function encryptSecrets(
+  backend: Pick<Backend, "encryptSecret">,
   action: string,
   secrets: readonly SecretInput[],
 ): readonly IncomingSecret[] {
   throwIfInvalid(action, secrets.flatMap(validateValue));
-  return secrets.map((secret) => toSealedSecret(backend, secret));
+  return secrets.map((secret) => toEncryptedSecret(backend, secret));
 }
 
 function validateValue({ name, data }: SecretInput): readonly ValidationError[] {
@@ -70,8 +70,11 @@ function validateValue({ name, data }: SecretInput): readonly ValidationError[] 
   return problem === undefined ? [] : [validationError(`secrets.${name}`, problem)];
 }
 
-function toSealedSecret(backend: Pick<Backend, "sealSecret">, { name, labels, data }: SecretInput): IncomingSecret {
-  const value = backend.sealSecret(name, Buffer.from(data, "base64"));
+function toEncryptedSecret(
+  backend: Pick<Backend, "encryptSecret">,
+  { name, labels, data }: SecretInput,
+): IncomingSecret {
+  const value = backend.encryptSecret(name, Buffer.from(data, "base64"));
   return { name, ...(labels === undefined ? {} : { labels }), value };
 }
 
@@ -83,8 +86,8 @@ function secretView(state: State, secret: Secret): SecretView {
     name,
     ...optionalField("stack", stack),
     ...optionalField("labels", labels),
-    createdAt: iso(createdAtMs),
-    updatedAt: iso(updatedAtMs),
+    createdAt: toIsoTime(createdAtMs),
+    updatedAt: toIsoTime(updatedAtMs),
     services: servicesUsingSecret(state, name).map((service) => service.name),
     ...(volumes.length === 0 ? {} : { volumes: volumes.sort() }),
     index,

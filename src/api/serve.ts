@@ -20,12 +20,12 @@ export type ApiServer = {
   /** The bound TCP port, or undefined if TCP is disabled. */
   readonly port: number | undefined;
   /** Also listens on a Unix socket where, as on TCP, each request needs a token. */
-  readonly listenForTokens: (socketPath: string) => void;
+  readonly listenWithTokenAuth: (socketPath: string) => void;
   /**
-   * Also listens on a Unix socket for what a standby forwards from a TCP address other than loopback. Each request
-   * needs a token, and may have any Host header.
+   * Also listens on a Unix socket for requests that the standby coordinator forwards from a non-loopback TCP address.
+   * Each request needs a token, and may have any Host header.
    */
-  readonly listenForAnyHost: (socketPath: string) => void;
+  readonly listenWithoutHostCheck: (socketPath: string) => void;
   /** Stops listening and closes all connections, including streams. */
   readonly stop: () => Promise<void>;
 };
@@ -63,8 +63,8 @@ export function serveApi(options: ServeOptions): ApiServer {
   }
   return {
     port,
-    listenForTokens: (path) => serveSocket(path, "tcp"),
-    listenForAnyHost: (path) => serveSocket(path, "tcp", true),
+    listenWithTokenAuth: (path) => serveSocket(path, "tcp"),
+    listenWithoutHostCheck: (path) => serveSocket(path, "tcp", true),
     stop: async () => void (await Promise.all([...listeners.values()].map((listener) => listener.stop()))),
   };
 }

@@ -6,12 +6,12 @@ import { currentVersion } from "../core/commands/versions.ts";
 import { type CrashLoop, findCrashLoop } from "../core/facts/crash-loops.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
 import { runsOf } from "../core/facts/jobs.ts";
-import { engineCondition } from "../core/facts/nodes.ts";
+import { engineDownCondition } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
-import { formatSpan, isPausedByFailure, progressDeadlineMs } from "../core/facts/rollouts.ts";
+import { formatRoundedDuration, isPausedByFailure, progressDeadlineMs } from "../core/facts/rollouts.ts";
 import {
   failureCauseOf,
-  hasEndedEarly,
+  hasCompletedUnexpectedly,
   hasExhaustedRetries,
   hasFailed,
   hasTerminated,
@@ -20,7 +20,7 @@ import {
   isImageFailure,
   isOnLostNode,
   isStartFailure,
-  isStranded,
+  isDownDuringEngineOutage,
   taskName,
   templateOf,
 } from "../core/facts/tasks.ts";
@@ -30,9 +30,9 @@ import type { World } from "../core/model/world.ts";
 import type { ClusterUsage } from "../core/place/cluster-usage.ts";
 import { meetsConstraint, type NodeLabel, requiredLabel } from "../core/place/constraint.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
-import { firstTaskObstacle } from "../core/place/probe.ts";
+import { firstTaskPlacementFailure } from "../core/place/probe.ts";
 import { downNodeOf, misplacedVolumeOf } from "../core/problems/causing-node.ts";
-import { dataHint, taskDataHint } from "./data-hint.ts";
+import { unavailableVolumeHint, taskUnavailableVolumeHint } from "./data-hint.ts";
 import type { ServiceSummary } from "./services.ts";
 import { taskView } from "./tasks.ts";
 import { optionalField } from "./view-helpers.ts";
@@ -49,12 +49,11 @@ type Rule = {
 
 /**
  * The first matching rule wins. A task that is being retried keeps the failure cause of its previous attempt until its
- * container runs. So the rules check that cause as well as the state, and the hint always fits the reason. A
- * "stranded" task is down and cannot be restarted, because Docker does not respond on its node.
+ * container runs. So the rules check that cause as well as the state, and the hint always fits the reason.
  */
 const RULES: readonly Rule[] = [
   {
-    applies: (task, _, world) => isStranded(world, task),
+    applies: (task, _, world) => isDownDuringEngineOutage(world, task),
     cause: "engine_down",
     hint: "start or restart Docker on the task's node",
   },
@@ -103,18 +102,26 @@ export function serviceProblem(
   summary: ServiceSummary,
   usage: () => ClusterUsage,
 ): ServiceView["problem"] {
-  const { service, tasks, live, desired, isEmpty } = summary;
+  const { service, tasks, activeTasks, desiredTaskCount, hasNoTasksLeft } = summary;
   if (isJobMode(service.mode)) return undefined;
-  const current = liveTaskProblem(world, nowMs, service, live);
-  const crashLoop = findCrashLoop(world.state, service, { tasks, hasEmptySlot: live.length < desired }, nowMs);
+  const currentProblem = liveTaskProblem(world, nowMs, service, activeTasks);
+  const crashLoop = findCrashLoop(
+    world.state,
+    service,
+    { tasks, hasEmptySlot: activeTasks.length < desiredTaskCount },
+    nowMs,
+  );
   const isUpdateHalted = hasFailedUpdate(world, service);
   // A short Docker outage during a crash loop does not make the node the cause.
-  const isPartOfLoop = current === undefined || ["exit", "health_check", "engine_down"].includes(current.cause);
+  const isExplainedByCrashLoop =
+    currentProblem === undefined || ["exit", "health_check", "engine_down"].includes(currentProblem.cause);
   const problem =
-    crashLoop !== undefined && isPartOfLoop && !isUpdateHalted
+    crashLoop !== undefined && isExplainedByCrashLoop && !isUpdateHalted
       ? crashLoopProblem(world, service, crashLoop)
-      : (current ??
-        (isEmpty ? firstTaskProblem(world, nowMs, service, usage) : endedProblem(world, service, live)) ??
+      : (currentProblem ??
+        (hasNoTasksLeft
+          ? firstTaskProblem(world, nowMs, service, usage)
+          : endedTaskProblem(world, service, activeTasks)) ??
         slowStartProblem(world, nowMs, summary));
   return problem !== undefined && isUpdateHalted ? { ...problem, hasFailedUpdate: true } : problem;
 }
@@ -143,9 +150,9 @@ function liveTaskProblem(
       view.reason === "" || (view.state === "running" && view.healthy === undefined && !isOnLostNode(world, task));
     const reason = `${view.name}: ${isRetry ? `it ended, and is starting again (attempt ${view.attempt})` : view.reason}`;
     const template = templateOf(state, task);
-    const mayNeedData = cause === "placement" || cause === "node_lost" || view.failureCause === "volume";
+    const mayLackVolumeData = cause === "placement" || cause === "node_lost" || view.failureCause === "volume";
     const hint =
-      (mayNeedData ? taskDataHint(world, nowMs, task) : undefined) ??
+      (mayLackVolumeData ? taskUnavailableVolumeHint(world, nowMs, task) : undefined) ??
       taskHint(world, service, task, { cause, hint: generalHint });
     return {
       cause,
@@ -175,12 +182,12 @@ function liveTaskProblem(
 
 /**
  * Returns a problem if the task waits for its predecessor to stop, but Docker does not respond on the predecessor's
- * node. `onlyPrepare` means that the new container is created but not started yet.
+ * node. `isPrepareOnly` means that the new container is created but not started yet.
  */
 function replacementProblem({ state }: World, task: Task): ServiceView["problem"] {
-  const isWaiting = task.waitsFor === "task" || task.onlyPrepare === true;
+  const isWaiting = task.waitsFor === "task" || task.isPrepareOnly === true;
   const predecessor = isWaiting && task.replaces !== undefined ? state.task.get(task.replaces) : undefined;
-  const engine = engineCondition(state, predecessor?.nodeId);
+  const engine = engineDownCondition(state, predecessor?.nodeId);
   if (predecessor?.nodeId === undefined || engine === undefined || hasTerminated(state.taskStatus.get(predecessor.id)))
     return undefined;
   const node = state.node.get(predecessor.nodeId)?.name;
@@ -193,8 +200,8 @@ function replacementProblem({ state }: World, task: Task): ServiceView["problem"
 }
 
 /** Returns a problem if a task that should run has exited and will not be restarted. */
-function endedProblem(world: World, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
-  const ended = liveTasks.find((task) => hasEndedEarly(world.state, task));
+function endedTaskProblem(world: World, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
+  const ended = liveTasks.find((task) => hasCompletedUnexpectedly(world.state, task));
   if (ended === undefined) return undefined;
   const { name, reason } = taskView(world, ended);
   return {
@@ -219,11 +226,15 @@ function crashLoopProblem(world: World, service: Service, { task, reason, cause 
 }
 
 /** Returns a problem if a task has neither failed nor become healthy within the update's progress deadline. */
-function slowStartProblem(world: World, nowMs: number, { version, live }: ServiceSummary): ServiceView["problem"] {
+function slowStartProblem(
+  world: World,
+  nowMs: number,
+  { version, activeTasks }: ServiceSummary,
+): ServiceView["problem"] {
   const deadlineMs = progressDeadlineMs(version.spec.update);
-  const task = live.find(({ id, assignedAtMs, onlyPrepare }) => {
+  const task = activeTasks.find(({ id, assignedAtMs, isPrepareOnly }) => {
     const status = world.state.taskStatus.get(id);
-    if (assignedAtMs === undefined || onlyPrepare === true || status?.healthy === true || hasTerminated(status))
+    if (assignedAtMs === undefined || isPrepareOnly === true || status?.healthy === true || hasTerminated(status))
       return false;
     return deadlineMs > 0 && nowMs - Math.max(assignedAtMs, status?.stateAtMs ?? 0) > deadlineMs;
   });
@@ -231,7 +242,7 @@ function slowStartProblem(world: World, nowMs: number, { version, live }: Servic
   const { name, state, reason } = taskView(world, task);
   return {
     cause: "slow_start",
-    reason: `${name}: it is still ${state === "running" ? "not healthy" : state} after ${formatSpan(deadlineMs)}${reason === "" ? "" : `: ${reason}`}`,
+    reason: `${name}: it is still ${state === "running" ? "not healthy" : state} after ${formatRoundedDuration(deadlineMs)}${reason === "" ? "" : `: ${reason}`}`,
     hint: "read the task's logs. If it has none, check that its node can download the image",
     taskId: task.id,
   };
@@ -251,13 +262,13 @@ function firstTaskProblem(
   const wantsTask = mode.kind === "global" || (mode.kind === "replicated" && mode.replicas > 0 && idleReplicas === 0);
   if (!wantsTask || service.stopped === true) return undefined;
   const version = currentVersion(world.state, service);
-  const reason = firstTaskObstacle(world, usage(), nowMs, { service, version });
+  const reason = firstTaskPlacementFailure(world, usage(), nowMs, { service, version });
   if (reason === undefined) return undefined;
   const { template } = version.spec;
   return {
     cause: "placement",
     reason,
-    hint: dataHint(world, nowMs, service, volumeNames(template, 1)) ?? placementHint(world, service),
+    hint: unavailableVolumeHint(world, nowMs, service, volumeNames(template, 1)) ?? placementHint(world, service),
     ...optionalField("missingLabel", missingLabel(world, template)),
   };
 }
@@ -265,8 +276,9 @@ function firstTaskProblem(
 /** Completes a rule's hint with the nodes and commands that apply to this task. */
 function taskHint(world: World, service: Service, task: Task, { cause, hint }: Omit<Rule, "applies">): string {
   if (cause === "placement") return placementHint(world, service, task);
-  const isFinal = hasTerminated(world.state.taskStatus.get(task.id)) && !hasExhaustedRetries(world.state, task);
-  if (!isFinal || (cause !== "exit" && cause !== "health_check")) return hint;
+  const isLeftStoppedByPolicy =
+    hasTerminated(world.state.taskStatus.get(task.id)) && !hasExhaustedRetries(world.state, task);
+  if (!isLeftStoppedByPolicy || (cause !== "exit" && cause !== "health_check")) return hint;
   return `its restart policy does not start it again. Read its logs (davit service logs ${service.name}), remove the cause, and run davit service restart ${service.name}`;
 }
 
@@ -320,9 +332,9 @@ function hasFailedDependency(world: World, nowMs: number, dependent: Service): b
     seen.add(service);
     const { id } = service;
     const tasks = [...state.task.values()].filter(({ serviceId }) => serviceId === id);
-    const blocked = unmetDependency(world, service, currentVersion(state, service), tasks);
-    if (blocked === undefined) return seen.size > 1 && isServiceFailing(world, nowMs, service, tasks);
-    service = blocked.blocker;
+    const unmet = unmetDependency(world, service, currentVersion(state, service), tasks);
+    if (unmet === undefined) return seen.size > 1 && isServiceFailing(world, nowMs, service, tasks);
+    service = unmet.blocker;
   }
   return false;
 }

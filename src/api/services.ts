@@ -9,18 +9,18 @@ import {
   scaleService,
   updateService,
 } from "../core/commands/services.ts";
-import { exchangedVolumeWarnings } from "../core/commands/stacks/rollback-stack.ts";
+import { changedVolumeWarnings } from "../core/commands/stacks/rollback-stack.ts";
 import { keptReplicaDataWarnings } from "../core/commands/volumes/kept-volumes.ts";
 import { startService, stopService } from "../core/commands/stop-start.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
 import {
   isCompleted,
-  isCurrent,
+  isTaskUpToDate,
   isHealthy,
   isOnLostNode,
-  isOnSilentNode,
-  isPresent,
+  isUnreachableWithoutFailover,
+  isDesiredOrNotTerminated,
   taskName,
 } from "../core/facts/tasks.ts";
 import type {
@@ -36,7 +36,7 @@ import { desiredReplicas } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { ClusterUsage } from "../core/place/cluster-usage.ts";
-import { meetsConstraint, runsPlatform } from "../core/place/constraint.ts";
+import { meetsConstraint, supportsAnyPlatform } from "../core/place/constraint.ts";
 import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
 import { buildServiceSection } from "../core/routes/service-routes.ts";
 import { isAllowed } from "../auth/roles.ts";
@@ -50,13 +50,13 @@ import type { ApiDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/services.ts";
 import { serviceProblem } from "./service-problem.ts";
 import { compareTasks, taskView } from "./tasks.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   return { ...readHandlers(deps), ...writeHandlers(deps) };
 }
 
-function findService({ backend }: ApiDependencies, ref: string): Service {
+function findSystemdService({ backend }: ApiDependencies, ref: string): Service {
   return resolveService(backend.world().state, ref);
 }
 
@@ -67,7 +67,7 @@ function toView({ backend }: ApiDependencies, service: Service): ServiceView {
 
 /** Checks that the caller may change the service, and returns its id. */
 function authorizeService(deps: ApiDependencies, actor: Actor, action: string, ref: string): string {
-  const service = findService(deps, ref);
+  const service = findSystemdService(deps, ref);
   requireStackAccess(deps, actor, action, service.stack);
   return service.id;
 }
@@ -78,26 +78,26 @@ function readHandlers(deps: ApiDependencies) {
   return {
     "GET /v1/services": ({ query }) => serviceViews(backend.world(), backend.nowMs(), query.stack),
     "GET /v1/services/{ref}": ({ params, actor }) => {
-      const service = findService(deps, params.ref);
+      const service = findSystemdService(deps, params.ref);
       const view = serviceDetailView(backend.world(), backend.nowMs(), service);
       if (isAllowed(actor.scopes, "api:deploy", service.stack)) return view;
       // No secret can have this name, so nobody can make the cluster compute these digests for values of their choice.
-      return redactService(view, (hash) => backend.sealSecret(`hashes of ${service.id}`, Buffer.from(hash)).id);
+      return redactService(view, (hash) => backend.encryptSecret(`hashes of ${service.id}`, Buffer.from(hash)).id);
     },
     "GET /v1/services/{ref}/tasks": ({ params, query }) => {
       const world = backend.world();
-      const tasks = tasksOf(world, findService(deps, params.ref).id).filter(
-        (task) => query.all === true || isPresent(world.state, task),
+      const tasks = tasksOf(world, findSystemdService(deps, params.ref).id).filter(
+        (task) => query.all === true || isDesiredOrNotTerminated(world.state, task),
       );
       return tasks.map((task) => taskView(world, task)).sort(compareTasks);
     },
     "GET /v1/services/{ref}/endpoints": ({ params }) => {
-      const service = findService(deps, params.ref);
+      const service = findSystemdService(deps, params.ref);
       const { state } = backend.world();
       return endpointsView(state, service, tasksOf(backend.world(), service.id));
     },
     "GET /v1/services/{ref}/explain": ({ params }) =>
-      explainView(backend.world(), backend.nowMs(), findService(deps, params.ref)),
+      explainView(backend.world(), backend.nowMs(), findSystemdService(deps, params.ref)),
     "GET /v1/logs": ({ query: { stack, services, ...query }, actor }) =>
       logStream(deps, actor, query, {
         ...optionalField("stack", stack),
@@ -114,7 +114,7 @@ function writeHandlers(deps: ApiDependencies) {
       const ref = authorizeService(deps, actor, "service.scale", params.ref);
       const { state } = deps.backend.world();
       // The planner creates the volumes right after the commit, so this must be looked up before.
-      const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
+      const warnings = keptReplicaDataWarnings(state, specOf(state, findSystemdService(deps, ref)), body.replicas);
       const command = scaleService({ ref, ifMatch, replicas: body.replicas });
       const { result } = await mutate(deps, actor, "service.scale", command);
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
@@ -126,10 +126,10 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
-      const before = specOf(deps.backend.world().state, findService(deps, ref));
+      const before = specOf(deps.backend.world().state, findSystemdService(deps, ref));
       const command = rollbackService({ ref, ifMatch, targetVersion: body.to });
       const { result } = await mutate(deps, actor, "service.rollback", command);
-      const warnings = exchangedVolumeWarnings(before, specOf(deps.backend.world().state, result));
+      const warnings = changedVolumeWarnings(before, specOf(deps.backend.world().state, result));
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
     },
     "POST /v1/services/{ref}/restart": async ({ params, actor, ifMatch }) => {
@@ -147,7 +147,7 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "DELETE /v1/services/{ref}": async ({ params, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.remove", params.ref);
-      const viewBeforeRemoval = toView(deps, findService(deps, ref));
+      const viewBeforeRemoval = toView(deps, findSystemdService(deps, ref));
       await mutate(deps, actor, "service.remove", removeService({ ref, ifMatch }));
       return viewBeforeRemoval;
     },
@@ -165,17 +165,17 @@ export type ServiceSummary = {
   /** All stored tasks, including those that have ended. */
   readonly tasks: readonly Task[];
   /** The tasks that should run and are not being removed from load balancing. */
-  readonly live: readonly Task[];
+  readonly activeTasks: readonly Task[];
   /**
-   * The live tasks that count as the service's replicas. While two versions run side by side, only the tasks of the
+   * The active tasks that count as the service's replicas. While two versions run side by side, only the tasks of the
    * serving version count.
    */
   readonly serving: readonly Task[];
   readonly healthy: readonly Task[];
   /** The number of tasks that the service should have. */
-  readonly desired: number;
-  /** True if the service has no live tasks, and no task is still stopping on a reachable node. */
-  readonly isEmpty: boolean;
+  readonly desiredTaskCount: number;
+  /** True if the service has no active tasks, and no task is still stopping on a reachable node. */
+  readonly hasNoTasksLeft: boolean;
 };
 
 /** Groups all tasks by service id in one pass, for listing many services. */
@@ -183,18 +183,19 @@ export function tasksByService(world: World): ReadonlyMap<string, readonly Task[
   return Map.groupBy(world.state.task.values(), (task) => task.serviceId);
 }
 
-/** Classifies a service's tasks as live, serving and healthy, and computes the desired count. */
+/** Classifies a service's tasks as active, serving and healthy, and computes the desired count. */
 export function summarizeService(world: World, service: Service, tasks: readonly Task[]): ServiceSummary {
   const version = currentVersion(world.state, service);
-  const live = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
-  const serving = live.filter((task) => isServing(world.state, service, version, task));
+  const activeTasks = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
+  const serving = activeTasks.filter((task) => isServing(world.state, service, version, task));
   const healthy = isJobMode(service.mode)
     ? serving
-    : serving.filter((task) => isHealthy(world, task) && !isOnSilentNode(world, task));
-  const isEmpty =
-    live.length === 0 && tasks.every((task) => !isPresent(world.state, task) || isOnLostNode(world, task));
-  const desired = desiredCount(world, service, version, live);
-  return { service, version, tasks, live, serving, healthy, desired, isEmpty };
+    : serving.filter((task) => isHealthy(world, task) && !isUnreachableWithoutFailover(world, task));
+  const hasNoTasksLeft =
+    activeTasks.length === 0 &&
+    tasks.every((task) => !isDesiredOrNotTerminated(world.state, task) || isOnLostNode(world, task));
+  const desiredTaskCount = desiredCount(world, service, version, activeTasks);
+  return { service, version, tasks, activeTasks, serving, healthy, desiredTaskCount, hasNoTasksLeft };
 }
 
 /**
@@ -203,28 +204,32 @@ export function summarizeService(world: World, service: Service, tasks: readonly
  */
 function isServing(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
   const rollout = state.rollout.get(service.id);
-  if (!runsBothVersions(rollout) || rollout.toVersion !== service.version || rollout.force !== service.force)
+  if (
+    !runsBothVersions(rollout) ||
+    rollout.toVersion !== service.version ||
+    rollout.forceUpdateCount !== service.forceUpdateCount
+  )
     return true;
-  return isCurrent(state, service, version, task) === (phaseOf(rollout) === "switched");
+  return isTaskUpToDate(state, service, version, task) === (phaseOf(rollout) === "switched");
 }
 
-function desiredCount(world: World, service: Service, version: ServiceVersion, live: readonly Task[]): number {
+function desiredCount(world: World, service: Service, version: ServiceVersion, activeTasks: readonly Task[]): number {
   switch (service.mode.kind) {
     case "replicated":
       return desiredReplicas(service) ?? 0;
     // A job has no fixed number of running tasks; its runs report its progress.
     case "replicated-job":
     case "global-job":
-      return live.length;
+      return activeTasks.length;
     case "global":
-      return service.stopped === true ? 0 : countGlobalNodes(world, version, live);
+      return service.stopped === true ? 0 : countGlobalNodes(world, version, activeTasks);
   }
 }
 
 /** Counts the nodes that should run a task of a global service: those that match its placement and are available. */
-function countGlobalNodes(world: World, version: ServiceVersion, live: readonly Task[]): number {
+function countGlobalNodes(world: World, version: ServiceVersion, activeTasks: readonly Task[]): number {
   const { placement } = version.spec.template;
-  const nodesWithTask = new Set(live.map((task) => task.onlyNode ?? task.nodeId));
+  const nodesWithTask = new Set(activeTasks.map((task) => task.boundNodeId ?? task.nodeId));
   let count = 0;
   for (const node of world.state.node.values()) {
     const status = world.state.nodeStatus.get(node.id);
@@ -238,7 +243,7 @@ function countGlobalNodes(world: World, version: ServiceVersion, live: readonly 
       continue;
     if (
       !placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)) ||
-      !runsPlatform(placement.platforms, status)
+      !supportsAnyPlatform(placement.platforms, status)
     )
       continue;
     const acceptsTasks =
@@ -259,7 +264,7 @@ export function serviceView(
   usage = lazyUsage(world),
 ): ServiceView {
   const { state } = world;
-  const { service, version, live, serving, healthy, desired } = summary;
+  const { service, version, activeTasks, serving, healthy, desiredTaskCount } = summary;
   const rollout = state.rollout.get(service.id);
   const status = updateStatusOf(rollout);
   const updateStatus: UpdateStatusView | undefined =
@@ -267,8 +272,11 @@ export function serviceView(
       ? undefined
       : {
           state: status.state,
-          startedAt: iso(status.startedAtMs),
-          ...optionalField("completedAt", status.completedAtMs === undefined ? undefined : iso(status.completedAtMs)),
+          startedAt: toIsoTime(status.startedAtMs),
+          ...optionalField(
+            "completedAt",
+            status.completedAtMs === undefined ? undefined : toIsoTime(status.completedAtMs),
+          ),
           message: status.message,
         };
   const problem = serviceProblem(world, nowMs, summary, usage);
@@ -284,7 +292,7 @@ export function serviceView(
     mode: service.mode,
     version: service.version,
     ...optionalField("previousVersion", service.previousVersion),
-    desired,
+    desired: desiredTaskCount,
     running: serving.filter((task) => state.taskStatus.get(task.id)?.state === "running").length,
     healthy: healthy.length,
     ...optionalField("address", service.address),
@@ -295,11 +303,11 @@ export function serviceView(
     ...optionalField("rolloutState", rollout?.state),
     ...(service.idleReplicas === undefined ? {} : { asleep: true as const }),
     ...optionalField("stopped", service.stopped),
-    waiting: uniqueByFrequency(live.flatMap((task) => (task.waitReason === undefined ? [] : [task.waitReason]))),
+    waiting: uniqueByFrequency(activeTasks.flatMap((task) => (task.waitReason === undefined ? [] : [task.waitReason]))),
     ...optionalField("problem", problem),
     ...(service.maintenance === true ? { maintenance: true as const } : {}),
-    createdAt: iso(service.createdAtMs),
-    updatedAt: iso(service.updatedAtMs),
+    createdAt: toIsoTime(service.createdAtMs),
+    updatedAt: toIsoTime(service.updatedAtMs),
   };
 }
 
@@ -326,7 +334,7 @@ function serviceDetailView(world: World, nowMs: number, service: Service): Servi
     spec: specOf(world.state, service),
     versions: versionsOf(world.state, service.id).map(versionView),
     tasks: tasks
-      .filter((task) => isPresent(world.state, task))
+      .filter((task) => isDesiredOrNotTerminated(world.state, task))
       .map((task) => taskView(world, task))
       .sort(compareTasks),
   };
@@ -334,15 +342,15 @@ function serviceDetailView(world: World, nowMs: number, service: Service): Servi
 
 function versionView(version: ServiceVersion): ServiceVersionView {
   const { hash, templateHash, stable, spec } = version;
-  return { version: version.version, hash, templateHash, stable, createdAt: iso(version.createdAtMs), spec };
+  return { version: version.version, hash, templateHash, stable, createdAt: toIsoTime(version.createdAtMs), spec };
 }
 
-/** Returns all services, sorted by name. The temporary jobs of `davit run` (`oneOffOf`) are left out. */
+/** Returns all services, sorted by name. The temporary jobs of `davit run` (`oneOffSourceId`) are left out. */
 export function serviceViews(world: World, nowMs: number, stack?: string): readonly ServiceView[] {
   const usage = lazyUsage(world);
   const tasks = tasksByService(world);
   return [...world.state.service.values()]
-    .filter((service) => service.oneOffOf === undefined && (stack === undefined || service.stack === stack))
+    .filter((service) => service.oneOffSourceId === undefined && (stack === undefined || service.stack === stack))
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map((service) => serviceView(world, nowMs, summarizeService(world, service, tasks.get(service.id) ?? []), usage));
 }

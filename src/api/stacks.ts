@@ -7,7 +7,7 @@ import { deployPartOfStack, deployStack, removeStack } from "../core/commands/st
 import { ifStackUnchanged, stackIndex } from "../core/commands/if-match.ts";
 import { rollbackStack } from "../core/commands/stacks/rollback-stack.ts";
 import { type Lifetime, previewExpiries, withLifetime } from "../core/commands/stacks/previews.ts";
-import { isPresent } from "../core/facts/tasks.ts";
+import { isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { RolloutState } from "../core/model/rollout.ts";
 import type { ServiceView } from "../contract/services.ts";
@@ -16,16 +16,16 @@ import { type Handlers, mutate, requireStackAccess } from "./bind.ts";
 import type * as contract from "../contract/stacks.ts";
 import type { Actor } from "./context.ts";
 import { withImageDigests } from "./image-digests.ts";
-import { sealSecrets } from "./secrets.ts";
+import { encryptSecrets } from "./secrets.ts";
 import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
   // The stack's index is its ETag: a number that changes whenever one of its services, networks or volumes changes.
-  const currentIndexOf = (name: string): number | undefined =>
+  const currentEtagOf = (name: string): number | undefined =>
     backend.dryRun((state, { hash }) => unchanged(stackIndex(state, name, hash)))?.index;
 
   return {
@@ -40,16 +40,16 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
         });
       const ids = new Set(services.map((service) => service.id));
       const tasks = [...world.state.task.values()].filter(
-        (task) => ids.has(task.serviceId) && isPresent(world.state, task),
+        (task) => ids.has(task.serviceId) && isDesiredOrNotTerminated(world.state, task),
       );
       return {
         stack: stackView(name, services, previewExpiries(world.state).get(name)),
         services,
         tasks: tasks.map((task) => taskView(world, task)).sort(compareTasks),
-        index: currentIndexOf(name) ?? 0,
+        index: currentEtagOf(name) ?? 0,
       };
     },
-    "PUT /v1/stacks/{name}": deployHandler(deps, currentIndexOf),
+    "PUT /v1/stacks/{name}": deployHandler(deps, currentEtagOf),
     "POST /v1/stacks/{name}/rollback": ({ params, query, actor, ifMatch }) =>
       rollBack(deps, actor, params.name, { ifMatch, dryRun: query.dryRun === true }),
     "DELETE /v1/stacks/{name}": async ({ params: { name }, query, actor, ifMatch }) => {
@@ -65,7 +65,7 @@ export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> 
 
 function deployHandler(
   deps: ApiDependencies,
-  currentIndexOf: (name: string) => number | undefined,
+  currentEtagOf: (name: string) => number | undefined,
 ): Handlers<typeof contract>["PUT /v1/stacks/{name}"] {
   const { backend } = deps;
   return async ({ params, query, body, actor, ifMatch }) => {
@@ -76,21 +76,21 @@ function deployHandler(
     const { secrets = [], source, ...spec } = body;
     const deploy = (query.partial === true ? deployPartOfStack : deployStack)(
       spec,
-      sealSecrets(backend, `deploy ${name}`, secrets),
+      encryptSecrets(backend, `deploy ${name}`, secrets),
     );
-    const deployment = ifStackUnchanged(
+    const guardedDeploy = ifStackUnchanged(
       name,
       ifMatch,
       withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) => deploy(state, { ...context, source })),
     );
-    const { command, warnings } = await withImageDigests(backend, deployment, query.pull);
+    const { command, warnings } = await withImageDigests(backend, guardedDeploy, query.pull);
     if (query.dryRun === true) {
       const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
       return {
         ...planned,
         warnings: [...planned.warnings, ...warnings],
         ...expiryField(expiresAtMs),
-        ...optionalField("index", currentIndexOf(name)),
+        ...optionalField("index", currentEtagOf(name)),
         revision: backend.revision(),
         dryRun: true,
       };
@@ -116,7 +116,7 @@ async function rollBack(
 }
 
 function expiryField(expiresAtMs: number | undefined): Pick<StackView, "expiresAt"> {
-  return expiresAtMs === undefined ? {} : { expiresAt: iso(expiresAtMs) };
+  return expiresAtMs === undefined ? {} : { expiresAt: toIsoTime(expiresAtMs) };
 }
 
 function lifetimeOf(expiresIn: string | undefined): Lifetime {
@@ -131,7 +131,7 @@ function stackViews(services: readonly ServiceView[], expiries: ReadonlyMap<stri
   );
   return [...stacks]
     .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([name, members]) => stackView(name, members, expiries.get(name)));
+    .map(([name, stackServices]) => stackView(name, stackServices, expiries.get(name)));
 }
 
 /**

@@ -15,11 +15,11 @@ export interface StandbyBackend {
   /** Ends the pair, then deletes the data on the node if it answers. */
   remove(node: Node, report: (progress: JoinProgress) => void): Promise<void>;
   /** Throws unless the standby could take over now. */
-  checkSwitch(): void;
+  checkSwitchover(): void;
   /** Hands over to the standby a moment later, so that the caller can still answer its request. */
-  switchSoon(): void;
+  scheduleSwitchover(): void;
   /** Sends layers to the standby ahead of the commit that names them, which would otherwise wait. Never rejects. */
   copyLayers(blobs: readonly ImageBlob[]): Promise<void>;
   /** Throws `in_use` if the node has the primary or the standby. */
-  refuseRemovalOfMember(node: Node): void;
+  throwIfPairMember(node: Node): void;
 }

@@ -3,7 +3,7 @@
 import type * as contract from "../contract/standby.ts";
 import { type Handlers, writeAuditEntry } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { findNode, progressStream, toView } from "./nodes.ts";
+import { findNode, progressStream, toNodeView } from "./nodes.ts";
 
 export function standbyHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -16,14 +16,14 @@ export function standbyHandlers(deps: ApiDependencies): Handlers<typeof contract
       return progressStream(deps, actor, async (report) => {
         await backend.standby.add(node, witness, report);
         await writeAuditEntry(deps, actor, "standby.add", node.name, "installed a standby, which has all keys");
-        return { node: toView(deps, node) };
+        return { node: toNodeView(deps, node) };
       });
     },
     "POST /v1/standby/switch": async ({ actor }) => {
-      backend.standby.checkSwitch();
+      backend.standby.checkSwitchover();
       const view = backend.standby.view();
       await writeAuditEntry(deps, actor, "standby.switch", view.standby ?? "", "asked the standby to take over");
-      backend.standby.switchSoon();
+      backend.standby.scheduleSwitchover();
       return view;
     },
     "DELETE /v1/standby/{ref}": ({ params, actor }) => {
@@ -31,7 +31,7 @@ export function standbyHandlers(deps: ApiDependencies): Handlers<typeof contract
       return progressStream(deps, actor, async (report) => {
         await backend.standby.remove(node, report);
         await writeAuditEntry(deps, actor, "standby.remove", node.name, "removed the standby");
-        return { node: toView(deps, node) };
+        return { node: toNodeView(deps, node) };
       });
     },
   };

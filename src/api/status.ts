@@ -3,9 +3,9 @@
 
 import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
-import { dismissRestore } from "../core/commands/restore.ts";
+import { dismissRestoreWarnings } from "../core/commands/restore.ts";
 import { currentVersion } from "../core/commands/versions.ts";
-import { hasFailed, isPresent } from "../core/facts/tasks.ts";
+import { hasFailed, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import type { Service, Task } from "../core/model/records.ts";
 import { type State, versionKey } from "../core/model/world.ts";
 import { causingNodeOf } from "../core/problems/causing-node.ts";
@@ -13,7 +13,7 @@ import { type ClusterViews, findProblems } from "../core/problems/find-problems.
 import { groupMissing } from "../core/problems/restore.ts";
 import { type Handlers, mutate } from "./bind.ts";
 import type { Actor } from "./context.ts";
-import { taskDataHint } from "./data-hint.ts";
+import { taskUnavailableVolumeHint } from "./data-hint.ts";
 import { certificateViews } from "./certificate-views.ts";
 import { jobViews } from "./jobs.ts";
 import { nodeViews } from "./nodes.ts";
@@ -28,12 +28,12 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
   return {
     "GET /v1/status": ({ actor }) => {
       const views = clusterViews(deps);
-      const stack = stackLimitOf(deps, actor);
-      const problems = findProblems(views, deps.backend.nowMs()).filter((problem) => isVisible(problem, stack));
+      const stack = allowedStackOf(deps, actor);
+      const problems = findProblems(views, deps.backend.nowMs()).filter((problem) => isProblemVisible(problem, stack));
       return stack === undefined ? { problems, controllers: views.controllers } : { stack, problems, controllers: [] };
     },
     "DELETE /v1/restore-warnings": async ({ actor }) => {
-      const { result } = await mutate(deps, actor, "restore.dismiss", dismissRestore());
+      const { result } = await mutate(deps, actor, "restore.dismiss", dismissRestoreWarnings());
       return { unresolved: groupMissing(result).map(({ title }) => title) };
     },
   };
@@ -43,13 +43,13 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
   const world = deps.backend.world();
   // `pause` is set while the coordinator has paused all changes, because too few nodes accept it.
   const coordinatorPauses = new Map(
-    [...world.state.node.values()].map(({ id }) => [String(id), deps.backend.nodeContact(id).pause]),
+    [...world.state.node.values()].map(({ id }) => [String(id), deps.backend.nodeSessionStatus(id).pause]),
   );
   return {
     nodes: nodeViews(deps),
     services: serviceViews(world, deps.backend.nowMs()),
     tasks: [...world.state.task.values()]
-      .filter((task) => isPresent(world.state, task))
+      .filter((task) => isDesiredOrNotTerminated(world.state, task))
       .map((task) => taskView(world, task)),
     rejectedTasks: [...world.state.task.values()]
       .filter(({ id }) => world.state.taskStatus.get(id)?.state === "rejected")
@@ -63,11 +63,11 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
     })),
     channels: deps.backend.notifications.channels(),
     controllers: deps.backend.controllers(),
-    storage: deps.backend.storage(),
+    storage: deps.backend.storageStatus(),
     standby: deps.backend.standby?.view(),
     cluster: world.state.cluster.values().next().value,
     tokens: [...world.state.userToken.values()],
-    causingNodeOf: (problem) => causingNodeOf(world, problem),
+    rootCauseNodeOf: (problem) => causingNodeOf(world, problem),
     coordinatorVersion: packageJson.version,
     isFailoverSuspended: world.failoverSuspended,
     coordinatorPauseOf: (nodeId) => coordinatorPauses.get(nodeId),
@@ -79,8 +79,8 @@ export function clusterViews(deps: ViewDependencies): ClusterViews {
       failedTaskId: failedTaskOfRollback(world.state, service)?.id,
     })),
     runs: [...world.state.run.values()],
-    ageMsOf: (time) => deps.backend.nowMs() - Date.parse(time),
-    dataHintOf: (taskId) => taskDataHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
+    ageMsOf: (isoTime) => deps.backend.nowMs() - Date.parse(isoTime),
+    volumeWaitHintOf: (taskId) => taskUnavailableVolumeHint(world, deps.backend.nowMs(), world.state.task.get(taskId)),
   };
 }
 
@@ -95,10 +95,10 @@ function failedTaskOfRollback(state: State, { id, isAutoRollback, previousVersio
 }
 
 /** The stack that the caller's token is limited to, if any. */
-export function stackLimitOf({ backend }: ApiDependencies, actor: Actor): string | undefined {
+export function allowedStackOf({ backend }: ApiDependencies, actor: Actor): string | undefined {
   return backend.world().state.userToken.get(actor.id)?.stack;
 }
 
-export function isVisible({ subject }: contract.ClusterProblem, stackLimit: string | undefined): boolean {
+export function isProblemVisible({ subject }: contract.ClusterProblem, stackLimit: string | undefined): boolean {
   return stackLimit === undefined || matchesStack(stackLimit, subject.stack);
 }

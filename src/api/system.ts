@@ -2,7 +2,7 @@
 // stream that CLI commands wait on.
 
 import packageJson from "../../package.json" with { type: "json" };
-import { durationMs } from "../core/model/duration.ts";
+import { parseDurationMs } from "../core/model/duration.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { AuditEntry, DavitEvent } from "../core/model/records.ts";
 import type { AuditView, EventView, ProgressView } from "../contract/system.ts";
@@ -15,7 +15,7 @@ import type { ApiDependencies } from "./dependencies.ts";
 import { progressView } from "./progress.ts";
 import { RoutePropagation } from "./route-propagation.ts";
 import type * as contract from "../contract/system.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 /** Number of past events that are read at once while a client catches up. */
 const EVENT_PAGE_SIZE = 500;
@@ -61,17 +61,17 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/backup": ({ actor }) => sendBackup(deps, actor),
     "GET /v1/recovery": async ({ actor }) => {
       await writeAuditEntry(deps, actor, "getRecovery", "cluster", "read the recovery key");
-      return backend.recovery();
+      return backend.recoveryInfo();
     },
     "GET /v1/events": async ({ query, actor, c }) => {
-      validateStart(query);
+      rejectSinceWithLast(query);
       const lastEventId = Number(c.req.header("last-event-id") ?? Number.NaN);
       const sinceMs = typeof query.since === "string" ? parseStartTime(query.since, backend.nowMs()) : undefined;
       const sinceSeq = typeof query.since === "number" ? query.since : undefined;
       const requestedSince = Number.isSafeInteger(lastEventId) ? lastEventId : sinceSeq;
       const past = query.past ?? false;
       // Read one event, only to learn the oldest and newest sequence numbers in the log.
-      const page =
+      const logBounds =
         requestedSince === undefined && sinceMs === undefined && !past && query.last === undefined
           ? undefined
           : await backend.events(requestedSince ?? 0, 1);
@@ -79,12 +79,18 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
       // neither, `since` stays undefined, and only new events are sent.
       const since =
         requestedSince ??
-        (page === undefined ? undefined : Math.max(0, page.oldestSeq - 1, page.newestSeq - (query.last ?? Infinity)));
-      if (since !== undefined && page !== undefined && (since + 1 < page.oldestSeq || since > page.newestSeq)) {
+        (logBounds === undefined
+          ? undefined
+          : Math.max(0, logBounds.oldestSeq - 1, logBounds.newestSeq - (query.last ?? Infinity)));
+      if (
+        since !== undefined &&
+        logBounds !== undefined &&
+        (since + 1 < logBounds.oldestSeq || since > logBounds.newestSeq)
+      ) {
         return problemResponse(
           new DavitError(
             "out_of_sequence",
-            `events after ${since} are not available: the log has ${page.oldestSeq} to ${page.newestSeq}`,
+            `events after ${since} are not available: the log has ${logBounds.oldestSeq} to ${logBounds.newestSeq}`,
             { hint: "read the current state, then follow new events" },
           ),
           410,
@@ -95,7 +101,7 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
     },
     "GET /v1/progress": ({ query, actor }) => {
       const ids = [...new Set(typeof query.service === "string" ? [query.service] : query.service)];
-      return eventStream(deps, actor, (sink) => sendProgress(deps, sink, ids, query.waitMonitor ?? false));
+      return eventStream(deps, actor, (sink) => sendAppliedVersions(deps, sink, ids, query.waitMonitor ?? false));
     },
   };
 }
@@ -104,7 +110,7 @@ type StartQuery = { readonly since?: number; readonly last?: number };
 
 /** Converts a time with a zone, or a duration before now, to wall-clock milliseconds. Throws `invalid_input`. */
 function parseStartTime(text: string, nowMs: number): number {
-  const agoMs = durationMs(text);
+  const agoMs = parseDurationMs(text);
   const atMs = agoMs === undefined ? Date.parse(ISO_TIME_PATTERN.test(text) ? text : "") : nowMs - agoMs;
   if (!Number.isNaN(atMs)) return atMs;
   throw new DavitError("invalid_input", `invalid request: 'since' is not an event number, a time or a duration`, {
@@ -112,7 +118,7 @@ function parseStartTime(text: string, nowMs: number): number {
   });
 }
 
-function validateStart({ since, last }: { readonly since?: number | string; readonly last?: number }): void {
+function rejectSinceWithLast({ since, last }: { readonly since?: number | string; readonly last?: number }): void {
   if (since === undefined || last === undefined) return;
   throw new DavitError("invalid_input", "invalid request: 'since' and 'last' cannot be used together", {
     hint: "leave out one of them",
@@ -123,7 +129,7 @@ async function readAudit(
   { backend }: ApiDependencies,
   query: StartQuery & { readonly limit?: number },
 ): Promise<readonly AuditEntry[]> {
-  validateStart(query);
+  rejectSinceWithLast(query);
   const limit = Math.min(query.limit ?? MAX_AUDIT_ENTRIES, MAX_AUDIT_ENTRIES);
   if (query.last === undefined) return await backend.audit(query.since ?? 0, limit);
   // Audit sequence numbers have gaps, so we cannot calculate the number at which the newest `query.last` entries begin.
@@ -197,7 +203,7 @@ async function sendEvents(
 }
 
 /** Sends the progress of the services after each change, and polls in between. Ends when every service is done. */
-async function sendProgress(
+async function sendAppliedVersions(
   { backend }: ApiDependencies,
   sink: EventSink,
   ids: readonly string[],
@@ -210,10 +216,10 @@ async function sendProgress(
     const nowMs = backend.nowMs();
     const [world, revision] = [backend.world(), backend.revision()];
     // `propagation` then adjusts the views of services whose new routes have not reached all nodes yet.
-    const viewsBeforeRoutes = ids.map((id) =>
+    const unadjustedViews = ids.map((id) =>
       applyGracePeriod(progressView(world, id, waitMonitor), unschedulableSince, nowMs),
     );
-    const views = propagation.apply({ world, revision, nowMs }, viewsBeforeRoutes);
+    const views = propagation.apply({ world, revision, nowMs }, unadjustedViews);
     const text = JSON.stringify(views);
     if (text !== lastSentJson) sink.send("progress", views);
     lastSentJson = text;
@@ -286,9 +292,13 @@ function sleep(delayMs: number): Promise<void> {
 }
 
 function eventView({ atMs, ...event }: DavitEvent): EventView {
-  return { ...event, at: iso(atMs) };
+  return { ...event, at: toIsoTime(atMs) };
 }
 
 function auditView({ atMs, firstAtMs, ...entry }: AuditEntry): AuditView {
-  return { ...entry, at: iso(atMs), ...optionalField("firstAt", firstAtMs === undefined ? undefined : iso(firstAtMs)) };
+  return {
+    ...entry,
+    at: toIsoTime(atMs),
+    ...optionalField("firstAt", firstAtMs === undefined ? undefined : toIsoTime(firstAtMs)),
+  };
 }

@@ -3,7 +3,7 @@
 // that `davit run` starts.
 
 import type * as contract from "../contract/task-streams.ts";
-import { createOneOff, createOneOffFrom } from "../core/commands/one-off.ts";
+import { createOneOff, createOneOffFromTemplate } from "../core/commands/one-off.ts";
 import { resolveService, resolveTask } from "../core/commands/resolve.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { HostStreamExit } from "../core/protocol/agent-api.ts";
@@ -14,7 +14,7 @@ import type { ApiDependencies } from "./dependencies.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
 import { OneOffTemplates } from "./one-off-templates.ts";
 import { openOneOff } from "./one-off.ts";
-import { sealSecrets } from "./secrets.ts";
+import { encryptSecrets } from "./secrets.ts";
 import { taskView } from "./tasks.ts";
 import { optionalField } from "./view-helpers.ts";
 
@@ -66,8 +66,8 @@ function oneOffHandlers(deps: ApiDependencies) {
         );
       requireStackAccess(deps, actor, "service.run", name);
       const { secrets = [], source: _source, ...stack } = body;
-      const template = { stack, secrets: sealSecrets(backend, `run a container of ${name}`, secrets) };
-      backend.dryRun(createOneOffFrom(template, { env: {}, tty: false }));
+      const template = { stack, secrets: encryptSecrets(backend, `run a container of ${name}`, secrets) };
+      backend.dryRun(createOneOffFromTemplate(template, { env: {}, tty: false }));
       return { id: templates.add(actor, template) };
     },
     "GET /v1/services/{ref}/run": async ({ params: { ref }, query, actor, c }) => {
@@ -85,7 +85,7 @@ function oneOffHandlers(deps: ApiDependencies) {
         env: parseEnv(query.env ?? "{}"),
         tty: query.tty ?? false,
       };
-      const create = template === undefined ? createOneOff(name, options) : createOneOffFrom(template, options);
+      const create = template === undefined ? createOneOff(name, options) : createOneOffFromTemplate(template, options);
       return await bridgeExec({ deps, actor, c, node: undefined }, () =>
         openOneOff(deps, actor, name, create, { cols, rows }),
       );

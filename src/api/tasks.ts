@@ -1,11 +1,18 @@
 // Handles the API endpoints for tasks and builds their views. A task's view combines its assignment with the status
 // that its agent reported.
 
-import { nodesWithoutOneOffs } from "../core/commands/one-off.ts";
+import { nodesWithoutOneOffSupport } from "../core/commands/one-off.ts";
 import { rebalance } from "../core/commands/rebalance.ts";
 import { findByNameOrId, resolveService, resolveTask } from "../core/commands/resolve.ts";
-import { engineCondition, isLost, nodesBehind } from "../core/facts/nodes.ts";
-import { failureCauseOf, hasTerminated, isOnSilentNode, isPresent, shownState, taskName } from "../core/facts/tasks.ts";
+import { engineDownCondition, isLost, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
+import {
+  failureCauseOf,
+  hasTerminated,
+  isUnreachableWithoutFailover,
+  isDesiredOrNotTerminated,
+  displayStateOf,
+  taskName,
+} from "../core/facts/tasks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Node, Task, TaskState, TaskStatus } from "../core/model/records.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -13,10 +20,10 @@ import { versionKey, type World } from "../core/model/world.ts";
 import type { TaskExecOptions } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "./bind.ts";
 import { bridgeExec, parseArgv, parseEnv, requireWebSocket } from "./exec-bridge.ts";
-import { isHistoryQuery, logStream, orNotFound } from "./logs/log-stream.ts";
+import { isHistoryQuery, logStream, lookUpOrFallback } from "./logs/log-stream.ts";
 import type * as contract from "../contract/tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
-import { iso, optionalField } from "./view-helpers.ts";
+import { toIsoTime, optionalField } from "./view-helpers.ts";
 import { programOf } from "../core/model/program-name.ts";
 
 function describeExec(argv: readonly string[], node = "no node"): string {
@@ -39,17 +46,17 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
             (nodeId === undefined || task.nodeId === nodeId) &&
             (serviceId === undefined || task.serviceId === serviceId),
         )
-        .filter((task) => query.all === true || isPresent(state, task))
+        .filter((task) => query.all === true || isDesiredOrNotTerminated(state, task))
         .map((task) => taskView(world, task))
         .filter((view) => query.stack === undefined || view.stack === query.stack)
         .sort(compareTasks);
     },
     "GET /v1/tasks/{ref}": ({ params }) => taskView(backend.world(), findTask(params.ref)),
     "GET /v1/tasks/{ref}/logs": ({ params: { ref }, query, actor }) => {
-      const { value: id, notFound } = orNotFound<string>(() => findTask(ref).id, ref);
-      // A name such as web.1 passes from task to task. A search of the history includes all of them.
+      const { value: id, notFoundError } = lookUpOrFallback<string>(() => findTask(ref).id, ref);
+      // Successive tasks share a name such as web.1. A search of the log history includes all of them.
       const taskRef = isHistoryQuery(query) && query.attempt === undefined ? ref : id;
-      return logStream(deps, actor, query, { taskRef, ...optionalField("notFound", notFound) });
+      return logStream(deps, actor, query, { taskRef, ...optionalField("notFound", notFoundError) });
     },
     "GET /v1/tasks/{ref}/exec": async ({ params, query, actor, c }) => {
       const task = findTask(params.ref);
@@ -66,7 +73,7 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
         ...(env === undefined ? {} : { env: parseEnv(env) }),
       };
       // An agent that is too old for one-off containers also cannot set variables for a command.
-      if (env !== undefined && nodesWithoutOneOffs(backend.world().state).some(({ id }) => id === task.nodeId))
+      if (env !== undefined && nodesWithoutOneOffSupport(backend.world().state).some(({ id }) => id === task.nodeId))
         throw new DavitError("not_supported", `the agent of ${view.node} is too old to set variables for a command`, {
           hint: "run davit upgrade, or prefix the command with 'env NAME=value'",
         });
@@ -84,16 +91,13 @@ export function taskHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   };
 }
 
-/**
- * Builds the view of one task. If the task's node is lost, `unseenSince` is when the node was last seen. `probeAnswer`
- * is the last health check response. `generic` has the IDs of the task's reserved resources, such as GPUs.
- */
+/** Builds the view of one task. */
 export function taskView(world: World, task: Task): TaskView {
   const { state } = world;
   const service = state.service.get(task.serviceId);
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
   const status = state.taskStatus.get(task.id);
-  const nodeId = task.nodeId ?? task.onlyNode;
+  const nodeId = task.nodeId ?? task.boundNodeId;
   const lastSeenAtMs = task.nodeId === undefined ? undefined : state.nodeStatus.get(task.nodeId)?.lastSeenAtMs;
   return {
     id: task.id,
@@ -107,18 +111,20 @@ export function taskView(world: World, task: Task): TaskView {
     image: spec?.template.container.image ?? "",
     desired: task.desired,
     desiredReason: task.desiredReason,
-    state: stateOf(task, status),
-    stateAt: iso(status?.stateAtMs ?? task.assignedAtMs ?? task.createdAtMs),
+    state: taskStateOf(task, status),
+    stateAt: toIsoTime(status?.stateAtMs ?? task.assignedAtMs ?? task.createdAtMs),
     attempt: status?.attempt ?? 0,
     reason: reasonFor(world, task, status),
     ...optionalField("failureCause", failureCauseOf(status)),
     ...optionalField("lastFailure", lastFailureOf(status)),
     ...(task.desired === "running" && task.deregistration !== undefined ? { isDeregistering: true as const } : {}),
-    ...(isOnSilentNode(world, task) ? { nodeSilent: true as const } : optionalField("healthy", healthOf(status))),
+    ...(isUnreachableWithoutFailover(world, task)
+      ? { nodeSilent: true as const }
+      : optionalField("healthy", healthOf(status))),
     ...optionalField("exitCode", status?.exitCode),
     ...optionalField("nodeId", nodeId),
     ...optionalField("node", nodeId === undefined ? undefined : state.node.get(nodeId)?.name),
-    ...optionalField("unseenSince", lastSeenAtMs === undefined ? undefined : iso(lastSeenAtMs)),
+    ...optionalField("unseenSince", lastSeenAtMs === undefined ? undefined : toIsoTime(lastSeenAtMs)),
     ...optionalField("address", task.address),
     hostPorts: task.hostPorts,
     ...optionalField("generic", task.generic),
@@ -127,7 +133,7 @@ export function taskView(world: World, task: Task): TaskView {
     ...optionalField("containerId", status?.containerId),
     ...optionalField("lastOutput", status?.lastOutput),
     ...optionalField("probeAnswer", status?.probeAnswer),
-    createdAt: iso(task.createdAtMs),
+    createdAt: toIsoTime(task.createdAtMs),
   };
 }
 
@@ -136,14 +142,14 @@ function lastFailureOf(status: TaskStatus | undefined): TaskView["lastFailure"] 
   return reason === "" ? undefined : { reason, ...optionalField("lastOutput", lastOutput) };
 }
 
-/** `status.outage` is a failure that the agent detected while Docker was not responding. */
+/** A health check that failed while Docker was not responding also makes the task unhealthy. */
 function healthOf(status: TaskStatus | undefined): boolean | undefined {
   return status?.state === "running" && status.outage === "unhealthy" ? false : status?.healthy;
 }
 
 /** Until its agent reports a status, a task is pending or assigned. */
-function stateOf(task: Task, status: TaskStatus | undefined): TaskState {
-  if (status !== undefined) return shownState(task, status);
+function taskStateOf(task: Task, status: TaskStatus | undefined): TaskState {
+  if (status !== undefined) return displayStateOf(task, status);
   return task.nodeId === undefined ? "pending" : "assigned";
 }
 
@@ -158,15 +164,15 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
     if (node === undefined) return "its node was removed";
     return node.confirmedDeadAtMs === undefined ? `${node.name} is lost` : `${node.name} is confirmed dead`;
   }
-  if (isOnSilentNode(world, task))
+  if (isUnreachableWithoutFailover(world, task))
     return `${world.state.node.get(task.nodeId ?? "")?.name} is silent, and failover is suspended`;
   if (task.desired === "running" && task.deregistration !== undefined) {
-    const laggingNodes = nodesBehind(world, task.deregistration.routesGeneration);
+    const laggingNodes = nodesWithOutdatedRoutes(world, task.deregistration.routesGeneration);
     if (laggingNodes.length > 0)
       return `stops once it is removed from load balancing on ${laggingNodes.map((node) => describeLaggingNode(world, node)).join(", ")}`;
   }
   const reason = status?.reason ?? "";
-  const engineProblem = hasTerminated(status) ? undefined : engineCondition(world.state, task.nodeId);
+  const engineProblem = hasTerminated(status) ? undefined : engineDownCondition(world.state, task.nodeId);
   if (engineProblem === undefined) return reason;
   const engineReason = `${engineProblem.reason} on ${world.state.node.get(task.nodeId ?? "")?.name}`;
   return reason === "" ? engineReason : `${engineReason}; ${reason}`;

@@ -10,9 +10,9 @@ export type NodeReading = { readonly node: Node; readonly reading: UsageReading 
 
 export interface UsageBackend {
   /** Returns the average usage of the last few seconds. Takes a second if there was no recent call. */
-  readonly current: () => Promise<UsageView>;
+  readonly currentUsage: () => Promise<UsageView>;
   /** Returns the raw counters, for clients that calculate rates themselves. */
-  readonly readings: () => Promise<readonly NodeReading[]>;
-  /** Returns the usage history. `key` is the ID of a node or service, or WHOLE_CLUSTER. */
+  readonly rawCounters: () => Promise<readonly NodeReading[]>;
+  /** Returns the usage history. `key` is the ID of a node or service, or CLUSTER_SERIES_KEY. */
   history(key: string, seconds: number): Promise<UsageHistoryView>;
 }

@@ -4,7 +4,7 @@ import type * as contract from "../contract/usage.ts";
 import { findByNameOrId, resolveService } from "../core/commands/resolve.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { State } from "../core/model/world.ts";
-import { WHOLE_CLUSTER } from "../core/usage/history.ts";
+import { CLUSTER_SERIES_KEY } from "../core/usage/history.ts";
 import type { Handlers } from "./bind.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 
@@ -12,14 +12,14 @@ const DEFAULT_HISTORY_SECONDS = 3_600;
 
 export function usageHandlers({ backend }: ApiDependencies): Handlers<typeof contract> {
   return {
-    "GET /v1/usage": () => backend.usage.current(),
+    "GET /v1/usage": () => backend.usage.currentUsage(),
     "GET /v1/usage/history": ({ query: { service, node, seconds = DEFAULT_HISTORY_SECONDS } }) =>
       backend.usage.history(historyKeyOf(backend.world().state, service, node), seconds),
   };
 }
 
 function historyKeyOf(state: State, service: string | undefined, node: string | undefined): string {
-  if (node === undefined) return service === undefined ? WHOLE_CLUSTER : resolveService(state, service).id;
+  if (node === undefined) return service === undefined ? CLUSTER_SERIES_KEY : resolveService(state, service).id;
   if (service === undefined) return findByNameOrId("node", state.node.values(), node).id;
   throw new DavitError("invalid_input", "invalid request: davit keeps no history of a service on one node", {
     hint: "ask for the service or for the node",

@@ -1,7 +1,7 @@
 // Provides helpers for building API views: formatting of timestamps, and optional fields. Pure.
 
 /** Formats a time as ISO 8601 in UTC, with milliseconds. */
-export function iso(atMs: number): string {
+export function toIsoTime(atMs: number): string {
   return new Date(atMs).toISOString();
 }
 

@@ -14,7 +14,7 @@ import { waitForAbort, type EventSink, eventStream } from "./event-stream.ts";
 import { certificateViews } from "./certificate-views.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { rolloutViews } from "./rollouts.ts";
-import { clusterViews, isVisible, stackLimitOf } from "./status.ts";
+import { clusterViews, isProblemVisible, allowedStackOf } from "./status.ts";
 
 /** Changes within this time are sent together. */
 const BATCH_DELAY_MS = 250;
@@ -32,16 +32,16 @@ type Snapshot = { readonly lists: Readonly<Record<ListName, KeyedList>>; readonl
 
 export function watchHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   let feed: WatchFeed | undefined;
-  const follow = async (sink: EventSink, stackLimit: string | undefined): Promise<void> => {
+  const streamUntilAborted = async (sink: EventSink, allowedStack: string | undefined): Promise<void> => {
     const currentFeed = (feed ??= new WatchFeed(deps));
-    currentFeed.add(sink, stackLimit);
+    currentFeed.add(sink, allowedStack);
     await waitForAbort(sink.signal);
     if (currentFeed.remove(sink) === "stopped") feed = undefined;
   };
   return {
     "GET /v1/watch": ({ actor }) => {
-      const stackLimit = stackLimitOf(deps, actor);
-      return eventStream(deps, actor, (sink) => follow(sink, stackLimit), MAX_BUFFERED_BYTES);
+      const allowedStack = allowedStackOf(deps, actor);
+      return eventStream(deps, actor, (sink) => streamUntilAborted(sink, allowedStack), MAX_BUFFERED_BYTES);
     },
   };
 }
@@ -49,7 +49,7 @@ export function watchHandlers(deps: ApiDependencies): Handlers<typeof contract> 
 class WatchFeed {
   readonly #deps: ApiDependencies;
   /** Each watcher, with the stack that its token is limited to. */
-  readonly #sinks = new Map<EventSink, string | undefined>();
+  readonly #allowedStackBySink = new Map<EventSink, string | undefined>();
   readonly #unsubscribe: () => void;
   readonly #changesLoop: Loop;
   readonly #usageLoop: Loop;
@@ -72,17 +72,17 @@ class WatchFeed {
     this.#usageLoop.wake();
   }
 
-  add(sink: EventSink, stackLimit: string | undefined): void {
-    this.#sinks.set(sink, stackLimit);
-    const problems = visibleProblems(this.#snapshot, stackLimit);
+  add(sink: EventSink, allowedStack: string | undefined): void {
+    this.#allowedStackBySink.set(sink, allowedStack);
+    const problems = visibleProblems(this.#snapshot, allowedStack);
     sink.send("state", { revision: this.#revision, ...changesSince(undefined, { ...this.#snapshot.lists, problems }) });
     if (this.#usage !== undefined) sink.send("usage", this.#usage);
   }
 
   /** Removes a watcher. The feed stops when its last watcher is removed. */
   remove(sink: EventSink): "running" | "stopped" {
-    this.#sinks.delete(sink);
-    if (this.#sinks.size > 0) return "running";
+    this.#allowedStackBySink.delete(sink);
+    if (this.#allowedStackBySink.size > 0) return "running";
     this.#unsubscribe();
     this.#changesLoop.stop();
     this.#usageLoop.stop();
@@ -101,10 +101,10 @@ class WatchFeed {
     const sharedChanges = changesSince(before.lists, after.lists);
     this.#snapshot = after;
     this.#revision = this.#deps.backend.revision();
-    for (const [sink, stackLimit] of this.#sinks) {
+    for (const [sink, allowedStack] of this.#allowedStackBySink) {
       const problemChanges = changesSince(
-        { problems: visibleProblems(before, stackLimit) },
-        { problems: visibleProblems(after, stackLimit) },
+        { problems: visibleProblems(before, allowedStack) },
+        { problems: visibleProblems(after, allowedStack) },
       );
       const changes = { ...sharedChanges, ...problemChanges };
       if (Object.keys(changes).length > 0) sink.send("state", { revision: this.#revision, ...changes });
@@ -114,8 +114,8 @@ class WatchFeed {
   async #sendUsage(): Promise<number> {
     // Some fields change without a commit, such as a node's free disk space.
     this.#scheduleUpdate();
-    this.#usage = await this.#deps.backend.usage.current();
-    for (const sink of this.#sinks.keys()) sink.send("usage", this.#usage);
+    this.#usage = await this.#deps.backend.usage.currentUsage();
+    for (const sink of this.#allowedStackBySink.keys()) sink.send("usage", this.#usage);
     return USAGE_INTERVAL_MS;
   }
 }
@@ -136,8 +136,8 @@ function snapshotOf(deps: ApiDependencies): Snapshot {
   };
 }
 
-function visibleProblems({ problems }: Snapshot, stackLimit: string | undefined): KeyedList {
-  const visible = problems.filter((problem) => isVisible(problem, stackLimit));
+function visibleProblems({ problems }: Snapshot, allowedStack: string | undefined): KeyedList {
+  const visible = problems.filter((problem) => isProblemVisible(problem, allowedStack));
   return indexBy("id", visible);
 }
 

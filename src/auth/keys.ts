@@ -1,5 +1,5 @@
 // Creates the Ed25519 key pairs that sign the cluster's tokens, as JWK strings with a key id. The private key leaves
-// this process only in encrypted form (see seal.ts).
+// this process only in encrypted form (see encryption.ts).
 
 import { calculateJwkThumbprint, exportJWK, generateKeyPair, type JWK } from "jose";
 

@@ -20,7 +20,7 @@ export class LoginThrottle {
    * Counts an attempt and returns 0, or returns how long the caller must still wait. Attempts are counted before their
    * result is known, so that parallel requests gain nothing.
    */
-  attempt(key: string, nowMs: number): number {
+  countAttemptOrGetWaitMs(key: string, nowMs: number): number {
     const last = this.#attempts.get(key);
     // A clock that was set back must not lengthen the wait.
     const elapsedMs = last === undefined || nowMs < last.lastAtMs ? Infinity : nowMs - last.lastAtMs;
@@ -35,7 +35,7 @@ export class LoginThrottle {
   }
 
   /** Takes back one attempt. Earlier ones still count, so a valid login between guesses does not reset the wait. */
-  refund(key: string): void {
+  uncountAttempt(key: string): void {
     const last = this.#attempts.get(key);
     if (last !== undefined) this.#attempts.set(key, { ...last, count: last.count - 1 });
   }

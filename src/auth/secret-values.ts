@@ -2,20 +2,20 @@
 // The same name and value always get the same id, but a leaked database does not help to guess the value.
 
 import { createHmac } from "node:crypto";
-import { isVariableText, type SecretValue } from "../core/model/secret.ts";
-import { seal } from "./seal.ts";
+import { isValidEnvValue, type SecretValue } from "../core/model/secret.ts";
+import { encrypt } from "./encryption.ts";
 
 const ID_KEY_LABEL = "davit: ids of secrets";
 
 /** Encrypts the value of the named secret. */
-export type SealSecret = (name: string, bytes: Uint8Array) => SecretValue;
+export type EncryptSecret = (name: string, bytes: Uint8Array) => SecretValue;
 
-export function createSecretSealer(key: Uint8Array): SealSecret {
+export function createSecretEncrypter(key: Uint8Array): EncryptSecret {
   const idKey = createHmac("sha256", key).update(ID_KEY_LABEL).digest();
   return (name, bytes) => ({
     // Names cannot contain NUL, so no other pair of name and value gives the same HMAC input.
     id: createHmac("sha256", idKey).update(`${name}\0`).update(bytes).digest("hex"),
-    sealed: seal(key, Buffer.from(bytes).toString("base64")),
-    isText: isVariableText(bytes),
+    sealed: encrypt(key, Buffer.from(bytes).toString("base64")),
+    isText: isValidEnvValue(bytes),
   });
 }

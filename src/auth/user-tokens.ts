@@ -29,7 +29,7 @@ export type UserTokenCheckContext = {
   readonly verifier: Verifier;
   readonly issuer: string;
   readonly nowMs: number;
-  readonly find: (id: string) => UserToken | undefined;
+  readonly findRecord: (id: string) => UserToken | undefined;
 };
 
 /**
@@ -40,9 +40,9 @@ export class UserTokenCache {
   readonly #claimsByToken = new Map<string, Claims>();
 
   /** Returns the token's record. Throws `unauthenticated` with the same message for every cause. */
-  async check(token: string, { verifier, issuer, nowMs, find }: UserTokenCheckContext): Promise<UserToken> {
+  async check(token: string, { verifier, issuer, nowMs, findRecord }: UserTokenCheckContext): Promise<UserToken> {
     const claims = this.#claimsByToken.get(token) ?? (await verifier.verify(token).catch(() => undefined));
-    const record = claims?.jti === undefined ? undefined : find(claims.jti);
+    const record = claims?.jti === undefined ? undefined : findRecord(claims.jti);
     if (claims === undefined || record === undefined || !isValid(claims, record, issuer, nowMs)) {
       this.#claimsByToken.delete(token);
       throw invalidTokenError();

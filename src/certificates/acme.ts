@@ -10,7 +10,7 @@ import {
   IssueRefusedError,
   type IssueRequest,
   type ChallengeResponse,
-  type RenewalAdvice,
+  type RenewalInfo,
 } from "../ports/certificate-issuer.ts";
 import type { Clock } from "../ports/clock.ts";
 import { renewalIdOf } from "./inspect.ts";
@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT_MS = 30_000;
 const POLL_TIMEOUT_MS = 120_000;
 const POLL_INTERVAL_MS = 1_000;
 /** How long renewal advice is valid if the server sends no Retry-After. Let's Encrypt uses the same value. */
-const DEFAULT_ADVICE_TTL_MS = 6 * 3_600_000;
+const DEFAULT_RENEWAL_INFO_TTL_MS = 6 * 3_600_000;
 /**
  * Maximum attempts of a request whose nonce is rejected. A server may reject a nonce at any time; its error response
  * contains a new nonce.
@@ -61,16 +61,12 @@ export function createAcmeIssuer(settings: AcmeSettings, clock: Clock): Certific
     directoryUrl: settings.directoryUrl,
     challengeKind: () => (settings.useDnsChallenge ? "dns" : "http"),
     issue: (request) => new CertificateOrder(settings, clock, request).run(),
-    renewalAdvice: (certificatePem) => fetchRenewalAdvice(settings, clock, certificatePem),
+    renewalInfo: (certificatePem) => fetchRenewalInfo(settings, clock, certificatePem),
   };
 }
 
 /** Fetches the server's suggested renewal window for a certificate. Returns undefined if there is none. */
-async function fetchRenewalAdvice(
-  settings: AcmeSettings,
-  clock: Clock,
-  pem: string,
-): Promise<RenewalAdvice | undefined> {
+async function fetchRenewalInfo(settings: AcmeSettings, clock: Clock, pem: string): Promise<RenewalInfo | undefined> {
   const id = renewalIdOf(pem);
   if (id === undefined) return undefined;
   const { renewalInfo } = (await (await sendRequest(settings, settings.directoryUrl)).json()) as Partial<Directory>;
@@ -81,7 +77,7 @@ async function fetchRenewalAdvice(
     readonly suggestedWindow?: { readonly start: string; readonly end: string };
   };
   const [fromMs, untilMs] = [Date.parse(window?.start ?? ""), Date.parse(window?.end ?? "")];
-  const ttlMs = retryAfterOf(response.headers, clock.nowMs()) ?? DEFAULT_ADVICE_TTL_MS;
+  const ttlMs = retryAfterOf(response.headers, clock.nowMs()) ?? DEFAULT_RENEWAL_INFO_TTL_MS;
   return fromMs < untilMs ? { fromMs, untilMs, validForMs: ttlMs } : undefined;
 }
 
@@ -134,7 +130,7 @@ class CertificateOrder {
   async #readDirectory(): Promise<Directory> {
     const { directoryUrl } = this.#settings;
     const response = await this.#fetch(directoryUrl, {}).catch((error: unknown) => {
-      throw error instanceof AcmeProblemError ? this.#failure(formatProblem(error.problem)) : error;
+      throw error instanceof AcmeProblemError ? this.#createError(formatProblem(error.problem)) : error;
     });
     try {
       const directory = JSON.parse(response.text) as Partial<Directory>;
@@ -143,7 +139,7 @@ class CertificateOrder {
     } catch {
       // invalid JSON gets the same error as an invalid directory, below
     }
-    throw this.#failure(`${directoryUrl} is not the directory of an ACME server`);
+    throw this.#createError(`${directoryUrl} is not the directory of an ACME server`);
   }
 
   /**
@@ -152,8 +148,11 @@ class CertificateOrder {
    */
   async #createOrder(directory: Directory, host: string): Promise<AcmeResponse> {
     const payload = { identifiers: [{ type: "dns", value: host }] };
-    const { replaces } = this.#request;
-    const id = replaces === undefined || directory.renewalInfo === undefined ? undefined : renewalIdOf(replaces);
+    const { replacedCertificatePem } = this.#request;
+    const id =
+      replacedCertificatePem === undefined || directory.renewalInfo === undefined
+        ? undefined
+        : renewalIdOf(replacedCertificatePem);
     if (id === undefined) return await this.#postOrder(directory, payload);
     try {
       return await this.#postOrder(directory, { ...payload, replaces: id });
@@ -187,7 +186,7 @@ class CertificateOrder {
     const contact = email === undefined ? {} : { contact: [`mailto:${email}`] };
     const response = await this.#post(directory.newAccount, { termsOfServiceAgreed: true, ...contact });
     const url = response.headers.get("location");
-    if (url === null) throw this.#failure("it returned no account URL");
+    if (url === null) throw this.#createError("it returned no account URL");
     await this.#request.account.saveAccountUrl(url);
     this.#accountUrl = url;
   }
@@ -199,9 +198,9 @@ class CertificateOrder {
     const challenge = authorization.challenges.find((each) => each.type === type);
     if (challenge === undefined) {
       const offeredTypes = authorization.challenges.map((each) => each.type).join(", ");
-      throw this.#failure(`it offers no ${type} challenge, only ${offeredTypes}`);
+      throw this.#createError(`it offers no ${type} challenge, only ${offeredTypes}`);
     }
-    await this.#request.publishChallenge(await this.#buildProof(challenge));
+    await this.#request.publishChallenge(await this.#buildChallengeResponse(challenge));
     await this.#post(challenge.url, {});
     const deadlineMs = this.#clock.bootMs() + POLL_TIMEOUT_MS;
     for (;;) {
@@ -210,19 +209,19 @@ class CertificateOrder {
       if (status === "valid") return;
       if (status !== "pending") {
         const problem = challenges.find(({ error }) => error !== undefined)?.error;
-        throw this.#failure(problem === undefined ? `the challenge is ${status}` : formatProblem(problem));
+        throw this.#createError(problem === undefined ? `the challenge is ${status}` : formatProblem(problem));
       }
-      if (this.#clock.bootMs() > deadlineMs) throw this.#failure("it did not validate the challenge in time");
+      if (this.#clock.bootMs() > deadlineMs) throw this.#createError("it did not validate the challenge in time");
       await this.#sleepBeforePoll(response, deadlineMs);
     }
   }
 
-  async #buildProof({ token }: Challenge): Promise<ChallengeResponse> {
+  async #buildChallengeResponse({ token }: Challenge): Promise<ChallengeResponse> {
     // Validate the token (RFC 8555, section 8.1), because it is inserted into a line of text that every node's proxy
     // parses.
-    if (!/^[\w-]{1,512}$/.test(token)) throw this.#failure("its challenge has a token that is not base64url");
+    if (!/^[\w-]{1,512}$/.test(token)) throw this.#createError("its challenge has a token that is not base64url");
     const keyAuthorization = `${token}.${await calculateJwkThumbprint(await this.#publicJwk())}`;
-    if (!this.#settings.useDnsChallenge) return { kind: "http", token, answer: keyAuthorization };
+    if (!this.#settings.useDnsChallenge) return { kind: "http", token, keyAuthorization: keyAuthorization };
     const value = createHash("sha256").update(keyAuthorization).digest("base64url");
     return { kind: "dns", name: `_acme-challenge.${this.#request.host.replace(/^\*\./, "")}`, value };
   }
@@ -234,8 +233,8 @@ class CertificateOrder {
       const order = JSON.parse(response.text) as Order;
       if (statuses.includes(order.status)) return order;
       if (order.status === "invalid")
-        throw this.#failure(order.error === undefined ? "its order is invalid" : formatProblem(order.error));
-      if (this.#clock.bootMs() > deadlineMs) throw this.#failure(`its order is still ${order.status}`);
+        throw this.#createError(order.error === undefined ? "its order is invalid" : formatProblem(order.error));
+      if (this.#clock.bootMs() > deadlineMs) throw this.#createError(`its order is still ${order.status}`);
       await this.#sleepBeforePoll(response, deadlineMs);
     }
   }
@@ -270,7 +269,7 @@ class CertificateOrder {
   async #newNonce(): Promise<string> {
     const url = this.#directory?.newNonce ?? "";
     await this.#fetch(url, { method: "HEAD" });
-    if (this.#nonce === undefined) throw this.#failure("it returned no nonce");
+    if (this.#nonce === undefined) throw this.#createError("it returned no nonce");
     return this.#nonce;
   }
 
@@ -281,19 +280,19 @@ class CertificateOrder {
       response = await sendRequest(this.#settings, url, init);
       text = await response.text();
     } catch (error) {
-      throw this.#failure(`it does not answer: ${reasonOf(error)}`);
+      throw this.#createError(`it does not answer: ${reasonOf(error)}`);
     }
     this.#nonce = response.headers.get("replay-nonce") ?? this.#nonce;
     if (response.ok) return { headers: response.headers, text };
     const retryAfterMs = retryAfterOf(response.headers, this.#clock.nowMs());
-    throw new AcmeProblemError(this.#failure("").message, parseProblem(text, response.status), retryAfterMs);
+    throw new AcmeProblemError(this.#createError("").message, parseProblem(text, response.status), retryAfterMs);
   }
 
   async #publicJwk(): Promise<JWK> {
     return await exportJWK(createPublicKey(this.#request.account.keyPem));
   }
 
-  #failure(reason: string): DavitError {
+  #createError(reason: string): DavitError {
     const { host } = new URL(this.#settings.directoryUrl);
     return new DavitError("unavailable", `cannot get a certificate for ${this.#request.host} from ${host}: ${reason}`);
   }

@@ -3,7 +3,7 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { DavitError, type ErrorDetail, reasonOf } from "../core/model/errors.ts";
-import { hostProblem } from "../core/model/ingress.ts";
+import { hostNameError } from "../core/model/ingress.ts";
 
 /** Maximum size of the PEM. The proxy on each node must receive the PEM and some surrounding text in a single read. */
 const MAX_PEM_BYTES = 14_000;
@@ -37,7 +37,7 @@ export function inspectCertificate(
     problems.push({ where: "key", message: `belongs to none of the certificates (${subjects})` });
     throw invalidCertificateError(name, problems);
   }
-  const hosts = namesOf(leaf);
+  const hosts = hostNamesOf(leaf);
   if (hosts.length === 0)
     problems.push({
       where: "certificate",
@@ -73,7 +73,7 @@ export function describePem(pem: string): Pick<InspectedCertificate, "issuer" | 
  * Start of the authority key identifier extension: OID 2.5.29.35, then an octet string. The string holds a sequence
  * whose first element is the key id.
  */
-const AUTHORITY_KEY_ID = Buffer.from([0x06, 0x03, 0x55, 0x1d, 0x23, 0x04]);
+const AUTHORITY_KEY_ID_PREFIX = Buffer.from([0x06, 0x03, 0x55, 0x1d, 0x23, 0x04]);
 
 /**
  * Returns the ACME renewal id (RFC 9773, 4.1) of the first certificate in a PEM, or undefined if it has no authority
@@ -81,9 +81,9 @@ const AUTHORITY_KEY_ID = Buffer.from([0x06, 0x03, 0x55, 0x1d, 0x23, 0x04]);
  */
 export function renewalIdOf(pem: string): string | undefined {
   const { raw, serialNumber } = new X509Certificate(pem);
-  const offset = raw.indexOf(AUTHORITY_KEY_ID) + AUTHORITY_KEY_ID.length;
+  const offset = raw.indexOf(AUTHORITY_KEY_ID_PREFIX) + AUTHORITY_KEY_ID_PREFIX.length;
   const [, tag, , keyTag, length = 0] = raw.subarray(offset, offset + 5);
-  if (offset < AUTHORITY_KEY_ID.length || tag !== 0x30 || keyTag !== 0x80) return undefined;
+  if (offset < AUTHORITY_KEY_ID_PREFIX.length || tag !== 0x30 || keyTag !== 0x80) return undefined;
   return renewalId(raw.subarray(offset + 5, offset + 5 + length), serialNumber);
 }
 
@@ -143,10 +143,10 @@ function readCertificates(text: string, problems: ErrorDetail[]): readonly X509C
 }
 
 /** Returns the certificate's DNS names that are valid as the host of a route. */
-function namesOf(certificate: X509Certificate): readonly string[] {
+function hostNamesOf(certificate: X509Certificate): readonly string[] {
   const names = (certificate.subjectAltName ?? "").split(/,\s*/).filter((name) => name.startsWith("DNS:"));
   return [...new Set(names.map((name) => name.slice(4).toLowerCase()))]
-    .filter((name) => hostProblem(name) === undefined)
+    .filter((name) => hostNameError(name) === undefined)
     .sort();
 }
 

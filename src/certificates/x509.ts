@@ -41,7 +41,7 @@ export function certificateRequest(hosts: readonly string[], keyPem: string): Ui
 }
 
 /** Creates a self-signed CA certificate that is valid for `lifetimeMs`. Returns PEM. */
-export function newAuthority(name: string, keyPem: string, nowMs: number, lifetimeMs: number): string {
+export function newCaCertificate(name: string, keyPem: string, nowMs: number, lifetimeMs: number): string {
   const subject = distinguishedName(name);
   const extensions = [
     extension(EXTENSION.basicConstraints, true, sequence(booleanTrue(), integer(Buffer.from([0])))),

@@ -16,7 +16,7 @@ import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
 import { limits } from "./limits.ts";
-import { logRetention } from "./logs/retention.ts";
+import { logRetentionCommand } from "./logs/retention.ts";
 import { NODE_COMMANDS } from "./node/commands.ts";
 import { NOTIFY_COMMANDS } from "./notify.ts";
 import { cp } from "./project/cp.ts";
@@ -52,7 +52,7 @@ import { VOLUME_COMMANDS } from "./volume/commands.ts";
 
 export type AppOptions = {
   /** Print stack traces of errors. */
-  readonly withStack: boolean;
+  readonly withStackTraces: boolean;
   /** Print errors as JSON. */
   readonly asJson: boolean;
   /** The command line arguments, for error messages that quote them. */
@@ -69,8 +69,8 @@ const ROOT_DESCRIPTION = [
   "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host or ssh+token://user@host with a token in DAVIT_TOKEN, or the path of its socket. For a primary and its standby, write both with a comma between them. davit context add saves such an address under a name.",
 ].join("\n");
 
-export function buildCli({ withStack, asJson, args = [] }: AppOptions): Application<CliContext> {
-  const render = (error: unknown): string => (asJson ? renderErrorAsJson(error) : renderError(error, withStack));
+export function buildCli({ withStackTraces, asJson, args = [] }: AppOptions): Application<CliContext> {
+  const render = (error: unknown): string => (asJson ? renderErrorAsJson(error) : renderError(error, withStackTraces));
   const root = rootRoutes();
   return buildApplication<CliContext>(
     root,
@@ -137,7 +137,7 @@ function rootRoutes() {
       grant: commandGroup("let confined tokens use host names, ports and more", GRANT_COMMANDS),
       context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
       limits,
-      logRetention,
+      logRetention: logRetentionCommand,
       rebalance,
       export: exportStack,
       backup,

@@ -11,7 +11,7 @@ export type PreparedArguments = ClusterFlags & {
   readonly args: readonly string[];
 };
 
-const EXEC_FLAGS_WITH_VALUE = new Set(
+const FLAGS_WITH_VALUE = new Set(
   "-u --user -w --workdir -e --env --index --entrypoint -p --project-name -f --file --env-file --project-directory --profile --host --context".split(
     " ",
   ),
@@ -96,6 +96,6 @@ function insertExecSeparator(argv: readonly string[]): readonly string[] {
 function skipFlags(argv: readonly string[], start: number): number {
   let index = start;
   while (argv[index]?.startsWith("-") === true && argv[index] !== "--")
-    index += EXEC_FLAGS_WITH_VALUE.has(argv[index] ?? "") ? 2 : 1;
+    index += FLAGS_WITH_VALUE.has(argv[index] ?? "") ? 2 : 1;
   return index;
 }

@@ -7,7 +7,7 @@ import { textOfFile } from "../compose/tree/disk.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
-import { certificateNames, oneRef } from "./refs.ts";
+import { completeCertificateNames, singleRefArgument } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 
 /** davit certificate ls. A certificate's `trouble` is the last error in obtaining or renewing it. */
@@ -44,7 +44,7 @@ type AddFlags = { readonly cert: string; readonly key: string };
 const certificateAdd = buildCommand<AddFlags, [string], CliContext>({
   docs: { brief: "add your own certificate; if NAME is a host name, that host uses it" },
   parameters: {
-    positional: oneRef("NAME", "a host name, or a name by which routes refer to the certificate"),
+    positional: singleRefArgument("NAME", "a host name, or a name by which routes refer to the certificate"),
     flags: {
       cert: {
         kind: "parsed",
@@ -69,13 +69,13 @@ const certificateAdd = buildCommand<AddFlags, [string], CliContext>({
 function readPemFile(context: CliContext, path: string): string {
   const result = textOfFile(readDiskFile(resolve(context.cwd, path)));
   if ("text" in result) return result.text;
-  throw new DavitError("invalid_input", `cannot read ${path}: it ${result.fault}`, { hint: "name a PEM file" });
+  throw new DavitError("invalid_input", `cannot read ${path}: it ${result.error}`, { hint: "name a PEM file" });
 }
 
 /** davit certificate renew NAME */
 const certificateRenew = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "renew a certificate now" },
-  parameters: { positional: oneRef("NAME", "name of the certificate", certificateNames), flags: {} },
+  parameters: { positional: singleRefArgument("NAME", "name of the certificate", completeCertificateNames), flags: {} },
   async func(_flags, name) {
     const client = await this.client();
     await client("POST /v1/certificates/{name}/renew", { name });
@@ -86,7 +86,7 @@ const certificateRenew = buildCommand<Record<never, never>, [string], CliContext
 /** davit certificate rm NAME */
 const certificateRm = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "remove a certificate that you added" },
-  parameters: { positional: oneRef("NAME", "name of the certificate", certificateNames), flags: {} },
+  parameters: { positional: singleRefArgument("NAME", "name of the certificate", completeCertificateNames), flags: {} },
   async func(_flags, name) {
     const client = await this.client();
     await client("DELETE /v1/certificates/{name}", { name });

@@ -10,7 +10,7 @@ import { type CliContext, printResult } from "./context.ts";
  * nothing.
  */
 export async function complete(context: CliContext, typedWords: readonly string[]): Promise<void> {
-  const app = buildCli({ withStack: false, asJson: false });
+  const app = buildCli({ withStackTraces: false, asJson: false });
   try {
     const proposals = await proposeCompletions(app, typedWords.length === 0 ? [""] : typedWords, context);
     const completions = proposals.map(({ completion }) => completion).filter((word) => word !== "--" && word !== "-h");

@@ -15,7 +15,7 @@ const GLOBAL_FLAGS: ReadonlyMap<string, string> = new Map([
 const FILE_COMMANDS = ["deploy", "export", "stack config"];
 const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart stop start down".split(" ");
 
-const GRACE_PERIOD = "set stop_grace_period in the Compose file";
+const SET_GRACE_PERIOD = "set stop_grace_period in the Compose file";
 const USE_PORT_FORWARD = "the container gets no connections; davit port-forward reaches a port of a service";
 const SET_IN_FILE = "set it in the Compose file, and run davit deploy";
 const USE_JSON = "use --json";
@@ -28,7 +28,7 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
   deploy: {
     "--always-recreate-deps": "use --force-recreate",
     "--scale": "set deploy.replicas in the Compose file, or run davit scale",
-    "-t": GRACE_PERIOD,
+    "-t": SET_GRACE_PERIOD,
     "--wait-timeout": "use --timeout, such as --timeout 60s",
     "--no-build": "leave it out: davit builds only with --build",
     "--no-recreate --no-start": "name the services to deploy: davit deploy SERVICE",
@@ -60,13 +60,13 @@ const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>
     "--all": "leave it out: files are copied into all running tasks",
   },
   restart: {
-    "-t": GRACE_PERIOD,
+    "-t": SET_GRACE_PERIOD,
     "--no-deps": "a dependent service restarts too only if its depends_on has 'restart: true'",
   },
-  stop: { "-t": GRACE_PERIOD },
+  stop: { "-t": SET_GRACE_PERIOD },
   top: { "--no-stream": "use --once", "--format": USE_JSON },
   start: { "--wait": "leave it out: davit waits unless you use --detach" },
-  down: { "-t": GRACE_PERIOD, "--rmi": "nodes remove unused images by themselves" },
+  down: { "-t": SET_GRACE_PERIOD, "--rmi": "nodes remove unused images by themselves" },
 };
 
 /** Docker Compose's commands that have another name in davit. */
@@ -78,31 +78,33 @@ const RENAMED_COMMANDS: ReadonlyMap<string, readonly string[]> = new Map([
 
 /** Turns `-p shop logs` into `logs --project-name shop`. Other command lines are returned unchanged. */
 export function moveGlobalFlags(args: readonly string[]): readonly string[] {
-  const moved: (readonly [flag: string, value: string])[] = [];
+  const globalFlags: (readonly [flag: string, value: string])[] = [];
   let index = 0;
   for (;;) {
     const [flagAsTyped = "", inlineValue] = splitFlag(args[index] ?? "");
     const flag = GLOBAL_FLAGS.get(flagAsTyped);
     if (flag === undefined) break;
-    moved.push([flag, inlineValue ?? args[index + 1] ?? ""]);
+    globalFlags.push([flag, inlineValue ?? args[index + 1] ?? ""]);
     index += inlineValue === undefined ? 2 : 1;
   }
   const renamed = RENAMED_COMMANDS.get(args[index] ?? "");
   if (renamed !== undefined) return moveGlobalFlags(args.toSpliced(index, 1, ...renamed));
-  const words = args.slice(index, index + (args[index] === "stack" ? 2 : 1));
-  const command = words.join(" ");
-  const rest = args.slice(index + words.length);
-  if (command === "up" && moved.length > 0) return ["up"];
+  const commandWords = args.slice(index, index + (args[index] === "stack" ? 2 : 1));
+  const command = commandWords.join(" ");
+  const rest = args.slice(index + commandWords.length);
+  if (command === "up" && globalFlags.length > 0) return ["up"];
   if (FILE_COMMANDS.includes(command))
     return [
-      ...words,
-      ...[...moved.flat(), ...withoutPullValue(rest)].map((arg) => arg.replace(/^--project-name(?==|$)/, "--name")),
+      ...commandWords,
+      ...[...globalFlags.flat(), ...withoutPullValue(rest)].map((arg) =>
+        arg.replace(/^--project-name(?==|$)/, "--name"),
+      ),
     ];
   if (!PROJECT_COMMANDS.includes(command) && command !== "stack rollback") return args;
   // Only `davit run` needs `--profile`. The other commands act on the deployed services, whichever profile they came
   // from.
-  const kept = moved.filter(([flag]) => flag !== "--profile" || command === "run");
-  return [...words, ...kept.flat(), ...separateValues(rest)];
+  const keptFlags = globalFlags.filter(([flag]) => flag !== "--profile" || command === "run");
+  return [...commandWords, ...keptFlags.flat(), ...splitShortFlagValues(rest)];
 }
 
 /** Turns `--pull always` into `--pull`, and drops `--pull missing`, which is what davit does anyway. */
@@ -121,7 +123,7 @@ function withoutPullValue(args: readonly string[]): readonly string[] {
 }
 
 /** Turns `-n100` and `-uroot` into two arguments each, except after `--`. */
-function separateValues(args: readonly string[]): readonly string[] {
+function splitShortFlagValues(args: readonly string[]): readonly string[] {
   const end = args.includes("--") ? args.indexOf("--") : args.length;
   return args.flatMap((arg, index) => (index < end ? /^(-[enpuw])=?(.+)$/s.exec(arg)?.slice(1) : undefined) ?? arg);
 }

@@ -13,14 +13,14 @@ const EXECUTE_BITS = 0o111;
 
 /** Reads the file at an absolute path, following symlinks. Never blocks on a pipe or device. */
 export function readDiskFile(path: string): FileContent {
-  const folder: FileContent = { kind: "directory", contents: () => readFolder(path) };
+  const folder: FileContent = { kind: "directory", readContents: () => readFolder(path) };
   let fd: number | undefined;
   try {
     fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
     const stat = fstatSync(fd);
     if (stat.isDirectory()) return folder;
     if (!stat.isFile()) return { kind: "failed", reason: "it is not a regular file" };
-    if (stat.size > MAX_FILE_BYTES) return { kind: "large", size: stat.size };
+    if (stat.size > MAX_FILE_BYTES) return { kind: "tooLarge", size: stat.size };
     return { kind: "file", bytes: readFileSync(fd), isExecutable: (stat.mode & EXECUTE_BITS) !== 0 };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;

@@ -67,8 +67,8 @@ export type ComposeFlags = {
   readonly profile?: readonly string[];
   readonly projectDirectory?: string;
 };
-/** `targets` are the services that the command names. Their profiles are active. */
-type LoadOptions = ComposeFlags & { readonly targets?: readonly string[] };
+/** The profiles of the requested services are active. */
+type LoadOptions = ComposeFlags & { readonly requestedServices?: readonly string[] };
 
 const DEFAULT_FILE_NAMES = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 const OVERRIDE_FILE_NAMES = [
@@ -142,7 +142,7 @@ export async function loadCompose(
   context.cluster.requireContext(loadResult.contextName);
   // The size of a directory matters only when a volume is created from it, so a problem with a directory is ignored if
   // its volume already exists.
-  if (findVolumes !== undefined && loadResult.problems.some(({ folder }) => folder !== undefined))
+  if (findVolumes !== undefined && loadResult.problems.some(({ writableFolder }) => writableFolder !== undefined))
     loadResult = await loadWithBundles(context, { ...input, hasVolume: await findVolumes() }, bundles);
   return { ...loadResult, directory: input.directory, warnings: [...warnings, ...loadResult.warnings] };
 }
@@ -158,10 +158,10 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
   const { loadStackName } = await import("../compose/load.ts");
   const { name, contextName, problems } = loadStackName(source.input);
   context.cluster.requireContext(contextName);
-  const blocking = problems.filter(({ path }) => flags.name === undefined || path === "x-davit.context");
-  if (blocking.length === 0) return flags.name ?? name;
+  const blockingProblems = problems.filter(({ path }) => flags.name === undefined || path === "x-davit.context");
+  if (blockingProblems.length === 0) return flags.name ?? name;
   throw new DavitError("invalid_input", "cannot read the stack's name and context from the Compose file", {
-    details: blocking.map(toErrorDetail),
+    details: blockingProblems.map(toErrorDetail),
     hint: "correct the file, or run the command in another folder and name the stack with --project-name",
   });
 }
@@ -170,14 +170,14 @@ export async function findStackName(context: CliContext, flags: ComposeFlags): P
  * If this folder's Compose file names a cluster in `x-davit.context`, that cluster becomes the default for every
  * command. The user then need not add `--context` to the commands that davit suggests in its hints.
  */
-export async function preferFolderContext(context: CliContext): Promise<void> {
+export async function preferComposeFileCluster(context: CliContext): Promise<void> {
   try {
     // Most users have no saved clusters (contexts), and their commands need not load the Compose parser.
     if (readContexts(context.env).contexts.length === 0 || context.env["COMPOSE_FILE"] === "-") return;
     const source = await readInput(context, {});
     if (source === undefined) return;
     const { contextName } = (await import("../compose/load.ts")).loadStackName(source.input);
-    if (contextName !== undefined) context.cluster.preferContext(contextName);
+    if (contextName !== undefined) context.cluster.setDefaultContext(contextName);
   } catch (error) {
     // Ignore an invalid contexts file or Compose file here. A command that needs the file reports the error itself.
     if (!(error instanceof DavitError)) throw error;
@@ -236,10 +236,10 @@ async function readInput(
     directory,
     variables,
     profiles,
-    targets: flags.targets ?? [],
+    requestedServices: flags.requestedServices ?? [],
     read: readDiskFile,
     hash: hashBytes,
-    nextRunTime: await context.calendar(),
+    nextRunTime: await context.loadNextRunTime(),
     ...(flags.name === undefined ? {} : { name: flags.name }),
   };
   return { input, warnings };
@@ -257,12 +257,12 @@ export async function loadWithBundles(
 ): Promise<LoadResult> {
   const { loadStack } = await import("../compose/load.ts");
   const unbundledPaths = new Set<string>();
-  const bundle = (path: string): BundleResult | undefined => bundles.get(path) ?? void unbundledPaths.add(path);
-  const loadResult = loadStack({ ...input, bundle });
+  const findBundle = (path: string): BundleResult | undefined => bundles.get(path) ?? void unbundledPaths.add(path);
+  const loadResult = loadStack({ ...input, findBundle });
   if (unbundledPaths.size === 0) return loadResult;
   const { bundleFunction } = await import("./function/bundle.ts");
   for (const path of unbundledPaths) bundles.set(path, await bundleFunction(path, cwd));
-  return loadStack({ ...input, bundle });
+  return loadStack({ ...input, findBundle });
 }
 
 export function formatProblemCount(problems: readonly unknown[]): string {
@@ -274,9 +274,10 @@ function toErrorDetail({ at, path, message }: Problem): DavitError["details"][nu
 }
 
 /** Returns the paths of the Compose files, relative to `cwd`. Empty if there is no Compose file. */
-function findFiles(cwd: string, flags: ComposeFlags, fromVariable: string | undefined): readonly string[] {
+function findFiles(cwd: string, flags: ComposeFlags, composeFileVariable: string | undefined): readonly string[] {
   if (flags.file !== undefined && flags.file.length > 0) return flags.file;
-  if (fromVariable !== undefined && fromVariable !== "") return fromVariable.split(":").filter((name) => name !== "");
+  if (composeFileVariable !== undefined && composeFileVariable !== "")
+    return composeFileVariable.split(":").filter((name) => name !== "");
   const inProjectDirectory = flags.projectDirectory === undefined ? [] : [resolve(cwd, flags.projectDirectory)];
   for (const candidate of [cwd, ...inProjectDirectory, ...ancestorsOf(dirname(cwd))]) {
     const find = (names: readonly string[]) =>
@@ -309,7 +310,7 @@ function readText(path: string, name: string): string {
       : content.kind === "file"
         ? "save it as UTF-8"
         : "check the path and its permissions";
-  throw new DavitError("invalid_input", `cannot read ${name}: it ${result.fault}`, { hint });
+  throw new DavitError("invalid_input", `cannot read ${name}: it ${result.error}`, { hint });
 }
 
 export function readShellVariables({ env }: CliContext): Variables {

@@ -26,16 +26,17 @@ const INSTALLED_SOCKET = `${INSTALLED_DATA_DIR}/davit.sock`;
 /** Parses one address, or several with commas between them. Throws `invalid_input`. */
 export function parseHosts(text: string | undefined, env: Environment): readonly CoordinatorAddress[] {
   // The path of a socket may contain commas.
-  if (text === undefined || /^(unix:|[./])(?!.*,\s*([./]|\w+:\/\/))/.test(text)) return [parseHost(text, env)];
+  if (text === undefined || /^(unix:|[./])(?!.*,\s*([./]|\w+:\/\/))/.test(text))
+    return [parseCoordinatorAddress(text, env)];
   const parts = text.split(",").map((part) => part.trim());
   if (parts.length > 1 && parts.includes(""))
     throw new DavitError("invalid_input", `'${text}' is not a valid list of hosts: an address is missing`, {
       hint: "write ssh://user@first,ssh://user@second",
     });
-  return parts.map((part) => parseHost(part, env));
+  return parts.map((part) => parseCoordinatorAddress(part, env));
 }
 
-function parseHost(text: string | undefined, env: Environment): CoordinatorAddress {
+function parseCoordinatorAddress(text: string | undefined, env: Environment): CoordinatorAddress {
   if (text === undefined || text === "") return { kind: "socket", path: defaultSocketPath(env) };
   if (/^https?:\/\//.test(text)) return { kind: "url", url: text.replace(/\/$/, "") };
   if (text.startsWith("ssh+token://")) {
@@ -91,14 +92,19 @@ async function targetOf(
     case "url":
       return { kind: "url", url: address.url, token: requireToken(address.url, env, savedToken) };
     case "relay": {
-      const target = `ssh+token://${address.target}`;
-      const token = requireToken(target, env, savedToken);
+      const displayAddress = `ssh+token://${address.target}`;
+      const token = requireToken(displayAddress, env, savedToken);
       const { openRelay } = await import("../ssh/user-shell.ts");
-      return { kind: "dial", dial: sshDialer(address.target, () => openRelay(address.target, env)), target, token };
+      return {
+        kind: "dial",
+        dial: sshDialer(address.target, () => openRelay(address.target, env)),
+        displayAddress,
+        token,
+      };
     }
     case "ssh": {
       const dial = sshDialer(address.target, () => openSocket(address, env));
-      return { kind: "dial", dial, target: `ssh://${address.target}` };
+      return { kind: "dial", dial, displayAddress: `ssh://${address.target}` };
     }
   }
 }

@@ -4,7 +4,7 @@
 import type { Command, CommandContext } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import type { NextRunTime } from "../core/model/job.ts";
-import { describeCluster, isOneOfSeveral } from "./clusters/choose-cluster.ts";
+import { describeCluster, isNamedOrRemote } from "./clusters/choose-cluster.ts";
 import type { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { toSafeJson } from "./render/sanitize.ts";
 import type { DavitClient } from "../client/types.ts";
@@ -26,7 +26,7 @@ export interface Terminal {
   size(): { readonly columns: number; readonly rows: number };
   onResize(listener: () => void): () => void;
   /** Enables raw mode, which passes on every key, including Ctrl-C. Returns a function that disables it. */
-  setRaw(): () => void;
+  enableRawMode(): () => void;
   /** Starts reading standard input. Returns a function that stops reading. */
   onInput(onData: (bytes: Uint8Array) => void, onEnd: () => void): () => void;
   /** Writes output of a container unchanged. */
@@ -54,7 +54,7 @@ export interface CliContext extends CommandContext {
   readonly terminal: Terminal;
   readonly nowMs: () => number;
   /** Returns the function that calculates the next run time of a schedule. It is loaded on first use. */
-  readonly calendar: () => Promise<NextRunTime>;
+  readonly loadNextRunTime: () => Promise<NextRunTime>;
   /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   readonly setTimer: (delayMs: number, run: () => void) => () => void;
   /** The cluster that the command acts on. */
@@ -62,23 +62,23 @@ export interface CliContext extends CommandContext {
   /** Returns the client for the coordinator, created on first use. */
   readonly client: () => Promise<DavitClient>;
   /** True if the coordinator runs on this machine, so that it can use this user's ssh-agent. */
-  readonly isLocal: () => boolean;
+  readonly isCoordinatorLocal: () => boolean;
   /**
    * Returns a way to run commands as root on the coordinator's machine, or undefined if only its HTTP API is reachable.
    * Of several addresses it takes the first that works. From then on, `client` uses only that one.
    */
-  readonly coordinatorHost: (sudoPassword?: string) => Promise<CoordinatorHost | undefined>;
+  readonly openCoordinatorHost: (sudoPassword?: string) => Promise<CoordinatorHost | undefined>;
   /** Returns the restorer, which creates this machine's coordinator data from a backup. */
   readonly restorer: () => Promise<Restorer>;
   /**
    * Prompts in the terminal. Returns undefined if there is no terminal or the user closes the input. With `hidden`, the
    * input is not echoed.
    */
-  readonly ask: (question: string, options?: { readonly hidden?: boolean }) => Promise<string | undefined>;
+  readonly prompt: (question: string, options?: { readonly hidden?: boolean }) => Promise<string | undefined>;
   /** Writes bytes to standard output and waits until they are flushed. Undefined if standard output is a terminal. */
-  readonly pipeOut: ((bytes: Uint8Array) => Promise<void>) | undefined;
+  readonly writeStdoutBytes: ((bytes: Uint8Array) => Promise<void>) | undefined;
   /** Streams standard input. Undefined if standard input is a terminal. */
-  readonly pipeIn: (() => AsyncIterable<Uint8Array>) | undefined;
+  readonly readStdinBytes: (() => AsyncIterable<Uint8Array>) | undefined;
   /** Streams standard input from its start, any number of times. Returns undefined unless it is a regular file. */
   readonly openStdinFile: () => AsyncIterable<Uint8Array> | undefined;
   /** Reads all of standard input as text. Rejects with `too_large` after a few megabytes. */
@@ -100,9 +100,9 @@ export function printInfo(context: CliContext, text: string): void {
 /**
  * Prints which cluster the command acts on, before a plan is shown. Prints nothing for the default, local coordinator.
  */
-export function printCluster(context: CliContext): void {
+export function printTargetCluster(context: CliContext): void {
   const cluster = context.cluster.current;
-  if (isOneOfSeveral(cluster)) printInfo(context, `cluster: ${describeCluster(cluster)}`);
+  if (isNamedOrRemote(cluster)) printInfo(context, `cluster: ${describeCluster(cluster)}`);
 }
 
 /** Prints a value as JSON, for `--json`. */
@@ -112,7 +112,7 @@ export function printJson(context: CliContext, value: unknown): void {
 
 /** Asks a yes/no question. Returns true only for "y" or "yes". */
 export async function askYesNo(context: CliContext, question: string): Promise<boolean> {
-  const answer = await context.ask(`${question} [y/N] `);
+  const answer = await context.prompt(`${question} [y/N] `);
   return /^y(es)?$/i.test(answer?.trim() ?? "");
 }
 

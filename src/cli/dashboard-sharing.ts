@@ -10,8 +10,8 @@ import { DavitError } from "../core/model/errors.ts";
 import type { Role } from "../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { parseDuration } from "./durations.ts";
-import { waitForChange } from "./poll.ts";
-import { oneRef } from "./refs.ts";
+import { waitForOperation } from "./poll.ts";
+import { singleRefArgument } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { describeRole, parseLifetimeSeconds } from "./token.ts";
 
@@ -27,7 +27,7 @@ const dashboardEnable = buildCommand<EnableFlags, [string], CliContext>({
       "Makes the ingress of every node serve the dashboard at https://HOST, and waits until it does. The host name must point to the nodes; the coordinator needs no open port. Colleagues log in with a token, or with a link from davit dashboard invite. Changing the host name ends all sessions.",
   },
   parameters: {
-    positional: oneRef("HOST", "a host name that no service uses, such as davit.example.com"),
+    positional: singleRefArgument("HOST", "a host name that no service uses, such as davit.example.com"),
     flags: {
       tls: {
         kind: "enum",
@@ -51,7 +51,7 @@ const dashboardEnable = buildCommand<EnableFlags, [string], CliContext>({
     const client = await this.client();
     const body = { host, tls: certificate === undefined ? (tls ?? "auto") : { certificate } };
     await client("PUT /v1/dashboard", { body });
-    const view = await waitForChange(this, {
+    const view = await waitForOperation(this, {
       read: () => client("GET /v1/dashboard"),
       isDone: (current) => hasCertificateFailed(current) || current.nodes.every(({ state }) => state !== "pending"),
       describe: ({ certificateSource }) => `waiting for ${certificateSource ? "the nodes" : "the certificate"}`,
@@ -76,13 +76,14 @@ function reportEnabled(context: CliContext, host: string, view: DashboardView): 
     });
   if (view.nodes.length === 0)
     throw new DavitError("unavailable", `${prefix}: the cluster has no node`, { hint: "add one: davit node add" });
-  const otherNodes = view.nodes.filter(({ state }) => state !== "serving");
-  if (otherNodes.length === view.nodes.length)
+  const nonServingNodes = view.nodes.filter(({ state }) => state !== "serving");
+  if (nonServingNodes.length === view.nodes.length)
     throw new DavitError("unavailable", `${prefix}: no node serves it`, {
-      details: otherNodes.map(({ name, reason = "" }) => ({ where: name, message: reason })),
+      details: nonServingNodes.map(({ name, reason = "" }) => ({ where: name, message: reason })),
       hint: `davit keeps trying; see ${STATUS_COMMAND}`,
     });
-  for (const { name, reason = "" } of otherNodes) printInfo(context, `warning: ${name} does not serve it: ${reason}`);
+  for (const { name, reason = "" } of nonServingNodes)
+    printInfo(context, `warning: ${name} does not serve it: ${reason}`);
   printResult(context, `the dashboard is at https://${host}`);
   if (view.certificateSource === "internal")
     printInfo(context, "browsers must trust the cluster's own CA, which davit certificate authority prints");
@@ -129,7 +130,7 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
       "Creates the token NAME unless it exists, and prints a link that logs one browser in with it. Run it again for another browser; the new link replaces an unused one. The browser stays logged in until it logs out, the token expires, or you run davit token revoke NAME.",
   },
   parameters: {
-    positional: oneRef("NAME", "name of the colleague's token"),
+    positional: singleRefArgument("NAME", "name of the colleague's token"),
     flags: {
       role: {
         kind: "enum",
@@ -199,9 +200,9 @@ async function findOrCreateToken(
     if (!(error instanceof DavitError) || error.code !== "already_exists") throw error;
     const token = (await client("GET /v1/tokens")).findLast((other) => other.name === name && !other.revokedAt);
     if (token === undefined) throw error;
-    const asksForRights = role !== undefined || stack !== undefined || confined;
+    const hasRoleOrStackFlag = role !== undefined || stack !== undefined || confined;
     const hasTheseRights = body.role === token.role && stack === token.stack && confined === (token.confined ?? false);
-    if (expires === undefined && (!asksForRights || hasTheseRights)) return { token, isNew: false };
+    if (expires === undefined && (!hasRoleOrStackFlag || hasTheseRights)) return { token, isNew: false };
     throw new DavitError(
       "already_exists",
       `cannot invite '${name}': there is already a token ${describeToken(token)}`,
@@ -216,7 +217,7 @@ function describeToken(token: TokenView): string {
   return `${token.name} (${describeRole(token)}), valid until ${token.expiresAt}`;
 }
 
-export const SHARED_DASHBOARD_COMMANDS: Commands = {
+export const DASHBOARD_SHARING_COMMANDS: Commands = {
   enable: dashboardEnable,
   invite: dashboardInvite,
   status: dashboardStatus,

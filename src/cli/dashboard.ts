@@ -3,7 +3,7 @@
 import { buildCommand, buildRouteMap } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "./context.ts";
-import { SHARED_DASHBOARD_COMMANDS } from "./dashboard-sharing.ts";
+import { DASHBOARD_SHARING_COMMANDS } from "./dashboard-sharing.ts";
 
 type DashboardFlags = { readonly port?: number; readonly noOpen: boolean };
 
@@ -36,18 +36,18 @@ const dashboardOpen = buildCommand<DashboardFlags, [], CliContext>({
     ]);
     const server = serveDashboard({
       client,
-      calendar: this.calendar,
+      loadNextRunTime: this.loadNextRunTime,
       assets: await loadAssets(),
       port,
       onLogin: () => {
         removeLinkFile?.();
         printInfo(this, "a browser has logged in. Link for another browser:");
-        printResult(this, server.link());
+        printResult(this, server.loginLink());
       },
     });
     printInfo(this, "the dashboard runs until you press Ctrl-C. This link logs in one browser:");
-    printResult(this, server.link());
-    const removeLinkFile = noOpen ? undefined : openBrowser(this, server.link());
+    printResult(this, server.loginLink());
+    const removeLinkFile = noOpen ? undefined : openBrowser(this, server.loginLink());
     await new Promise<void>((resolve) => void this.onInterrupt(resolve));
     removeLinkFile?.();
     server.stop();
@@ -55,7 +55,7 @@ const dashboardOpen = buildCommand<DashboardFlags, [], CliContext>({
 });
 
 export const dashboard = buildRouteMap<string, CliContext>({
-  routes: { open: dashboardOpen, ...SHARED_DASHBOARD_COMMANDS },
+  routes: { open: dashboardOpen, ...DASHBOARD_SHARING_COMMANDS },
   defaultCommand: "open",
   docs: {
     brief: "open the dashboard in the browser, or share it with colleagues",

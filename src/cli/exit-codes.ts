@@ -41,7 +41,7 @@ export function exitCodeOf(code: ErrorCode | undefined): number {
  * Converts an exit code of stricli, the argument parser, to davit's. stricli uses negative codes for its own errors,
  * such as unknown commands and invalid arguments.
  */
-export function exitCodeOfRun(code: number | string | null | undefined): number {
+export function exitCodeFromStricli(code: number | string | null | undefined): number {
   const value = Number(code ?? EXIT.ok);
   if (value >= 0) return value;
   return STRICLI_USAGE_CODES.has(value) ? EXIT.usage : EXIT.failed;

@@ -5,10 +5,14 @@ import type { StackGrantsView } from "../contract/grants.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { GRANT_KINDS, opensNode, renderGrants } from "../core/model/grants.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
-import { manyRefs, stackNames } from "./refs.ts";
+import { variadicRefArgument, completeStackNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 
-const ARGUMENTS = manyRefs("STACK GRANT", "a stack or a pattern such as 'shop-pr*', then its grants", stackNames);
+const ARGUMENTS = variadicRefArgument(
+  "STACK GRANT",
+  "a stack or a pattern such as 'shop-pr*', then its grants",
+  completeStackNames,
+);
 
 const grantAdd = buildCommand<Record<never, never>, string[], CliContext>({
   docs: {

@@ -4,8 +4,8 @@
 import { buildCommand } from "@stricli/core";
 import type { TrafficStats } from "../core/model/traffic-stats.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { oneService } from "./project/short-names.ts";
-import { serviceNames } from "./refs.ts";
+import { singleServiceArgument } from "./project/short-names.ts";
+import { completeServiceNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatBytes } from "./render/units.ts";
 import { ACCESS_LOG_ALIASES, ACCESS_LOG_FLAGS, type AccessLogFlags } from "./logs/flags.ts";
@@ -71,7 +71,7 @@ TIME      time until the first byte of the response, and until its end: mean of 
           placeholder: "SERVICE",
           brief: "show only this service (name or ID)",
           optional: true,
-          proposeCompletions: serviceNames,
+          proposeCompletions: completeServiceNames,
         },
       ],
     },
@@ -141,7 +141,7 @@ The nodes keep the lines in their systemd journals (unit davit-ingress).`,
   },
   parameters: {
     aliases: ACCESS_LOG_ALIASES,
-    positional: oneService("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
     flags: ACCESS_LOG_FLAGS,
   },
   async func(flags, ref) {

@@ -7,9 +7,9 @@ import { DavitError } from "../core/model/errors.ts";
 import { MAX_MISSED_COUNT } from "../core/model/job.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
 import { parseDuration } from "./durations.ts";
-import { waitForChange } from "./poll.ts";
-import { oneService } from "./project/short-names.ts";
-import { jobNames } from "./refs.ts";
+import { waitForOperation } from "./poll.ts";
+import { singleServiceArgument } from "./project/short-names.ts";
+import { completeJobNames } from "./refs.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, formatDuration } from "./render/units.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "./logs/flags.ts";
@@ -99,7 +99,7 @@ type RunFlags = { readonly detach: boolean; readonly timeout: number };
 const jobRun = buildCommand<RunFlags, [string], CliContext>({
   docs: { brief: "run a job now, and wait until it has ended" },
   parameters: {
-    positional: oneService("JOB", "name, ID or start of the ID", jobNames),
+    positional: singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       detach: WAIT_FLAGS.detach,
       timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "1h", placeholder: "TIME" },
@@ -116,7 +116,10 @@ const jobRun = buildCommand<RunFlags, [string], CliContext>({
 /** davit job history JOB */
 const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "list the runs of a job, newest first" },
-  parameters: { positional: oneService("JOB", "name, ID or start of the ID", jobNames), flags: { json: JSON_FLAG } },
+  parameters: {
+    positional: singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames),
+    flags: { json: JSON_FLAG },
+  },
   async func({ json }, ref) {
     const client = await this.client();
     const job = await client("GET /v1/jobs/{ref}", { ref });
@@ -132,7 +135,7 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
 
 /**
  * Renders the table of runs. `wanted` is the number of tasks that must complete. `missed` counts the earlier scheduled
- * times that passed without a run. If it is 3, the CAUSE column shows "scheduled, for 3 more".
+ * times that passed without a run. If it is 3, the CAUSE column shows "scheduled (3 missed)".
  */
 export function renderRuns(runs: readonly RunView[], nowMs: number): string {
   const rows = runs.map((run) => [
@@ -164,7 +167,7 @@ const jobLogs = buildCommand<JobLogFlags, [string], CliContext>({
   },
   parameters: {
     aliases: LOG_ALIASES,
-    positional: oneService("JOB", "name, ID or start of the ID", jobNames),
+    positional: singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames),
     flags: {
       ...LOG_FLAGS,
       run: {
@@ -187,7 +190,7 @@ function parseRunNumber(text: string): number {
   return Number(text);
 }
 
-const positional = oneService("JOB", "name, ID or start of the ID", jobNames);
+const positional = singleServiceArgument("JOB", "name, ID or start of the ID", completeJobNames);
 
 /** davit job cancel JOB [--run N] */
 const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?: number }, [string], CliContext>({
@@ -209,7 +212,7 @@ const jobCancel = buildCommand<Omit<WaitFlags, "waitMonitor"> & { readonly run?:
     if (detach) return;
     const isDone = (tasks: readonly TaskView[]): boolean => !tasks.some((task) => isActiveTaskOf(runs, task));
     const progressCommand = `davit service ps ${job.name}`;
-    const tasks = await waitForChange(this, {
+    const tasks = await waitForOperation(this, {
       read: () => client("GET /v1/services/{ref}/tasks", { ref: job.id, all: true }),
       isDone,
       timeoutMs: timeout,

@@ -14,13 +14,13 @@ type CoordinatorDependencies = {
   /** Restores the coordinator's data from a backup. */
   readonly restorer: CliContext["restorer"];
   /** Returns the help text of `davit up`. */
-  readonly helpOfUp: RunOptions["helpOfUp"];
+  readonly upCommandHelp: RunOptions["upCommandHelp"];
 };
 
 type Output = {
   readonly write: WriteOut;
   /** Resolves once all writes so far are complete. */
-  readonly written: () => Promise<void>;
+  readonly waitForWrites: () => Promise<void>;
 };
 
 /** Runs one command; resolves with its exit code. Never rejects. */
@@ -28,7 +28,7 @@ export async function runCli(argv: readonly string[], dependencies: CoordinatorD
   const stderrFailed = watchStderr();
   const output = createOutput(argv);
   const code = await runCommandLine(argv, createRunOptions(dependencies, output));
-  await output.written();
+  await output.waitForWrites();
   await Promise.all([flush(process.stdout), Promise.race([flush(process.stderr), stderrFailed])]);
   return code;
 }
@@ -45,18 +45,18 @@ export async function runRestore(
   );
 }
 
-function createRunOptions({ restorer, helpOfUp }: CoordinatorDependencies, output: Output): RunOptions {
+function createRunOptions({ restorer, upCommandHelp }: CoordinatorDependencies, output: Output): RunOptions {
   return {
-    contextFor: (flags) => createProcessContext(flags, { calendar: loadCalendar, restorer }, output.write),
+    contextFor: (flags) => createProcessContext(flags, { loadNextRunTime: loadNextRunTime, restorer }, output.write),
     writeError: (text) => void process.stderr.write(text),
-    withStack: process.env["DAVIT_DEBUG"] === "1",
-    helpOfUp,
+    showStackTrace: process.env["DAVIT_DEBUG"] === "1",
+    upCommandHelp,
   };
 }
 
-async function loadCalendar(): Promise<NextRunTime> {
-  const { createCalendar } = await import("../system/calendar.ts");
-  return createCalendar();
+async function loadNextRunTime(): Promise<NextRunTime> {
+  const { createNextRunCalculator } = await import("../system/calendar.ts");
+  return createNextRunCalculator();
 }
 
 /**
@@ -73,7 +73,7 @@ function createOutput(argv: readonly string[]): Output {
       pendingWrites.add(write);
       return write;
     },
-    written: async () => void (await Promise.all(pendingWrites)),
+    waitForWrites: async () => void (await Promise.all(pendingWrites)),
   };
 }
 

@@ -1,5 +1,5 @@
 // Defines the `davit notify` commands, which manage the channels to which the coordinator reports problems. A channel's
-// address is a secret: it is never shown again, and no error quotes an argument that may be one.
+// address is a secret: it is never shown again, and no error quotes an argument that may be an address.
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
@@ -9,7 +9,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { EXIT } from "./exit-codes.ts";
-import { channelNames, manyRefs } from "./refs.ts";
+import { completeChannelNames, variadicRefArgument } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { formatAge } from "./render/units.ts";
 
@@ -63,11 +63,14 @@ const notifyAdd = buildCommand<AddFlags, [string, string?], CliContext>({
       json: JSON_FLAG,
     },
   },
-  async func({ name, file, replace, json }, kindText, argument) {
+  async func({ name, file, replace, json }, kindText, addressArgument) {
     const kind = parseKind(kindText);
-    const address = (await readAddress(this, argument, file)).trim();
+    const address = (await readAddress(this, addressArgument, file)).trim();
     if (address === "")
-      throw cannotAdd("no address was given", "give the URL as an argument, with --file, or with - on standard input");
+      throw addChannelError(
+        "no address was given",
+        "give the URL as an argument, with --file, or with - on standard input",
+      );
     const client = await this.client();
     const body = { kind, address, replace, ...(name === undefined ? {} : { name }) };
     const channel = await client("POST /v1/notification-channels", { body });
@@ -82,7 +85,7 @@ const notifyAdd = buildCommand<AddFlags, [string, string?], CliContext>({
 function parseKind(text: string): NotificationChannelKind {
   const kind = NOTIFICATION_CHANNEL_KINDS.find((candidate) => candidate === text);
   if (kind !== undefined) return kind;
-  throw cannotAdd(
+  throw addChannelError(
     `the first argument must be one of ${KIND_LIST}`,
     "for example: davit notify add ntfy https://ntfy.example.org/TOPIC",
   );
@@ -94,16 +97,16 @@ async function readAddress(
   file: string | undefined,
 ): Promise<string> {
   if (argument !== undefined && file !== undefined)
-    throw cannotAdd("there is both an address and --file", "leave out one of them");
+    throw addChannelError("there is both an address and --file", "leave out one of them");
   if ((argument ?? file) === "-") return await context.readStdin();
-  if (file === undefined) return argument ?? (await context.ask("address of the channel: ", { hidden: true })) ?? "";
+  if (file === undefined) return argument ?? (await context.prompt("address of the channel: ", { hidden: true })) ?? "";
   const content = readDiskFile(resolve(context.cwd, file));
   if (content.kind === "file") return new TextDecoder().decode(content.bytes);
   const reason = content.kind === "missing" ? "does not exist" : "cannot be read";
-  throw cannotAdd(`the file of --file ${reason}`, "name a file that contains only the address");
+  throw addChannelError(`the file of --file ${reason}`, "name a file that contains only the address");
 }
 
-function cannotAdd(reason: string, hint: string): DavitError {
+function addChannelError(reason: string, hint: string): DavitError {
   return new DavitError("invalid_input", `cannot add the channel: ${reason}`, { hint });
 }
 
@@ -152,7 +155,10 @@ const notifyHistory = buildCommand<JsonFlags, [], CliContext>({
 const notifyTest = buildCommand<Record<never, never>, string[], CliContext>({
   docs: { brief: "send a test message, and show whether each channel accepts it" },
   parameters: {
-    positional: { ...manyRefs("CHANNEL", "names; by default all channels", channelNames), minimum: 0 },
+    positional: {
+      ...variadicRefArgument("CHANNEL", "names; by default all channels", completeChannelNames),
+      minimum: 0,
+    },
     flags: {},
   },
   async func(_flags, ...refs) {
@@ -178,7 +184,7 @@ const notifyTest = buildCommand<Record<never, never>, string[], CliContext>({
 /** davit notify rm CHANNEL… */
 const notifyRm = buildCommand<Record<never, never>, string[], CliContext>({
   docs: { brief: "remove channels" },
-  parameters: { positional: manyRefs("CHANNEL", "names", channelNames), flags: {} },
+  parameters: { positional: variadicRefArgument("CHANNEL", "names", completeChannelNames), flags: {} },
   async func(_flags, ...names) {
     const client = await this.client();
     for (const name of names) {

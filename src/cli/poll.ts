@@ -1,5 +1,5 @@
 // Helpers for commands that wait. `poll` repeats a request until `isDone` accepts the result or the timeout expires.
-// `waitForChange` also prints progress lines and retries while the coordinator restarts. In `waitForChange`, Ctrl-C
+// `waitForOperation` also prints progress lines and retries while the coordinator restarts. In `waitForOperation`, Ctrl-C
 // stops the waiting but not the operation. The code in `wait.ts` reads a stream instead of polling, but shares the
 // Ctrl-C and retry helpers.
 
@@ -41,7 +41,7 @@ type BackgroundOperation = {
   readonly progressCommand: string;
 };
 
-type WaitForChangeOptions<Value> = PollOptions<Value> &
+type WaitForOperationOptions<Value> = PollOptions<Value> &
   BackgroundOperation & {
     /** Returns the progress line while the operation is not done. The line is printed when it changes. */
     readonly describe?: (value: Value) => string | undefined;
@@ -51,9 +51,9 @@ type WaitForChangeOptions<Value> = PollOptions<Value> &
  * Polls until the operation is done or the timeout expires, and returns the last value. After Ctrl-C it sets the exit
  * code and returns undefined.
  */
-export async function waitForChange<Value extends object>(
+export async function waitForOperation<Value extends object>(
   context: CliContext,
-  options: WaitForChangeOptions<Value>,
+  options: WaitForOperationOptions<Value>,
 ): Promise<Value | undefined> {
   const { isDone, describe, timeoutMs } = options;
   const deadlineMs = context.nowMs() + timeoutMs;

@@ -22,7 +22,7 @@ export type WriteOut = (data: string | Uint8Array) => Promise<void>;
 
 export function createProcessContext(
   flags: ClusterFlags,
-  { calendar, restorer }: Pick<CliContext, "calendar" | "restorer">,
+  { loadNextRunTime, restorer: loadRestorer }: Pick<CliContext, "loadNextRunTime" | "restorer">,
   writeOut: WriteOut,
 ): CliContext {
   const cluster = new ClusterSelection(flags, process.env);
@@ -32,7 +32,7 @@ export function createProcessContext(
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {
-    // This object replaces the real `process`. The real one stores its exit code in one byte, so it cannot hold the
+    // Commands get this object instead of the real `process`, whose exit code is one byte and so cannot hold the
     // negative codes of the argument parser (stricli).
     process: { stdout: { write: (text) => void writeOut(text) }, stderr: process.stderr, exitCode: null },
     env: process.env,
@@ -42,24 +42,24 @@ export function createProcessContext(
     canPrompt: process.stdin.isTTY && process.stderr.isTTY,
     terminal: processTerminal(writeOut),
     nowMs: () => Date.now(),
-    calendar,
+    loadNextRunTime,
     setTimer: (delayMs, run) => {
       const timer = setTimeout(run, delayMs);
       return () => clearTimeout(timer);
     },
     cluster,
     client: async () => await (client ??= connect(addresses())),
-    isLocal: () => addresses().every(({ kind }) => kind === "socket"),
-    coordinatorHost: async (sudoPassword) => {
+    isCoordinatorLocal: () => addresses().every(({ kind }) => kind === "socket"),
+    openCoordinatorHost: async (sudoPassword) => {
       const { openCoordinatorHost } = await import("./upgrade/coordinator-host.ts");
       const opened = await openCoordinatorHost(addresses(), process.env, sudoPassword);
       if (opened !== undefined) client = connect([opened.address]);
       return opened?.host;
     },
-    restorer,
-    ask,
-    pipeOut: process.stdout.isTTY ? undefined : writeOut,
-    pipeIn: process.stdin.isTTY ? undefined : () => Bun.stdin.stream(),
+    restorer: loadRestorer,
+    prompt: ask,
+    writeStdoutBytes: process.stdout.isTTY ? undefined : writeOut,
+    readStdinBytes: process.stdin.isTTY ? undefined : () => Bun.stdin.stream(),
     openStdinFile: () =>
       fstatSync(0).isFile() ? createReadStream("", { fd: 0, start: 0, autoClose: false }) : undefined,
     readStdin,
@@ -98,7 +98,7 @@ function processTerminal(writeOut: WriteOut): Terminal {
       process.stdout.on("resize", listener);
       return () => void process.stdout.off("resize", listener);
     },
-    setRaw: () => {
+    enableRawMode: () => {
       process.stdin.setRawMode(true);
       return () => void process.stdin.setRawMode(false);
     },

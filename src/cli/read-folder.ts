@@ -20,33 +20,33 @@ const PERMISSION_BITS = 0o777;
 type ScannedEntry = { readonly path: string; readonly stats: Stats };
 
 /**
- * Reads the directory recursively. The result is "small" with the entries, "large" if a size limit is exceeded, or
+ * Reads the directory recursively. The result is "ok" with the entries, "tooLarge" if a size limit is exceeded, or
  * "failed". Never throws.
  */
 export function readFolder(folder: string): FolderContents {
   // The path that is being read, for the error result.
-  let path = "";
+  let currentPath = "";
   try {
     const skippedPaths: string[] = [];
     const scannedEntries: ScannedEntry[] = [{ path: FOLDER_ROOT, stats: statSync(folder) }];
-    const sizes = { files: 0, bytes: 0 };
+    const totals = { files: 0, bytes: 0 };
     const pendingDirectories = [""];
     for (let directory = pendingDirectories.pop(); directory !== undefined; directory = pendingDirectories.pop()) {
-      path = directory;
+      currentPath = directory;
       for (const name of listNames(join(folder, directory))) {
-        path = directory === "" ? name : `${directory}/${name}`;
-        const stats = lstatSync(join(folder, path));
+        currentPath = directory === "" ? name : `${directory}/${name}`;
+        const stats = lstatSync(join(folder, currentPath));
         const isIncluded = name !== ".git" && (stats.isFile() || stats.isDirectory() || stats.isSymbolicLink());
         if (!isIncluded) {
-          skippedPaths.push(path);
+          skippedPaths.push(currentPath);
           continue;
         }
-        scannedEntries.push({ path, stats });
-        if (stats.isDirectory()) pendingDirectories.push(path);
-        else sizes.files++;
-        if (stats.isFile()) sizes.bytes += stats.size;
-        const exceededLimit = findExceededLimit(sizes, scannedEntries.length);
-        if (exceededLimit !== undefined) return { kind: "large", reason: exceededLimit };
+        scannedEntries.push({ path: currentPath, stats });
+        if (stats.isDirectory()) pendingDirectories.push(currentPath);
+        else totals.files++;
+        if (stats.isFile()) totals.bytes += stats.size;
+        const exceededLimit = findExceededLimit(totals, scannedEntries.length);
+        if (exceededLimit !== undefined) return { kind: "tooLarge", reason: exceededLimit };
       }
     }
     // A folder that contains only placeholder files counts as empty.
@@ -54,14 +54,14 @@ export function readFolder(folder: string): FolderContents {
       ? []
       : scannedEntries;
     const entries = includedEntries.map((entry) => {
-      ({ path } = entry);
+      ({ path: currentPath } = entry);
       return toFolderEntry(folder, entry);
     });
-    const symlinkTarget = lstatSync(folder).isSymbolicLink() ? { from: realpathSync(folder) } : {};
-    return { kind: "small", entries, leftOut: skippedPaths, ...symlinkTarget };
+    const symlinkTarget = lstatSync(folder).isSymbolicLink() ? { symlinkTarget: realpathSync(folder) } : {};
+    return { kind: "ok", entries, skippedPaths: skippedPaths, ...symlinkTarget };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    return { kind: "failed", path, reason: code === "EACCES" ? "permission denied" : reasonOf(error) };
+    return { kind: "failed", path: currentPath, reason: code === "EACCES" ? "permission denied" : reasonOf(error) };
   }
 }
 

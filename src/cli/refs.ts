@@ -10,11 +10,11 @@ type Completer = (this: CliContext, partial: string) => Promise<readonly string[
 /** Timeout for fetching names. With a longer timeout, the shell would seem to hang. */
 const COMPLETION_TIMEOUT_MS = 2_000;
 
-export function oneRef(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {
+export function singleRefArgument(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {
   return { kind: "tuple", parameters: [{ parse: String, placeholder, brief, proposeCompletions }] } as const;
 }
 
-export function manyRefs(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {
+export function variadicRefArgument(placeholder: string, brief: string, proposeCompletions: Completer = noCompletions) {
   return {
     kind: "array",
     parameter: { parse: String, placeholder, brief, proposeCompletions },
@@ -26,37 +26,41 @@ async function noCompletions(this: CliContext): Promise<readonly string[]> {
   return [];
 }
 
-export const nodeNames = createCompleter(async (client) => (await client("GET /v1/nodes")).map((node) => node.name));
-export const serviceNames = createCompleter(async (client) =>
+export const completeNodeNames = createCompleter(async (client) =>
+  (await client("GET /v1/nodes")).map((node) => node.name),
+);
+export const completeServiceNames = createCompleter(async (client) =>
   (await client("GET /v1/services")).map((service) => service.name),
 );
-export const volumeNames = createCompleter(async (client) =>
+export const completeVolumeNames = createCompleter(async (client) =>
   (await client("GET /v1/volumes")).map((volume) => volume.name),
 );
-export const secretNames = createCompleter(async (client) =>
+export const completeSecretNames = createCompleter(async (client) =>
   (await client("GET /v1/secrets")).map((secret) => secret.name),
 );
-export const imageNames = createCompleter(async (client) => [
+export const completeImageNames = createCompleter(async (client) => [
   ...new Set((await client("GET /v1/images")).map(({ name }) => name)),
 ]);
-export const jobNames = createCompleter(async (client) => (await client("GET /v1/jobs")).map((job) => job.name));
-export const stackNames = createCompleter(async (client) =>
+export const completeJobNames = createCompleter(async (client) =>
+  (await client("GET /v1/jobs")).map((job) => job.name),
+);
+export const completeStackNames = createCompleter(async (client) =>
   (await client("GET /v1/stacks")).map((stack) => stack.name),
 );
-export const tokenNames = createCompleter(async (client) =>
+export const completeTokenNames = createCompleter(async (client) =>
   (await client("GET /v1/tokens")).map((token) => token.name),
 );
-export const certificateNames = createCompleter(async (client) =>
+export const completeCertificateNames = createCompleter(async (client) =>
   (await client("GET /v1/certificates")).map(({ name }) => name),
 );
-export const registryHosts = createCompleter(async (client) =>
+export const completeRegistryHosts = createCompleter(async (client) =>
   (await client("GET /v1/registries")).map((registry) => registry.host),
 );
-export const channelNames = createCompleter(async (client) =>
+export const completeChannelNames = createCompleter(async (client) =>
   (await client("GET /v1/notification-channels")).map(({ name }) => name),
 );
 /** Completes "SERVICE=" for `davit service scale`, where the replica count follows the equals sign. */
-export const serviceScalePrefixes = createCompleter(async (client) =>
+export const completeScaleArguments = createCompleter(async (client) =>
   (await client("GET /v1/services")).map((service) => `${service.name}=`),
 );
 

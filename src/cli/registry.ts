@@ -3,7 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
-import { oneRef, registryHosts } from "./refs.ts";
+import { singleRefArgument, completeRegistryHosts } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 
 type LoginFlags = { readonly username?: string; readonly passwordStdin: boolean };
@@ -13,18 +13,18 @@ const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
   docs: { brief: "log in to a registry, so that nodes can pull private images" },
   parameters: {
     aliases: { u: "username" },
-    positional: oneRef("HOST", "host name of the registry, such as registry.example.com:5000"),
+    positional: singleRefArgument("HOST", "host name of the registry, such as registry.example.com:5000"),
     flags: {
       username: { kind: "parsed", parse: String, optional: true, brief: "user name", placeholder: "NAME" },
       passwordStdin: { kind: "boolean", brief: "read the password from standard input", default: false },
     },
   },
   async func(flags, host) {
-    const username = flags.username ?? (await this.ask(`user name for ${host}: `));
+    const username = flags.username ?? (await this.prompt(`user name for ${host}: `));
     if (username === undefined || username === "") throw missingCredentialError(host, "user name");
     const password = flags.passwordStdin
       ? (await this.readStdin()).replace(/\r?\n$/, "")
-      : await this.ask(`password of ${username} at ${host}: `, { hidden: true });
+      : await this.prompt(`password of ${username} at ${host}: `, { hidden: true });
     if (password === undefined || password === "") throw missingCredentialError(host, "password");
     const client = await this.client();
     const view = await client("PUT /v1/registries/{host}", { host, body: { username, password } });
@@ -56,7 +56,7 @@ const registryLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 /** davit registry logout: removes credentials from the coordinator and the nodes. */
 const registryLogout = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "log out of a registry" },
-  parameters: { positional: oneRef("HOST", "host name of the registry", registryHosts), flags: {} },
+  parameters: { positional: singleRefArgument("HOST", "host name of the registry", completeRegistryHosts), flags: {} },
   async func(_flags, host) {
     const client = await this.client();
     await client("DELETE /v1/registries/{host}", { host });

@@ -6,7 +6,7 @@ import type { TaskView } from "../contract/tasks.ts";
 import { hasAttemptFailed } from "./render/tasks.ts";
 
 /** With the default restart delay, the third failure comes a few seconds after the first. */
-const MAX_EQUAL_FAILURES = 3;
+const MAX_IDENTICAL_FAILURES = 3;
 
 type FailureStreak = { readonly attempt: number; readonly reason: string; readonly count: number };
 
@@ -20,12 +20,15 @@ export class RepeatedFailures {
   }
 
   /** Counts new failures and returns the progress. A service that keeps failing is marked as failed in the result. */
-  apply(progress: readonly ProgressView[]): readonly ProgressView[] {
+  markFailingServices(progress: readonly ProgressView[]): readonly ProgressView[] {
     return progress.map((service) => {
       // A task may crash only because a service that it calls is not ready yet.
-      const isOtherStarting = progress.some((other) => other !== service && this.#isStarting(other));
-      const counts = this.#newTasks(service).map((task) => ({ task, count: this.#count(task, isOtherStarting) }));
-      const failing = counts.find(({ task, count }) => count >= MAX_EQUAL_FAILURES && hasAttemptFailed(task));
+      const isOtherServiceStarting = progress.some((other) => other !== service && this.#isStarting(other));
+      const counts = this.#newTasks(service).map((task) => ({
+        task,
+        count: this.#updateFailureCount(task, isOtherServiceStarting),
+      }));
+      const failing = counts.find(({ task, count }) => count >= MAX_IDENTICAL_FAILURES && hasAttemptFailed(task));
       if (failing === undefined || service.done || service.state !== "converging") return service;
       const message = `${failing.task.name} failed ${failing.count} times in a row; davit keeps restarting it`;
       return { ...service, done: true, ok: false, message };
@@ -37,11 +40,11 @@ export class RepeatedFailures {
     return tasks.filter(({ desired, specVersion }) => desired === "running" && specVersion === version);
   }
 
-  #count(task: TaskView, isOtherStarting: boolean): number {
+  #updateFailureCount(task: TaskView, isOtherServiceStarting: boolean): number {
     const previous = this.#streakByTask.get(task.id);
     const { attempt, reason } = task;
     if (!hasAttemptFailed(task) || previous?.attempt === attempt) return previous?.count ?? 0;
-    const count = isOtherStarting ? 0 : (previous?.reason === reason ? previous.count : 0) + 1;
+    const count = isOtherServiceStarting ? 0 : (previous?.reason === reason ? previous.count : 0) + 1;
     this.#streakByTask.set(task.id, { attempt, reason, count });
     return count;
   }

@@ -4,11 +4,11 @@ import { buildCommand } from "@stricli/core";
 import type { RolloutView, VersionHistoryView } from "../contract/rollouts.ts";
 import { joinDifferences } from "../core/commands/stacks/describe-change.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
-import { oneService } from "./project/short-names.ts";
+import { singleServiceArgument } from "./project/short-names.ts";
 import { truncate, renderTable } from "./render/table.ts";
 import { formatAge, shortImage } from "./render/units.ts";
 import { printEmptyList, STACK_FLAG } from "./stack-filter.ts";
-import { expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
+import { withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
 type LsFlags = { readonly stack?: string; readonly json: boolean };
 
@@ -65,7 +65,7 @@ function formatTimeUntil(timestamp: string, nowMs: number): string {
   return formatAge(new Date(nowMs).toISOString(), Date.parse(timestamp));
 }
 
-const positional = oneService("SERVICE", "name, ID or start of the ID");
+const positional = singleServiceArgument("SERVICE", "name, ID or start of the ID");
 
 /** davit rollout pause SERVICE */
 const rolloutPause = buildCommand<Readonly<Record<never, never>>, [string], CliContext>({
@@ -87,7 +87,7 @@ const rolloutResume = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/resume", { ref });
     printResult(this, `resumed the rollout of ${service.name}`);
-    await waitUnlessDetached(this, [expectVersion(service)], flags);
+    await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
   },
 });
 
@@ -98,7 +98,7 @@ const rolloutAbort = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/abort", { ref });
     printResult(this, `${service.name} returns to version ${service.version}`);
-    await waitUnlessDetached(this, [expectVersion(service)], flags);
+    await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
   },
 });
 
@@ -112,7 +112,7 @@ const rolloutPromote = buildCommand<WaitFlags, [string], CliContext>({
     const client = await this.client();
     const service = await client("POST /v1/rollouts/{ref}/promote", { ref });
     printResult(this, `promoted version ${service.version} of ${service.name}`);
-    await waitUnlessDetached(this, [expectVersion(service)], flags);
+    await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
   },
 });
 
@@ -123,7 +123,7 @@ const rolloutHistory = buildCommand<{ readonly json: boolean }, [string], CliCon
       "list the versions of a service: who deployed them, what changed, and how the rollout ended; '*' marks the versions that are running",
   },
   parameters: {
-    positional: oneService("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {

@@ -5,11 +5,11 @@
 import { run } from "@stricli/core";
 import { buildCli } from "./app.ts";
 import { prepareArguments, extractClusterFlags } from "./arguments.ts";
-import { type ClusterFlags, isOneOfSeveral } from "./clusters/choose-cluster.ts";
+import { type ClusterFlags, isNamedOrRemote } from "./clusters/choose-cluster.ts";
 import { complete } from "./complete.ts";
-import { preferFolderContext } from "./compose-files.ts";
+import { preferComposeFileCluster } from "./compose-files.ts";
 import type { CliContext, StreamName } from "./context.ts";
-import { EXIT, exitCodeOfRun } from "./exit-codes.ts";
+import { EXIT, exitCodeFromStricli } from "./exit-codes.ts";
 import { sanitize, sanitizeKeepingColors } from "./render/sanitize.ts";
 import { renderError, renderErrorAsJson } from "./render/error.ts";
 
@@ -19,9 +19,9 @@ export type RunOptions = {
   /** Prints errors that occur before a `CliContext` exists. */
   readonly writeError: (text: string) => void;
   /** Print stack traces of errors. */
-  readonly withStack: boolean;
+  readonly showStackTrace: boolean;
   /** Returns the coordinator's own help text, for `davit help up` and `davit --host … up --help`. */
-  readonly helpOfUp: () => Promise<string>;
+  readonly upCommandHelp: () => Promise<string>;
 };
 
 /** Resolves with the exit code; never rejects. */
@@ -32,15 +32,15 @@ export async function runCommandLine(argv: readonly string[], options: RunOption
     const { wantsJson, args, ...flags } = prepareArguments(argv);
     const context = withSanitizedOutput(options.contextFor(flags));
     if (args[0] === "up" && args.some((arg) => arg === "--help" || arg === "-h")) {
-      context.process.stdout.write(await options.helpOfUp());
+      context.process.stdout.write(await options.upCommandHelp());
       return EXIT.ok;
     }
     // The cluster named in this folder's Compose file becomes the default, except for `davit context`.
-    if (args[0] !== "context") await preferFolderContext(context);
-    await run(buildCli({ withStack: options.withStack, asJson: wantsJson, args }), args, context);
-    return exitCodeOfRun(context.process.exitCode);
+    if (args[0] !== "context") await preferComposeFileCluster(context);
+    await run(buildCli({ withStackTraces: options.showStackTrace, asJson: wantsJson, args }), args, context);
+    return exitCodeFromStricli(context.process.exitCode);
   } catch (error) {
-    options.writeError(sanitize(`${asJson ? renderErrorAsJson(error) : renderError(error, options.withStack)}\n`));
+    options.writeError(sanitize(`${asJson ? renderErrorAsJson(error) : renderError(error, options.showStackTrace)}\n`));
     return EXIT.usage;
   }
 }
@@ -53,11 +53,11 @@ function withSanitizedOutput(context: CliContext): CliContext {
   return {
     ...context,
     process: { stdout: sanitizedStream("stdout"), stderr: sanitizedStream("stderr"), exitCode: null },
-    ask: (question, options) => {
+    prompt: (question, options) => {
       // If the user may have several clusters, the question starts with the one that this command uses.
-      const cluster = context.cluster.used;
-      const prefix = cluster !== undefined && isOneOfSeveral(cluster) ? `[${cluster.name ?? cluster.host}] ` : "";
-      return context.ask(sanitize(prefix + question), options);
+      const cluster = context.cluster.currentIfSelected;
+      const prefix = cluster !== undefined && isNamedOrRemote(cluster) ? `[${cluster.name ?? cluster.host}] ` : "";
+      return context.prompt(sanitize(prefix + question), options);
     },
   };
 }

@@ -6,7 +6,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { readDiskFile } from "./compose-disk.ts";
 import { ALWAYS_JSON_FLAG, type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
-import { manyRefs, oneRef, secretNames } from "./refs.ts";
+import { variadicRefArgument, singleRefArgument, completeSecretNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
@@ -54,7 +54,7 @@ async function readValue(context: CliContext, name: string, file: string | undef
   const invalidInput = (reason: string, hint: string): DavitError =>
     new DavitError("invalid_input", `cannot create secret ${name}: ${reason}`, { hint });
   if (file === undefined) {
-    const value = await context.ask(`value of ${name}: `, { hidden: true });
+    const value = await context.prompt(`value of ${name}: `, { hidden: true });
     if (value !== undefined && value !== "") return new TextEncoder().encode(value);
     throw invalidInput(
       "no value was given",
@@ -73,7 +73,7 @@ async function readValue(context: CliContext, name: string, file: string | undef
   const reasonByKind = {
     directory: "is a directory",
     missing: "does not exist",
-    large: "is too large",
+    tooLarge: "is too large",
     failed: "cannot be read",
   };
   throw invalidInput(`${file} ${reasonByKind[content.kind]}`, "name a file with the value");
@@ -103,7 +103,7 @@ const secretLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 const secretInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "show one secret as JSON, without its value" },
   parameters: {
-    positional: oneRef("SECRET", "name, ID or start of the ID", secretNames),
+    positional: singleRefArgument("SECRET", "name, ID or start of the ID", completeSecretNames),
     flags: { json: ALWAYS_JSON_FLAG },
   },
   async func(_flags, ref) {
@@ -115,7 +115,7 @@ const secretInspect = buildCommand<{ readonly json: boolean }, [string], CliCont
 /** davit secret rm SECRET… */
 const secretRm = buildCommand<Record<never, never>, string[], CliContext>({
   docs: { brief: "remove secrets that no service uses" },
-  parameters: { positional: manyRefs("SECRET", "names or IDs", secretNames), flags: {} },
+  parameters: { positional: variadicRefArgument("SECRET", "names or IDs", completeSecretNames), flags: {} },
   async func(_flags, ...refs) {
     const client = await this.client();
     for (const ref of refs) {

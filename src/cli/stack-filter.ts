@@ -11,16 +11,16 @@ export const STACK_FLAG = {
 } as const;
 
 /**
- * Prints that the stack has no `pluralNoun`, or prints `clusterMessage` if no stack is given. Throws `not_found` if the
+ * Prints that the stack has no `pluralNoun`, or prints `messageWithoutStack` if no stack is given. Throws `not_found` if the
  * stack does not exist.
  */
 export async function printEmptyList(
   context: CliContext,
   stack: string | undefined,
   pluralNoun: string,
-  clusterMessage: string,
+  messageWithoutStack: string,
 ): Promise<void> {
-  if (stack === undefined) return printResult(context, clusterMessage);
+  if (stack === undefined) return printResult(context, messageWithoutStack);
   const client = await context.client();
   await client("GET /v1/stacks/{name}", { name: stack });
   printResult(context, `stack ${stack} has no ${pluralNoun}`);

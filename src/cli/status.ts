@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { paintFor } from "./render/color.ts";
+import { createColorizer } from "./render/color.ts";
 import { renderControllers, renderProblems } from "./render/status.ts";
 
 const NO_NODES_HINT =
@@ -32,7 +32,7 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
       });
     });
     if (json) return printJson(this, view);
-    const paint = paintFor(this.hasColor.stdout);
+    const paint = createColorizer(this.hasColor.stdout);
     printResult(this, renderProblems(view, paint));
     if (view.problems.length === 0 && view.stack === undefined && (await client("GET /v1/nodes")).length === 0)
       printInfo(this, `warning: this cluster has no nodes. ${NO_NODES_HINT}`);

@@ -5,10 +5,10 @@ import type { TokenView } from "../contract/access.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { Role } from "../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
-import { durationMs } from "../core/model/duration.ts";
+import { parseDurationMs } from "../core/model/duration.ts";
 import { matchesStack } from "../core/model/stack-name.ts";
 import { warnOfMissingGrants } from "./grant.ts";
-import { oneRef, tokenNames } from "./refs.ts";
+import { singleRefArgument, completeTokenNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 import { formatAge, shortId } from "./render/units.ts";
 
@@ -28,7 +28,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
       "Creates a token for remote access. Only the token goes to standard output, so you can write TOKEN=$(davit token create ci). A viewer can read everything, a deployer can also deploy, an admin can do everything. A deployer can become root on the nodes, also with --stack, unless it is --confined. A confined token sees and changes only its stack, and needs grants for host names, ports and whatever else is not its own: see davit grant.",
   },
   parameters: {
-    positional: oneRef("NAME", "name of the token, such as the name of its user"),
+    positional: singleRefArgument("NAME", "name of the token, such as the name of its user"),
     flags: {
       role: {
         kind: "enum",
@@ -93,7 +93,7 @@ export function describeRole({ role, stack, confined }: TokenView): string {
 
 /** Parses a time such as "12h" or "90d" to seconds. Throws `invalid_input`. */
 export function parseLifetimeSeconds(text: string): number {
-  const ms = durationMs(text);
+  const ms = parseDurationMs(text);
   if (ms === undefined || ms < 1_000)
     throw new DavitError("invalid_input", `'${text}' is not a duration such as 12h or 90d`);
   return Math.floor(ms / 1_000);
@@ -127,7 +127,7 @@ export function renderTokens(tokens: readonly TokenView[], nowMs: number): strin
 /** davit token revoke: invalidates a token immediately. */
 const tokenRevoke = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "revoke a token" },
-  parameters: { positional: oneRef("TOKEN", "name, ID or start of the ID", tokenNames), flags: {} },
+  parameters: { positional: singleRefArgument("TOKEN", "name, ID or start of the ID", completeTokenNames), flags: {} },
   async func(_flags, ref) {
     const client = await this.client();
     const token = await client("DELETE /v1/tokens/{ref}", { ref });

@@ -7,9 +7,9 @@ import type { UsageView } from "../contract/usage.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, delay, printResult, printJson } from "./context.ts";
 import { SERVICE_PARSER } from "./project/short-names.ts";
-import { serviceNames } from "./refs.ts";
+import { completeServiceNames } from "./refs.ts";
 import { LiveLines } from "./render/live.ts";
-import { missingNodeWarnings, USAGE_ORDERS, type UsageLayout, usageLines } from "./render/usage.ts";
+import { missingNodeWarnings, USAGE_SORT_ORDERS, type UsageLayout, usageLines } from "./render/usage.ts";
 
 const REFRESH_INTERVAL_MS = 2_000;
 
@@ -33,7 +33,7 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
         {
           placeholder: "SERVICE",
           brief: "show only this service and its tasks (name or ID)",
-          proposeCompletions: serviceNames,
+          proposeCompletions: completeServiceNames,
           ...SERVICE_PARSER,
           optional: true,
         },
@@ -41,7 +41,7 @@ REQ/S    requests through ingress routes; 5XX/S: failed requests
     },
     flags: {
       tasks: { kind: "boolean", brief: "also show each task", default: false },
-      sort: { kind: "enum", values: USAGE_ORDERS, brief: "order of services and tasks", default: "cpu" },
+      sort: { kind: "enum", values: USAGE_SORT_ORDERS, brief: "order of services and tasks", default: "cpu" },
       once: { kind: "boolean", brief: "print once, even on a terminal", default: false },
       json: JSON_FLAG,
     },
@@ -89,15 +89,15 @@ async function showLiveUsage(
     ...missingNodeWarnings(usage),
     ...usageLines(usage, layout),
   ];
-  const abort = new AbortController();
+  const abortController = new AbortController();
   const interrupted = Promise.withResolvers<undefined>();
-  const removeInterruptListener = context.onInterrupt(() => (abort.abort(), interrupted.resolve(undefined)));
+  const removeInterruptListener = context.onInterrupt(() => (abortController.abort(), interrupted.resolve(undefined)));
   try {
     let lines: readonly string[] | undefined = linesOf(initialUsage);
     while (lines !== undefined) {
       liveLines.show(lines);
-      await delay(context, REFRESH_INTERVAL_MS, abort.signal);
-      if (abort.signal.aborted) return;
+      await delay(context, REFRESH_INTERVAL_MS, abortController.signal);
+      if (abortController.signal.aborted) return;
       lines = await Promise.race([fetchNext().then(linesOf, outageLines), interrupted.promise]);
     }
   } finally {

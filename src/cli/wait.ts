@@ -76,7 +76,7 @@ export type WaitFlags = { readonly detach: boolean; readonly timeout?: number; r
  * Marks the service's current version as the expected version. The wait fails if the service has a different version
  * when the wait ends.
  */
-export function expectVersion({ id, name, version, mode }: ServiceView): AwaitedService {
+export function withExpectedVersion({ id, name, version, mode }: ServiceView): AwaitedService {
   return { id, name, expected: { version, mode } };
 }
 
@@ -84,7 +84,7 @@ export function expectVersion({ id, name, version, mode }: ServiceView): Awaited
  * Returns the service with its current version marked as accepted, so that a rollback to that version does not fail the
  * wait.
  */
-export function acceptVersion({ id, name, version }: ServiceView): AwaitedService {
+export function withAcceptedVersion({ id, name, version }: ServiceView): AwaitedService {
   return { id, name, acceptedVersion: version };
 }
 
@@ -114,9 +114,11 @@ export async function waitForServices(
 ): Promise<void> {
   if (services.length === 0) return;
   const abort = new AbortController();
-  const outcome: { ended?: "interrupted" | "timeout"; lastProgress: readonly ProgressView[] } = { lastProgress: [] };
+  const outcome: { abortReason?: "interrupted" | "timeout"; lastProgress: readonly ProgressView[] } = {
+    lastProgress: [],
+  };
   const stopWaiting = (reason: "interrupted" | "timeout"): void => {
-    outcome.ended ??= reason;
+    outcome.abortReason ??= reason;
     abort.abort();
   };
   const removeInterruptListener = context.onInterrupt(() => stopWaiting("interrupted"));
@@ -124,13 +126,13 @@ export async function waitForServices(
   try {
     await followProgress(context, services, options, abort.signal, (progress) => (outcome.lastProgress = progress));
   } catch (error) {
-    if (outcome.ended === undefined) throw error;
+    if (outcome.abortReason === undefined) throw error;
   } finally {
     cancelTimer();
     removeInterruptListener();
   }
-  if (outcome.ended === "interrupted") reportInterrupted(context, outcome.lastProgress);
-  else if (outcome.ended === "timeout") throw timeoutError(options, outcome.lastProgress);
+  if (outcome.abortReason === "interrupted") reportInterrupted(context, outcome.lastProgress);
+  else if (outcome.abortReason === "timeout") throw timeoutError(options, outcome.lastProgress);
   else {
     const progress = await acceptEarlierRollbacks(context, services, outcome.lastProgress);
     if (progress.every(({ ok }) => ok)) await requireExpectedVersions(context, services);
@@ -168,7 +170,7 @@ async function requireExpectedVersions(context: CliContext, services: readonly A
   const client = await context.client();
   const current = new Map((await client("GET /v1/services")).map((service) => [service.id, service]));
   for (const { id, name, expected } of services) {
-    const change = expected && laterChange(expected, current.get(id));
+    const change = expected && describeLaterChange(expected, current.get(id));
     if (change === undefined) continue;
     throw new DavitError(
       "conflict",
@@ -178,7 +180,7 @@ async function requireExpectedVersions(context: CliContext, services: readonly A
   }
 }
 
-function laterChange(
+function describeLaterChange(
   expected: Pick<ServiceView, "version" | "mode">,
   current: ServiceView | undefined,
 ): string | undefined {
@@ -208,10 +210,10 @@ async function followProgress(
   while (!signal.aborted) {
     try {
       const client = await context.client();
-      for await (const views of client.progress(ids, { waitMonitor: options.waitMonitor }, signal)) {
+      for await (const views of client.watchProgress(ids, { waitMonitor: options.waitMonitor }, signal)) {
         const progress = views.map((view) => withServiceName(view, services));
         outage.end();
-        const progressWithFailures = failures.apply(progress);
+        const progressWithFailures = failures.markFailingServices(progress);
         onProgress(progressWithFailures);
         printer.show(progress);
         // Stop if a service keeps failing. Other services may be waiting for it, so the stream would never end.
@@ -275,7 +277,7 @@ function reportOutcome(context: CliContext, progress: readonly ProgressView[], o
   if (first !== undefined) throw notConvergedError(first, failedServices, options);
   for (const { service, state, message } of progress) {
     if (state === "trial") printInfo(context, `${service}: ${message}. ${promotionHint(service)}`);
-    if (state === "switched") printInfo(context, `${service}: ${message}. ${keptTasksHint(service)}`);
+    if (state === "switched") printInfo(context, `${service}: ${message}. ${oldTasksHint(service)}`);
   }
   const monitoredServices = progress.filter((service) => service.state === "watching");
   if (monitoredServices.length === 0 || options.waitMonitor) return;
@@ -287,7 +289,7 @@ function promotionHint(service: string): string {
   return `To continue, run davit rollout promote ${service}; to return to the old version, davit rollout abort ${service}`;
 }
 
-function keptTasksHint(service: string): string {
+function oldTasksHint(service: string): string {
   return `To return to the old tasks, run davit rollout abort ${service}; to remove them now, davit rollout promote ${service}`;
 }
 

@@ -19,7 +19,7 @@ import {
   createTransport,
   type Transport,
 } from "./transport.ts";
-import { NoAnswerError, problemError } from "./response-errors.ts";
+import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
 import type { CallRoute, DavitClient, LogQuery } from "./types.ts";
 
 /** Delays between attempts to reconnect to the event stream. The last delay repeats. */
@@ -159,7 +159,7 @@ function streamMethods(transport: Transport) {
   const logsOf =
     (pattern: string) =>
     (ref: string, query: LogQuery = {}, signal?: AbortSignal): AsyncGenerator<LogMessage> =>
-      logs(transport, pathOf(pattern, { ref, ...query }), signal);
+      streamLogs(transport, pathOf(pattern, { ref, ...query }), signal);
   return {
     openapi: () => transport.json({ method: "GET", path: "/v1/openapi.json" }) as Promise<Record<string, unknown>>,
     backup: () => transport.bytes({ method: "GET", path: "/v1/backup", timeoutMs: BACKUP_TIMEOUT_MS }),
@@ -173,16 +173,16 @@ function streamMethods(transport: Transport) {
       const path = pathOf("/v1/image-uploads/{digest}", { digest, size: sizeBytes, offset });
       await transport.json({ method: "PUT", path, archive, headers: { "content-encoding": "gzip" } });
     },
-    logs: (query, signal) => logs(transport, pathOf("/v1/logs", query), signal),
+    logs: (query, signal) => streamLogs(transport, pathOf("/v1/logs", query), signal),
     serviceLogs: logsOf("/v1/services/{ref}/logs"),
     jobLogs: logsOf("/v1/jobs/{ref}/logs"),
     accessLog: logsOf("/v1/services/{ref}/access-log"),
     taskLogs: logsOf("/v1/tasks/{ref}/logs"),
-    follow: (route, input, signal) =>
+    streamRawEvents: (route, input, signal) =>
       openEventStream(transport, { method: "GET", path: pathOf(route.slice("GET ".length), input), signal }),
-    progress: (serviceIds, options = {}, signal) =>
-      progress(transport, serviceIds, options.waitMonitor ?? false, signal),
-    events: (options = {}, signal) => events(transport, options, signal),
+    watchProgress: (serviceIds, options = {}, signal) =>
+      streamProgress(transport, serviceIds, options.waitMonitor ?? false, signal),
+    events: (options = {}, signal) => streamEvents(transport, options, signal),
   } satisfies Partial<DavitClient>;
 }
 
@@ -196,14 +196,18 @@ async function* openEventStream(transport: Transport, request: ApiRequest): Asyn
   yield* readEvents(message, request.signal);
 }
 
-async function* logs(transport: Transport, path: string, signal: AbortSignal | undefined): AsyncGenerator<LogMessage> {
+async function* streamLogs(
+  transport: Transport,
+  path: string,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<LogMessage> {
   for await (const { event, data } of openEventStream(transport, { method: "GET", path, signal })) {
     if (event === "log") yield { kind: "line", ...(data as LogLine) };
     else if (event === "note") yield { kind: "note", ...(data as LogNote) };
   }
 }
 
-async function* progress(
+async function* streamProgress(
   transport: Transport,
   ids: readonly string[],
   waitMonitor: boolean,
@@ -228,7 +232,7 @@ async function* progress(
 
 type EventOptions = Parameters<DavitClient["events"]>[0] & object;
 
-async function* events(
+async function* streamEvents(
   transport: Transport,
   options: EventOptions,
   signal: AbortSignal | undefined,
@@ -281,7 +285,7 @@ async function runHostOperation(
     if (event === "progress") onProgress(data as JoinProgress);
     if (event !== "result") continue;
     const result = data as JoinResult;
-    if ("problem" in result) throw problemError(result.problem);
+    if ("problem" in result) throw errorFromProblem(result.problem);
     return result.node;
   }
   throw new NoAnswerError("unavailable", "the coordinator closed the connection before the result", {

@@ -74,13 +74,13 @@ export function commandParameters({ argv, entrypoint, env, tty, workingDir, ...r
 export async function openExec(transport: Transport, path: string, errorPrefix: string): Promise<ExecStream> {
   const headers = { ...upgradeHeaders(), [ACK_HEADER]: "1" };
   const { socket, head } = await transport.upgrade({ method: "GET", path, headers });
-  const output = new ExecOutput(errorPrefix);
+  const frameHandler = new ExecFrameHandler(errorPrefix);
   const decoder = new ExecFrameDecoder();
   const websocket = openWebSocket(socket, head, {
     onMessage: (bytes) => {
-      for (const frame of decoder.push(bytes)) output.receive(frame.type, frame.payload);
+      for (const frame of decoder.push(bytes)) frameHandler.receive(frame.type, frame.payload);
     },
-    onClose: (reason) => output.handleClose(reason),
+    onClose: (reason) => frameHandler.handleClose(reason),
   });
   let sentBytes = 0;
   const send = (type: number, payload: Uint8Array): void => {
@@ -98,16 +98,16 @@ export async function openExec(transport: Transport, path: string, errorPrefix: 
     writeAll: async (input) => {
       for await (const bytes of input) {
         write(bytes);
-        if (!(await output.waitForAck(sentBytes - INPUT_WINDOW_BYTES))) return;
+        if (!(await frameHandler.waitForAck(sentBytes - INPUT_WINDOW_BYTES))) return;
       }
       end();
     },
     end,
     resize: (columns, lines) => send(EXEC_FRAME.resize, encodeJson({ cols: columns, rows: lines })),
     setOutputPaused: (isPaused) => void (isPaused ? socket.pause() : socket.resume()),
-    started: output.started.promise,
-    onOutput: (receive) => output.onOutput(receive),
-    exited: output.exited,
+    started: frameHandler.started.promise,
+    onOutput: (receive) => frameHandler.onOutput(receive),
+    exited: frameHandler.exited,
     close: () => websocket.close(),
   };
 }
@@ -119,7 +119,7 @@ function encodeJson(value: unknown): Uint8Array {
 type OutputListener = (stream: "stdout" | "stderr", bytes: Uint8Array) => void;
 
 /** Handles incoming frames: buffers output until a listener is set, and settles `exited`. */
-class ExecOutput {
+class ExecFrameHandler {
   readonly exited: Promise<number>;
   #resolveExit: (code: number) => void = () => undefined;
   #rejectExit: (error: DavitError) => void = () => undefined;

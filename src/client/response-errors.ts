@@ -6,10 +6,11 @@ import { DavitError, type ErrorDetail } from "../core/model/errors.ts";
 /** Thrown if no complete answer came from davit. The coordinator may still have carried out the request. */
 export class NoAnswerError extends DavitError {}
 
-export function errorOf(status: number, body: string): DavitError {
+export function errorFromResponse(status: number, body: string): DavitError {
   try {
     const problem = JSON.parse(body) as Partial<Problem>;
-    if (typeof problem.code === "string" && typeof problem.detail === "string") return problemError(problem as Problem);
+    if (typeof problem.code === "string" && typeof problem.detail === "string")
+      return errorFromProblem(problem as Problem);
   } catch {
     // the response is not from davit, but from a proxy or another server on that port
   }
@@ -19,7 +20,7 @@ export function errorOf(status: number, body: string): DavitError {
 }
 
 /** Converts a problem document back to the DavitError that the server threw. */
-export function problemError(problem: Problem): DavitError {
+export function errorFromProblem(problem: Problem): DavitError {
   return new DavitError(problem.code, problem.detail, {
     kind: problem.kind,
     ...hintOf(problem),

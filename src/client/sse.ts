@@ -4,7 +4,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Problem } from "../contract/problem.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
-import { NoAnswerError, problemError } from "./response-errors.ts";
+import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
 
 export type ServerEvent = { readonly event: string; readonly data: unknown; readonly id?: string };
 
@@ -56,7 +56,7 @@ export async function* readEvents(
       clearTimeout(idleTimer);
       idleTimer = startIdleTimer(message);
       for (const event of parser.push(String(chunk))) {
-        if (event.event === "problem") throw problemError(event.data as Problem);
+        if (event.event === "problem") throw errorFromProblem(event.data as Problem);
         yield event;
       }
     }

@@ -6,7 +6,7 @@ import { request as httpsRequest } from "node:https";
 import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { MAX_BODY_BYTES } from "../core/protocol/limits.ts";
-import { errorOf, NoAnswerError } from "./response-errors.ts";
+import { errorFromResponse, NoAnswerError } from "./response-errors.ts";
 
 /**
  * The address of the coordinator. `dial` opens a new stream to its API for each request, such as an SSH channel or a
@@ -19,7 +19,7 @@ export type ClientTarget =
       readonly kind: "dial";
       readonly dial: () => Promise<Duplex>;
       /** The coordinator's address, for error messages. */
-      readonly target: string;
+      readonly displayAddress: string;
       readonly token?: string;
     };
 
@@ -28,14 +28,14 @@ export type ClientOptions = {
    * Timeout for the response headers (default: 10 s). After the headers have arrived, a stream stays open as long as
    * the server keeps it alive.
    */
-  readonly connectTimeoutMs?: number;
+  readonly headersTimeoutMs?: number;
   /** Appears in the server's log and audit trail, for example "davit/1.2.3". */
   readonly userAgent?: string;
   /** With several targets, gets a sentence for the user when a request begins to wait for a primary. */
   readonly onWait?: ((message: string) => void) | undefined;
 };
 
-const CONNECT_TIMEOUT_MS = 10_000;
+const DEFAULT_HEADERS_TIMEOUT_MS = 10_000;
 /** Size limit for a buffered response. A list of thousands of tasks is a few MiB. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 /** Size limit for a download, which is held in memory to be checked before it is written. */
@@ -65,7 +65,7 @@ export type Transport = {
 };
 
 export function createTransport(target: ClientTarget, options: ClientOptions): Transport {
-  const timeoutMs = options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS;
+  const timeoutMs = options.headersTimeoutMs ?? DEFAULT_HEADERS_TIMEOUT_MS;
   const send = async (call: ApiRequest): Promise<RawResponse> => {
     checkPathSegments(call.path);
     const payload = payloadOf(call);
@@ -80,7 +80,7 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
     }
     const { statusCode = 0 } = result.message;
     if (statusCode >= 200 && statusCode < 300) return result.message;
-    throw errorOf(statusCode, await readText(result.message));
+    throw errorFromResponse(statusCode, await readText(result.message));
   };
   return {
     json: async (call) => {
@@ -93,7 +93,7 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
     upgrade: async (call) => {
       const result = await send(call);
       if (result.kind === "upgraded") return result;
-      throw errorOf(result.message.statusCode ?? 0, await readText(result.message));
+      throw errorFromResponse(result.message.statusCode ?? 0, await readText(result.message));
     },
   };
 }
@@ -138,13 +138,13 @@ function sendRequest({
   call,
   payload,
   timeoutMs,
-  dialledStream: dialled,
+  dialledStream: dialledStream,
 }: RequestContext): Promise<RawResponse> {
   return new Promise<RawResponse>((resolve, reject) => {
-    const request = open(
+    const request = openRequest(
       target,
       { method: call.method, path: call.path, headers: headersOf(target, options, call, payload) },
-      dialled,
+      dialledStream,
     );
     let isDone = false;
     const fail = (error: DavitError): void => {
@@ -152,7 +152,7 @@ function sendRequest({
       isDone = true;
       clearTimeout(timer);
       request.destroy();
-      dialled?.destroy();
+      dialledStream?.destroy();
       reject(error);
     };
     const onTimeout = (): void => fail(unreachableError(target, `no answer within ${timeoutMs / 1_000} s`, "timeout"));
@@ -168,7 +168,7 @@ function sendRequest({
       // later connection errors are reported to the reader of the body
       message.on("close", () => {
         if (call.archive !== undefined) request.destroy();
-        dialled?.destroy();
+        dialledStream?.destroy();
       });
       succeed({ kind: "response", message });
     });
@@ -218,7 +218,7 @@ function waitForDrain(request: ClientRequest): Promise<void> {
  * Starts a request on a new connection. A reused connection could have just been closed by the server, which would fail
  * the request.
  */
-function open(target: ClientTarget, options: RequestOptions, dialledStream: Duplex | undefined): ClientRequest {
+function openRequest(target: ClientTarget, options: RequestOptions, dialledStream: Duplex | undefined): ClientRequest {
   switch (target.kind) {
     case "socket":
       return httpRequest({ ...options, agent: false, socketPath: target.socketPath });
@@ -295,7 +295,7 @@ function addressOf(target: ClientTarget): string {
     case "url":
       return target.url;
     case "dial":
-      return target.target;
+      return target.displayAddress;
   }
 }
 

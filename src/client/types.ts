@@ -49,7 +49,7 @@ export interface DavitClient extends CallRoute {
     onProgress: (progress: JoinProgress) => void,
     signal?: AbortSignal,
   ): Promise<void>;
-  /** Resolves when the standby is installed. It is paired a little later. */
+  /** Resolves when the standby coordinator is installed. It pairs with the primary a little later. */
   addStandby(request: StandbyRequest, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
   removeStandby(ref: string, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
   /** Streams the data of a volume as a tar archive. Throws if the archive is truncated. */
@@ -83,7 +83,7 @@ export interface DavitClient extends CallRoute {
   accessLog(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
   taskLogs(ref: string, query?: LogQuery, signal?: AbortSignal): AsyncIterable<LogMessage>;
   /** Yields the raw events of any streaming endpoint, so that the caller can forward them. */
-  follow<R extends keyof Api & `GET ${string}`>(
+  streamRawEvents<R extends keyof Api & `GET ${string}`>(
     route: R,
     input: RouteInput<R>,
     signal?: AbortSignal,
@@ -103,14 +103,15 @@ export interface DavitClient extends CallRoute {
    * Yields the progress of the services on each change, until all are done. It takes ids, so that removed services can
    * be followed too. With `waitMonitor`, it also waits for the monitoring period that follows an update.
    */
-  progress(
+  watchProgress(
     serviceIds: readonly string[],
     options?: { readonly waitMonitor?: boolean },
     signal?: AbortSignal,
   ): AsyncIterable<readonly ProgressView[]>;
   /**
-   * Yields new events, or the events after `since`: an event number, a time or a duration. With `past` it yields all stored events and then ends. `type` is a
-   * prefix such as "task.". With `reconnect` it resumes after a broken connection.
+   * Yields new events, or the events after `since`: an event number, a time or a duration. With `past` it yields all
+   * stored events and then ends. `type` is a prefix such as "task.". With `reconnect` it resumes after a broken
+   * connection.
    */
   events(
     options?: {

@@ -92,8 +92,8 @@ class FrameDecoder {
   #fragments: Uint8Array[] = [];
   readonly #onMessage: (opcode: number, payload: Uint8Array) => void;
 
-  constructor(receive: (opcode: number, payload: Uint8Array) => void) {
-    this.#onMessage = receive;
+  constructor(onMessage: (opcode: number, payload: Uint8Array) => void) {
+    this.#onMessage = onMessage;
   }
 
   push(chunk: Uint8Array): void {

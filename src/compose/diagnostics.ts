@@ -2,20 +2,17 @@
 // interpolation. A problem in a YAML anchor is reported only once, even if the anchor is used many times. If unset
 // variables caused a bad value, the message names them. Pure.
 
-import type { VariableTrail } from "./tree/interpolate.ts";
+import type { ProblemCauses } from "./tree/interpolate.ts";
 import { locationKey, type Problem, renderProblem, sortProblems } from "./tree/node.ts";
 
 /** The maximum number of problems (or warnings) that are listed individually. */
 const MAX_PROBLEMS = 500;
 
-/**
- * Returns the problems to display: sorted, annotated with likely causes, and limited to MAX_PROBLEMS. `trail` holds the
- * possible causes: unset variables, interpolation errors and Unicode spaces.
- */
-export function reportedProblems(problems: readonly Problem[], trail: VariableTrail): readonly Problem[] {
+/** Returns the problems to display: sorted, annotated with likely causes, and limited to MAX_PROBLEMS. */
+export function reportedProblems(problems: readonly Problem[], causes: ProblemCauses): readonly Problem[] {
   const annotatedProblems = problems
-    .filter((problem) => !isFollowUpError(problem, trail))
-    .map((problem) => withUnicodeSpace(withUnsetVariables(problem, trail), trail));
+    .filter((problem) => !isFollowUpError(problem, causes))
+    .map((problem) => withUnicodeSpaceHint(withUnsetVariablesHint(problem, causes), causes));
   return reportedWarnings(annotatedProblems);
 }
 
@@ -35,7 +32,7 @@ export function renderWarnings(warnings: readonly Problem[]): readonly string[] 
 }
 
 /** Whether the problem only follows from a failed interpolation, which leaves the value empty. */
-function isFollowUpError(problem: Problem, { interpolationErrors }: VariableTrail): boolean {
+function isFollowUpError(problem: Problem, { interpolationErrors }: ProblemCauses): boolean {
   if (interpolationErrors.size === 0 || interpolationErrors.has(problem)) return false;
   const location = locationKey(problem.at);
   for (const { at, path } of interpolationErrors)
@@ -47,7 +44,7 @@ function parentOf(path: string): string {
   return path.replace(/(\.[^.[]*|\[\d+\])$/, "");
 }
 
-function withUnsetVariables(problem: Problem, { unsetVariables, interpolationErrors }: VariableTrail): Problem {
+function withUnsetVariablesHint(problem: Problem, { unsetVariables, interpolationErrors }: ProblemCauses): Problem {
   const names = unsetVariables.get(locationKey(problem.at));
   if (names === undefined || interpolationErrors.has(problem)) return problem;
   return { ...problem, message: `${problem.message} (${names.join(", ")} ${names.length > 1 ? "are" : "is"} not set)` };
@@ -57,7 +54,7 @@ function withUnsetVariables(problem: Problem, { unsetVariables, interpolationErr
  * Adds a note to the message if the problem's line contains a Unicode space that looks like a normal space. Such a
  * space is usually the cause.
  */
-function withUnicodeSpace(problem: Problem, { unicodeSpaces: spaces }: VariableTrail): Problem {
+function withUnicodeSpaceHint(problem: Problem, { unicodeSpaces: spaces }: ProblemCauses): Problem {
   const cause = spaces.get(problem.at.file)?.get(problem.at.line);
   return cause === undefined ? problem : { ...problem, message: `${cause} (${problem.message})` };
 }

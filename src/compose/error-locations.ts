@@ -5,13 +5,13 @@ import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
 import { DavitError, type ErrorDetail } from "../core/model/errors.ts";
 
 /**
- * Adds file locations to the details of a deploy error. `merged` is the merged content of the Compose files. Returns
- * the error unchanged if no detail refers to an entry in those files.
+ * Adds file locations to the details of a deploy error. Returns the error unchanged if no detail refers to an entry in
+ * the Compose files.
  */
-export function withSourceLocations(error: unknown, stack: string, merged: MapNode): unknown {
+export function withSourceLocations(error: unknown, stack: string, mergedCompose: MapNode): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, hint } = error;
-  const details = error.details.map((detail) => withLocation(detail, stack, merged));
+  const details = error.details.map((detail) => withLocation(detail, stack, mergedCompose));
   if (details.every(({ at }) => at === undefined)) return error;
   const [firstDetail, ...otherDetails] = details;
   // A single problem has the same hint as the error, so do not print it twice.
@@ -42,11 +42,11 @@ function coordinatorNamesOf(section: string, key: string, node: ComposeNode, sta
  * Adds the file location to one detail. Its `where` is a full service name, or a name prefixed with "volumes.",
  * "networks." or "secrets.".
  */
-function withLocation(detail: ErrorDetail, stack: string, merged: MapNode): ErrorDetail {
+function withLocation(detail: ErrorDetail, stack: string, mergedCompose: MapNode): ErrorDetail {
   const { where } = detail;
   if (where === undefined || detail.at !== undefined) return detail;
   for (const section of ["services", "volumes", "networks", "secrets"]) {
-    const map = get(merged, section);
+    const map = get(mergedCompose, section);
     if (map?.kind !== "map") continue;
     for (const [key, { keyAt, node }] of map.entries)
       if (coordinatorNamesOf(section, key, node, stack).includes(where))

@@ -18,14 +18,14 @@ import { MAX_ENV_CHARS } from "./spec/env-files.ts";
 import { writableSources } from "./spec/mounts.ts";
 import { readNetworks } from "./spec/networks.ts";
 import { warnAboutOneShots } from "./spec/one-shot.ts";
-import { namedEntries, Reader } from "./spec/reader.ts";
+import { nonExtensionEntries, ComposeReader } from "./spec/reader.ts";
 import { readService, type ServiceContext } from "./spec/service.ts";
-import { UnnamedVolumes } from "./spec/unnamed-volumes.ts";
+import { AnonymousVolumes } from "./spec/anonymous-volumes.ts";
 import { readVolumes } from "./spec/volumes.ts";
-import { Assembler, type Project, type SourceFile } from "./tree/assemble.ts";
+import { ComposeTreeAssembler, type Project, type SourceFile } from "./tree/assemble.ts";
 import type { ReadFile } from "./tree/disk.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
-import { SizeBudget, interpolateText, type Variables, type VariableTrail } from "./tree/interpolate.ts";
+import { SizeBudget, interpolateText, type Variables, type ProblemCauses } from "./tree/interpolate.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, type Problem, nonNull } from "./tree/node.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
@@ -41,7 +41,7 @@ export type LoadInput = {
   readonly name?: string;
   readonly profiles: readonly string[];
   /** The services that are named on the command line. As in Docker Compose, naming a service activates its profiles. */
-  readonly targets?: readonly string[];
+  readonly requestedServices?: readonly string[];
   readonly read: ReadFile;
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
@@ -56,7 +56,7 @@ export type LoadInput = {
    * Looks up the bundled code of a function (a TypeScript file that runs as a service). If absent, each function is
    * reported as a problem.
    */
-  readonly bundle?: FindBundle;
+  readonly findBundle?: FindBundle;
 };
 
 export type LoadResult = {
@@ -78,41 +78,41 @@ export type LoadResult = {
  * Loads the files and builds the stack spec. Never throws because of file contents: errors are returned as problems.
  */
 export function loadStack(input: LoadInput): LoadResult {
-  const reader = new Reader(KNOWN_KEYS);
-  const trail = emptyTrail();
-  const assembler = createAssembler(reader, input, trail);
+  const reader = new ComposeReader(KNOWN_KEYS);
+  const causes = emptyProblemCauses();
+  const assembler = createAssembler(reader, input, causes);
   const name = readName(reader, input, assembler);
   const project = projectOf(input, name);
   const merged = assembler.assemble(input.files, project);
   if (merged === undefined && reader.problems.length === 0)
-    reader.problem(firstFileStart(input), "", "the file is empty: it needs services:");
-  if (merged === undefined || reader.problems.some((problem) => !trail.interpolationErrors.has(problem)))
-    return toResult(reader, trail, merged, undefined);
+    reader.reportProblem(firstFileStart(input), "", "the file is empty: it needs services:");
+  if (merged === undefined || reader.problems.some((problem) => !causes.interpolationErrors.has(problem)))
+    return toResult(reader, causes, merged, undefined);
   if (merged.entries.has("apiVersion") && merged.entries.has("kind") && !merged.entries.has("services")) {
-    reader.problem(
+    reader.reportProblem(
       merged.at,
       "",
       "is a Kubernetes manifest: davit deploys Compose files, which have a top-level 'services' key",
     );
-    return toResult(reader, trail, merged, undefined);
+    return toResult(reader, causes, merged, undefined);
   }
   if (isVersion1Format(merged)) {
-    reader.problem(
+    reader.reportProblem(
       merged.at,
       "",
       "is in the format of Compose version 1: add 'services:' as the first line, and indent the rest below it",
     );
-    return toResult(reader, trail, merged, undefined);
+    return toResult(reader, causes, merged, undefined);
   }
   const contextName = readContextName(reader, merged);
   const activeServices = readActiveServices(reader, input, merged);
   const context = { reader, directory: input.directory, environment: project.variables.values };
-  const secrets = new Secrets({ ...context, read: input.read }, merged, name);
+  const secrets = new Secrets({ ...context, readFile: input.read }, merged, name);
   const stack = readStack(reader, input, project, merged, name, activeServices, secrets);
   const buildContext = { ...context, declaredSecrets: get(merged, "secrets") };
   const builds = activeServices.flatMap(([key, map]) => readBuild(buildContext, name, key, map) ?? []);
   return {
-    ...toResult(reader, trail, merged, stack),
+    ...toResult(reader, causes, merged, stack),
     ...(contextName === undefined ? {} : { contextName }),
     ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.usedSources }),
   };
@@ -125,8 +125,8 @@ export function loadStack(input: LoadInput): LoadResult {
 export function loadStackName(
   input: LoadInput,
 ): { readonly name: string; readonly serviceKeys: readonly string[] } & Pick<LoadResult, "contextName" | "problems"> {
-  const reader = new Reader(KNOWN_KEYS);
-  const assembler = createAssembler(reader, input, emptyTrail());
+  const reader = new ComposeReader(KNOWN_KEYS);
+  const assembler = createAssembler(reader, input, emptyProblemCauses());
   const name = readName(reader, input, assembler);
   // Without this check, a name with a missing variable would silently become the directory's name.
   const node = input.files.map((file) => nonNull(get(assembler.parseCached(file), "name"))).findLast(Boolean);
@@ -135,27 +135,27 @@ export function loadStackName(
     !input.variables.values["COMPOSE_PROJECT_NAME"] &&
     interpolatedName(node, input.variables) === undefined
   )
-    reader.problem(node.at, "name", "needs a variable that is not set");
+    reader.reportProblem(node.at, "name", "needs a variable that is not set");
   const contextNode = input.files
     .map((file) => get(mapAt(assembler.parseCached(file), "x-davit"), "context"))
     .findLast(Boolean);
   const contextName = contextNode && interpolatedName(contextNode, input.variables);
   if (contextNode !== undefined && !contextName) reportEmptyContext(reader, contextNode);
   const serviceKeys = input.files.flatMap((file) =>
-    namedEntries(mapAt(assembler.parseCached(file), "services")).map(([key]) => key),
+    nonExtensionEntries(mapAt(assembler.parseCached(file), "services")).map(([key]) => key),
   );
   return { name, serviceKeys, ...(contextName && { contextName }), problems: reader.problems };
 }
 
 /**
- * Creates an empty "trail": a record of likely causes of problems, such as unset variables. It is used to explain the
+ * Creates an empty record of likely causes of problems, such as unset variables. It is used to explain the
  * problems later.
  */
-function emptyTrail(): VariableTrail {
+function emptyProblemCauses(): ProblemCauses {
   return { unsetVariables: new Map(), interpolationErrors: new Set(), unicodeSpaces: new Map() };
 }
 
-function readContextName(reader: Reader, merged: MapNode): string | undefined {
+function readContextName(reader: ComposeReader, merged: MapNode): string | undefined {
   const node = get(reader.section(get(merged, "x-davit"), "x-davit", "x-davit"), "context");
   if (node === undefined) return undefined;
   if (node.kind === "scalar" && (nonNull(node) === undefined || node.text === ""))
@@ -167,12 +167,12 @@ function readContextName(reader: Reader, merged: MapNode): string | undefined {
  * Reports an empty `x-davit.context`. It may come from an unset variable, and ignoring it would allow a deployment to
  * the wrong cluster.
  */
-function reportEmptyContext(reader: Reader, { at }: ComposeNode): undefined {
-  return reader.problem(at, "x-davit.context", "is empty: write the name of a context, or remove the key");
+function reportEmptyContext(reader: ComposeReader, { at }: ComposeNode): undefined {
+  return reader.reportProblem(at, "x-davit.context", "is empty: write the name of a context, or remove the key");
 }
 
 function readStack(
-  reader: Reader,
+  reader: ComposeReader,
   input: LoadInput,
   project: Project,
   merged: MapNode,
@@ -182,33 +182,40 @@ function readStack(
 ): StackSpec {
   reader.checkKeys(merged, "", "");
   const environment = project.variables.values;
-  const { read, hash, directory, hasVolume } = input;
+  const { read: readFile, hash, directory, hasVolume } = input;
   const volumes = readVolumes({ reader, nextRunTime: input.nextRunTime }, merged, name);
   const declaredVolumes = [...volumes.values()];
   const networks = readNetworks(reader, merged, name, activeServices);
-  const files = { reader, read, hash, directory, environment };
-  const configs = new Configs(files, merged);
-  const names = new Set(declaredVolumes.map(({ spec }) => spec.name));
+  const fileContext = { reader, readFile, hash, directory, environment };
+  const configs = new Configs(fileContext, merged);
+  const declaredVolumeNames = new Set(declaredVolumes.map(({ spec }) => spec.name));
   const writablePaths = [...writableSources(merged), ...declaredVolumes.flatMap(({ folder = [] }) => folder)];
-  const localInput = { ...files, home: environment["HOME"], stack: name, configs, names, hasVolume };
+  const localInput = {
+    ...fileContext,
+    home: environment["HOME"],
+    stack: name,
+    configs,
+    usedNames: declaredVolumeNames,
+    hasVolume,
+  };
   const localMounts = new LocalMounts(localInput, writablePaths);
-  const unnamedVolumes = new UnnamedVolumes({ reader, stack: name, hash, names });
+  const unnamedVolumes = new AnonymousVolumes({ reader, stack: name, hash, usedNames: declaredVolumeNames });
   const allServices = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
-  const envChars = { left: MAX_ENV_CHARS };
+  const envCharBudget = { remaining: MAX_ENV_CHARS };
   const context: ServiceContext = {
-    ...files,
+    ...fileContext,
     keys: KNOWN_KEYS,
     stack: name,
     configs,
     secrets,
     localMounts,
     unnamedVolumes,
-    envChars,
+    envCharBudget,
     nextRunTime: input.nextRunTime,
     volumes,
     networkName: (network) => networks.get(network)?.name,
     networkKeys: () => networks.keys(),
-    serviceName: (service) => (allServices.has(service) ? `${name}_${service}` : service),
+    fullServiceNameOf: (service) => (allServices.has(service) ? `${name}_${service}` : service),
   };
   const specs = activeServices.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
   const links = readLinks(reader, activeServices, allServices);
@@ -222,7 +229,7 @@ function readStack(
   const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   return {
     name,
-    services: withFunctions({ ...context, bundle: input.bundle }, services, activeServices),
+    services: withFunctions({ ...context, findBundle: input.findBundle }, services, activeServices),
     volumes: [...nonFolderVolumes, ...localMounts.volumes, ...unnamedVolumes.volumes],
     networks: neededNetworks([...new Set(networks.values())], services, name),
     ...(configs.usedConfigs.length === 0 ? {} : { configs: configs.usedConfigs }),
@@ -241,20 +248,20 @@ function neededNetworks(
 
 /** Detects Compose file format 1, which has the services at the top level. */
 function isVersion1Format(merged: MapNode): boolean {
-  const entries = namedEntries(merged).map(([, { node }]) => node);
+  const entries = nonExtensionEntries(merged).map(([, { node }]) => node);
   const isService = (node: ComposeNode): boolean =>
     node.kind === "map" && (node.entries.has("image") || node.entries.has("build"));
   return entries.length > 0 && !merged.entries.has("services") && entries.every(isService);
 }
 
 function toResult(
-  reader: Reader,
-  trail: VariableTrail,
+  reader: ComposeReader,
+  causes: ProblemCauses,
   merged: MapNode | undefined,
   stack: StackSpec | undefined,
 ): LoadResult {
   return {
-    problems: reportedProblems(reader.problems, trail),
+    problems: reportedProblems(reader.problems, causes),
     warnings: reportedWarnings(reader.warnings),
     ...(merged === undefined ? {} : { merged }),
     ...(stack === undefined || reader.problems.length > 0 ? {} : { stack }),
@@ -272,11 +279,15 @@ function projectOf({ directory, variables }: LoadInput, name: string): Project {
   };
 }
 
-function createAssembler(reader: Reader, { files, directory, read }: LoadInput, trail: VariableTrail): Assembler {
+function createAssembler(
+  reader: ComposeReader,
+  { files, directory, read }: LoadInput,
+  causes: ProblemCauses,
+): ComposeTreeAssembler {
   const displayDirectory = posix.dirname(files[0]?.name ?? "");
   const nameOf = (path: string): string => posix.join(displayDirectory, posix.relative(directory, path));
-  const diagnostics = { problems: reader.problems, warnings: reader.warnings, growth: new SizeBudget(), trail };
-  return new Assembler(KNOWN_KEYS, read, nameOf, diagnostics);
+  const diagnostics = { problems: reader.problems, warnings: reader.warnings, sizeBudget: new SizeBudget(), causes };
+  return new ComposeTreeAssembler(KNOWN_KEYS, read, nameOf, diagnostics);
 }
 
 function firstFileStart({ files }: LoadInput): SourceLocation {
@@ -287,7 +298,7 @@ function firstFileStart({ files }: LoadInput): SourceLocation {
  * Returns the stack name, which is needed before variables can be interpolated. The first of these that is set is used:
  * `--name`, `COMPOSE_PROJECT_NAME`, `name:` in the last file that has one, the directory name.
  */
-function readName(reader: Reader, input: LoadInput, assembler: Assembler): string {
+function readName(reader: ComposeReader, input: LoadInput, assembler: ComposeTreeAssembler): string {
   const { name: flagName, files, directory, variables } = input;
   const explicitName = flagName ?? variables.values["COMPOSE_PROJECT_NAME"] ?? "";
   const nodes = files.map((file) => nonNull(get(assembler.parseCached(file), "name")));
@@ -303,7 +314,7 @@ function readName(reader: Reader, input: LoadInput, assembler: Assembler): strin
   const source = flagName !== undefined ? " of --name" : explicitName !== "" ? " of COMPOSE_PROJECT_NAME" : "";
   const sourceText =
     node === undefined && explicitName === "" ? `, from the directory ${posix.basename(directory)},` : source;
-  reader.problem(
+  reader.reportProblem(
     node?.at ?? firstFileStart(input),
     node === undefined ? "" : "name",
     `'${name}'${sourceText} is not a valid stack name: ${STACK_NAME_RULE}, and set it with --name`,
@@ -322,11 +333,11 @@ function interpolatedName(node: ComposeNode | undefined, { values }: Variables):
 }
 
 /** Warns about a profile that no service has. It is probably a typo, so the intended services would be missing. */
-function checkProfiles(reader: Reader, input: LoadInput, services: MapNode): void {
+function checkProfiles(reader: ComposeReader, input: LoadInput, services: MapNode): void {
   const knownProfiles = new Set([...services.entries.values()].flatMap(({ node }) => profilesOf(node)));
   for (const profile of input.profiles)
     if (profile !== "*" && !knownProfiles.has(profile))
-      reader.warning(
+      reader.reportWarning(
         firstFileStart(input),
         "",
         `no service has the profile '${profile}'${reader.didYouMean(profile, knownProfiles)}`,
@@ -334,17 +345,17 @@ function checkProfiles(reader: Reader, input: LoadInput, services: MapNode): voi
 }
 
 function readActiveServices(
-  reader: Reader,
+  reader: ComposeReader,
   input: LoadInput,
   merged: MapNode,
 ): readonly (readonly [string, MapNode])[] {
   const services = reader.map(get(merged, "services"), "services");
   if (services === undefined || services.entries.size === 0) {
-    reader.problem(merged.at, "services", "there are no services");
+    reader.reportProblem(merged.at, "services", "there are no services");
     return [];
   }
   if (services.entries.size > MAX_SERVICES) {
-    reader.problem(
+    reader.reportProblem(
       services.at,
       "services",
       `the stack has ${services.entries.size} services, and the limit is ${MAX_SERVICES}`,
@@ -354,16 +365,20 @@ function readActiveServices(
   checkProfiles(reader, input, services);
   const activeProfiles = [
     ...input.profiles,
-    ...namedEntries(services).flatMap(([key, { node }]) => (input.targets?.includes(key) ? profilesOf(node) : [])),
+    ...nonExtensionEntries(services).flatMap(([key, { node }]) =>
+      input.requestedServices?.includes(key) ? profilesOf(node) : [],
+    ),
   ];
-  return namedEntries(services).flatMap(([key, { keyAt, node }]) => {
+  return nonExtensionEntries(services).flatMap(([key, { keyAt, node }]) => {
     const path = `services.${key}`;
     if (!/^[a-zA-Z0-9][a-zA-Z0-9._-]*$/.test(key))
-      return reader.problem(keyAt, path, "is not a valid service name: use letters, digits, dots, - and _") ?? [];
+      return reader.reportProblem(keyAt, path, "is not a valid service name: use letters, digits, dots, - and _") ?? [];
     const map = reader.map(node, path);
     if (map === undefined)
-      return nonNull(node) === undefined ? (reader.problem(keyAt, path, "is empty: it needs an image") ?? []) : [];
-    const profiles = reader.texts(get(map, "profiles"), `${path}.profiles`);
+      return nonNull(node) === undefined
+        ? (reader.reportProblem(keyAt, path, "is empty: it needs an image") ?? [])
+        : [];
+    const profiles = reader.textList(get(map, "profiles"), `${path}.profiles`);
     const isActive =
       profiles.length === 0 ||
       profiles.some((profile) => activeProfiles.includes(profile)) ||

@@ -1,10 +1,10 @@
 // Reads the Compose profiles of services. A service with profiles is active only if one of them is selected. Pure.
 
-import { namedEntries } from "./spec/reader.ts";
+import { nonExtensionEntries } from "./spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "./tree/node.ts";
 
 /** The maximum number of services listed in the message when none is active. */
-const MAX_LISTED = 3;
+const MAX_LISTED_SERVICES = 3;
 
 /** Returns the profiles of a service that has not been validated yet. */
 export function profilesOf(service: ComposeNode): readonly string[] {
@@ -14,11 +14,11 @@ export function profilesOf(service: ComposeNode): readonly string[] {
 }
 
 /** Builds the hint for a file without active services: "web needs --profile dev, db needs --profile dev or test". */
-export function neededProfiles(merged: MapNode): string {
+export function describeNeededProfiles(merged: MapNode): string {
   const services = get(merged, "services");
-  const hints = namedEntries(services?.kind === "map" ? services : undefined).map(
+  const hints = nonExtensionEntries(services?.kind === "map" ? services : undefined).map(
     ([name, { node }]) => `${name} needs --profile ${profilesOf(node).join(" or ")}`,
   );
-  const omittedCount = hints.length - MAX_LISTED;
-  return `${hints.slice(0, MAX_LISTED).join(", ")}${omittedCount > 0 ? `, and ${omittedCount} more` : ""}`;
+  const omittedCount = hints.length - MAX_LISTED_SERVICES;
+  return `${hints.slice(0, MAX_LISTED_SERVICES).join(", ")}${omittedCount > 0 ? `, and ${omittedCount} more` : ""}`;
 }

@@ -1,5 +1,5 @@
 // Renders the merged Compose file as YAML for `davit stack config`. All variables are interpolated, and loading the
-// output gives the same stack. `renderExplained` also shows where each value came from. Pure.
+// output gives the same stack. `renderComposeWithOrigins` also shows where each value came from. Pure.
 
 import { Document, type Node, Pair, Scalar, stringify, YAMLMap, YAMLSeq } from "yaml";
 import {
@@ -24,7 +24,7 @@ export function renderCompose(merged: MapNode, name: string): string {
 }
 
 /** Like `renderCompose`, with a comment after each value: "compose.yaml:4 ${TAG:-v1} (TAG from .env)". */
-export function renderExplained(merged: MapNode, name: string): string {
+export function renderComposeWithOrigins(merged: MapNode, name: string): string {
   const document = new Document(undefined, YAML_1_1_COMPAT);
   document.contents = toCommentedNode(withName(merged, name)) as typeof document.contents;
   return escapeControlCharacters(document.toString({ lineWidth: 0 }));

@@ -71,5 +71,5 @@ export type JsonRoute = { [R in keyof Api]: Api[R]["sends"] extends undefined ? 
 export type RouteInput<R extends keyof Api> = ParamsOf<R> & QueryOf<Infer<Api[R]["query"]>> & BodyOf<Api[R]["body"]>;
 type QueryOf<Query> = string extends keyof Query ? unknown : Query;
 type BodyOf<Body> = Body extends z.ZodType ? { readonly body: Infer<Body> } : unknown;
-/** The response type of a route. `answer` is the endpoint's response schema. */
+/** The response type of a route. */
 export type ResponseOf<R extends keyof Api> = Infer<Api[R]["answer"]>;

@@ -1,4 +1,4 @@
-// Defines the API schemas and endpoints for volume backups. An endpoint's `answer` is its response schema.
+// Defines the API schemas and endpoints for volume backups.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";

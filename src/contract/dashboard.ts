@@ -1,4 +1,4 @@
-// Defines the API schemas and endpoints for the dashboard at a host name of the ingress, and for invitations to it.
+// Defines the API schemas and endpoints for serving the dashboard through the ingress proxy, and for invitation links.
 
 import { z } from "@hono/zod-openapi";
 import { tokenSchema } from "./access.ts";
@@ -19,7 +19,7 @@ const dashboardSchema = z
     nodes: z.array(
       z.object({
         name: text,
-        /** `pending` may end by itself. `unavailable` means that the node is not connected, or its agent is too old. */
+        /** `pending`: not serving yet. `unavailable`: the node is not connected, or its agent is too old. */
         state: z.enum(["serving", "pending", "unavailable"]),
         reason: optional(text),
       }),

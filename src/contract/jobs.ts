@@ -1,5 +1,5 @@
 // Defines the API schemas and endpoints for jobs and their runs. A job's `index` is its version counter, which is used
-// as its ETag. An endpoint's `answer` is its response schema.
+// as its ETag.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";

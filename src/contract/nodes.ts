@@ -58,7 +58,7 @@ const nodeSchema = z
      * that.
      */
     needsUpgrade: optional(z.literal(true)),
-    /** Why the node is disconnected, if the cause has a remedy of its own. */
+    /** Why the node is disconnected, for causes that need a specific fix. */
     connectionFailure: optional(
       z.discriminatedUnion("kind", [
         z.object({ kind: z.literal("host_key_changed"), fingerprint: text }),

@@ -9,21 +9,21 @@ import { integer, optional, text } from "./response-fields.ts";
 const standbySchema = z
   .object({
     /**
-     * `none`: there is no standby. `protected`: any one machine may fail. `unprotected`: a primary acts, but its loss
-     * would need a person. `waiting`: the member that answers knows no acting primary.
+     * `none`: there is no standby. `protected`: any one machine may fail. `unprotected`: a primary is active, but its
+     * loss would need a manual takeover. `waiting`: the responding coordinator knows of no active primary.
      */
     state: z.enum(["none", "protected", "unprotected", "waiting"]),
     /** True if each acknowledged change is on both disks. */
     isPaired: z.boolean(),
-    /** The names of the nodes, as far as the member that answers knows their roles. */
+    /** The names of the nodes, as far as the responding coordinator knows their roles. */
     primary: optional(text),
     standby: optional(text),
     witness: optional(text),
-    /** The member that answers: the primary, unless the state is `waiting`. */
+    /** The responding coordinator: the primary, unless the state is `waiting`. */
     answeredBy: optional(text),
-    /** Rises each time that a member continues without the other. */
+    /** Increases each time one of the two coordinators continues without the other. */
     term: optional(integer),
-    /** Why the state is `unprotected` or `waiting`. `kind` is a stable word, such as `no_witness` or `copying`. */
+    /** Why the state is `unprotected` or `waiting`. `kind` is a stable code, such as `no_witness` or `copying`. */
     problem: optional(z.object({ kind: text, message: text, command: optional(text) })),
     /** The nodes that the primary reaches over SSH, but the standby does not. */
     unreachedByStandby: z.array(text),

@@ -1,6 +1,5 @@
-// Defines the API schemas and endpoints for volumes and networks. An endpoint's `answer` is its response schema.
-// `takes` and `sends` give the format of a request or response that is not JSON. A volume's `index` is its version
-// counter, which is used as its ETag.
+// Defines the API schemas and endpoints for volumes and networks. A volume's `index` is its version counter, which is
+// used as its ETag.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text } from "./response-fields.ts";

@@ -5,7 +5,7 @@
 import { clusterOf } from "../core/facts/nodes.ts";
 import type { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
-import type { Epoch, EpochChain } from "../core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../core/model/lease.ts";
 import type { Change, IssuerKey } from "../core/model/records.ts";
 import { applyChanges, type State } from "../core/model/world.ts";
 import type { DiskReserve } from "../disk/reserve.ts";
@@ -13,22 +13,22 @@ import type { Clock } from "../ports/clock.ts";
 import type { Random } from "../ports/random.ts";
 import type { Signer, Verifier } from "../ports/signer.ts";
 import type { LoadedState, Store } from "../ports/store.ts";
-import { nextReconnectMs } from "../ssh/reconnect.ts";
+import { reconnectDelayMs } from "../ssh/reconnect.ts";
 import { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
 import { Coordinator, type CoordinatorInput } from "./coordinator.ts";
 import { beginEpoch } from "./keys/start-up.ts";
 import { KeyRotationController } from "./keys/key-rotation-controller.ts";
-import { createTrust, signersOf, type Trust } from "./keys/trust.ts";
+import { createTrust, createSigners, type AgentAuth } from "./keys/trust.ts";
 
 /**
  * The coordinator's state after startup. `queue` holds the loaded state and commits changes to it. Each start of the
- * coordinator begins a new epoch, which has a sequence number. `chain` lists all epochs so far.
+ * coordinator begins a new epoch, which has a sequence number.
  */
 export type InitializedState = {
   readonly queue: CommitQueue;
-  readonly chain: EpochChain;
-  /** The current epoch. It is the newest entry in `chain`. */
+  readonly epochHistory: EpochHistory;
+  /** The current epoch. It is the newest entry in `epochHistory`. */
   readonly epoch: Epoch;
 };
 
@@ -44,14 +44,14 @@ export async function initializeState(input: {
   /** Returns the records that every cluster needs. They are created only at the first start. */
   readonly initialRecords?: (state: State) => Promise<readonly Change[]>;
   /** Called once if the coordinator must exit, for example because the outcome of a commit is unknown. */
-  readonly fatal: (error: DavitError) => void;
+  readonly onFatalError: (error: DavitError) => void;
   /** Lets the coordinator start, revoke and remove on a full disk. */
   readonly reserve?: Pick<DiskReserve, "use">;
 }): Promise<InitializedState> {
-  const { store, loaded, clock, random, initialRecords, fatal, reserve } = input;
-  const begin = (): Promise<EpochChain> => beginEpoch(store, loaded, random);
-  const chain = await (reserve?.use(begin) ?? begin());
-  const epoch = chain.at(-1);
+  const { store, loaded, clock, random, initialRecords, onFatalError, reserve } = input;
+  const begin = (): Promise<EpochHistory> => beginEpoch(store, loaded, random);
+  const epochHistory = await (reserve?.use(begin) ?? begin());
+  const epoch = epochHistory.at(-1);
   invariant(epoch !== undefined, "the chain contains the new epoch");
   const { state } = loaded;
   let { revision } = loaded;
@@ -64,12 +64,12 @@ export async function initializeState(input: {
     ({ revision } = await store.commit(commit));
     applyChanges(state, changes);
   }
-  const queue = new CommitQueue({ store, clock, epoch: epoch.epoch, state, revision, fatal, reserve });
-  return { queue, chain, epoch };
+  const queue = new CommitQueue({ store, clock, epoch: epoch.epoch, state, revision, onFatalError, reserve });
+  return { queue, epochHistory, epoch };
 }
 
 export type CoordinatorPorts = InitializedState &
-  Omit<CoordinatorInput, "reconnectMs" | "trust"> & {
+  Omit<CoordinatorInput, "reconnectPolicy" | "trust"> & {
     /** Returns a signer that uses the newest of these keys. The keys are read again for each signature. */
     readonly signerOf: (keys: () => readonly IssuerKey[]) => Signer;
     /** Returns a verifier for one public key (JWK text). */
@@ -79,7 +79,7 @@ export type CoordinatorPorts = InitializedState &
 
 export type AssembledCoordinator = {
   readonly coordinator: Coordinator;
-  readonly trust: Trust;
+  readonly trust: AgentAuth;
   /** Signs with the newest of the cluster's keys. */
   readonly signer: Signer;
   /** The caller must pass these to a ControllerRunner. */
@@ -88,9 +88,9 @@ export type AssembledCoordinator = {
 
 export function assembleCoordinator(ports: CoordinatorPorts): AssembledCoordinator {
   const { queue, epoch, clock, signerOf, verifierOf, newIssuerKey, confirmPrimary } = ports;
-  const { signer, ...signers } = signersOf(() => queue.state, signerOf);
+  const { signer, ...signers } = createSigners(() => queue.state, signerOf);
   const trust = createTrust({ cluster: clusterOf(queue.state), epoch, clock, verifierOf, confirmPrimary, ...signers });
-  const coordinator = new Coordinator({ ...ports, reconnectMs: nextReconnectMs, trust });
+  const coordinator = new Coordinator({ ...ports, reconnectPolicy: reconnectDelayMs, trust });
   const controllers = [...coordinator.controllers, new KeyRotationController(coordinator.context, newIssuerKey)];
   return { coordinator, trust, signer, controllers };
 }

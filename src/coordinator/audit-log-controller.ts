@@ -1,8 +1,8 @@
-// Writes denied requests (refusals) to the audit log. They are aggregated in memory and written every few seconds, so
+// Writes denied requests to the audit log. They are aggregated in memory and written every few seconds, so
 // ten thousand denied requests from one client cause one entry and almost no disk load.
 
 import type { AuditDraft } from "../core/model/records.ts";
-import { addRefusal, type Refusals } from "../core/model/refusals.ts";
+import { addDeniedRequest, type DeniedRequestsByActor } from "../core/model/denied-requests.ts";
 import type { Store } from "../ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
@@ -10,13 +10,13 @@ import { Controller, type ControllerContext, type NextRunMs } from "./controller
 export const FLUSH_INTERVAL_MS = 5_000;
 
 type AuditLogControllerInput = {
-  readonly store: Pick<Store, "recordRefusals">;
+  readonly store: Pick<Store, "auditDeniedRequests">;
   readonly epoch: number;
 };
 
 export class AuditLogController extends Controller {
   readonly #input: AuditLogControllerInput;
-  #pending: Refusals = new Map();
+  #pending: DeniedRequestsByActor = new Map();
 
   constructor(context: ControllerContext, input: AuditLogControllerInput) {
     super(context, { name: "audit-log", firstRunAfterMs: FLUSH_INTERVAL_MS, retryMs: FLUSH_INTERVAL_MS });
@@ -25,7 +25,7 @@ export class AuditLogController extends Controller {
 
   add({ actor, action, subject, message }: AuditDraft): void {
     const nowMs = this.context.clock.nowMs();
-    addRefusal(this.#pending, { actor, action, subject, message, count: 1, firstAtMs: nowMs, lastAtMs: nowMs });
+    addDeniedRequest(this.#pending, { actor, action, subject, message, count: 1, firstAtMs: nowMs, lastAtMs: nowMs });
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
@@ -35,14 +35,14 @@ export class AuditLogController extends Controller {
 
   /** Writes the pending entries. On failure, keeps them for the next attempt and rejects. */
   override async flush(): Promise<void> {
-    const refusals = [...this.#pending.values()].flatMap((byActor) => [...byActor.values()]);
-    if (refusals.length === 0) return;
+    const deniedRequests = [...this.#pending.values()].flatMap((byActor) => [...byActor.values()]);
+    if (deniedRequests.length === 0) return;
     this.#pending = new Map();
     const { store, epoch } = this.#input;
     try {
-      await store.recordRefusals(epoch, refusals);
+      await store.auditDeniedRequests(epoch, deniedRequests);
     } catch (error) {
-      for (const refusal of refusals) addRefusal(this.#pending, refusal);
+      for (const deniedRequest of deniedRequests) addDeniedRequest(this.#pending, deniedRequest);
       throw error;
     }
   }

@@ -2,7 +2,7 @@
 // A "world" is the stored state plus runtime data such as node reachability. To "seal" a value is to encrypt it.
 
 import { inspectCertificate } from "../certificates/inspect.ts";
-import type { Backend, NodeContact, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";
+import type { Backend, NodeSessionStatus, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
 import { withinLimits } from "../core/commands/limits.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
@@ -14,15 +14,15 @@ import type { Node, Task, Volume } from "../core/model/records.ts";
 import type { JoinProgress } from "../contract/nodes.ts";
 import type { State, World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
-import { engineCondition, nodesAtSameAddress } from "../core/facts/nodes.ts";
-import { hasReleasedResources, isCompleted, isPresent, leasedTasks } from "../core/facts/tasks.ts";
+import { engineDownCondition, nodesAtSameAddress } from "../core/facts/nodes.ts";
+import { hasReleasedResources, isCompleted, isDesiredOrNotTerminated, leasedTasks } from "../core/facts/tasks.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import type { Hasher } from "../ports/hasher.ts";
 import type { HostCommands } from "../ports/host-shell.ts";
 import type { Random } from "../ports/random.ts";
 import type { Store } from "../ports/store.ts";
-import { removeHost } from "../ssh/bootstrap/remove-host.ts";
+import { uninstallFromHost } from "../ssh/bootstrap/remove-host.ts";
 import type { AgentCalls } from "./agent-client/agent-calls.ts";
 import type { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import type { CommitQueue } from "./commit-queue.ts";
@@ -32,7 +32,7 @@ import type { VolumeBackupController } from "./volumes/volume-backup-controller.
 import type { VolumeClient } from "./volumes/volume-client.ts";
 import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
 import type { AuditLogController } from "./audit-log-controller.ts";
-import { type AccessLinks, releaseJumpHosts, verifyHostKey } from "./nodes/node-access.ts";
+import { type AccessLinks, removeKeyFromUnusedJumpHosts, verifyHostKey } from "./nodes/node-access.ts";
 import { startLineMatcher } from "./logs/line-matcher.ts";
 
 export type BackendInput = {
@@ -47,23 +47,26 @@ export type BackendInput = {
     | "needsUpgrade"
     | "rejectionReasonOf"
     | "coordinatorPauseOf"
-    | "routesBehindMs"
+    | "routesLagMs"
   > &
     Partial<Pick<Coordinator, "displayedState">>;
-  readonly joins: Pick<NodeJoiner, "join" | "inProgress">;
+  readonly joins: Pick<NodeJoiner, "join" | "joiningHosts">;
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
-  readonly volumes: Pick<VolumeClient, "sizes" | "missing" | "read" | "receive" | "discard">;
+  readonly volumes: Pick<
+    VolumeClient,
+    "sizes" | "findMissingVolumes" | "exportArchive" | "importArchive" | "discardStaging"
+  >;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
-  readonly backups: Pick<VolumeBackupController, "snapshots" | "sourceSnapshots">;
+  readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
   readonly cleanupMessageOf: (id: NodeId) => string;
   /** If davit has found a lost node at a new address, returns the command with which a user can set that address. */
   readonly addressAdviceFor: (node: Node) => { readonly message: string; readonly address: string } | undefined;
   readonly links: AccessLinks;
   readonly shell: (node: Node) => Promise<HostCommands>;
-  readonly seal: (text: string) => string;
-  readonly sealSecret: Backend["sealSecret"];
+  readonly encrypt: (text: string) => string;
+  readonly encryptSecret: Backend["encryptSecret"];
   /** Maps a certificate's name to a stable number from 0 to 1, which spreads renewals over time. */
   readonly jitterOf: (name: string) => number;
   /** True if DNS records can be set for ACME challenges. */
@@ -76,13 +79,13 @@ export type BackendInput = {
   readonly auditLog: Pick<AuditLogController, "add" | "flush">;
   readonly blobs: Backend["blobs"];
   readonly backup: Backend["backup"];
-  readonly recovery: Backend["recovery"];
+  readonly recovery: Backend["recoveryInfo"];
   readonly notifications: Backend["notifications"];
   readonly standby: Backend["standby"];
   readonly usage: Backend["usage"];
   readonly controllers: Backend["controllers"];
   readonly dashboardStatusOf: Backend["dashboardStatusOf"];
-  readonly storage: Backend["storage"];
+  readonly storage: Backend["storageStatus"];
 };
 
 /** Returns a factory for the context that each command receives in addition to the state. */
@@ -113,7 +116,7 @@ export function createBackend(input: BackendInput): Backend {
     nowMs: () => clock.nowMs(),
     mutate: (command) => queue.commit((state) => withinLimits(command)(state, context())),
     dryRun: (command) => withinLimits(command)(queue.state, context()).result,
-    auditRefusal: (entry) => input.auditLog.add(entry),
+    auditDeniedRequest: (entry) => input.auditLog.add(entry),
     onChange: (listener) => coordinator.onChange(listener),
     events: (sinceSeq, limit) => store.events(sinceSeq, limit),
     onEvents: (listener) =>
@@ -123,15 +126,15 @@ export function createBackend(input: BackendInput): Backend {
     audit: (sinceSeq, limit) => readAudit(input, sinceSeq, limit),
     blobs: input.blobs,
     backup: input.backup,
-    recovery: input.recovery,
+    recoveryInfo: input.recovery,
     notifications: input.notifications,
     standby: input.standby,
     usage: input.usage,
     controllers: input.controllers,
     dashboardStatusOf: input.dashboardStatusOf,
-    storage: input.storage,
-    join: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
-    joiningHosts: () => input.joins.inProgress(),
+    storageStatus: input.storage,
+    joinNode: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
+    joiningHosts: () => input.joins.joiningHosts(),
     upgradeNode: (id, request, onProgress, signal) =>
       input.upgrades.upgrade(nodeOf(input, id), request, onProgress, signal),
     removeNode: (id, options, onProgress) => drainAndRemoveNode(input, context, id, options, onProgress),
@@ -149,11 +152,11 @@ export function createBackend(input: BackendInput): Backend {
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
-    nodeContact: (id) => nodeContact(input, id),
-    seal: input.seal,
-    sealSecret: input.sealSecret,
-    sealCertificate: (...args) => sealCertificate(input, ...args),
-    jitterOf: input.jitterOf,
+    nodeSessionStatus: (id) => nodeContact(input, id),
+    encrypt: input.encrypt,
+    encryptSecret: input.encryptSecret,
+    encryptCertificate: (...args) => encryptCertificate(input, ...args),
+    renewalJitterOf: input.jitterOf,
     recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
     tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
   };
@@ -169,18 +172,18 @@ async function readAudit(
   return await store.audit(sinceSeq, limit);
 }
 
-function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeContact"]> {
+function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeSessionStatus"]> {
   const { coordinator } = input;
   return {
     ...connectionStatus(input, id),
     needsUpgrade: coordinator.needsUpgrade(id),
-    refusal: coordinator.rejectionReasonOf(id),
+    rejectionReason: coordinator.rejectionReasonOf(id),
     pause: coordinator.coordinatorPauseOf(id),
-    routesBehindMs: coordinator.routesBehindMs(id),
+    routesLagMs: coordinator.routesLagMs(id),
   };
 }
 
-function connectionStatus(input: BackendInput, id: NodeId): Pick<NodeContact, "message" | "failure"> {
+function connectionStatus(input: BackendInput, id: NodeId): Pick<NodeSessionStatus, "message" | "failure"> {
   const { node: nodes, removedNode } = input.queue.state;
   if (removedNode.has(id)) return { message: input.cleanupMessageOf(id) };
   const [node, message] = [nodes.get(id), input.coordinator.statusMessageOf(id)];
@@ -189,12 +192,12 @@ function connectionStatus(input: BackendInput, id: NodeId): Pick<NodeContact, "m
   return { message: advice.message, failure: { kind: "address_changed", address: advice.address } };
 }
 
-function sealCertificate(
-  { clock, seal }: BackendInput,
-  ...args: Parameters<Backend["sealCertificate"]>
-): ReturnType<Backend["sealCertificate"]> {
+function encryptCertificate(
+  { clock, encrypt }: BackendInput,
+  ...args: Parameters<Backend["encryptCertificate"]>
+): ReturnType<Backend["encryptCertificate"]> {
   const { pem, ...rest } = inspectCertificate(...args, clock.nowMs());
-  return { ...rest, sealedPem: seal(pem) };
+  return { ...rest, encryptedPem: encrypt(pem) };
 }
 
 type VolumeCalls = Pick<
@@ -202,23 +205,23 @@ type VolumeCalls = Pick<
   | "volumeSizes"
   | "missingVolumes"
   | "volumeSnapshots"
-  | "sourceSnapshots"
+  | "repositorySnapshots"
   | "readVolume"
   | "receiveVolume"
-  | "discardVolume"
-  | "checkMove"
+  | "discardStagedImport"
+  | "checkVolumeMove"
 >;
 
 function volumeCalls(input: BackendInput): VolumeCalls {
   return {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
-    missingVolumes: (id, names) => input.volumes.missing(nodeOf(input, id), names),
-    sourceSnapshots: (source, viaNode) => input.backups.sourceSnapshots(source, viaNode),
-    volumeSnapshots: (volume, viaNode, options) => input.backups.snapshots(volume.id, viaNode, options),
-    readVolume: (id, volume) => input.volumes.read(nodeOf(input, id), volume),
-    receiveVolume: (id, ...upload) => input.volumes.receive(nodeOf(input, id), ...upload),
-    checkMove: (transfer) => input.transfers.checkMove(transfer),
-    discardVolume: (id, volume) => input.volumes.discard(nodeOf(input, id), volume),
+    missingVolumes: (id, names) => input.volumes.findMissingVolumes(nodeOf(input, id), names),
+    repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
+    volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
+    readVolume: (id, volume) => input.volumes.exportArchive(nodeOf(input, id), volume),
+    receiveVolume: (id, ...upload) => input.volumes.importArchive(nodeOf(input, id), ...upload),
+    checkVolumeMove: (transfer) => input.transfers.checkMove(transfer),
+    discardStagedImport: (id, volume) => input.volumes.discardStaging(nodeOf(input, id), volume),
   };
 }
 
@@ -300,8 +303,8 @@ async function drainAndRemoveNode(
   const node = nodeOf(input, id);
   // Dry run: reject an impossible removal before the host is changed.
   removeNode(id)(queue.state, context());
-  input.standby.refuseRemovalOfMember(node);
-  let removal: NodeRemoval = { isCleaned: false, deleted: new Set() };
+  input.standby.throwIfPairMember(node);
+  let removal: NodeRemoval = { isHostCleaned: false, deletedVolumeNames: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {
     if (!options.force) await waitForDrain(input, node, report);
@@ -310,7 +313,7 @@ async function drainAndRemoveNode(
     if (!options.force) throw error;
     const message = `${node.name} was not cleaned; davit tries again when the host answers: ${reasonOf(error)}`;
     report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
-    if (leasedTasks(queue.state).some((task) => task.nodeId === id && isPresent(queue.state, task))) {
+    if (leasedTasks(queue.state).some((task) => task.nodeId === id && isDesiredOrNotTerminated(queue.state, task))) {
       const warning = "if the host is not off, its tasks with on_lease_lost: stop now run twice";
       report({ step: "remove", state: "skipped", message: warning, elapsedMs: 0 });
     }
@@ -318,8 +321,8 @@ async function drainAndRemoveNode(
   const { result } = await queue.commit((state) => removeNode(id, removal)(state, context()));
   const message = describeRemainingVolumes(queue.state, result.remainingVolumes);
   if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
-  const isJoinRunning = node.jump.length > 0 && input.joins.inProgress().length > 0;
-  for (const text of await releaseJumpHosts(input.links, queue.state, node, isJoinRunning))
+  const isJoinRunning = node.jump.length > 0 && input.joins.joiningHosts().length > 0;
+  for (const text of await removeKeyFromUnusedJumpHosts(input.links, queue.state, node, isJoinRunning))
     report({ step: "hop", state: "done", message: text, elapsedMs: 0 });
 }
 
@@ -334,25 +337,25 @@ async function cleanHost(
   if (successor !== undefined) {
     const message = `the host at this node's address has since joined as node ${successor.name}, so davit uninstalls nothing there`;
     report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
-    return { isCleaned: true, deleted: new Set() };
+    return { isHostCleaned: true, deletedVolumeNames: new Set() };
   }
-  const deletedVolumes = await removeHost({
+  const deletedVolumes = await uninstallFromHost({
     shell: await input.shell(node),
     mode: deletesVolumes ? "with-volumes" : "keep-volumes",
     nowMs: () => input.clock.bootMs(),
     report,
   });
-  return { isCleaned: true, deleted: new Set(deletedVolumes) };
+  return { isHostCleaned: true, deletedVolumeNames: new Set(deletedVolumes) };
 }
 
 /** Describes the volumes whose data remains on a removed host, and the services that wait for that data. */
 function describeRemainingVolumes(state: State, volumes: readonly Volume[]): string {
   if (volumes.length === 0) return "";
   const descriptions = volumes.map((volume) => {
-    const users = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
-    if (users.length === 0) return volume.name;
-    const names = users.map(({ name }) => name).join(", ");
-    return `${volume.name} (${names} ${users.length === 1 ? "waits" : "wait"} for it)`;
+    const mountingServices = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+    if (mountingServices.length === 0) return volume.name;
+    const names = mountingServices.map(({ name }) => name).join(", ");
+    return `${volume.name} (${names} ${mountingServices.length === 1 ? "waits" : "wait"} for it)`;
   });
   return [
     `the host keeps the data of ${descriptions.join(", ")}`,
@@ -362,7 +365,7 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
 
 /** Throws if the node's Docker is down, because its containers can then be neither stopped nor removed. */
 function requireEngine({ state, presence }: World, { id, name }: Node): void {
-  const condition = presence.get(id) === "ready" ? engineCondition(state, id) : undefined;
+  const condition = presence.get(id) === "ready" ? engineDownCondition(state, id) : undefined;
   if (condition === undefined) return;
   throw new DavitError(
     "unavailable",

@@ -8,7 +8,7 @@ import { type ReserveUse, reserveUseOf, REVOCATION_RESERVE_BYTES } from "../core
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import type { AuditDraft, Change, DavitEvent, EventDraft } from "../core/model/records.ts";
 import { applyChanges, copyState, type MutableState, type State } from "../core/model/world.ts";
-import { clockChanges } from "../core/plan/clock-jumps.ts";
+import { clockJumpChanges } from "../core/plan/clock-jumps.ts";
 import type { DiskReserve } from "../disk/reserve.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Precondition, Store } from "../ports/store.ts";
@@ -56,7 +56,7 @@ export class CommitQueue {
   readonly #clock: Clock;
   readonly #epoch: number;
   readonly #state: MutableState;
-  readonly #fatal: (error: DavitError) => void;
+  readonly #onFatalError: (error: DavitError) => void;
   readonly #reserve: Pick<DiskReserve, "use"> | undefined;
   readonly #listeners = new Set<CommitListener>();
   #revision: number;
@@ -72,7 +72,7 @@ export class CommitQueue {
     readonly state: MutableState;
     readonly revision: number;
     /** Called once if the outcome of a commit is unknown, or if another coordinator has taken over the store. */
-    readonly fatal: (error: DavitError) => void;
+    readonly onFatalError: (error: DavitError) => void;
     /** Disk space for revocations and removals on a full disk. */
     readonly reserve?: Pick<DiskReserve, "use"> | undefined;
   }) {
@@ -81,7 +81,7 @@ export class CommitQueue {
     this.#epoch = input.epoch;
     this.#state = input.state;
     this.#revision = input.revision;
-    this.#fatal = input.fatal;
+    this.#onFatalError = input.onFatalError;
     this.#reserve = input.reserve;
   }
 
@@ -172,7 +172,7 @@ export class CommitQueue {
   #clockCorrections(): readonly PreparedCommit[] {
     const clock = this.#clock;
     const clocks = { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() };
-    const changes = clockChanges(this.#state, clocks);
+    const changes = clockJumpChanges(this.#state, clocks);
     if (changes.length === 0) return [];
     const request = { changes, result: undefined };
     return [{ mutate: () => request, resolve: () => undefined, reject: () => undefined, request }];
@@ -189,7 +189,7 @@ export class CommitQueue {
       return;
     }
     try {
-      const preconditions = storePreconditions(requests);
+      const preconditions = preconditionsForStore(requests);
       const commit = { epoch: this.#epoch, atMs: this.#clock.nowMs(), changes, preconditions, events, audit };
       const write = (): ReturnType<Store["commit"]> => this.#store.commit(commit);
       const committed = await (this.#reserve === undefined
@@ -240,7 +240,7 @@ export class CommitQueue {
     if (davitError.code === "out_of_sequence" || davitError instanceof DiskFullError) return;
     this.#closedError = davitError;
     for (const entry of this.#pending.splice(0)) entry.reject(davitError);
-    this.#fatal(davitError);
+    this.#onFatalError(davitError);
   }
 }
 
@@ -248,7 +248,7 @@ export class CommitQueue {
  * Returns the preconditions that the store can check against the state before the batch. A precondition is skipped if
  * an earlier request in the batch changes its record, because the mutation has already seen that change.
  */
-function storePreconditions(requests: readonly CommitRequest[]): readonly Precondition[] {
+function preconditionsForStore(requests: readonly CommitRequest[]): readonly Precondition[] {
   const changed = new Set<string>();
   const preconditions: Precondition[] = [];
   for (const { preconditions: required = [], changes } of requests) {

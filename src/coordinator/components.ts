@@ -4,8 +4,8 @@
 import { hostname } from "node:os";
 import type { Backend } from "../api/backend.ts";
 import { clusterViews } from "../api/status.ts";
-import { seal, unseal } from "../auth/seal.ts";
-import { createSecretSealer } from "../auth/secret-values.ts";
+import { encrypt, decrypt } from "../auth/encryption.ts";
+import { createSecretEncrypter } from "../auth/secret-values.ts";
 import { createVerifier } from "../auth/verifier.ts";
 import type { ClusterProblem } from "../contract/status.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
@@ -18,7 +18,7 @@ import type { Log } from "../ports/log.ts";
 import type { Store } from "../ports/store.ts";
 import { assembleCoordinator, initializeState } from "./assemble.ts";
 import { type BackendInput, createBackend } from "./backend.ts";
-import { type BackupInput, createBackups } from "./state-backups/backups.ts";
+import { type BackupInput, createBackupRunner } from "./state-backups/backups.ts";
 import { createCertificateController, createJitter } from "./certificates/create-controller.ts";
 import type { ControllerContext } from "./controllers/controller.ts";
 import { ControllerRunner } from "./controllers/runner.ts";
@@ -27,7 +27,7 @@ import { DashboardTunnelController } from "./dashboard/tunnel-controller.ts";
 import { initialRecords, signerFactory, newIssuerKey } from "./keys/start-up.ts";
 import { ensureRecoveryKey } from "./keys/recovery-key.ts";
 import { finalizeSecretKey, loadSecretKey } from "./keys/secret-key.ts";
-import { createAgentBinaries } from "./nodes/agent-binary.ts";
+import { createAgentBinaryProvider } from "./nodes/agent-binary.ts";
 import { createHostOperations, openSshConnections } from "./host-operations.ts";
 import { NotificationController } from "./notifications/notification-controller.ts";
 import { createSender } from "./notifications/sender.ts";
@@ -43,10 +43,10 @@ import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
 import type { Random } from "../ports/random.ts";
 import { THIS_MACHINE } from "./pair/hosts/machine.ts";
-import type { MemberHost } from "./pair/hosts/member-host.ts";
-import { type HostNetwork } from "./pair/hosts/network.ts";
+import type { PairMemberServer } from "./pair/hosts/member-host.ts";
+import { type SshPairNetwork } from "./pair/hosts/network.ts";
 import { createStandbyOperations, type StandbyOperationsInput } from "./pair/hosts/operations.ts";
-import type { Member } from "./pair/member.ts";
+import type { PairMember } from "./pair/member.ts";
 import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
 import { DiskReserve } from "../disk/reserve.ts";
 
@@ -58,12 +58,12 @@ export type Adapters = {
   readonly log: Log;
 };
 
-/** Loads the state, begins an epoch, and creates the cluster at the first start. */
+/** Loads the state, begins a new epoch (leadership term), and creates the cluster at the first start. */
 export async function loadState(
   store: Store,
   options: UpOptions,
   adapters: Adapters,
-  fatal: (error: DavitError) => void,
+  onFatalError: (error: DavitError) => void,
 ) {
   const { dataDir, addressPool, encryption, meshPort } = options;
   const loaded = await store.load();
@@ -81,7 +81,7 @@ export async function loadState(
     ...adapters,
     initialRecords: createInitialRecords,
     reserve: reserveOf(options),
-    fatal,
+    onFatalError,
   });
   finalizeSecretKey(dataDir);
   checkImmutableOptions(clusterOf(initialized.queue.state), options);
@@ -114,15 +114,15 @@ function checkImmutableOptions(cluster: Cluster, options: UpOptions): void {
   }
 }
 
-type AssembleInput = Awaited<ReturnType<typeof loadState>> & {
+type ComponentsInput = Awaited<ReturnType<typeof loadState>> & {
   readonly store: Store;
   readonly snapshot: BackupInput["snapshot"];
   readonly blobs: BlobStore;
   readonly measureDisk: ConstructorParameters<typeof StorageController>[1]["measureDisk"];
-  readonly pair: { readonly member: Member; readonly host: MemberHost; readonly network: HostNetwork };
+  readonly pair: { readonly member: PairMember; readonly host: PairMemberServer; readonly network: SshPairNetwork };
   readonly options: UpOptions;
   readonly adapters: Adapters;
-  readonly fatal: (error: DavitError) => void;
+  readonly onFatalError: (error: DavitError) => void;
   readonly dashboard: LazyDashboardServer;
 };
 
@@ -132,46 +132,46 @@ function sharedDependencies({
   options,
   secretKey,
   blobs,
-}: AssembleInput): Adapters & Pick<BackendInput, "hasDnsHook" | "sealSecret" | "blobs"> {
+}: ComponentsInput): Adapters & Pick<BackendInput, "hasDnsHook" | "encryptSecret" | "blobs"> {
   return {
     ...adapters,
     hasDnsHook: options.acme.dnsHook !== undefined,
-    sealSecret: createSecretSealer(secretKey),
+    encryptSecret: createSecretEncrypter(secretKey),
     blobs,
   };
 }
 
 function createCoordinator(
-  { secretKey, queue, chain, epoch, adapters, fatal, pair }: AssembleInput,
+  { secretKey, queue, epochHistory, epoch, adapters, onFatalError, pair }: ComponentsInput,
   links: ReturnType<typeof openSshConnections>["links"],
-  decrypt: (sealed: string) => string,
+  decrypt: (encrypted: string) => string,
 ): ReturnType<typeof assembleCoordinator> {
   return assembleCoordinator({
     ...adapters,
     queue,
-    chain,
+    epochHistory,
     epoch,
-    fatal,
+    onFatalError,
     dialer: links,
     confirmPrimary: () => pair.member.confirmPrimary(),
     hasStandby: () => pair.member.hasStandby,
-    unseal: decrypt,
-    onNodeRemoved: (id) => links.forget(id),
+    decrypt,
+    onNodeRemoved: (id) => links.closeNodeConnections(id),
     signerOf: signerFactory(decrypt),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: () => newIssuerKey(secretKey, adapters.clock),
   });
 }
 
-/** Creates the real adapters, the coordinator, its controllers, the host operations and the API backend. */
-export function assemble(input: AssembleInput) {
+/** Creates the coordinator, its controllers, the host operations and the API backend. */
+export function createComponents(input: ComponentsInput) {
   const { secretKey, recoveryKey, store, queue, epoch, options, adapters } = input;
   const { clock, hasher } = adapters;
-  const backup = createBackups({ ...input, clock, options: options.rawOptions });
-  const decrypt = (sealed: string): string => unseal(secretKey, sealed);
-  const { links, ...ssh } = openSshConnections(queue.state, decrypt);
-  const { coordinator, trust, signer, controllers } = createCoordinator(input, links, decrypt);
-  const binaryFor = createAgentBinaries(options.dataDir, clock);
+  const createBackup = createBackupRunner({ ...input, clock, options: options.rawOptions });
+  const decryptValue = (encrypted: string): string => decrypt(secretKey, encrypted);
+  const { links, ...ssh } = openSshConnections(queue.state, decryptValue);
+  const { coordinator, trust: agentAuth, signer, controllers } = createCoordinator(input, links, decryptValue);
+  const agentBinaryFor = createAgentBinaryProvider(options.dataDir, clock);
   const shared = sharedDependencies(input);
   const hostOperations = createHostOperations({
     ...shared,
@@ -179,14 +179,21 @@ export function assemble(input: AssembleInput) {
     links,
     queue,
     coordinator,
-    trust,
-    binaryFor,
-    unseal: decrypt,
+    agentAuth,
+    binaryFor: agentBinaryFor,
+    decrypt: decryptValue,
   });
   const { context } = coordinator;
-  const isActing = (): boolean => input.pair.member.isActing;
-  const certificates = createCertificateController({ context, hasher, options, coordinator, secretKey, isActing });
-  const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, backup });
+  const isActingPrimary = (): boolean => input.pair.member.isActing;
+  const certificates = createCertificateController({
+    context,
+    hasher,
+    options,
+    coordinator,
+    secretKey,
+    isActingPrimary,
+  });
+  const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, createBackup });
   const auditStorage = { store, epoch: epoch.epoch };
   const auditLog = new AuditLogController(context, auditStorage);
   const usage = new UsageController(context, {
@@ -208,24 +215,28 @@ export function assemble(input: AssembleInput) {
     coordinator,
     usage,
     notifications,
-    standby: createStandby(input, { commands: hostOperations.commands, binaryFor, world: () => backend.world() }),
+    standby: createStandbyBackend(input, {
+      shellFor: hostOperations.hostCommandsFor,
+      binaryFor: agentBinaryFor,
+      world: () => backend.world(),
+    }),
     auditLog,
-    backup,
+    backup: createBackup,
     recovery: recovery.view,
     controllers: () => runner.statuses(),
     dashboardStatusOf: (id) => dashboard.statusOf(id),
     storage: () => storage.storageStatus(),
-    seal: (text) => seal(secretKey, text),
+    encrypt: (text) => encrypt(secretKey, text),
     jitterOf: createJitter(hasher),
   });
-  return { backend, links, signer, trust, runner };
+  return { backend, links, signer, trust: agentAuth, runner };
 }
 
 /**
  * Creates the controllers that watch the coordinator's disk and report problems. Problems are read through the API's
  * backend, which is created afterwards.
  */
-function createMonitoring(input: AssembleInput, context: ControllerContext, backendOf: () => Backend) {
+function createMonitoring(input: ComponentsInput, context: ControllerContext, getBackend: () => Backend) {
   const { store, queue, settings, epoch, secretKey, options, adapters } = input;
   const { clock, random } = adapters;
   const storage = new StorageController(context, {
@@ -235,28 +246,29 @@ function createMonitoring(input: AssembleInput, context: ControllerContext, back
     reserve: reserveOf(options),
     queue,
   });
-  const problems = (): readonly ClusterProblem[] => findProblems(clusterViews({ backend: backendOf() }), clock.nowMs());
+  const problems = (): readonly ClusterProblem[] =>
+    findProblems(clusterViews({ backend: getBackend() }), clock.nowMs());
   const notifications = new NotificationController(context, {
     store,
     settings,
     epoch: epoch.epoch,
     random,
     problems,
-    controllers: () => backendOf().controllers(),
+    controllers: () => getBackend().controllers(),
     hostName: hostname(),
     canCommit: () => queue.writeError === undefined,
-    send: createSender((sealed) => unseal(secretKey, sealed), clock),
+    send: createSender((encrypted) => decrypt(secretKey, encrypted), clock),
   });
   return { storage, notifications, problemLog: new ProblemLogController(context, { store, problems }) };
 }
 
-function createStandby(
-  { pair, queue, secretKey, options, adapters }: AssembleInput,
-  nodes: Pick<StandbyOperationsInput, "commands" | "binaryFor" | "world">,
+function createStandbyBackend(
+  { pair, queue, secretKey, options, adapters }: ComponentsInput,
+  nodeAccess: Pick<StandbyOperationsInput, "shellFor" | "binaryFor" | "world">,
 ): Backend["standby"] {
   return createStandbyOperations({
     ...adapters,
-    ...nodes,
+    ...nodeAccess,
     member: pair.member,
     machine: THIS_MACHINE,
     listen: () => pair.host.listen(),

@@ -2,13 +2,13 @@
 // module makes no decisions itself. Nodes can accept or refuse a coordinator, and their answers are called votes.
 
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
-import { isLost, nodesBehind } from "../core/facts/nodes.ts";
+import { isLost, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
 import type { ConnectionFailure, DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
 import type { NextRunTime } from "../core/model/job.ts";
-import type { EpochChain } from "../core/model/lease.ts";
+import type { EpochHistory } from "../core/model/lease.ts";
 import type { Node } from "../core/model/records.ts";
-import type { NodeMetrics, NodeProgress, State, World } from "../core/model/world.ts";
+import type { NodeMetrics, AppliedGenerations, State, World } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
 import type { Log } from "../ports/log.ts";
@@ -18,10 +18,10 @@ import type { Random } from "../ports/random.ts";
 import { commandContextFactory } from "./backend.ts";
 import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller, ControllerContext } from "./controllers/controller.ts";
-import { RoutesDocuments } from "./documents/routes-documents.ts";
-import { secretOf } from "./documents/secret-values.ts";
-import { configOf, keptImages, AssignmentDocuments } from "./documents/assignment-documents.ts";
-import type { Trust } from "./keys/trust.ts";
+import { RoutesBuilder } from "./documents/routes-documents.ts";
+import { secretValueForTasks } from "./documents/secret-values.ts";
+import { configContentForTasks, imagesToKeep, AssignmentDocuments } from "./documents/assignment-documents.ts";
+import type { AgentAuth } from "./keys/trust.ts";
 import { PreviewController } from "./scheduler/preview-controller.ts";
 import { MeshConditionController } from "./nodes/mesh-condition-controller.ts";
 import { OneOffController } from "./scheduler/one-off-controller.ts";
@@ -39,29 +39,26 @@ import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "./sessions/sessio
 
 export type CoordinatorInput = {
   readonly queue: CommitQueue;
-  readonly chain: EpochChain;
+  readonly epochHistory: EpochHistory;
   readonly clock: Clock;
   readonly random: Random;
   readonly hasher: Hasher;
   readonly nextRunTime: NextRunTime;
   readonly log: Log;
   readonly dialer: AgentDialer<Node>;
-  readonly reconnectMs: ReconnectPolicy;
-  readonly trust: Trust;
+  readonly reconnectPolicy: ReconnectPolicy;
+  readonly trust: AgentAuth;
   readonly confirmPrimary?: ConfirmPrimary | undefined;
   readonly hasStandby?: () => boolean;
-  readonly unseal: (sealed: string) => string;
+  readonly decrypt: (encrypted: string) => string;
   /** Called if this coordinator must exit because most agents have accepted another coordinator. */
-  readonly fatal: (error: DavitError) => void;
+  readonly onFatalError: (error: DavitError) => void;
   /** Notifies the SSH layer that a node was removed. */
   readonly onNodeRemoved: (id: NodeId) => void;
 };
 
-/**
- * `sessionCount` is the number of sessions opened with a node. `isSettled` is true if the node is ready and has applied
- * its routes (the network configuration) in its latest session.
- */
-export type ConnectionStatus = { readonly sessionCount: number; readonly isSettled: boolean };
+/** `isReadyWithRoutes` counts only routes (the network configuration) that the node applied in its latest session. */
+export type ConnectionStatus = { readonly sessionCount: number; readonly isReadyWithRoutes: boolean };
 
 type AppliedRevisions = { readonly byLiveNodes: number; readonly byAllNodes: number };
 
@@ -71,10 +68,10 @@ export class Coordinator {
   readonly controllers: readonly Controller[];
   readonly #input: CoordinatorInput;
   readonly #metrics = new Map<NodeId, NodeMetrics>();
-  readonly #progress = new Map<NodeId, NodeProgress>();
+  readonly #progress = new Map<NodeId, AppliedGenerations>();
   readonly #taskIndex: NodeTaskIndex;
   readonly #assignments: AssignmentDocuments;
-  readonly #routes: RoutesDocuments;
+  readonly #routes: RoutesBuilder;
   readonly #reports: ReportBatcher;
   readonly #presence: PresenceController;
   readonly #sessions: Sessions;
@@ -85,20 +82,20 @@ export class Coordinator {
   readonly #listeners = new Set<() => void>();
   readonly #connections = new Map<NodeId, ConnectionStatus>();
   /** The applied route revisions at the last check. Reset to undefined when node presence changes. */
-  #lastApplied: AppliedRevisions | undefined;
+  #lastAppliedRevisions: AppliedRevisions | undefined;
   #isRoutesCheckScheduled = false;
 
   constructor(input: CoordinatorInput) {
     this.#input = input;
     const { queue, clock, random, hasher, log } = input;
     this.#taskIndex = new NodeTaskIndex(queue.state);
-    this.#assignments = new AssignmentDocuments({ hasher, unseal: input.unseal });
-    this.#routes = new RoutesDocuments(hasher, queue.state, input.unseal, log.with({ part: "routes" }));
+    this.#assignments = new AssignmentDocuments({ hasher, decrypt: input.decrypt });
+    this.#routes = new RoutesBuilder(hasher, queue.state, input.decrypt, log.with({ part: "routes" }));
     this.#reports = new ReportBatcher(queue, clock, log.with({ part: "observations" }));
     this.#shuttingDownNodes = new ShuttingDownNodes({
       queue,
       log: log.with({ part: "shuttingDown" }),
-      sendMovingCount: (id, tasks) => this.#sessions.sendMovingCount(id, tasks),
+      sendMovingCount: (id, tasks) => this.#sessions.sendMovingTaskCount(id, tasks),
     });
     const context: ControllerContext = {
       queue,
@@ -117,11 +114,11 @@ export class Coordinator {
     this.#votes = this.#createVotes();
     this.#sessions = this.#createSessions();
     this.#presence = new PresenceController(context, {
-      probeThrough: (id) => this.#sessions.probeThrough(id),
+      probeViaPeers: (id) => this.#sessions.probeThrough(id),
       isShuttingDown: (id) => this.#shuttingDownNodes.ids.has(id),
-      isRefusing: (id) => this.rejectionReasonOf(id) !== undefined,
+      refusesCoordinator: (id) => this.rejectionReasonOf(id) !== undefined,
       onChange: () => {
-        this.#lastApplied = undefined;
+        this.#lastAppliedRevisions = undefined;
         this.#notifyListeners();
       },
     });
@@ -160,11 +157,11 @@ export class Coordinator {
       connecting: this.#presence.connecting,
       shuttingDown: this.#shuttingDownNodes.ids,
       metrics: this.#metrics,
-      progress: this.#progress,
+      appliedGenerations: this.#progress,
       unresponsiveMs: this.#presence.unresponsiveMs,
       failoverSuspended: this.#presence.failoverSuspended,
       routesGeneration: this.#input.queue.revision,
-      epoch: this.#input.chain.at(-1)?.epoch ?? 0,
+      epoch: this.#input.epochHistory.at(-1)?.epoch ?? 0,
     };
   }
 
@@ -198,8 +195,11 @@ export class Coordinator {
   }
 
   connectionStatusOf(id: NodeId): ConnectionStatus {
-    const { sessionCount, isSettled } = this.#connections.get(id) ?? { sessionCount: 0, isSettled: false };
-    return { sessionCount, isSettled: isSettled && this.isReady(id) };
+    const { sessionCount, isReadyWithRoutes } = this.#connections.get(id) ?? {
+      sessionCount: 0,
+      isReadyWithRoutes: false,
+    };
+    return { sessionCount, isReadyWithRoutes: isReadyWithRoutes && this.isReady(id) };
   }
 
   /**
@@ -235,7 +235,7 @@ export class Coordinator {
 
   /** Returns the names of the connected nodes that have not yet applied the routes of this revision. */
   laggingNodes(revision: number): readonly string[] {
-    return nodesBehind(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
+    return nodesWithOutdatedRoutes(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
   }
 
   /** Returns the network errors that nodes have reported, keyed by node name. */
@@ -248,8 +248,8 @@ export class Coordinator {
   }
 
   /** Returns how long a connected node has had unapplied routes. */
-  routesBehindMs(id: NodeId): number {
-    return this.#sessions.routesBehindMs(id);
+  routesLagMs(id: NodeId): number {
+    return this.#sessions.routesLagMs(id);
   }
 
   /** Calls the listener after each commit and each change of node presence. */
@@ -265,13 +265,13 @@ export class Coordinator {
   #onNodesChanged(): void {
     const { queue, onNodeRemoved } = this.#input;
     this.#sessions.sync();
-    this.#votes.recount();
+    this.#votes.recountIfUndecided();
     for (const id of [...this.#metrics.keys(), ...this.#progress.keys(), ...this.#connections.keys()]) {
       if (queue.state.node.has(id)) continue;
       this.#connections.delete(id);
       this.#metrics.delete(id);
       this.#progress.delete(id);
-      this.#shuttingDownNodes.setLeaving(id, false);
+      this.#shuttingDownNodes.setShuttingDown(id, false);
       onNodeRemoved(id);
     }
   }
@@ -282,12 +282,12 @@ export class Coordinator {
    */
   #checkAppliedRevisions(): void {
     this.#isRoutesCheckScheduled = false;
-    const previousRevisions = this.#lastApplied;
-    this.#lastApplied = this.#appliedRevisions();
+    const previousRevisions = this.#lastAppliedRevisions;
+    this.#lastAppliedRevisions = this.#appliedRevisions();
     // The planner depends only on these two values.
     if (
-      this.#lastApplied.byLiveNodes !== previousRevisions?.byLiveNodes ||
-      this.#lastApplied.byAllNodes !== previousRevisions.byAllNodes
+      this.#lastAppliedRevisions.byLiveNodes !== previousRevisions?.byLiveNodes ||
+      this.#lastAppliedRevisions.byAllNodes !== previousRevisions.byAllNodes
     )
       this.#scheduler.recheckClusterWide();
   }
@@ -308,11 +308,11 @@ export class Coordinator {
   }
 
   #createVotes(): CoordinatorVotes {
-    const { queue, log, fatal } = this.#input;
+    const { queue, log, onFatalError } = this.#input;
     return new CoordinatorVotes({
       queue,
       log: log.with({ part: "session" }),
-      fatal,
+      onFatalError,
       hasStandby: () => this.#input.hasStandby?.() ?? false,
       pause: (reason) => this.#sessions.reopen(reason),
       resume: () => this.#sessions.retryAll(),
@@ -320,28 +320,34 @@ export class Coordinator {
   }
 
   #createSessions(): Sessions {
-    const { queue, chain, clock, random, log, dialer, reconnectMs, trust, unseal } = this.#input;
+    const { queue, epochHistory, clock, random, log, dialer, reconnectPolicy, trust, decrypt } = this.#input;
     return new Sessions({
       dialer,
       random,
-      reconnectMs,
+      reconnectMs: reconnectPolicy,
       state: () => queue.state,
       pauseReason: () => this.#votes.pauseReason,
       onConnected: (id) => {
         log.info("node connected", { node: queue.state.node.get(id)?.name ?? id });
-        this.#connections.set(id, { sessionCount: this.connectionStatusOf(id).sessionCount + 1, isSettled: false });
+        this.#connections.set(id, {
+          sessionCount: this.connectionStatusOf(id).sessionCount + 1,
+          isReadyWithRoutes: false,
+        });
       },
       context: {
         clock,
-        chain,
+        epochHistory,
         trust,
         confirmPrimary: this.#input.confirmPrimary,
         log: log.with({ part: "session" }),
         events: this.#sessionEvents(),
-        keptImages: () => keptImages(queue.state),
+        imagesToKeep: () => imagesToKeep(queue.state),
         configOf: (id, config) => {
           const tasks = [...this.#taskIndex.tasksOf(id)];
-          return configOf(queue.state, tasks, config) ?? secretOf(queue.state, tasks, config, unseal);
+          return (
+            configContentForTasks(queue.state, tasks, config) ??
+            secretValueForTasks(queue.state, tasks, config, decrypt)
+          );
         },
         newNonce: () => idFromBytes(random.bytes(ID_BYTES)),
         assignmentsOf: (id) => ({
@@ -367,18 +373,21 @@ export class Coordinator {
         return this.#presence.presence.get(id) === "lost" ? committed : Promise.resolve();
       },
       onTaskStatuses: (id, frame) => this.#reports.addTaskStatuses(id, frame.tasks, frame.removedTaskIds),
-      onNodeFacts: (id, facts) => this.#reports.facts(id, facts),
+      onNodeReport: (id, nodeReport) => this.#reports.nodeReport(id, nodeReport),
       onMetrics: (id, frame) => void this.#metrics.set(id, frame.metrics),
       onActivity: (id, frame) => this.#scaleToZero.recordActivity(id, frame),
       onProgress: (id, progress) => {
         if (progress.routesApplied !== undefined)
-          this.#connections.set(id, { sessionCount: this.connectionStatusOf(id).sessionCount, isSettled: true });
+          this.#connections.set(id, {
+            sessionCount: this.connectionStatusOf(id).sessionCount,
+            isReadyWithRoutes: true,
+          });
         this.#progress.set(id, { assignmentsApplied: 0, routesApplied: 0, ...this.#progress.get(id), ...progress });
         if (!this.#isRoutesCheckScheduled) clock.after(0, () => this.#checkAppliedRevisions());
         this.#isRoutesCheckScheduled = true;
       },
-      onLeaving: (id, isShuttingDown) => {
-        this.#shuttingDownNodes.setLeaving(id, isShuttingDown);
+      onShuttingDown: (id, isShuttingDown) => {
+        this.#shuttingDownNodes.setShuttingDown(id, isShuttingDown);
         this.#notifyListeners();
       },
       onClosed: (session, reason) => {

@@ -27,8 +27,8 @@ import { DigestAdoptionController } from "./images/digest-adoption-controller.ts
 import { ImageCleanupController } from "./images/image-cleanup-controller.ts";
 import { ImageDeliveryController } from "./images/image-delivery-controller.ts";
 import { createImageClient } from "./images/image-client.ts";
-import type { Trust } from "./keys/trust.ts";
-import type { AgentBinaries } from "./nodes/agent-binary.ts";
+import type { AgentAuth } from "./keys/trust.ts";
+import type { AgentBinaryProvider } from "./nodes/agent-binary.ts";
 import { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import { createHostCleanupController } from "./nodes/clean-host.ts";
 import { createVolumeControllers, type VolumeClients } from "./volumes/volume-controllers.ts";
@@ -51,24 +51,24 @@ export type SshConnections = {
   readonly links: NodeLinks;
 };
 
-export function openSshConnections(state: State, unseal: (sealed: string) => string): SshConnections {
+export function openSshConnections(state: State, decrypt: (encrypted: string) => string): SshConnections {
   const key = state.clusterKey.get("cluster");
   invariant(key !== undefined, "an initialised cluster has an SSH key");
-  const clusterKey = { publicKey: key.publicKey, privateKey: unseal(key.sealedPrivateKey) };
+  const clusterKey = { publicKey: key.publicKey, privateKey: decrypt(key.encryptedPrivateKey) };
   const handshakeLimits = new HandshakeLimits();
   return { clusterKey, handshakeLimits, links: new NodeLinks({ privateKey: clusterKey.privateKey, handshakeLimits }) };
 }
 
 type HostOperationsInput = SshConnections &
-  Pick<BackendInput, "hasher" | "nextRunTime" | "hasDnsHook" | "sealSecret" | "blobs"> & {
+  Pick<BackendInput, "hasher" | "nextRunTime" | "hasDnsHook" | "encryptSecret" | "blobs"> & {
     readonly queue: CommitQueue;
     readonly clock: Clock;
     readonly random: Random;
     readonly log: Log;
     readonly coordinator: Coordinator;
-    readonly trust: Trust;
-    readonly binaryFor: AgentBinaries;
-    readonly unseal: (sealed: string) => string;
+    readonly agentAuth: AgentAuth;
+    readonly binaryFor: AgentBinaryProvider;
+    readonly decrypt: (encrypted: string) => string;
   };
 
 type HostOperations = Pick<
@@ -85,14 +85,14 @@ type HostOperations = Pick<
   | "shell"
 > & {
   /** Runs commands as root through the node's agent. */
-  readonly commands: (node: Node) => HostCommands;
+  readonly hostCommandsFor: (node: Node) => HostCommands;
   readonly controllers: readonly Controller[];
 };
 
 export function createHostOperations(input: HostOperationsInput): HostOperations {
-  const { links, coordinator, trust, blobs } = input;
+  const { links, coordinator, agentAuth, blobs } = input;
   const { context } = coordinator;
-  const agents = createAgentClient({ dial: (node) => links.bulkDial(node), token: trust.agentToken });
+  const agents = createAgentClient({ dial: (node) => links.dialAgentHttp(node), createToken: agentAuth.agentToken });
   const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
   const hostCleanup = createHostCleanupController(context, links);
   const addressChanges = new AddressChangeController(context, { shell: agentShell, links });
@@ -109,7 +109,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
       replicas: createVolumeReplicaClient(transports),
       store: createVolumeStoreClient(agents, () => input.queue.state),
       restic: createResticClient(createRepositoryClient(transports, createLegacyRestic(transports))),
-      deleteOn: volumeDeleter(input, agentShell),
+      deleteOnNode: volumeDeleter(input, agentShell),
     },
     backupInputOf(input),
   );
@@ -117,27 +117,27 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     joins: new NodeJoiner({
       ...input,
       commandContext: commandContextFactory(input),
-      issuerKeys: () => trust.issuerKeys(),
+      issuerKeys: () => agentAuth.issuerKeys(),
       connections: coordinator,
-      pauseCleanup: () => hostCleanup.pause(),
+      pauseCleanup: () => hostCleanup.pauseForJoin(),
     }),
     upgrades: new AgentUpgrades({ ...input, agentShell }),
     calls: createAgentCalls(agents),
     volumes,
     transfers,
     backups,
-    cleanupMessageOf: (id) => hostCleanup.messageOf(id),
+    cleanupMessageOf: (id) => hostCleanup.lastErrorOf(id),
     addressAdviceFor: (node) => addressChanges.adviceFor(node),
     links,
-    shell: (node) => links.shell(node),
-    commands: agentShell,
+    shell: (node) => links.openShell(node),
+    hostCommandsFor: agentShell,
     controllers: [
       hostCleanup,
       addressChanges,
       ...volumeControllers,
       new DigestAdoptionController(context, createAgentCalls(agents)),
       new ImageCleanupController(context, blobs),
-      new ImageDeliveryController(context, { blobs, hosts: createImageClient(agents, blobs) }),
+      new ImageDeliveryController(context, { blobs, imageClient: createImageClient(agents, blobs) }),
     ],
   };
 }
@@ -160,7 +160,7 @@ function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: Ag
 function volumeDeleter(
   { queue }: HostOperationsInput,
   agentShell: (node: Node) => HostCommands,
-): VolumeClients["deleteOn"] {
+): VolumeClients["deleteOnNode"] {
   return async (id, volume, wasUsed) => {
     const node = queue.state.node.get(id);
     if (node === undefined) return false;
@@ -171,11 +171,11 @@ function volumeDeleter(
 const PASSWORD_BYTES = 32;
 
 function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "restic"> {
-  const { random, unseal, sealSecret } = input;
+  const { random, decrypt, encryptSecret } = input;
   return {
     commandContext: commandContextFactory(input),
-    unseal,
+    decrypt,
     // Hex-encoded, so that a person can type it.
-    newPassword: (name) => sealSecret(name, Buffer.from(Buffer.from(random.bytes(PASSWORD_BYTES)).toString("hex"))),
+    newPassword: (name) => encryptSecret(name, Buffer.from(Buffer.from(random.bytes(PASSWORD_BYTES)).toString("hex"))),
   };
 }

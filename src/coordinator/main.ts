@@ -5,7 +5,7 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { type ApiServer, serveApi, type ServeOptions } from "../api/serve.ts";
-import { unseal } from "../auth/seal.ts";
+import { decrypt } from "../auth/encryption.ts";
 import { createVerifier } from "../auth/verifier.ts";
 import { findIgnoredSettings } from "../core/commands/checks/ignored-settings.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
@@ -18,11 +18,11 @@ import type { State } from "../core/model/world.ts";
 import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
 import { BlobStore } from "../images/blob-store.ts";
 import type { Log } from "../ports/log.ts";
-import type { MemberStore } from "../ports/pair.ts";
+import type { PairMemberStore } from "../ports/pair.ts";
 import type { Restorer } from "../ports/restorer.ts";
 import { MIGRATIONS } from "../store/migrations.ts";
 import { type OpenedStore, openStore, replaceStoreData, downgradeStore } from "../store/open.ts";
-import { createCalendar } from "../system/calendar.ts";
+import { createNextRunCalculator } from "../system/calendar.ts";
 import { createSystemClock } from "../system/clock.ts";
 import { measureDisk } from "../system/disk.ts";
 import { createHasher } from "../system/hasher.ts";
@@ -38,10 +38,10 @@ import { readUpOptions, UP_HELP, type UpOptions } from "./options.ts";
 import { readLegacyAgentState } from "./restore/legacy-agent.ts";
 import { createRestorer } from "./restore/restorer.ts";
 import { THIS_MACHINE } from "./pair/hosts/machine.ts";
-import { MemberHost } from "./pair/hosts/member-host.ts";
-import { createHostNetwork } from "./pair/hosts/network.ts";
-import { Member } from "./pair/member.ts";
-import { type Adapters, assemble, loadState } from "./components.ts";
+import { PairMemberServer } from "./pair/hosts/member-host.ts";
+import { createSshPairNetwork } from "./pair/hosts/network.ts";
+import { PairMember } from "./pair/member.ts";
+import { type Adapters, createComponents, loadState } from "./components.ts";
 
 /** How long a failed start waits for the database to close. Its disk may hang. */
 const CLOSE_TIMEOUT_MS = 5_000;
@@ -76,10 +76,10 @@ export function createDataRestorer(): Restorer {
     random: createSystemRandom(),
     hasher: createHasher(),
     files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
-    dial: (state, decrypt) => {
+    openNodeConnections: (state, decrypt) => {
       const { links, ...ssh } = openSshConnections(state, decrypt);
       const readLegacyAgent = (node: Node): Promise<NodeStateReport> => readLegacyAgentState(ssh, node, process.env);
-      return { dialer: links, readLegacyAgent, close: () => links.close() };
+      return { dialer: links, readLegacyAgentState: readLegacyAgent, close: () => links.close() };
     },
   });
 }
@@ -107,16 +107,21 @@ async function serve(options: UpOptions): Promise<number> {
     clock: createSystemClock(),
     random: createSystemRandom(),
     hasher: createHasher(),
-    nextRunTime: createCalendar(),
+    nextRunTime: createNextRunCalculator(),
     log: createLog("coordinator"),
   };
   const shutdown = Promise.withResolvers<DavitError | undefined>();
   makeDataDir(dataDir);
   checkDataDir(dataDir);
-  const { store, snapshot } = await openStore({ dataDir, clock: adapters.clock, allowLostChanges, isMember: true });
+  const { store, snapshot } = await openStore({
+    dataDir,
+    clock: adapters.clock,
+    allowLostChanges,
+    defersPairMigration: true,
+  });
   let failure: DavitError | undefined;
   try {
-    failure = await runMember({ options, adapters, shutdown, snapshot }, store);
+    failure = await runWhenPrimary({ options, adapters, shutdown, snapshot }, store);
   } catch (error) {
     // Close the store. A leftover write-ahead log would corrupt any database that is later restored here.
     await Promise.race([store.close().catch(() => undefined), adapters.clock.sleep(CLOSE_TIMEOUT_MS)]);
@@ -136,22 +141,30 @@ type RunInput = {
   readonly shutdown: PromiseWithResolvers<DavitError | undefined>;
 };
 
-/** Waits until this process is the primary, which it is at once without a standby, and then runs the coordinator. */
-async function runMember(input: RunInput, memberStore: MemberStore): Promise<DavitError | undefined> {
+/** Waits until this process is the primary, then runs the coordinator. Without a standby, there is no wait. */
+async function runWhenPrimary(input: RunInput, memberStore: PairMemberStore): Promise<DavitError | undefined> {
   const { options, adapters, shutdown } = input;
   const blobs = new BlobStore(join(options.dataDir, "images"));
   let secretKey: Uint8Array | undefined;
-  const network = createHostNetwork(blobs, (sealed) =>
-    unseal((secretKey ??= loadSecretKey(options.dataDir, adapters.random, true)), sealed),
+  const network = createSshPairNetwork(blobs, (encrypted) =>
+    decrypt((secretKey ??= loadSecretKey(options.dataDir, adapters.random, true)), encrypted),
   );
   const log = createLog("pair");
-  const member = await Member.start({ ...adapters, log, store: memberStore, network, restart: shutdown.resolve });
-  const host = new MemberHost({ member, network, blobs, options, machine: THIS_MACHINE, clock: adapters.clock, log });
+  const member = await PairMember.start({ ...adapters, log, store: memberStore, network, restart: shutdown.resolve });
+  const host = new PairMemberServer({
+    member,
+    network,
+    blobs,
+    options,
+    machine: THIS_MACHINE,
+    clock: adapters.clock,
+    log,
+  });
   for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => shutdown.resolve(undefined));
   try {
     await host.start();
     const store = await Promise.race([member.untilPrimary(), shutdown.promise.then(() => undefined)]);
-    if (store !== undefined) await coordinate(input, { store, blobs, pair: { member, host, network } });
+    if (store !== undefined) await runAsPrimary(input, { store, blobs, pair: { member, host, network } });
     return await shutdown.promise;
   } finally {
     host.stopApi();
@@ -161,45 +174,46 @@ async function runMember(input: RunInput, memberStore: MemberStore): Promise<Dav
 }
 
 /** Runs the coordinator and its API until the shutdown. */
-async function coordinate(
+async function runAsPrimary(
   { options, adapters, shutdown, snapshot }: RunInput,
-  parts: Pick<Parameters<typeof assemble>[0], "store" | "blobs" | "pair">,
+  parts: Pick<Parameters<typeof createComponents>[0], "store" | "blobs" | "pair">,
 ): Promise<void> {
   const { dataDir } = options;
   const { member, host } = parts.pair;
-  const fatal = shutdown.resolve;
-  const data = await loadState(parts.store, options, adapters, fatal);
-  const dashboard = new LazyDashboardServer(() => ({ ...adapters, ...access, dataDir, api }));
-  // The file may be one write ahead of the standby, and a backup must not have a change that can still be lost.
-  const savedSnapshot = (): ReturnType<typeof snapshot> => snapshot().then((s) => member.whenSaved().then(() => s));
-  const components = assemble({
-    ...data,
+  const onFatalError = shutdown.resolve;
+  const loadedState = await loadState(parts.store, options, adapters, onFatalError);
+  const dashboard = new LazyDashboardServer(() => ({ ...adapters, ...backendAndAuth, dataDir, api }));
+  // The database may have a write that the standby lacks. Wait, so that a backup has no change that a failover undoes.
+  const committedSnapshot = (): ReturnType<typeof snapshot> =>
+    snapshot().then((s) => member.whenCommitted().then(() => s));
+  const components = createComponents({
+    ...loadedState,
     ...parts,
-    snapshot: savedSnapshot,
+    snapshot: committedSnapshot,
     measureDisk,
     options,
     adapters,
-    fatal,
+    onFatalError,
     dashboard,
   });
-  const access: Pick<ServeOptions, "backend" | "signer" | "verifier"> = {
+  const backendAndAuth: Pick<ServeOptions, "backend" | "signer" | "verifier"> = {
     backend: components.backend,
     signer: components.signer,
     verifier: createVerifier(() => components.trust.issuerKeys()),
   };
   const api: ApiServer = host.becomePrimary(() =>
     serveApi({
-      ...access,
+      ...backendAndAuth,
       socketPath: join(dataDir, "davit.sock"),
       listen: options.listen,
       log: createLog("api"),
       clock: adapters.clock,
-      isActing: () => member.isActing,
+      isActingPrimary: () => member.isActing,
     }),
   );
   components.runner.start();
-  logStartup(adapters.log, options, data.queue.state, data.epoch.epoch);
-  printNewRecoveryKey(adapters.log, data.recoveryKey);
+  logStartup(adapters.log, options, loadedState.queue.state, loadedState.epoch.epoch);
+  printNewRecoveryKey(adapters.log, loadedState.recoveryKey);
 
   const failure = await shutdown.promise;
   if (failure === undefined) await components.runner.flush();
@@ -210,9 +224,9 @@ async function coordinate(
   await api.stop();
   host.stopApi();
   components.links.close();
-  // The member hands over to its standby, and rejects the writes for which the queue would wait.
+  // Hand over to the standby first. That also rejects pending writes, which would otherwise block `queue.close`.
   await member.stop();
-  await data.queue.close("the coordinator is stopping");
+  await loadedState.queue.close("the coordinator is stopping");
 }
 
 function makeDataDir(dataDir: string): void {

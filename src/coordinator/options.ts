@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { DEFAULT_MESH_PORT } from "../core/model/records.ts";
-import { checkPool, renderCidr } from "../core/model/subnets.ts";
+import { parseAddressPool, renderCidr } from "../core/model/subnets.ts";
 
 export const DEFAULT_POOL = "10.210.0.0/16";
 export const DEFAULT_LISTEN = "127.0.0.1:7373";
@@ -75,7 +75,7 @@ export function readUpOptions(
   argv: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
 ): UpOptions | "help" {
-  const values = parse(argv);
+  const values = parseFlags(argv);
   if (values.help === true) return "help";
   const logLevel = LOG_LEVELS.find((level) => level === (values["log-level"] ?? env["DAVIT_LOG"] ?? "info"));
   if (logLevel === undefined)
@@ -88,7 +88,7 @@ export function readUpOptions(
       values["data-dir"] ??
       env["DAVIT_DATA_DIR"] ??
       join(env["XDG_DATA_HOME"] ?? join(homedir(), ".local/share"), "davit"),
-    addressPool: renderCidr(checkPool(values["address-pool"] ?? DEFAULT_POOL)),
+    addressPool: renderCidr(parseAddressPool(values["address-pool"] ?? DEFAULT_POOL)),
     isPoolGiven: values["address-pool"] !== undefined,
     ...readMesh(values),
     logLevel,
@@ -101,7 +101,7 @@ export function readUpOptions(
   };
 }
 
-function rawOptionsOf(values: ReturnType<typeof parse>): UpOptions["rawOptions"] {
+function rawOptionsOf(values: ReturnType<typeof parseFlags>): UpOptions["rawOptions"] {
   const { "data-dir": _dataDir, "to-schema": _schema, "restore-from": _from, ...rest } = values;
   const entries = Object.entries(rest).flatMap(([name, value]) =>
     typeof value === "string" ? [[`--${name}`, value] as const] : [],
@@ -112,7 +112,7 @@ function rawOptionsOf(values: ReturnType<typeof parse>): UpOptions["rawOptions"]
 /** Flags of `docker compose up`. They belong to `davit deploy`, so the error for them suggests that command. */
 const COMPOSE_UP_FLAGS = new Set("-d --detach -f --file -p --build --wait --no-deps --remove-orphans".split(" "));
 
-function parse(argv: readonly string[]) {
+function parseFlags(argv: readonly string[]) {
   const composeFlag = argv.find((arg) => COMPOSE_UP_FLAGS.has(arg));
   if (composeFlag !== undefined)
     throw new DavitError("invalid_input", `davit up starts the coordinator, and has no flag ${composeFlag}`, {
@@ -149,7 +149,7 @@ function parse(argv: readonly string[]) {
   }
 }
 
-function readOneShotAction(values: ReturnType<typeof parse>): Pick<UpOptions, "oneShotAction"> {
+function readOneShotAction(values: ReturnType<typeof parseFlags>): Pick<UpOptions, "oneShotAction"> {
   if (values.check === true) return { oneShotAction: "check" };
   if (values["print-formats"] === true) return { oneShotAction: "print-formats" };
   const version = values["to-schema"];
@@ -183,7 +183,7 @@ const ACME_DIRECTORIES: Readonly<Record<string, string>> = {
   staging: "https://acme-staging-v02.api.letsencrypt.org/directory",
 };
 
-function readAcme(values: ReturnType<typeof parse>): UpOptions["acme"] {
+function readAcme(values: ReturnType<typeof parseFlags>): UpOptions["acme"] {
   const directory = values["acme-directory"] ?? "production";
   const directoryUrl = ACME_DIRECTORIES[directory] ?? directory;
   if (!URL.canParse(directoryUrl) || !directoryUrl.startsWith("https://"))

@@ -8,7 +8,7 @@ import type { Store } from "../ports/store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "./controllers/controller.ts";
 
 const CHECK_INTERVAL_MS = 10_000;
-/** Right after a start of the coordinator, all nodes look silent. */
+/** Right after a start of the coordinator, all nodes appear unresponsive, because none has reconnected yet. */
 const FIRST_CHECK_AFTER_MS = 20_000;
 
 type ProblemLogInput = {
@@ -18,7 +18,7 @@ type ProblemLogInput = {
 
 export class ProblemLogController extends Controller {
   readonly #input: ProblemLogInput;
-  #open: OpenProblems | undefined;
+  #openProblems: OpenProblems | undefined;
 
   constructor(context: ControllerContext, input: ProblemLogInput) {
     super(context, { name: "problem-log", firstRunAfterMs: FIRST_CHECK_AFTER_MS, retryMs: CHECK_INTERVAL_MS });
@@ -27,14 +27,14 @@ export class ProblemLogController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { store, problems } = this.#input;
-    this.#open ??= applyProblemEvents(new Map(), (await store.events(0, Number.MAX_SAFE_INTEGER)).events);
-    const events = problemEvents(this.#open, problems());
+    this.#openProblems ??= applyProblemEvents(new Map(), (await store.events(0, Number.MAX_SAFE_INTEGER)).events);
+    const events = problemEvents(this.#openProblems, problems());
     if (events.length === 0) return CHECK_INTERVAL_MS;
     try {
       await this.context.queue.commit(() => ({ changes: [], events, result: undefined }));
-      this.#open = applyProblemEvents(this.#open, events);
+      this.#openProblems = applyProblemEvents(this.#openProblems, events);
     } catch (error) {
-      // A full disk is a problem of its own. The next check tries again.
+      // A full disk is reported separately. The next check tries again.
       if (!(error instanceof DiskFullError)) throw error;
     }
     return CHECK_INTERVAL_MS;

@@ -11,7 +11,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "./controller
 
 const STORAGE_CHECK_INTERVAL_MS = 10_000;
 /** On a full disk, small writes still fit into SQLite's own free space. So a write alone does not prove recovery. */
-const MIN_RECOVERED_BYTES = 8 * 1024 ** 2;
+const MIN_FREE_BYTES_FOR_RECOVERY = 8 * 1024 ** 2;
 
 type StorageControllerInput = {
   readonly hostName: string;
@@ -42,8 +42,8 @@ export class StorageController extends Controller {
     const { measureDisk, dataDir, reserve } = this.#input;
     this.#disk = await measureDisk(dataDir);
     const hasFailed = this.storageStatus().writeError !== undefined;
-    if (hasFailed && this.#disk.freeBytes >= MIN_RECOVERED_BYTES) await this.#testWrite();
-    if (this.#disk.freeBytes >= RESERVE_BYTES + MIN_RECOVERED_BYTES) await reserve?.fill();
+    if (hasFailed && this.#disk.freeBytes >= MIN_FREE_BYTES_FOR_RECOVERY) await this.#testWrite();
+    if (this.#disk.freeBytes >= RESERVE_BYTES + MIN_FREE_BYTES_FOR_RECOVERY) await reserve?.fill();
     return STORAGE_CHECK_INTERVAL_MS;
   }
 

@@ -14,7 +14,7 @@ import type { DeployView } from "../contract/stacks.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { secretValueProblem } from "../core/model/secret.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
-import type { Upload } from "./protocol.ts";
+import type { ComposeUpload } from "./protocol.ts";
 import type { Upstream } from "./tab.ts";
 
 /** The virtual directory that contains the uploaded files. */
@@ -27,9 +27,9 @@ const NEEDS_PROGRAM_MESSAGE = "needs a program on this machine, and the dashboar
  * Returns the deploy plan, or applies it if the upload is confirmed. Throws if the stack has changed since the
  * confirmed plan was made.
  */
-export async function deployUpload(upstream: Upstream, upload: Upload): Promise<DeployView> {
+export async function deployUpload(upstream: Upstream, upload: ComposeUpload): Promise<DeployView> {
   const { client } = upstream;
-  // The API would refuse too, but the coordinator must not spend its time on a viewer's file first.
+  // The API also rejects viewers. Check early, so that the coordinator wastes no time loading a viewer's file.
   if ((await client("GET /v1/version")).caller?.role === "viewer")
     throw new DavitError("forbidden", "permission denied: a viewer cannot deploy");
   const { stack, merged, builds = [], secrets = [], problems, warnings } = await loadUpload(upstream, upload);
@@ -40,10 +40,10 @@ export async function deployUpload(upstream: Upstream, upload: Upload): Promise<
     throw new DavitError("invalid_input", "no service is active: each has a profile", {
       hint: "set COMPOSE_PROFILES under 'Variables'",
     });
-  const values = secrets.flatMap((source) =>
-    source.from.kind === "value" ? [toStackSecret(source, source.from.bytes)] : [],
+  const secretsWithValues = secrets.flatMap((source) =>
+    source.origin.kind === "value" ? [toStackSecret(source, source.origin.bytes)] : [],
   );
-  const body = values.length === 0 ? stack : { ...stack, secrets: values };
+  const body = secretsWithValues.length === 0 ? stack : { ...stack, secrets: secretsWithValues };
   const putStack = (dryRun: boolean, ifMatch?: number): Promise<DeployView> =>
     client("PUT /v1/stacks/{name}", { name: stack.name, body, dryRun }, ifMatch === undefined ? {} : { ifMatch }).catch(
       (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, merged)),
@@ -61,13 +61,16 @@ export async function deployUpload(upstream: Upstream, upload: Upload): Promise<
   return await putStack(false, plan.index);
 }
 
-function findSecretProblems({ at, path, from }: SecretSource): readonly Problem[] {
-  if (from.kind !== "value") return [{ at, path, message: NEEDS_PROGRAM_MESSAGE }];
-  const problem = secretValueProblem(from.bytes);
+function findSecretProblems({ at, path, origin }: SecretSource): readonly Problem[] {
+  if (origin.kind !== "value") return [{ at, path, message: NEEDS_PROGRAM_MESSAGE }];
+  const problem = secretValueProblem(origin.bytes);
   return problem === undefined ? [] : [{ at, path, message: `its value ${problem}` }];
 }
 
-async function loadUpload({ calendar }: Upstream, { name, compose, variables, files }: Upload): Promise<LoadResult> {
+async function loadUpload(
+  { loadNextRunTime }: Upstream,
+  { name, compose, variables, files }: ComposeUpload,
+): Promise<LoadResult> {
   if (name !== "" && !isStackName(name))
     throw new DavitError("invalid_input", `'${name}' is not a valid stack name`, { hint: STACK_NAME_RULE });
   const { values, problems, warnings } = parseEnvFile(variables, {});
@@ -80,9 +83,9 @@ async function loadUpload({ calendar }: Upstream, { name, compose, variables, fi
     profiles: (values["COMPOSE_PROFILES"] ?? "").split(",").filter((profile) => profile !== ""),
     read: uploadedFileReader(variables === "" ? files : [dotEnv, ...files]),
     // Bundling is refused, because the bundler would follow imports to files of this machine.
-    bundle: () => ({ files: new Map(), problems: [{ message: NEEDS_PROGRAM_MESSAGE }], warnings: [] }),
+    findBundle: () => ({ files: new Map(), problems: [{ message: NEEDS_PROGRAM_MESSAGE }], warnings: [] }),
     hash: (bytes) => createHash("sha256").update(bytes).digest("hex"),
-    nextRunTime: await calendar(),
+    nextRunTime: await loadNextRunTime(),
     ...(name === "" ? {} : { name }),
   });
   const isNamed =
@@ -98,12 +101,12 @@ async function loadUpload({ calendar }: Upstream, { name, compose, variables, fi
  * Returns a function that reads the uploaded files. Any other path gives the result `failed`, not `missing`, because a
  * missing folder would become an empty volume.
  */
-function uploadedFileReader(files: Upload["files"]): ReadFile {
+function uploadedFileReader(files: ComposeUpload["files"]): ReadFile {
   return (path) => {
     const file = files.find(({ name }) => path === `${UPLOAD_DIRECTORY}/${name}`);
     if (file === undefined) return { kind: "failed", reason: NOT_UPLOADED_MESSAGE };
     const bytes = Buffer.from(file.data, "base64");
-    if (bytes.length > MAX_FILE_BYTES) return { kind: "large", size: bytes.length };
+    if (bytes.length > MAX_FILE_BYTES) return { kind: "tooLarge", size: bytes.length };
     // Browsers do not report file modes, so a file with a shebang counts as executable.
     return { kind: "file", bytes, isExecutable: bytes.toString("latin1", 0, 2) === "#!" };
   };

@@ -9,9 +9,9 @@ import type { Session } from "./logins.ts";
 import type { PageMessage } from "./protocol.ts";
 import { Tab, type Upstream } from "./tab.ts";
 
-const BASE_POLICY = "default-src 'none'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'";
+const BASE_CSP = "default-src 'none'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'";
 const SECURITY_HEADERS = {
-  "content-security-policy": `${BASE_POLICY}; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; frame-src 'self'; frame-ancestors 'none'`,
+  "content-security-policy": `${BASE_CSP}; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; frame-src 'self'; frame-ancestors 'none'`,
   "cross-origin-opener-policy": "same-origin",
   "cross-origin-resource-policy": "same-origin",
   "x-content-type-options": "nosniff",
@@ -22,7 +22,7 @@ const SECURITY_HEADERS = {
  * The content security policy of the terminal's frame. It allows the inline styles that xterm.js needs, but forbids
  * network connections.
  */
-const TERMINAL_POLICY = `${BASE_POLICY}; script-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'self'`;
+const TERMINAL_CSP = `${BASE_CSP}; script-src 'self'; style-src 'self' 'unsafe-inline'; frame-ancestors 'self'`;
 /** The maximum size of a request body. The only body that is ever sent is a login code or a token. */
 const MAX_LOGIN_BYTES = 2_048;
 const STATUS_BY_CODE: Partial<Record<ErrorCode, number>> = { unauthenticated: 401, too_many: 429 };
@@ -30,10 +30,10 @@ const STATUS_BY_CODE: Partial<Record<ErrorCode, number>> = { unauthenticated: 40
 const CLOSE_POLICY_VIOLATION = 1008;
 
 /** Decides where the dashboard answers, and who is logged in. */
-export type Site = {
+export type AccessPolicy = {
   /** Returns the page's origin for a Host header, or undefined if the dashboard does not answer at that host. */
   readonly originOf: (host: string) => string | undefined;
-  readonly cookie: (port: number | undefined) => { readonly name: string; readonly attributes: string };
+  readonly cookieSettings: (port: number | undefined) => { readonly name: string; readonly attributes: string };
   /** Rejects with a DavitError, which the page shows. */
   readonly logIn: (secret: string, request: Request) => Promise<Session>;
   readonly logOut: (session: Session, request: Request) => Promise<void>;
@@ -45,12 +45,12 @@ export type Site = {
 type Connection = { readonly session: Session; readonly upstream: Upstream; tab?: Tab };
 
 export class DashboardHandler {
-  readonly #site: Site;
+  readonly #accessPolicy: AccessPolicy;
   readonly #assets: Assets;
   readonly #sockets = new Set<Bun.ServerWebSocket<Connection>>();
 
-  constructor(site: Site, assets: Assets) {
-    this.#site = site;
+  constructor(accessPolicy: AccessPolicy, assets: Assets) {
+    this.#accessPolicy = accessPolicy;
     this.#assets = assets;
   }
 
@@ -71,8 +71,8 @@ export class DashboardHandler {
 
   async #handle(request: Request, server: Bun.Server<Connection>): Promise<Response | undefined> {
     const header = (headerName: string): string => request.headers.get(headerName) ?? "";
-    const site = this.#site;
-    const origin = site.originOf(header("host"));
+    const accessPolicy = this.#accessPolicy;
+    const origin = accessPolicy.originOf(header("host"));
     if (origin === undefined) return textResponse(403, "the dashboard does not answer at this host name");
     const { pathname } = new URL(request.url);
     if (!pathname.startsWith("/session/"))
@@ -80,24 +80,24 @@ export class DashboardHandler {
     if (header("origin") !== origin) return textResponse(403, "the request comes from another site");
     const isSocket = pathname === "/session/socket";
     if (!isSocket && request.method !== "POST") return textResponse(405, "use POST", { allow: "POST" });
-    const { name, attributes } = site.cookie(server.port);
+    const { name, attributes } = accessPolicy.cookieSettings(server.port);
     if (pathname === "/session/login") {
-      const { cookie, key } = await site.logIn((await request.text()).trim(), request);
+      const { cookie, key } = await accessPolicy.logIn((await request.text()).trim(), request);
       return textResponse(200, key, { "set-cookie": `${name}=${cookie}; ${attributes}; HttpOnly; SameSite=Strict` });
     }
     const session = {
       cookie: new Bun.CookieMap(header("cookie")).get(name) ?? "",
       key: header(isSocket ? "sec-websocket-protocol" : "davit-key"),
     };
-    if (!site.isActive(session)) return textResponse(401, "not logged in");
+    if (!accessPolicy.isActive(session)) return textResponse(401, "not logged in");
     if (pathname === "/session/logout") {
-      await site.logOut(session, request);
+      await accessPolicy.logOut(session, request);
       this.closeEndedSessions();
       return textResponse(200, "logged out", { "set-cookie": `${name}=; ${attributes}; Max-Age=0` });
     }
     // Browsers do not reveal why a WebSocket was refused, so the page can also check its session with a plain request.
     if (!isSocket) return textResponse(200, "logged in");
-    const upstream = await site.upstreamOf(session);
+    const upstream = await accessPolicy.upstreamOf(session);
     if (upstream === undefined) return textResponse(401, "not logged in");
     return server.upgrade(request, { data: { session, upstream } }) ? undefined : textResponse(400, "use a WebSocket");
   }
@@ -127,7 +127,7 @@ export class DashboardHandler {
   }
 
   #closeIfEnded(socket: Bun.ServerWebSocket<Connection>): boolean {
-    if (this.#site.isActive(socket.data.session)) return false;
+    if (this.#accessPolicy.isActive(socket.data.session)) return false;
     socket.close(CLOSE_POLICY_VIOLATION, "the session has ended");
     return true;
   }
@@ -142,7 +142,7 @@ function serveAsset(assets: Assets, path: string, acceptsGzip: boolean): Respons
       ...SECURITY_HEADERS,
       "content-type": asset.type,
       ...(acceptsGzip ? { "content-encoding": "gzip" } : {}),
-      ...(path === "/terminal.html" ? { "content-security-policy": TERMINAL_POLICY } : {}),
+      ...(path === "/terminal.html" ? { "content-security-policy": TERMINAL_CSP } : {}),
     },
   });
 }

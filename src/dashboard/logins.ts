@@ -15,7 +15,7 @@ export function sessionDigest({ cookie, key }: Session): string {
 }
 
 /** Exchanges one-time codes for sessions, which end with the process. */
-export class Logins {
+export class LoginSessions {
   #code = randomSecret();
   readonly #sessions = new Set<string>();
 

@@ -14,7 +14,7 @@ export class Outbox {
   #droppedCount = 0;
   #isPageBusy = false;
   #isCancelled = false;
-  #onRoom: () => void = () => undefined;
+  #onBufferSpace: () => void = () => undefined;
 
   constructor(send: Send) {
     this.#send = send;
@@ -32,15 +32,15 @@ export class Outbox {
   }
 
   /** Resolves when the buffer is at most half full. A sender that waits for this after each item loses none. */
-  async waitForRoom(): Promise<void> {
+  async waitForBufferSpace(): Promise<void> {
     if (this.#isCancelled || this.#bufferedChars <= MAX_BUFFERED_CHARS / 2) return;
-    await new Promise<void>((resolve) => (this.#onRoom = resolve));
+    await new Promise<void>((resolve) => (this.#onBufferSpace = resolve));
   }
 
-  /** Releases a waiting sender for good. Called when the page will ask for no more items. */
+  /** Ends the current wait and disables later ones. Called when the page will request no more items. */
   stopWaiting(): void {
     this.#isCancelled = true;
-    this.#onRoom();
+    this.#onBufferSpace();
   }
 
   /** Sends the buffered items. Called when the page asks for more, and when the stream ends. */
@@ -51,6 +51,6 @@ export class Outbox {
     this.#buffer = [];
     this.#bufferedChars = 0;
     this.#droppedCount = 0;
-    this.#onRoom();
+    this.#onBufferSpace();
   }
 }

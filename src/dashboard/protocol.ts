@@ -65,7 +65,7 @@ export type StreamRoute = (typeof STREAM_ROUTES)[number];
 export const MAX_UPLOAD_BYTES = 8 * 1024 * 1024;
 
 /** A Compose project that the user entered in the page. */
-export type Upload = {
+export type ComposeUpload = {
   /** The stack name. If empty, the name in the Compose file is used. */
   readonly name: string;
   readonly compose: string;
@@ -89,7 +89,7 @@ type TerminalSize = { readonly cols: number; readonly rows: number };
 export type Call =
   | { readonly kind: "ask"; readonly route: RequestRoute; readonly input: unknown }
   | { readonly kind: "follow"; readonly route: StreamRoute; readonly input: unknown; readonly lossless?: boolean }
-  | { readonly kind: "deploy"; readonly upload: Upload }
+  | { readonly kind: "deploy"; readonly upload: ComposeUpload }
   | ({ readonly kind: "shell"; readonly task: string } & TerminalSize);
 
 /** A message about an open call. `more` means that the page has handled the last batch of items. */

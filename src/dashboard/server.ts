@@ -3,8 +3,8 @@
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Assets } from "./assets.ts";
-import { DashboardHandler, type Site } from "./handler.ts";
-import { Logins } from "./logins.ts";
+import { DashboardHandler, type AccessPolicy } from "./handler.ts";
+import { LoginSessions } from "./logins.ts";
 import type { Upstream } from "./tab.ts";
 
 /**
@@ -17,23 +17,26 @@ export type DashboardOptions = Upstream & {
   readonly assets: Assets;
   /** Port 0 selects any free port. */
   readonly port: number;
-  /** Called after a browser has used the login link. `link()` then returns a new one. */
+  /** Called after a browser has used the login link. `loginLink()` then returns a new one. */
   readonly onLogin: () => void;
 };
 
-export type Dashboard = {
+export type DashboardServerHandle = {
   /** Returns a one-time login link. The code is in the URL fragment, which browsers do not send in requests. */
-  readonly link: () => string;
+  readonly loginLink: () => string;
   readonly stop: () => void;
 };
 
 /** Starts the server. Throws `unavailable` if it cannot listen. */
-export function serveDashboard(options: DashboardOptions): Dashboard {
-  const logins = new Logins();
-  const { serveOptions } = new DashboardHandler(localSite(logins, options), options.assets);
+export function serveDashboard(options: DashboardOptions): DashboardServerHandle {
+  const logins = new LoginSessions();
+  const { serveOptions } = new DashboardHandler(localAccessPolicy(logins, options), options.assets);
   try {
     const server = Bun.serve({ ...serveOptions, hostname: "127.0.0.1", port: options.port, reusePort: false });
-    return { link: () => `http://127.0.0.1:${server.port}/#login=${logins.code}`, stop: () => void server.stop(true) };
+    return {
+      loginLink: () => `http://127.0.0.1:${server.port}/#login=${logins.code}`,
+      stop: () => void server.stop(true),
+    };
   } catch (error) {
     const reason =
       (error as NodeJS.ErrnoException).code === "EADDRINUSE" ? "another program uses this port" : reasonOf(error);
@@ -44,11 +47,11 @@ export function serveDashboard(options: DashboardOptions): Dashboard {
   }
 }
 
-function localSite(logins: Logins, options: DashboardOptions): Site {
+function localAccessPolicy(logins: LoginSessions, options: DashboardOptions): AccessPolicy {
   return {
     originOf: (host) => (ALLOWED_HOST.test(host) ? `http://${host}` : undefined),
     // Browsers share cookies between ports, so the name includes the port to keep several dashboards apart.
-    cookie: (port) => ({ name: `davit-${port}`, attributes: "Path=/session" }),
+    cookieSettings: (port) => ({ name: `davit-${port}`, attributes: "Path=/session" }),
     logIn: async (code) => {
       const session = logins.redeem(code);
       if (session === undefined) throw new DavitError("unauthenticated", "this link is wrong or was already used");

@@ -13,7 +13,7 @@ export function socketUpstream(socketPath: string, token: string, nextRunTime: N
     return socket;
   };
   return {
-    client: createClient({ kind: "dial", dial, target: socketPath, token }, { userAgent: "davit dashboard" }),
-    calendar: () => Promise.resolve(nextRunTime),
+    client: createClient({ kind: "dial", dial, displayAddress: socketPath, token }, { userAgent: "davit dashboard" }),
+    loadNextRunTime: () => Promise.resolve(nextRunTime),
   };
 }

@@ -15,7 +15,7 @@ const SHELL_ARGV = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/d
 export type Upstream = {
   readonly client: DavitClient;
   /** Returns the function that calculates the next run time of a schedule, for Compose files with jobs. */
-  readonly calendar: () => Promise<NextRunTime>;
+  readonly loadNextRunTime: () => Promise<NextRunTime>;
 };
 
 type OpenCall = { readonly outbox: Outbox; readonly cancel: AbortController; shell?: Promise<ExecStream> };
@@ -90,9 +90,9 @@ export class Tab {
       throw new DavitError("forbidden", `the dashboard does not forward ${call.route}`, {
         hint: "use the command line",
       });
-    for await (const event of client.follow(call.route, call.input as never, openCall.cancel.signal)) {
+    for await (const event of client.streamRawEvents(call.route, call.input as never, openCall.cancel.signal)) {
       openCall.outbox.push(event);
-      if (call.lossless === true) await openCall.outbox.waitForRoom();
+      if (call.lossless === true) await openCall.outbox.waitForBufferSpace();
     }
     return undefined;
   }

@@ -6,9 +6,9 @@ import { createHash } from "node:crypto";
 import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
-import { hexOf, type ImageBlob } from "../core/model/image.ts";
+import { digestHex, type ImageBlob } from "../core/model/image.ts";
 import type { BlobSource } from "./config.ts";
-import { type Bytes, readRange } from "./streams.ts";
+import { type ByteStream, readRange } from "./streams.ts";
 
 const PARTIAL_SUFFIX = ".part";
 /** How long an interrupted push can be resumed. */
@@ -24,7 +24,7 @@ export type MissingBlob = { readonly digest: string; readonly offset: number };
 export class BlobStore implements BlobSource {
   readonly #folder: string;
   /** The digests of the running uploads. */
-  readonly #activeUploads = new Set<string>();
+  readonly #remainingBytesByUpload = new Set<string>();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -41,7 +41,7 @@ export class BlobStore implements BlobSource {
   }
 
   isReceiving(digest: string): boolean {
-    return this.#activeUploads.has(digest);
+    return this.#remainingBytesByUpload.has(digest);
   }
 
   /** Deletes a blob and its unfinished upload. */
@@ -58,13 +58,13 @@ export class BlobStore implements BlobSource {
       hash.update(chunk);
       yield chunk;
     }
-    if (hash.digest("hex") === hexOf(digest)) return;
+    if (hash.digest("hex") === digestHex(digest)) return;
     await rm(this.#path(digest), { force: true });
     throw new DavitError("storage_failed", `${this.#path(digest)} was damaged`, { hint: "push the image again" });
   }
 
   /**
-   * Returns the blobs that a push must upload. Updates the modification time of existing blobs, so that `sweep` keeps
+   * Returns the blobs that a push must upload. Updates the modification time of existing blobs, so that `deleteUnused` keeps
    * them for this push.
    */
   async findMissing(digests: readonly string[], nowMs: number): Promise<readonly MissingBlob[]> {
@@ -80,7 +80,7 @@ export class BlobStore implements BlobSource {
    * Marks these blobs as no longer needed by a push, by resetting their modification time. From now on they are kept
    * only while an image uses them.
    */
-  async release(blobs: readonly ImageBlob[]): Promise<void> {
+  async markPushFinished(blobs: readonly ImageBlob[]): Promise<void> {
     for (const { digest } of blobs) await this.#touch(digest, 0);
   }
 
@@ -88,10 +88,10 @@ export class BlobStore implements BlobSource {
    * Appends some or all of a blob's bytes, starting at `offset`. Throws `conflict` if the stored upload ends at another
    * offset, or another upload of the blob is running.
    */
-  async receive(blob: ImageBlob, offset: number, bytes: Bytes): Promise<void> {
+  async receive(blob: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
     const { digest, sizeBytes } = blob;
-    if (this.#activeUploads.has(digest)) throw conflictError(`another upload of ${digest} is under way`);
-    this.#activeUploads.add(digest);
+    if (this.#remainingBytesByUpload.has(digest)) throw conflictError(`another upload of ${digest} is under way`);
+    this.#remainingBytesByUpload.add(digest);
     try {
       await mkdir(this.#folder, { recursive: true, mode: 0o700 });
       await this.#checkFreeSpace(sizeBytes - offset);
@@ -100,22 +100,22 @@ export class BlobStore implements BlobSource {
       if (cause instanceof DavitError) throw cause;
       throw new DavitError("storage_failed", `cannot store a layer in ${this.#folder}: ${reasonOf(cause)}`, { cause });
     } finally {
-      this.#activeUploads.delete(digest);
+      this.#remainingBytesByUpload.delete(digest);
     }
   }
 
   /** Deletes files that no image uses and no recent push relies on. */
-  async sweep(isNeeded: (digest: string) => boolean, nowMs: number): Promise<void> {
+  async deleteUnused(isNeeded: (digest: string) => boolean, nowMs: number): Promise<void> {
     for (const name of await readdir(this.#folder).catch(() => [])) {
       const path = join(this.#folder, name);
       const { mtimeMs } = await stat(path).catch(() => ({ mtimeMs: nowMs }));
-      const isUploading = this.#activeUploads.has(`sha256:${name.replace(PARTIAL_SUFFIX, "")}`);
+      const isUploading = this.#remainingBytesByUpload.has(`sha256:${name.replace(PARTIAL_SUFFIX, "")}`);
       if (nowMs - mtimeMs > UPLOAD_RETENTION_MS && !isUploading && !isNeeded(`sha256:${name}`))
         await rm(path, { force: true });
     }
   }
 
-  async #append({ digest, sizeBytes }: ImageBlob, offset: number, bytes: Bytes): Promise<void> {
+  async #append({ digest, sizeBytes }: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
     const path = this.#path(digest) + PARTIAL_SUFFIX;
     await using file = await open(path, "a+", 0o600);
     let { size } = await file.stat();
@@ -133,7 +133,7 @@ export class BlobStore implements BlobSource {
     if (size < sizeBytes) return;
     const hash = createHash("sha256");
     if (size === sizeBytes) for await (const chunk of readRange(file, 0, size)) hash.update(chunk);
-    if (size > sizeBytes || hash.digest("hex") !== hexOf(digest)) {
+    if (size > sizeBytes || hash.digest("hex") !== digestHex(digest)) {
       await rm(path);
       throw new DavitError("invalid_input", `the uploaded data does not have the size and digest of ${digest}`, {
         hint: "push the image again: the upload of this layer restarts from the beginning",
@@ -167,7 +167,7 @@ export class BlobStore implements BlobSource {
   }
 
   #path(digest: string): string {
-    return join(this.#folder, hexOf(digest));
+    return join(this.#folder, digestHex(digest));
   }
 }
 

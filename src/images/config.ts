@@ -1,8 +1,8 @@
 // Reads the platform and layers from an image's configuration. The data comes from users' files, so it is validated.
 
 import { DavitError } from "../core/model/errors.ts";
-import { blobsOf, DIGEST, type ImageBlob, type ImageContent, MAX_LAYERS } from "../core/model/image.ts";
-import { type Bytes, readAsText } from "./streams.ts";
+import { blobsOf, DIGEST_PATTERN, type ImageBlob, type ImageContent, MAX_LAYERS } from "../core/model/image.ts";
+import { type ByteStream, readAsText } from "./streams.ts";
 
 /** The maximum size of a manifest or configuration. Registries have the same limit for manifests. */
 const MAX_JSON_BYTES = 4 * 1024 * 1024;
@@ -11,7 +11,7 @@ const MAX_JSON_BYTES = 4 * 1024 * 1024;
 export type BlobSource = {
   /** Returns undefined if the blob does not exist. */
   sizeOf(digest: string): Promise<number | undefined>;
-  read(blob: ImageBlob): Bytes;
+  read(blob: ImageBlob): ByteStream;
 };
 
 /**
@@ -55,7 +55,7 @@ export function jsonField(json: unknown, ...path: readonly string[]): unknown {
 }
 
 async function requireBlob(source: BlobSource, digest: unknown): Promise<ImageBlob> {
-  if (typeof digest !== "string" || !DIGEST.test(digest))
+  if (typeof digest !== "string" || !DIGEST_PATTERN.test(digest))
     throw new DavitError("invalid_input", "a part of the image is missing, or has no SHA-256 digest");
   const sizeBytes = await source.sizeOf(digest);
   if (sizeBytes === undefined)

@@ -8,7 +8,7 @@ import { join, posix } from "node:path";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type ImageBlob, type ImageContent, MAX_IMAGE_BYTES } from "../core/model/image.ts";
 import { type BlobSource, jsonField, readImageContent, readJson } from "./config.ts";
-import { type Bytes, decompressed, readRange } from "./streams.ts";
+import { type ByteStream, decompressed, readRange } from "./streams.ts";
 import { tarEntries } from "./tar-entries.ts";
 
 /** The maximum number of entries in an archive. Older engines write four entries for each layer. */
@@ -18,13 +18,13 @@ const MAX_MANIFESTS = 1_000;
 
 export type ArchivedImage = ImageContent & { readonly names: readonly string[] };
 export type Archive = BlobSource &
-  AsyncDisposable & { readonly images: readonly ArchivedImage[]; read(blob: ImageBlob, offset: number): Bytes };
+  AsyncDisposable & { readonly images: readonly ArchivedImage[]; read(blob: ImageBlob, offset: number): ByteStream };
 
 /**
  * Unpacks an archive into a temporary file in `folder`. Throws `invalid_input`, `too_large`, `storage_failed`, or a
  * DavitError from `bytes`.
  */
-export async function readArchive(bytes: Bytes, folder: string): Promise<Archive> {
+export async function readArchive(bytes: ByteStream, folder: string): Promise<Archive> {
   const files = new UnpackedFiles(await openTemporaryFile(folder), folder);
   try {
     await unpack(bytes, files);
@@ -63,7 +63,7 @@ class UnpackedFiles implements BlobSource {
     this.#folder = folder;
   }
 
-  async add(name: string, bytes: Bytes): Promise<void> {
+  async add(name: string, bytes: ByteStream): Promise<void> {
     const start = this.#end;
     const hash = createHash("sha256");
     for await (const chunk of bytes) {
@@ -82,7 +82,7 @@ class UnpackedFiles implements BlobSource {
     return this.#ranges.get(digest)?.sizeBytes;
   }
 
-  read({ digest, sizeBytes }: ImageBlob, offset = 0): Bytes {
+  read({ digest, sizeBytes }: ImageBlob, offset = 0): ByteStream {
     const start = this.#ranges.get(digest)?.start ?? this.#end;
     return readRange(this.#file, start + offset, start + sizeBytes);
   }
@@ -92,7 +92,7 @@ class UnpackedFiles implements BlobSource {
   }
 }
 
-async function unpack(bytes: Bytes, files: UnpackedFiles): Promise<void> {
+async function unpack(bytes: ByteStream, files: UnpackedFiles): Promise<void> {
   let count = 0;
   for await (const { name, isFile, content } of tarEntries(decompressed(bytes))) {
     if (++count > MAX_ENTRIES)
@@ -102,7 +102,7 @@ async function unpack(bytes: Bytes, files: UnpackedFiles): Promise<void> {
   }
 }
 
-type ListedImage = { readonly config: unknown; readonly names: readonly unknown[] };
+type ListedImage = { readonly configDigest: unknown; readonly names: readonly unknown[] };
 
 async function readImages(files: UnpackedFiles): Promise<readonly ArchivedImage[]> {
   const dockerImages = await listFromDockerManifest(files);
@@ -113,7 +113,9 @@ async function readImages(files: UnpackedFiles): Promise<readonly ArchivedImage[
   const images: ArchivedImage[] = [];
   for (const listed of listedImages) images.push(await readImage(files, listed));
   // With the containerd image store, manifest.json lists only the platform of the machine that saved the archive.
-  for (const listed of indexedImages.filter(({ config }) => !listedImages.some((other) => other.config === config))) {
+  for (const listed of indexedImages.filter(
+    ({ configDigest }) => !listedImages.some((other) => other.configDigest === configDigest),
+  )) {
     // The index may also list platforms whose layers were never pulled.
     const image = await readImage(files, listed).catch(() => undefined);
     if (image !== undefined) images.push(image);
@@ -121,8 +123,8 @@ async function readImages(files: UnpackedFiles): Promise<readonly ArchivedImage[
   return images;
 }
 
-async function readImage(files: UnpackedFiles, { config, names }: ListedImage): Promise<ArchivedImage> {
-  const content = await readImageContent(files, String(config));
+async function readImage(files: UnpackedFiles, { configDigest, names }: ListedImage): Promise<ArchivedImage> {
+  const content = await readImageContent(files, String(configDigest));
   return { ...content, names: names.filter((name) => typeof name === "string") };
 }
 
@@ -131,7 +133,7 @@ async function listFromDockerManifest(files: UnpackedFiles): Promise<readonly Li
   const entries = manifest === undefined ? [] : asArray(await readJson(files, manifest));
   checkManifestCount(entries.length);
   return entries.map((entry) => ({
-    config: files.digestByName.get(posix.normalize(String(jsonField(entry, "Config")))),
+    configDigest: files.digestByName.get(posix.normalize(String(jsonField(entry, "Config")))),
     names: asArray(jsonField(entry, "RepoTags")),
   }));
 }
@@ -149,8 +151,8 @@ async function listFromOciIndex(files: UnpackedFiles): Promise<readonly ListedIm
     checkManifestCount(queue.length);
     if ((await files.sizeOf(String(digest))) === undefined) continue;
     const json = await readJson(files, digest);
-    const config = jsonField(json, "config", "digest");
-    if (config !== undefined) images.push({ config, names: [name] });
+    const configDigest = jsonField(json, "config", "digest");
+    if (configDigest !== undefined) images.push({ configDigest, names: [name] });
     for (const entry of asArray(jsonField(json, "manifests")))
       if (jsonField(entry, "platform", "os") !== "unknown")
         queue.push({ digest: jsonField(entry, "digest"), name: name ?? imageNameOf(entry) });

@@ -7,24 +7,27 @@ import { createGunzip, createGzip, createZstdDecompress } from "node:zlib";
 import { DavitError } from "../core/model/errors.ts";
 import type { Clock } from "../ports/clock.ts";
 
-export type Bytes = AsyncIterable<Uint8Array>;
+export type ByteStream = AsyncIterable<Uint8Array>;
 
 const CHUNK_BYTES = 256 * 1024;
 const ZLIB_OPTIONS = { chunkSize: CHUNK_BYTES };
-/** The formats gzip and zstd. `start` holds the magic bytes with which a stream of that format begins. */
-const COMPRESSION_FORMATS: readonly { readonly start: readonly number[]; readonly open: () => Transform }[] = [
-  { start: [0x1f, 0x8b], open: () => createGunzip(ZLIB_OPTIONS) },
-  { start: [0x28, 0xb5, 0x2f, 0xfd], open: () => createZstdDecompress(ZLIB_OPTIONS) },
+/** The formats gzip and zstd. */
+const COMPRESSION_FORMATS: readonly {
+  readonly magicBytes: readonly number[];
+  readonly createDecompressor: () => Transform;
+}[] = [
+  { magicBytes: [0x1f, 0x8b], createDecompressor: () => createGunzip(ZLIB_OPTIONS) },
+  { magicBytes: [0x28, 0xb5, 0x2f, 0xfd], createDecompressor: () => createZstdDecompress(ZLIB_OPTIONS) },
 ];
 const MAGIC_LENGTH = 4;
 
 /** Compresses with gzip. `level` 1 is the fastest, 9 the smallest. */
-export function gzipped(bytes: Bytes, level: number): Bytes {
+export function gzipped(bytes: ByteStream, level: number): ByteStream {
   return pipeThrough(bytes, createGzip({ ...ZLIB_OPTIONS, level }));
 }
 
 /** Decompresses the stream if it starts with the magic bytes of gzip or zstd. Otherwise passes it through unchanged. */
-export async function* decompressed(bytes: Bytes): AsyncGenerator<Uint8Array> {
+export async function* decompressed(bytes: ByteStream): AsyncGenerator<Uint8Array> {
   const iterator = bytes[Symbol.asyncIterator]();
   let head: Uint8Array = new Uint8Array();
   let hasEnded = false;
@@ -37,15 +40,15 @@ export async function* decompressed(bytes: Bytes): AsyncGenerator<Uint8Array> {
     if (head.length > 0) yield head;
     if (!hasEnded) yield* { [Symbol.asyncIterator]: () => iterator };
   }
-  const format = COMPRESSION_FORMATS.find(({ start }) => start.every((byte, index) => head[index] === byte));
-  yield* format === undefined ? replayFromStart() : pipeThrough(replayFromStart(), format.open());
+  const format = COMPRESSION_FORMATS.find(({ magicBytes }) => magicBytes.every((byte, index) => head[index] === byte));
+  yield* format === undefined ? replayFromStart() : pipeThrough(replayFromStart(), format.createDecompressor());
 }
 
-async function* pipeThrough(bytes: Bytes, transform: Transform): AsyncGenerator<Uint8Array> {
+async function* pipeThrough(bytes: ByteStream, transform: Transform): AsyncGenerator<Uint8Array> {
   const source = Readable.from(bytes, { objectMode: false });
   source.on("error", (error) => transform.destroy(error));
   try {
-    yield* source.pipe(transform) as Bytes;
+    yield* source.pipe(transform) as ByteStream;
   } finally {
     source.destroy();
   }
@@ -67,7 +70,7 @@ export async function* readRange(file: FileHandle, start: number, end: number): 
  * its connection.
  */
 export async function* withIdleTimeout(
-  bytes: Bytes,
+  bytes: ByteStream,
   clock: Pick<Clock, "after">,
   timeoutMs: number,
 ): AsyncGenerator<Uint8Array> {
@@ -85,7 +88,7 @@ export async function* withIdleTimeout(
 }
 
 /** Throws the error of `tooLarge` as soon as the stream has had more than `maxBytes`, and stops reading it. */
-export async function* limited(bytes: Bytes, maxBytes: number, tooLarge: () => Error): AsyncGenerator<Uint8Array> {
+export async function* limited(bytes: ByteStream, maxBytes: number, tooLarge: () => Error): AsyncGenerator<Uint8Array> {
   let size = 0;
   for await (const chunk of bytes) {
     size += chunk.length;
@@ -95,6 +98,6 @@ export async function* limited(bytes: Bytes, maxBytes: number, tooLarge: () => E
 }
 
 /** Reads the whole stream into a string. Use it for small streams only. */
-export async function readAsText(bytes: Bytes): Promise<string> {
+export async function readAsText(bytes: ByteStream): Promise<string> {
   return Buffer.concat(await Array.fromAsync(bytes)).toString();
 }

@@ -2,17 +2,17 @@
 
 import { Readable } from "node:stream";
 import { extract } from "tar-stream";
-import type { Bytes } from "./streams.ts";
+import type { ByteStream } from "./streams.ts";
 
 export type TarEntry = {
   readonly name: string;
   readonly isFile: boolean;
   readonly sizeBytes: number;
   /** The content of a file must be read to its end before the next entry comes. */
-  readonly content: Bytes;
+  readonly content: ByteStream;
 };
 
-export async function* tarEntries(bytes: Bytes): AsyncGenerator<TarEntry> {
+export async function* tarEntries(bytes: ByteStream): AsyncGenerator<TarEntry> {
   const entries = extract();
   const source = Readable.from(bytes, { objectMode: false });
   source.on("error", (error) => entries.destroy(error));
@@ -23,7 +23,7 @@ export async function* tarEntries(bytes: Bytes): AsyncGenerator<TarEntry> {
     for await (const entry of entries) {
       const { name, type, size: sizeBytes } = entry.header;
       if (type !== "file") entry.resume();
-      yield { name, isFile: type === "file", sizeBytes, content: entry as Bytes };
+      yield { name, isFile: type === "file", sizeBytes, content: entry as ByteStream };
     }
   } finally {
     source.destroy();

@@ -4,24 +4,24 @@
 
 import { createHash } from "node:crypto";
 import { pack, type Pack } from "tar-stream";
-import { blobsOf, hexOf, type ImageContent, MANIFEST_TYPE, manifestOf } from "../core/model/image.ts";
+import { blobsOf, digestHex, type ImageContent, MANIFEST_TYPE, manifestOf } from "../core/model/image.ts";
 import type { BlobSource } from "./config.ts";
-import type { Bytes } from "./streams.ts";
+import type { ByteStream } from "./streams.ts";
 
 export function manifestDigest(image: ImageContent): string {
   return `sha256:${createHash("sha256").update(manifestOf(image)).digest("hex")}`;
 }
 
-/** `knownLayers` is the number of base layers that the engine already has. They are omitted. */
+/** `existingLayerCount` is the number of base layers that the engine already has. They are omitted. */
 export async function* writeArchive(
   reference: string,
   image: ImageContent,
   source: BlobSource,
-  knownLayers: number,
+  existingLayerCount: number,
 ): AsyncGenerator<Uint8Array> {
   const archive = pack();
   const writeEntries = async (): Promise<void> => {
-    for (const blob of blobsOf({ config: image.config, layers: image.layers.slice(knownLayers) }))
+    for (const blob of blobsOf({ config: image.config, layers: image.layers.slice(existingLayerCount) }))
       await addFile(archive, blobPath(blob.digest), blob.sizeBytes, source.read(blob));
     // write the index files last, so that a truncated archive is not a valid image
     for (const [name, text] of Object.entries(indexFiles(reference, image))) {
@@ -31,10 +31,15 @@ export async function* writeArchive(
     archive.finalize();
   };
   writeEntries().catch((error: Error) => archive.destroy(error));
-  yield* archive as Bytes;
+  yield* archive as ByteStream;
 }
 
-async function addFile(archive: Pack, name: string, size: number, bytes: Bytes | readonly Uint8Array[]): Promise<void> {
+async function addFile(
+  archive: Pack,
+  name: string,
+  size: number,
+  bytes: ByteStream | readonly Uint8Array[],
+): Promise<void> {
   let resumeWriting = (): void => undefined;
   const ended = Promise.withResolvers<void>();
   // ignore errors here: the reader of the archive gets them
@@ -65,5 +70,5 @@ function indexFiles(reference: string, image: ImageContent): Readonly<Record<str
 }
 
 function blobPath(digest: string): string {
-  return `blobs/sha256/${hexOf(digest)}`;
+  return `blobs/sha256/${digestHex(digest)}`;
 }

@@ -1,22 +1,21 @@
 // Builds the PersistentVolumeClaims of a stack, and the PersistentVolumes for its NFS shares. Pure.
 
 import type { VolumeSpec } from "../core/model/service-spec.ts";
-import { annotationsOf, type StackContext, volumeNamed } from "./context.ts";
-import { type Fields, type Manifest, formatValue } from "./manifest.ts";
-import { dnsLabel, MAX_SUBDOMAIN, shortName } from "./names.ts";
+import { annotationsOf, type StackContext, findVolumeOrDefault } from "./context.ts";
+import { type ManifestFields, type Manifest, formatValue } from "./manifest.ts";
+import { dnsLabel, MAX_SUBDOMAIN_LENGTH, shortName } from "./names.ts";
 import type { NfsShare, VolumePlan } from "./volumes.ts";
 
 /**
- * Returns the standalone claims, which are not created from a StatefulSet's template. In a volume's plan, `isCreated`
- * is true if the export creates the claim instead of using an existing one.
+ * Returns the standalone claims, which are not created from a StatefulSet's template. Leaves out existing claims.
  */
 export function claimManifests(context: StackContext): readonly Manifest[] {
   return [...context.volumes]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([fullName, plan]) => {
-      const volume = volumeNamed(context.stack, fullName);
+      const volume = findVolumeOrDefault(context.stack, fullName);
       if (plan.kind === "nfs") return nfsManifests(context, volume, plan.name, plan.share);
-      if (plan.kind === "claim" && plan.isCreated && !plan.isTemplate) return [claimOf(context, volume, plan)];
+      if (plan.kind === "claim" && plan.shouldCreate && !plan.isClaimTemplate) return [claimOf(context, volume, plan)];
       noteDroppedLabels(context, volume, plan);
       return [];
     });
@@ -24,7 +23,7 @@ export function claimManifests(context: StackContext): readonly Manifest[] {
 
 /** Builds an entry of a StatefulSet's volumeClaimTemplates. `name` is the name of the volume in the pod. */
 export function claimTemplate(context: StackContext, fullName: string, name: string): Manifest {
-  const volume = volumeNamed(context.stack, fullName);
+  const volume = findVolumeOrDefault(context.stack, fullName);
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
@@ -35,16 +34,16 @@ export function claimTemplate(context: StackContext, fullName: string, name: str
 
 type ClaimPlan = Extract<VolumePlan, { readonly kind: "claim" }>;
 
-function claimOf(context: StackContext, volume: VolumeSpec, { name, isShared }: ClaimPlan): Manifest {
+function claimOf(context: StackContext, volume: VolumeSpec, { name, isReadWriteMany }: ClaimPlan): Manifest {
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
     metadata: { name, labels: context.labels, ...annotationFields(context, volume) },
-    spec: claimSpec(context, isShared ? "ReadWriteMany" : "ReadWriteOnce"),
+    spec: claimSpec(context, isReadWriteMany ? "ReadWriteMany" : "ReadWriteOnce"),
   };
 }
 
-function claimSpec({ options }: StackContext, mode: string): Fields {
+function claimSpec({ options }: StackContext, mode: string): ManifestFields {
   return {
     accessModes: [mode],
     storageClassName: options.storageClass,
@@ -61,7 +60,7 @@ function nfsManifests(context: StackContext, volume: VolumeSpec, name: string, s
   const { volumeSize, namespace } = context.options;
   // PersistentVolumes are cluster-scoped, so the name includes the namespace and the stack.
   const prefix = namespace === undefined ? context.stack.name : `${namespace}-${context.stack.name}`;
-  const volumeName = dnsLabel(`${prefix}-${name}`, MAX_SUBDOMAIN);
+  const volumeName = dnsLabel(`${prefix}-${name}`, MAX_SUBDOMAIN_LENGTH);
   const accessModes = ["ReadWriteMany"];
   const metadata = { labels: context.labels, ...annotationFields(context, volume) };
   return [
@@ -91,13 +90,13 @@ function annotationFields(
   context: StackContext,
   volume: VolumeSpec,
 ): { readonly annotations?: Readonly<Record<string, string>> } {
-  const note = context.noteAdderFor(`volumes.${shortName(volume.name, context.stack.name)}`);
-  const annotations = annotationsOf(volume.labels, "labels", note);
+  const addNote = context.noteAdderFor(`volumes.${shortName(volume.name, context.stack.name)}`);
+  const annotations = annotationsOf(volume.labels, "labels", addNote);
   return annotations === undefined ? {} : { annotations };
 }
 
 function noteDroppedLabels(context: StackContext, volume: VolumeSpec, plan: VolumePlan): void {
-  const hasClaim = plan.kind === "claim" && plan.isCreated;
+  const hasClaim = plan.kind === "claim" && plan.shouldCreate;
   if (hasClaim || Object.keys(volume.labels).length === 0) return;
   context.noteAdderFor(`volumes.${shortName(volume.name, context.stack.name)}`)(
     "labels",

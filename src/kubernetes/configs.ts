@@ -4,7 +4,7 @@
 import { decodeFolder, FOLDER_ROOT } from "../core/model/folder-contents.ts";
 import type { ConfigMount, FolderMount } from "../core/model/mounts.ts";
 import type { StackContext } from "./context.ts";
-import type { Fields, Manifest, AddNote } from "./manifest.ts";
+import type { ManifestFields, Manifest, AddNote } from "./manifest.ts";
 import { dnsLabel } from "./names.ts";
 
 const MAX_NAME_LENGTH = 50;
@@ -34,7 +34,7 @@ export type FolderFile = {
 };
 
 /**
- * Returns the files of a folder that is deployed with the stack, and the name of their ConfigMap (`map`). `parts` are
+ * Returns the files of a folder that is deployed with the stack, and the name of their ConfigMap. `parts` are
  * the IDs of the chunks that hold the encoded folder. Adds a note (a warning for the user) for entries that a ConfigMap
  * cannot hold.
  */
@@ -42,13 +42,13 @@ export function folderFiles(
   { stack }: StackContext,
   { name, parts }: Pick<FolderMount, "name" | "parts">,
   note: AddNote,
-): { readonly map: string; readonly files: readonly FolderFile[] } {
+): { readonly mapName: string; readonly files: readonly FolderFile[] } {
   const contents = new Map((stack.configs ?? []).map(({ id, data }) => [id, data]));
-  const map = configMapName({ name, config: parts.join("-") });
+  const mapName = configMapName({ name, config: parts.join("-") });
   const data = parts.flatMap((part) => contents.get(part) ?? []);
   if (data.length < parts.length) {
-    note("volumes", `the stack does not contain the files of ${name}`, `create a ConfigMap named ${map}`);
-    return { map, files: [] };
+    note("volumes", `the stack does not contain the files of ${name}`, `create a ConfigMap named ${mapName}`);
+    return { mapName, files: [] };
   }
   const bytes = data.map((part) => atob(part)).join("");
   const entries = decodeFolder(Uint8Array.from(bytes, (character) => character.charCodeAt(0)));
@@ -63,7 +63,7 @@ export function folderFiles(
       note("volumes", `${name}/${entry.path}: a ConfigMap can only have files`, "put the folder into the image");
     return [];
   });
-  return { map, files };
+  return { mapName, files };
 }
 
 function baseName(name: string): string {
@@ -75,20 +75,20 @@ export function configMaps(context: StackContext): readonly Manifest[] {
   const files = new Map((stack.configs ?? []).map((file) => [file.id, file]));
   const maps = new Map<string, Manifest>();
   const usedIds = new Set<string>();
-  for (const { spec, note } of services)
+  for (const { spec, addNote } of services)
     for (const mount of spec.template.container.mounts) {
       if (mount.kind === "folder") {
         for (const part of mount.parts) usedIds.add(part);
         // Discard the notes (warnings for the user) here. The code that converts the folder's mount adds them.
-        const { map, files: folderEntries } = folderFiles(context, mount, () => {});
-        if (folderEntries.length > 0) maps.set(map, configMapOf(context, map, folderEntries));
+        const { mapName, files: folderEntries } = folderFiles(context, mount, () => {});
+        if (folderEntries.length > 0) maps.set(mapName, configMapOf(context, mapName, folderEntries));
       }
       if (mount.kind !== "config") continue;
       const file = files.get(mount.config);
       const name = configMapName(mount);
       usedIds.add(mount.config);
       if (file === undefined) {
-        note("configs", `the stack does not contain ${mount.name}`, `create a ConfigMap named ${name}`);
+        addNote("configs", `the stack does not contain ${mount.name}`, `create a ConfigMap named ${name}`);
         continue;
       }
       if (!maps.has(name)) maps.set(name, configMapOf(context, name, [{ key: configKey(mount), data: file.data }]));
@@ -114,9 +114,9 @@ function configMapOf(
     note("size", `${size} bytes are too large for a ConfigMap (1 MiB)`, "put it into the image or a volume");
   else if (size > MAX_ANNOTATION_BYTES)
     note("size", `${size} bytes are too large for a plain kubectl apply`, "use kubectl apply --server-side");
-  const contents = decodedFiles.map(({ key, bytes, data }) => contentsOf(key, bytes, data));
-  const mergeField = (field: "data" | "binaryData"): Fields =>
-    Object.assign({}, ...contents.map((content) => content[field])) as Fields;
+  const contents = decodedFiles.map(({ key, bytes, data }) => toDataOrBinaryData(key, bytes, data));
+  const mergeField = (field: "data" | "binaryData"): ManifestFields =>
+    Object.assign({}, ...contents.map((content) => content[field])) as ManifestFields;
   const [text, binary] = [mergeField("data"), mergeField("binaryData")];
   return {
     apiVersion: "v1",
@@ -129,7 +129,7 @@ function configMapOf(
 }
 
 /** Stores plain text in `data`, and anything else as base64 in `binaryData`. */
-function contentsOf(key: string, bytes: Uint8Array, base64: string): Fields {
+function toDataOrBinaryData(key: string, bytes: Uint8Array, base64: string): ManifestFields {
   try {
     const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
     if (isPlainText(text)) return { data: { [key]: text } };

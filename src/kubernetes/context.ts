@@ -3,7 +3,7 @@
 
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../core/model/service-spec.ts";
 import { type ExportOptions, type Note, type AddNote } from "./manifest.ts";
-import { dnsLabel, isQualifiedName, MAX_WORKLOAD_NAME, NameAllocator, shortName } from "./names.ts";
+import { dnsLabel, isQualifiedName, MAX_WORKLOAD_NAME_LENGTH, NameAllocator, shortName } from "./names.ts";
 import { planVolumes, type VolumePlan } from "./volumes.ts";
 
 export type Labels = Readonly<Record<string, string>>;
@@ -31,7 +31,7 @@ export type ServiceContext = {
   readonly labels: Labels;
   /** The labels that select the pods of the service. */
   readonly selector: Labels;
-  readonly note: AddNote;
+  readonly addNote: AddNote;
   readonly options: ExportOptions;
   /** Returns the pod selector of a service in the stack, given its full name. */
   readonly selectorOf: (service: string) => Labels | undefined;
@@ -45,7 +45,7 @@ export function createStackContext(stack: StackSpec, options: ExportOptions, not
       void notes.push({ at: subject === "" ? key : `${subject}: ${key}`, message, hint });
   const partOf = { "app.kubernetes.io/part-of": dnsLabel(stack.name) };
   const managedBy = { "app.kubernetes.io/managed-by": "davit" };
-  const serviceNames = new NameAllocator(MAX_WORKLOAD_NAME);
+  const serviceNames = new NameAllocator(MAX_WORKLOAD_NAME_LENGTH);
   const names = serviceNames.allocateAll(stack.services.map((spec) => shortName(spec.name, stack.name)));
   const selectors = new Map(
     stack.services.map((spec) => {
@@ -64,7 +64,7 @@ export function createStackContext(stack: StackSpec, options: ExportOptions, not
       name,
       selector,
       labels: { ...selector, ...managedBy },
-      note: noteAdderFor(composeName),
+      addNote: noteAdderFor(composeName),
       options,
       selectorOf,
     };
@@ -83,11 +83,11 @@ export function createStackContext(stack: StackSpec, options: ExportOptions, not
 }
 
 /** Converts Docker labels to annotations. Keys that are invalid in Kubernetes are dropped with a note. */
-export function annotationsOf(labels: Labels, key: string, note: AddNote): Labels | undefined {
+export function annotationsOf(labels: Labels, composeKey: string, addNote: AddNote): Labels | undefined {
   const invalidKeys = Object.keys(labels).filter((name) => !isQualifiedName(name));
   if (invalidKeys.length > 0)
-    note(
-      key,
+    addNote(
+      composeKey,
       `${invalidKeys.map((name) => `'${name}'`).join(", ")}: not valid as the key of an annotation in Kubernetes`,
       "use letters, digits and . _ -, at most 63 characters, after an optional domain and /",
     );
@@ -95,7 +95,7 @@ export function annotationsOf(labels: Labels, key: string, note: AddNote): Label
   return validEntries.length === 0 ? undefined : Object.fromEntries(validEntries);
 }
 
-export function volumeNamed(stack: StackSpec, name: string): VolumeSpec {
+export function findVolumeOrDefault(stack: StackSpec, name: string): VolumeSpec {
   const found = stack.volumes.find((volume) => volume.name === name);
   return found ?? { name, stack: stack.name, driver: "local", driverOpts: {}, labels: {}, external: false };
 }

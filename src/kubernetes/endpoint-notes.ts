@@ -4,36 +4,36 @@
 
 import type { ServiceContext } from "./context.ts";
 
-export function noteEndpoint({ spec, note }: ServiceContext): void {
+export function addEndpointNotes({ spec, addNote }: ServiceContext): void {
   const { endpointMode, balance, drainMs, policy } = spec.reach ?? {};
   if (endpointMode === "dnsrr")
-    note(
+    addNote(
       "deploy.endpoint_mode",
       "'dnsrr' has no effect: the exported Service has a cluster IP",
       "set clusterIP: None in the Service",
     );
   if (balance === "client")
-    note(
+    addNote(
       "x-davit.balance",
       "'client' has no effect: connections are spread at random",
       "set sessionAffinity: ClientIP in the Service",
     );
   if (drainMs !== undefined)
-    note(
+    addNote(
       "x-davit.drain",
       `${drainMs} ms: Kubernetes stops a pod without waiting for open connections`,
       "add a preStop hook that sleeps, and a longer stop_grace_period",
     );
   if (spec.scale !== undefined) {
     const { min, idleMs, ports } = spec.scale;
-    note(
+    addNote(
       "x-davit.scale",
       `{min: ${min}, idle: ${idleMs} ms}, ports ${ports.join(", ")}: a Deployment does not scale to zero`,
       "use an autoscaler that can scale to zero",
     );
   }
   for (const { name, service } of spec.links ?? [])
-    note(
+    addNote(
       "links",
       `in Kubernetes, the name '${name}' does not lead to ${service}`,
       `add a Service named ${name}, or use the linked service's own name`,
@@ -43,7 +43,7 @@ export function noteEndpoint({ spec, note }: ServiceContext): void {
     const portTexts = ports.map(({ port, protocol }) => (protocol === "tcp" ? `${port}` : `${port}/${protocol}`));
     return `${from} (${portTexts.join(", ")})`;
   });
-  note(
+  addNote(
     "x-davit.policy",
     `only ${callers.join(", ") || "nobody"} may connect to it: in Kubernetes, all services on its networks can`,
     "write a NetworkPolicy for it",

@@ -7,14 +7,14 @@ import { claimManifests } from "./claims.ts";
 import { configMaps } from "./configs.ts";
 import { createStackContext, type ServiceContext, type StackContext } from "./context.ts";
 import { environmentOf } from "./environment.ts";
-import { noteFunction, withoutBundles } from "./functions.ts";
-import { checkRoutes, ingressOf, noteRoutes, routesTo } from "./ingress.ts";
-import { compact, type ExportResult, type ExportOptions, type Manifest, type Note } from "./manifest.ts";
+import { addFunctionNotes, withoutBundles } from "./functions.ts";
+import { checkRoutes, ingressOf, addRouteNotes, routesTo } from "./ingress.ts";
+import { withoutUndefinedFields, type ExportResult, type ExportOptions, type Manifest, type Note } from "./manifest.ts";
 import { podMountsOf } from "./mounts.ts";
 import { networkPolicies } from "./network-policies.ts";
 import { priorityClasses } from "./priorities.ts";
-import { noteEndpoint } from "./endpoint-notes.ts";
-import { type Exposure, exposureOf, servicesOf } from "./services.ts";
+import { addEndpointNotes } from "./endpoint-notes.ts";
+import { type ServicePorts, servicePortsOf, servicesOf } from "./services.ts";
 import { workloadOf } from "./workload.ts";
 
 /** The output order of the kinds. Each kind comes before those that depend on it. */
@@ -41,8 +41,8 @@ export function exportStack(stack: StackSpec, options: ExportOptions): ExportRes
   const context = createStackContext(withoutBundles(stack), options, notes);
   checkRoutes(options, context.services);
   checkSecretEnv(stack, options);
-  const exposures = new Map<ServiceContext, Exposure>(
-    context.services.map((service) => [service, exposureOf(service, routesTo(service))]),
+  const exposures = new Map<ServiceContext, ServicePorts>(
+    context.services.map((service) => [service, servicePortsOf(service, routesTo(service))]),
   );
   const manifests = [
     ...context.services.flatMap((service) => manifestsOf(context, service, exposures.get(service))),
@@ -54,29 +54,29 @@ export function exportStack(stack: StackSpec, options: ExportOptions): ExportRes
   ];
   return {
     manifests: manifests.map((manifest) => finalizeManifest(manifest, options)).sort(byKindAndName),
-    notes: distinct(notes),
+    notes: uniqueNotes(notes),
   };
 }
 
 function manifestsOf(
   context: StackContext,
   service: ServiceContext,
-  exposure: Exposure | undefined,
+  exposure: ServicePorts | undefined,
 ): readonly Manifest[] {
   const { containerPorts, publishedPorts: published } = exposure ?? { containerPorts: [], publishedPorts: [] };
   const dependencies = (service.spec.dependsOn ?? []).map((dependency) => describeDependency(service.spec, dependency));
-  noteFunction(service);
-  noteRoutes(service);
+  addFunctionNotes(service);
+  addRouteNotes(service);
   if (dependencies.length > 0)
-    service.note(
+    service.addNote(
       "depends_on",
       `${dependencies.join(", ")}: all pods start at the same time, and are restarted until their dependencies are available`,
       "if that is a problem, wait in an initContainer",
     );
-  noteEndpoint(service);
+  addEndpointNotes(service);
   const mounts = podMountsOf(context, service);
   const { env, secret } = environmentOf(service);
-  const isStateful = mounts.isPinned && service.spec.mode.kind === "replicated";
+  const isStateful = mounts.hasExclusiveVolume && service.spec.mode.kind === "replicated";
   return [
     ...(secret === undefined ? [] : [secret]),
     workloadOf(context, service, { env, mounts, containerPorts }),
@@ -112,7 +112,7 @@ function finalizeManifest(manifest: Manifest, { namespace }: ExportOptions): Man
   const isNamespaced = namespace !== undefined && !CLUSTER_SCOPED_KINDS.has(manifest.kind);
   const { apiVersion, kind, metadata, ...rest } = manifest;
   const { name, ...otherMetadata } = metadata;
-  return compact({
+  return withoutUndefinedFields({
     apiVersion,
     kind,
     metadata: { name, ...(isNamespaced ? { namespace } : {}), ...otherMetadata },
@@ -125,6 +125,6 @@ function byKindAndName(a: Manifest, b: Manifest): number {
 }
 
 /** Removes duplicate notes and keeps their order. */
-function distinct(notes: readonly Note[]): readonly Note[] {
+function uniqueNotes(notes: readonly Note[]): readonly Note[] {
   return [...new Map(notes.map((note) => [`${note.at}\n${note.message}`, note])).values()];
 }

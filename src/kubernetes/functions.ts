@@ -1,29 +1,29 @@
 // Handles davit's serverless functions in the Kubernetes export. Kubernetes has no runtime for their code bundles. So
 // only their workloads, variables and routes are exported, and a note tells the user which image to build. Pure.
 
-import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isFunction } from "../core/model/function.ts";
+import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isServerlessFunction } from "../core/model/function.ts";
 import type { ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 
 /** Removes each function's code bundle: its mount, and the configs that hold its chunks (`parts`). */
 export function withoutBundles(stack: StackSpec): StackSpec {
-  const bundleParts = new Set<string>();
+  const bundleConfigIds = new Set<string>();
   const services = stack.services.map((spec): ServiceSpec => {
     const { container } = spec.template;
     const bundle = container.mounts.find(({ target }) => target === BUNDLE_FOLDER);
-    if (!isFunction(container) || bundle?.kind !== "folder") return spec;
-    for (const part of bundle.parts) bundleParts.add(part);
+    if (!isServerlessFunction(container) || bundle?.kind !== "folder") return spec;
+    for (const part of bundle.parts) bundleConfigIds.add(part);
     const mounts = container.mounts.filter((mount) => mount !== bundle);
     return { ...spec, template: { ...spec.template, container: { ...container, mounts } } };
   });
-  return { ...stack, services, configs: (stack.configs ?? []).filter(({ id }) => !bundleParts.has(id)) };
+  return { ...stack, services, configs: (stack.configs ?? []).filter(({ id }) => !bundleConfigIds.has(id)) };
 }
 
-export function noteFunction({ spec, note }: ServiceContext): void {
-  if (!isFunction(spec.template.container)) return;
+export function addFunctionNotes({ spec, addNote }: ServiceContext): void {
+  if (!isServerlessFunction(spec.template.container)) return;
   const behaviour =
     spec.job === undefined ? `serves its fetch handler on port ${FUNCTION_PORT}` : "calls its scheduled handler once";
-  note(
+  addNote(
     "x-davit.function",
     "the code, its runtime and its request timeout are not exported, so the pods cannot start",
     `build an image with Bun that ${behaviour}, and write its name in the place of ${FUNCTION_IMAGE}`,

@@ -3,16 +3,24 @@
 
 import type { Hook } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
-import { definedFields, formatValue, type Value } from "./manifest.ts";
+import { definedFields, formatValue, type ManifestValue } from "./manifest.ts";
 
-export function lifecycleOf({ spec, note }: ServiceContext): Value {
+export function lifecycleOf({ spec, addNote }: ServiceContext): ManifestValue {
   const { postStart = [], preStop = [] } = spec.template.container;
-  const handler = (key: string, hooks: readonly Hook[], separator: string): Value => {
+  const handler = (key: string, hooks: readonly Hook[], separator: string): ManifestValue => {
     const users = hooks.flatMap(({ user }) => user ?? []);
     if (users.length > 0)
-      note(key, `${formatValue(users)}: a hook runs as the container's user`, "change the user in the command itself");
+      addNote(
+        key,
+        `${formatValue(users)}: a hook runs as the container's user`,
+        "change the user in the command itself",
+      );
     if (hooks.some(({ privileged }) => privileged === true))
-      note(key, "a hook has the privileges of the container", "make the service privileged, or use an initContainer");
+      addNote(
+        key,
+        "a hook has the privileges of the container",
+        "make the service privileged, or use an initContainer",
+      );
     return hooks.length === 0 ? undefined : { exec: { command: commandOf(hooks, separator) } };
   };
   // A failed post_start hook skips the remaining ones. All pre_stop hooks run, even after a failure.
@@ -24,8 +32,8 @@ export function lifecycleOf({ spec, note }: ServiceContext): Value {
 
 function commandOf(hooks: readonly Hook[], separator: string): readonly string[] {
   const [first] = hooks;
-  const isPlain = (hook: Hook): boolean => hook.workingDir === undefined && Object.keys(hook.env).length === 0;
-  if (first !== undefined && hooks.length === 1 && isPlain(first)) return first.argv;
+  const runsWithoutShell = (hook: Hook): boolean => hook.workingDir === undefined && Object.keys(hook.env).length === 0;
+  if (first !== undefined && hooks.length === 1 && runsWithoutShell(first)) return first.argv;
   return ["/bin/sh", "-c", hooks.map(scriptOf).join(separator)];
 }
 

@@ -2,9 +2,9 @@
 
 import { DavitError } from "../core/model/errors.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
-import { type ExportOptions, type IngressRoute, type Manifest, formatValue, type Value } from "./manifest.ts";
+import { type ExportOptions, type IngressRoute, type Manifest, formatValue, type ManifestValue } from "./manifest.ts";
 import { dnsLabel, isSubdomain } from "./names.ts";
-import { type Exposure, onlyPort } from "./services.ts";
+import { type ServicePorts, onlyTcpPort } from "./services.ts";
 
 /** Returns the routes to a service: first those from the export options, then those from its spec. */
 export function routesTo({ spec, composeName: serviceName, options }: ServiceContext): readonly IngressRoute[] {
@@ -19,24 +19,24 @@ function keyOf({ host, path = "/" }: IngressRoute): string {
 }
 
 /** Adds notes for route options that an Ingress lacks or that depend on the ingress controller. */
-export function noteRoutes({ spec, note, options }: ServiceContext): void {
+export function addRouteNotes({ spec, addNote, options }: ServiceContext): void {
   for (const route of spec.ingress ?? []) {
     const { host, path, port: _port, tls, ...rest } = route;
     const hostAndPath = `${host}${path}`;
-    if (tls !== "off" && options.ingressTls === undefined)
-      note(
+    if (tls !== "off" && options.ingressTlsSecret === undefined)
+      addNote(
         "ingress.tls",
         `${hostAndPath}: its certificate (${formatValue(tls)}) is not created automatically`,
         "use --ingress-tls SECRET, or add annotations for cert-manager to the Ingress",
       );
     if (tls === "off")
-      note(
+      addNote(
         "ingress.tls",
         `${hostAndPath}: the ingress controller decides whether HTTP is redirected to HTTPS`,
         "see its annotations",
       );
     for (const [key, value] of Object.entries(rest))
-      note(
+      addNote(
         `ingress.${key}`,
         `${hostAndPath}: ${formatValue(value)}: an Ingress has no field for it`,
         "use an annotation of your controller",
@@ -46,7 +46,7 @@ export function noteRoutes({ spec, note, options }: ServiceContext): void {
 
 /** Throws `invalid_input` for an invalid or duplicate host, or an unknown service. */
 export function checkRoutes({ ingress }: ExportOptions, services: readonly ServiceContext[]): void {
-  const hosts = new Set<string>();
+  const seenRouteKeys = new Set<string>();
   const specRoutes = services.flatMap(exportedRoutes);
   for (const { host, path = "/", service } of [...ingress, ...specRoutes.filter((route) => !ingress.includes(route))]) {
     const target = services.find(
@@ -63,21 +63,21 @@ export function checkRoutes({ ingress }: ExportOptions, services: readonly Servi
     if (!isSubdomain(host.replace(/^\*\./, "")))
       throw routeError(host, "it is not a valid host name", "write it in lower case, such as shop.example.org");
     const key = keyOf({ host, path, service });
-    if (hosts.has(key)) throw routeError(host, "it is listed twice", "route each host name to one service");
-    hosts.add(key);
+    if (seenRouteKeys.has(key)) throw routeError(host, "it is listed twice", "route each host name to one service");
+    seenRouteKeys.add(key);
   }
 }
 
 /** Throws `invalid_input` if a route has no port and the service does not have exactly one TCP port. */
 export function ingressOf(
   { stack, options, labels, services }: StackContext,
-  exposures: ReadonlyMap<ServiceContext, Exposure>,
+  exposures: ReadonlyMap<ServiceContext, ServicePorts>,
 ): readonly Manifest[] {
-  const { ingressClass, ingressTls } = options;
-  const paths = new Map<string, Value[]>(options.ingress.map(({ host }) => [host, []]));
+  const { ingressClass, ingressTlsSecret } = options;
+  const pathsByHost = new Map<string, ManifestValue[]>(options.ingress.map(({ host }) => [host, []]));
   for (const context of services) {
     for (const { host, path = "/", port } of exportedRoutes(context)) {
-      const number = port ?? onlyPort(exposures.get(context)?.containerPorts ?? []);
+      const number = port ?? onlyTcpPort(exposures.get(context)?.containerPorts ?? []);
       if (number === undefined)
         throw routeError(
           host,
@@ -85,12 +85,13 @@ export function ingressOf(
           `write ${host}=${context.composeName}:PORT`,
         );
       const backend = { service: { name: context.name, port: { number } } };
-      paths.set(host, [...(paths.get(host) ?? []), { path, pathType: "Prefix", backend }]);
+      pathsByHost.set(host, [...(pathsByHost.get(host) ?? []), { path, pathType: "Prefix", backend }]);
     }
   }
-  if (paths.size === 0) return [];
-  const rules = [...paths].map(([host, list]) => ({ host, http: { paths: list } }));
-  const tls = ingressTls === undefined ? {} : { tls: [{ hosts: [...paths.keys()], secretName: ingressTls }] };
+  if (pathsByHost.size === 0) return [];
+  const rules = [...pathsByHost].map(([host, list]) => ({ host, http: { paths: list } }));
+  const tls =
+    ingressTlsSecret === undefined ? {} : { tls: [{ hosts: [...pathsByHost.keys()], secretName: ingressTlsSecret }] };
   const spec = { ...(ingressClass === undefined ? {} : { ingressClassName: ingressClass }), ...tls, rules };
   const metadata = { name: dnsLabel(stack.name), labels };
   return [{ apiVersion: "networking.k8s.io/v1", kind: "Ingress", metadata, spec }];

@@ -2,8 +2,14 @@
 // building manifests. Pure.
 
 /** A value in a manifest. Undefined fields are omitted. */
-export type Value = string | number | boolean | undefined | readonly Value[] | { readonly [key: string]: Value };
-export type Fields = { readonly [key: string]: Value };
+export type ManifestValue =
+  | string
+  | number
+  | boolean
+  | undefined
+  | readonly ManifestValue[]
+  | { readonly [key: string]: ManifestValue };
+export type ManifestFields = { readonly [key: string]: ManifestValue };
 
 export type Manifest = {
   readonly apiVersion: string;
@@ -14,7 +20,7 @@ export type Manifest = {
     readonly labels?: Readonly<Record<string, string>>;
     readonly annotations?: Readonly<Record<string, string>>;
   };
-  readonly [key: string]: Value;
+  readonly [key: string]: ManifestValue;
 };
 
 /** Describes a setting of the stack that the manifests omit or implement differently. */
@@ -47,7 +53,7 @@ export type ExportOptions = {
   readonly ingress: readonly IngressRoute[];
   readonly ingressClass?: string;
   /** The name of a kubernetes.io/tls Secret for all hosts. */
-  readonly ingressTls?: string;
+  readonly ingressTlsSecret?: string;
   /** The names of environment variables to move into Secrets. */
   readonly secretEnv: readonly string[];
   /** The storage request of each claim, such as 1Gi. */
@@ -57,7 +63,7 @@ export type ExportOptions = {
   /** The names of Secrets with credentials for private registries. */
   readonly imagePullSecrets: readonly string[];
   /** Ports that services listen on in addition to their published ports, by full service name. */
-  readonly exposed: Readonly<Record<string, readonly ExportedPort[]>>;
+  readonly exposedPorts: Readonly<Record<string, readonly ExportedPort[]>>;
 };
 
 export type ExportResult = { readonly manifests: readonly Manifest[]; readonly notes: readonly Note[] };
@@ -71,17 +77,17 @@ export function nonEmpty<Item>(list: readonly Item[]): readonly Item[] | undefin
 }
 
 /** Returns the defined fields, or undefined if there are none. */
-export function definedFields(fields: Fields): Fields | undefined {
+export function definedFields(fields: ManifestFields): ManifestFields | undefined {
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
 /** Removes undefined fields recursively. */
-export function compact<Input extends Value>(value: Input): Input {
-  if (Array.isArray(value)) return value.map(compact) as unknown as Input;
+export function withoutUndefinedFields<Input extends ManifestValue>(value: Input): Input {
+  if (Array.isArray(value)) return value.map(withoutUndefinedFields) as unknown as Input;
   if (typeof value !== "object") return value;
-  const entries = Object.entries(value).flatMap(([key, item]): readonly (readonly [string, Value])[] =>
-    item === undefined ? [] : [[key, compact(item)]],
+  const entries = Object.entries(value).flatMap(([key, item]): readonly (readonly [string, ManifestValue])[] =>
+    item === undefined ? [] : [[key, withoutUndefinedFields(item)]],
   );
   return Object.fromEntries(entries) as Input;
 }

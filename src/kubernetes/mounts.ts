@@ -10,9 +10,9 @@ import type {
 } from "../core/model/mounts.ts";
 import { configKey, configMapName, folderFiles } from "./configs.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
-import type { Value } from "./manifest.ts";
+import type { ManifestValue } from "./manifest.ts";
 import { NameAllocator, shortName } from "./names.ts";
-import { noteSecret, SECRET_KEY, secretName } from "./secrets.ts";
+import { addSecretNote, SECRET_KEY, secretName } from "./secrets.ts";
 import { placeholdersIn } from "./placeholders.ts";
 import { byteQuantity } from "./quantities.ts";
 import { isSafePath } from "./volumes.ts";
@@ -32,20 +32,20 @@ const ENGINE_SOCKET = /\/docker\.sock$/;
 const STANDARD_FILES = /^\/etc\/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|machine-id|os-release)$/;
 
 export type PodMounts = {
-  readonly volumes: readonly Value[];
-  readonly volumeMounts: readonly Value[];
+  readonly volumes: readonly ManifestValue[];
+  readonly volumeMounts: readonly ManifestValue[];
   /**
    * The volumes for which the StatefulSet creates claims. `volume` is the full name of the Docker volume, and `name` is
    * its name in the pod.
    */
-  readonly templates: readonly { readonly volume: string; readonly name: string }[];
+  readonly claimTemplates: readonly { readonly volume: string; readonly name: string }[];
   /** True if the pod uses a claim, either standalone or from a template. */
   readonly hasClaims: boolean;
   /**
-   * True if the pod is the only writer of a pinned volume, which is a volume on a node's local disk. Such a pod must
+   * True if the pod is the only writer of a volume on a node's local disk. Such a pod must
    * stop before its replacement starts.
    */
-  readonly isPinned: boolean;
+  readonly hasExclusiveVolume: boolean;
   /** For each shared volume, the services (including this one) whose pods must run on the same node. */
   readonly colocationGroups: readonly (readonly string[])[];
 };
@@ -54,7 +54,7 @@ export function podMountsOf(stack: StackContext, context: ServiceContext): PodMo
   const mounts = new PodMountsBuilder(stack, context);
   for (const mount of context.spec.template.container.mounts) {
     if (mount.target.includes(":")) {
-      context.note("volumes", `${mount.target}: Kubernetes does not allow a colon in a path`, "use another path");
+      context.addNote("volumes", `${mount.target}: Kubernetes does not allow a colon in a path`, "use another path");
       continue;
     }
     switch (mount.kind) {
@@ -87,11 +87,11 @@ class PodMountsBuilder {
   readonly #context: ServiceContext;
   readonly #names = new NameAllocator();
   readonly #namesByKey = new Map<string, string>();
-  readonly #volumes: Value[] = [];
-  readonly #volumeMounts: Value[] = [];
-  readonly #templates: { volume: string; name: string }[] = [];
+  readonly #volumes: ManifestValue[] = [];
+  readonly #volumeMounts: ManifestValue[] = [];
+  readonly #claimTemplates: { volume: string; name: string }[] = [];
   #hasClaims = false;
-  #isPinned = false;
+  #hasExclusiveVolume = false;
   readonly #colocationGroups = new Map<string, readonly string[]>();
 
   constructor(stack: StackContext, context: ServiceContext) {
@@ -103,29 +103,29 @@ class PodMountsBuilder {
     return {
       volumes: this.#volumes,
       volumeMounts: this.#volumeMounts,
-      templates: this.#templates,
+      claimTemplates: this.#claimTemplates,
       hasClaims: this.#hasClaims,
-      isPinned: this.#isPinned,
+      hasExclusiveVolume: this.#hasExclusiveVolume,
       colocationGroups: [...this.#colocationGroups.values()],
     };
   }
 
   /**
-   * Returns the name of the pod volume for `key`, and creates the volume on first use. `source` returns the volume's
-   * entry in the pod, or undefined if it needs none because a claim template provides the volume.
+   * Returns the name of the pod volume for `key`, and creates the volume on first use. `buildVolume` returns the
+   * volume's entry in the pod, or undefined if it needs none because a claim template provides the volume.
    */
-  #ensureVolume(key: string, preferredName: string, source: (name: string) => Value): string {
+  #ensureVolume(key: string, preferredName: string, buildVolume: (name: string) => ManifestValue): string {
     const existingName = this.#namesByKey.get(key);
     if (existingName !== undefined) return existingName;
     const name = this.#names.allocate(preferredName);
     this.#namesByKey.set(key, name);
-    const volume = source(name);
+    const volume = buildVolume(name);
     if (volume !== undefined) this.#volumes.push(volume);
     return name;
   }
 
   addVolume(mount: VolumeMount): void {
-    const { note } = this.#context;
+    const { addNote } = this.#context;
     const plan = this.#stack.volumes.get(mount.volume);
     if (plan === undefined) return;
     const composeName = shortName(mount.volume, this.#stack.stack.name);
@@ -134,39 +134,39 @@ class PodMountsBuilder {
         case "claim":
           this.#hasClaims = true;
           this.#addColocationGroup(plan.colocatedServices);
-          if (!plan.isTemplate) return { name: volumeName, persistentVolumeClaim: { claimName: plan.name } };
-          this.#templates.push({ volume: mount.volume, name: volumeName });
+          if (!plan.isClaimTemplate) return { name: volumeName, persistentVolumeClaim: { claimName: plan.name } };
+          this.#claimTemplates.push({ volume: mount.volume, name: volumeName });
           return undefined;
         case "nfs":
           return { name: volumeName, persistentVolumeClaim: { claimName: plan.name } };
         case "directory":
           return {
             name: volumeName,
-            hostPath: { path: plan.path, type: plan.isCreated ? "DirectoryOrCreate" : "Directory" },
+            hostPath: { path: plan.path, type: plan.shouldCreate ? "DirectoryOrCreate" : "Directory" },
           };
         case "memory":
           return { name: volumeName, emptyDir: { medium: "Memory", sizeLimit: plan.size } };
       }
     });
-    if (plan.kind === "claim" && plan.isPinned && (plan.isTemplate || (this.#hasSinglePod && !mount.readOnly)))
-      this.#isPinned = true;
+    if (plan.kind === "claim" && plan.isPinned && (plan.isClaimTemplate || (this.#hasSinglePod && !mount.readOnly)))
+      this.#hasExclusiveVolume = true;
     const isValidSubpath =
       mount.subpath === undefined || (isSafePath(`/${mount.subpath}`) && !mount.subpath.startsWith("/"));
     if (!isValidSubpath)
-      note(
+      addNote(
         "volumes",
         `${mount.target}: '${mount.subpath}' is not a path inside the volume`,
         "write it without a leading '/' and without '..'",
       );
     if (mount.noCopy !== true && plan.kind === "claim" && !mount.readOnly)
-      note(
+      addNote(
         "volumes",
         `${mount.target}: a new claim is empty: files of the image are not copied into it`,
         "copy them in an initContainer, or set volume: {nocopy: true} if the service does not need them",
       );
-    // If the export creates the claim (`isCreated`), mount a subdirectory of it. The root of a new file system contains
+    // If the export creates the claim, mount a subdirectory of it. The root of a new file system contains
     // lost+found, while a new Docker volume is empty.
-    const root = plan.kind === "claim" && plan.isCreated ? plan.name : undefined;
+    const root = plan.kind === "claim" && plan.shouldCreate ? plan.name : undefined;
     const subpath = isValidSubpath ? mount.subpath : undefined;
     const fullSubpath = [root, subpath].filter((part) => part !== undefined).join("/");
     this.#addMount(name, mount.target, mount.readOnly, fullSubpath === "" ? undefined : fullSubpath);
@@ -187,20 +187,20 @@ class PodMountsBuilder {
   }
 
   addBind(mount: BindMount): void {
-    const { note, spec } = this.#context;
+    const { addNote, spec } = this.#context;
     const { source, target, readOnly, propagation } = mount;
     if (!isSafePath(source)) {
-      note("volumes", `${source}: Kubernetes accepts only absolute paths without '..'`, "write the resulting path");
+      addNote("volumes", `${source}: Kubernetes accepts only absolute paths without '..'`, "write the resulting path");
       return;
     }
     if (placeholdersIn(source).length > 0)
-      note(
+      addNote(
         "volumes",
         `${source}: placeholders in the path are not replaced`,
         "mount the parent directory with a subPathExpr",
       );
     if (ENGINE_SOCKET.test(source))
-      note("volumes", `${source}: most Kubernetes nodes have no Docker engine`, "use the Kubernetes API");
+      addNote("volumes", `${source}: most Kubernetes nodes have no Docker engine`, "use the Kubernetes API");
     const name = this.#ensureVolume(
       `bind ${source} ${mount.createSource === true}`,
       `host-${source}`,
@@ -213,7 +213,7 @@ class PodMountsBuilder {
     const mountPropagation = PROPAGATIONS[propagation ?? ""];
     const needsPrivileges = mountPropagation === "Bidirectional" && !isPrivileged;
     if (propagation !== undefined && (mountPropagation === undefined || needsPrivileges))
-      note(
+      addNote(
         "volumes",
         `${target}: propagation ${propagation} is not possible`,
         needsPrivileges ? "only privileged services can have it" : "use rslave, rshared or rprivate",
@@ -222,7 +222,7 @@ class PodMountsBuilder {
   }
 
   addConfig(mount: ConfigMount): void {
-    this.#noteOwner("configs", mount, "a ConfigMap");
+    this.#addOwnershipNote("configs", mount, "a ConfigMap");
     const key = configKey(mount);
     const mapName = configMapName(mount);
     const name = this.#ensureVolume(`config ${mapName} ${mount.mode}`, mapName, (volumeName) => ({
@@ -233,8 +233,8 @@ class PodMountsBuilder {
   }
 
   addSecret(mount: SecretMount): void {
-    this.#noteOwner("secrets", mount, "a Secret");
-    noteSecret(this.#context, mount.secret);
+    this.#addOwnershipNote("secrets", mount, "a Secret");
+    addSecretNote(this.#context, mount.secret);
     const secret = secretName(mount.secret);
     const items = [{ key: SECRET_KEY, path: SECRET_KEY, mode: mount.mode & 0o777 }];
     const name = this.#ensureVolume(`secret ${secret} ${mount.mode}`, secret, (volumeName) => ({
@@ -244,17 +244,21 @@ class PodMountsBuilder {
     this.#addMount(name, mount.target, true, SECRET_KEY);
   }
 
-  #noteOwner(key: string, { target, uid = 0, gid = 0 }: ConfigMount | SecretMount, object: string): void {
+  #addOwnershipNote(
+    key: string,
+    { target, uid = 0, gid = 0 }: ConfigMount | SecretMount,
+    resourceDescription: string,
+  ): void {
     if (uid === 0 && gid === 0) return;
-    this.#context.note(
+    this.#context.addNote(
       key,
-      `${target} belongs to root, not to ${uid}:${gid}: ${object} has no owner`,
+      `${target} belongs to root, not to ${uid}:${gid}: ${resourceDescription} has no owner`,
       "make the file readable by everyone, or by a group listed in group_add",
     );
   }
 
   addFolder(mount: FolderMount): void {
-    const { map: mapName, files } = folderFiles(this.#stack, mount, this.#context.note);
+    const { mapName: mapName, files } = folderFiles(this.#stack, mount, this.#context.addNote);
     const items = files.map(({ key, path, mode }) => ({ key, path, mode }));
     const name = this.#ensureVolume(`folder ${mapName}`, mapName, (volumeName) =>
       items.length === 0
@@ -266,13 +270,13 @@ class PodMountsBuilder {
 
   addTmpfs({ target, sizeBytes, mode, options = [] }: TmpfsMount): void {
     if (options.length > 0)
-      this.#context.note(
+      this.#context.addNote(
         "tmpfs",
         `${target}: the options ${options.join(", ")} are not possible: an emptyDir only has a size`,
         "remove them",
       );
     if (mode !== undefined && !EMPTY_DIR_MODES.has(mode))
-      this.#context.note(
+      this.#context.addNote(
         "tmpfs",
         `${target}: mode ${mode.toString(8)} is not possible: every user in the pod can write`,
         "change it when the container starts",
@@ -285,7 +289,7 @@ class PodMountsBuilder {
     const { runtime, mounts } = this.#context.spec.template.container;
     if (runtime.shmSizeBytes === undefined) return;
     if (mounts.some(({ target }) => target === SHM))
-      this.#context.note("shm_size", `${SHM} has a mount already`, "set the size of that mount");
+      this.#context.addNote("shm_size", `${SHM} has a mount already`, "set the size of that mount");
     else this.#addMemoryVolume(SHM, runtime.shmSizeBytes);
   }
 

@@ -5,36 +5,36 @@
 const DNS_LABEL = /^[a-z]([-a-z0-9]*[a-z0-9])?$/;
 const SUBDOMAIN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/;
 /** The format of a label's value, and of the part of a label or annotation key after the slash. */
-const QUALIFIED = /^[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$/;
+const LABEL_VALUE_PATTERN = /^[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$/;
 
-const MAX_DNS_LABEL = 63;
-export const MAX_SUBDOMAIN = 253;
+const MAX_DNS_LABEL_LENGTH = 63;
+export const MAX_SUBDOMAIN_LENGTH = 253;
 /**
  * The maximum length of a workload's name. Kubernetes appends a dash and a 10-character hash to the name of a
  * StatefulSet, and the result must fit into a label value (63 characters).
  */
-export const MAX_WORKLOAD_NAME = 52;
+export const MAX_WORKLOAD_NAME_LENGTH = 52;
 
 export function isDnsLabel(text: string): boolean {
-  return text.length <= MAX_DNS_LABEL && DNS_LABEL.test(text);
+  return text.length <= MAX_DNS_LABEL_LENGTH && DNS_LABEL.test(text);
 }
 
 export function isSubdomain(text: string): boolean {
-  return text.length <= MAX_SUBDOMAIN && SUBDOMAIN.test(text);
+  return text.length <= MAX_SUBDOMAIN_LENGTH && SUBDOMAIN.test(text);
 }
 
 /** Checks whether a string is a valid label or annotation key. */
 export function isQualifiedName(text: string): boolean {
   const slash = text.indexOf("/");
-  return QUALIFIED.test(text.slice(slash + 1)) && (slash === -1 || isSubdomain(text.slice(0, slash)));
+  return LABEL_VALUE_PATTERN.test(text.slice(slash + 1)) && (slash === -1 || isSubdomain(text.slice(0, slash)));
 }
 
 export function isLabelValue(text: string): boolean {
-  return text === "" || QUALIFIED.test(text);
+  return text === "" || LABEL_VALUE_PATTERN.test(text);
 }
 
 /** Converts a string to the closest valid DNS label of at most `max` characters. */
-export function dnsLabel(text: string, max: number = MAX_DNS_LABEL): string {
+export function dnsLabel(text: string, max: number = MAX_DNS_LABEL_LENGTH): string {
   const dashed = text.toLowerCase().replaceAll(/[^a-z0-9]+/g, "-");
   const trimmed = dashed.replaceAll(/^-+|-+$/g, "");
   const withLeadingLetter = /^[a-z]/.test(trimmed) ? trimmed : `x-${trimmed}`;
@@ -46,7 +46,7 @@ export class NameAllocator {
   readonly #usedNames = new Set<string>();
   readonly #maxLength: number;
 
-  constructor(max: number = MAX_DNS_LABEL) {
+  constructor(max: number = MAX_DNS_LABEL_LENGTH) {
     this.#maxLength = max;
   }
 

@@ -3,9 +3,9 @@
 // relies on isolation. Pure.
 
 import type { ServiceContext, StackContext } from "./context.ts";
-import { type Manifest, formatValue, type Value } from "./manifest.ts";
+import { type Manifest, formatValue, type ManifestValue } from "./manifest.ts";
 import { NameAllocator, shortName } from "./names.ts";
-import type { Exposure } from "./services.ts";
+import type { ServicePorts } from "./services.ts";
 
 const NAME_LABEL = "app.kubernetes.io/name";
 const SUPPORTED_DRIVERS: ReadonlySet<string> = new Set(["davit", "overlay", "bridge", "default", ""]);
@@ -19,14 +19,14 @@ const DNS_EGRESS = {
 
 export function networkPolicies(
   context: StackContext,
-  exposures: ReadonlyMap<ServiceContext, Exposure>,
+  exposures: ReadonlyMap<ServiceContext, ServicePorts>,
 ): readonly Manifest[] {
-  noteNetworks(context);
+  addNetworkNotes(context);
   const { options, services } = context;
   if (!options.networkPolicies) return [];
   const names = new NameAllocator();
-  const members = membersOf(services);
-  const memberPolicies = [...members].map(([network, networkServices]) =>
+  const servicesByNetwork = groupByNetwork(services);
+  const memberPolicies = [...servicesByNetwork].map(([network, networkServices]) =>
     policy(context, names.allocate(`network-${shortName(network, context.stack.name)}`), {
       podSelector: podSelectorFor(context, networkServices),
       policyTypes: ["Ingress"],
@@ -39,15 +39,15 @@ export function networkPolicies(
     const spec = { podSelector: { matchLabels: service.selector }, policyTypes: ["Ingress"], ingress: [{ ports }] };
     return [policy(context, names.allocate(`published-${service.name}`), spec)];
   });
-  return [...memberPolicies, ...publishedPolicies, ...internalPolicies(context, members, names)];
+  return [...memberPolicies, ...publishedPolicies, ...internalPolicies(context, servicesByNetwork, names)];
 }
 
-function policy({ labels }: StackContext, name: string, spec: { readonly [key: string]: Value }): Manifest {
+function policy({ labels }: StackContext, name: string, spec: { readonly [key: string]: ManifestValue }): Manifest {
   return { apiVersion: "networking.k8s.io/v1", kind: "NetworkPolicy", metadata: { name, labels }, spec };
 }
 
 /** Groups the services by network, sorted by network name. */
-function membersOf(services: readonly ServiceContext[]): ReadonlyMap<string, readonly ServiceContext[]> {
+function groupByNetwork(services: readonly ServiceContext[]): ReadonlyMap<string, readonly ServiceContext[]> {
   const members = new Map<string, ServiceContext[]>();
   for (const service of services)
     for (const network of networksOf(service)) members.set(network, [...(members.get(network) ?? []), service]);
@@ -58,7 +58,7 @@ function networksOf({ spec }: ServiceContext): ReadonlySet<string> {
   return new Set(spec.template.networks.map(({ network }) => network));
 }
 
-function podSelectorFor({ stack }: StackContext, services: readonly ServiceContext[]): Value {
+function podSelectorFor({ stack }: StackContext, services: readonly ServiceContext[]): ManifestValue {
   const [first] = services;
   const partOf = first?.selector["app.kubernetes.io/part-of"] ?? stack.name;
   return {
@@ -71,7 +71,10 @@ function podSelectorFor({ stack }: StackContext, services: readonly ServiceConte
  * Returns the ports that must be reachable from outside the service's networks: published ports, host ports and Ingress
  * targets.
  */
-function openPorts({ spec, options, composeName }: ServiceContext, exposure: Exposure | undefined): readonly Value[] {
+function openPorts(
+  { spec, options, composeName }: ServiceContext,
+  exposure: ServicePorts | undefined,
+): readonly ManifestValue[] {
   if (exposure === undefined || spec.template.networks.length === 0) return [];
   const hostPorts = spec.template.ports.filter(({ mode }) => mode === "host");
   const externalPorts = options.publish === "cluster-ip" ? [] : exposure.publishedPorts;
@@ -94,7 +97,7 @@ function openPorts({ spec, options, composeName }: ServiceContext, exposure: Exp
  */
 function internalPolicies(
   context: StackContext,
-  members: ReadonlyMap<string, readonly ServiceContext[]>,
+  servicesByNetwork: ReadonlyMap<string, readonly ServiceContext[]>,
   names: NameAllocator,
 ): readonly Manifest[] {
   const internalNetworks = new Set(
@@ -103,7 +106,9 @@ function internalPolicies(
   return context.services.flatMap((service) => {
     const networks = [...networksOf(service)].sort();
     if (networks.length === 0 || !networks.every((network) => internalNetworks.has(network))) return [];
-    const to = networks.map((network) => ({ podSelector: podSelectorFor(context, members.get(network) ?? []) }));
+    const to = networks.map((network) => ({
+      podSelector: podSelectorFor(context, servicesByNetwork.get(network) ?? []),
+    }));
     const spec = {
       podSelector: { matchLabels: service.selector },
       policyTypes: ["Egress"],
@@ -113,29 +118,29 @@ function internalPolicies(
   });
 }
 
-function noteNetworks({ stack, options, services, noteAdderFor }: StackContext): void {
+function addNetworkNotes({ stack, options, services, noteAdderFor }: StackContext): void {
   for (const network of stack.networks) {
-    const note = noteAdderFor(`networks.${shortName(network.name, stack.name)}`);
+    const addNote = noteAdderFor(`networks.${shortName(network.name, stack.name)}`);
     if (Object.keys(network.labels).length > 0)
-      note(
+      addNote(
         "labels",
         `${formatValue(network.labels)}: Kubernetes has no networks that could have labels`,
         "remove them",
       );
     if (Object.keys(network.driverOpts ?? {}).length > 0 || !SUPPORTED_DRIVERS.has(network.driver))
-      note(
+      addNote(
         "driver",
         `${formatValue({ driver: network.driver, ...network.driverOpts })}: the cluster's network plugin decides this`,
         "remove the driver and its options",
       );
     if (network.external)
-      note(
+      addNote(
         "external",
         "davit does not know which other services use it",
         "allow them with a NetworkPolicy, or do not use --network-policies",
       );
     if (network.internal && !options.networkPolicies)
-      note(
+      addNote(
         "internal",
         "in Kubernetes, the services on this network can connect to everything",
         "export with --network-policies",

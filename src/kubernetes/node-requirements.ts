@@ -2,7 +2,7 @@
 // operator for a constraint, the export gets a warning note. Pure.
 
 import type { Constraint } from "../core/model/service-spec.ts";
-import type { Fields, AddNote } from "./manifest.ts";
+import type { ManifestFields, AddNote } from "./manifest.ts";
 import { isLabelValue, isQualifiedName } from "./names.ts";
 
 export const HOSTNAME_LABEL = "kubernetes.io/hostname";
@@ -22,12 +22,12 @@ export type Requirement = {
   readonly values?: readonly string[];
 };
 
-export function requirementOf(constraint: Constraint, note: AddNote): Requirement | undefined {
+export function requirementOf(constraint: Constraint, addNote: AddNote): Requirement | undefined {
   const { attribute, operator, value } = constraint;
   const key = labelOf(attribute);
   const operation = operationOf(constraint);
   if (key !== undefined && operation !== undefined) return { key, ...operation };
-  note(
+  addNote(
     "deploy.placement.constraints",
     `'${[attribute, operator, value].join(" ").trim()}' cannot be checked in Kubernetes`,
     "label the nodes with kubectl label node, and compare node.labels.NAME with whole values",
@@ -41,10 +41,10 @@ function operationOf({ attribute, operator, value }: Constraint): Omit<Requireme
     const values = texts.map((text) => (attribute === "node.platform.arch" ? (ARCHITECTURES[text] ?? text) : text));
     return values.every(isLabelValue) ? { operator: name, values } : undefined;
   };
-  // Kubernetes compares only integers and has no <= or >=, so the bound is shifted by `step`.
-  const comparison = (name: "Gt" | "Lt", step: number): Omit<Requirement, "key"> | undefined =>
-    /^\d{1,15}$/.test(value) && Number(value) + step >= 0
-      ? { operator: name, values: [String(Number(value) + step)] }
+  // Kubernetes compares only integers and has no <= or >=, so the bound is shifted by `offset`.
+  const comparison = (name: "Gt" | "Lt", offset: number): Omit<Requirement, "key"> | undefined =>
+    /^\d{1,15}$/.test(value) && Number(value) + offset >= 0
+      ? { operator: name, values: [String(Number(value) + offset)] }
       : undefined;
   switch (operator) {
     case "==":
@@ -97,6 +97,6 @@ export function platformRequirements(platform: string): readonly Requirement[] {
 }
 
 /** Converts a requirement to an entry of `matchExpressions`. */
-export function expressionOf({ key, operator, values }: Requirement): Fields {
+export function expressionOf({ key, operator, values }: Requirement): ManifestFields {
   return { key, operator, values };
 }

@@ -3,10 +3,10 @@
 // API. Placeholders that cannot be converted are returned as unsupported. Other text in braces belongs to the
 // application and stays unchanged. Pure.
 
-import { escapeDollars, type Value } from "./manifest.ts";
+import { escapeDollars, type ManifestValue } from "./manifest.ts";
 
 const PLACEHOLDER = /\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
-const MARKED_PLACEHOLDER = /\(\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
+const PLACEHOLDER_AFTER_PAREN = /\(\{\{\s*\.([A-Za-z.]+)\s*\}\}/g;
 /**
  * Maps each supported placeholder to a helper environment variable and the pod field that holds its value. The helper
  * variable is needed when the placeholder is part of a longer string.
@@ -26,9 +26,9 @@ const UNSUPPORTED: ReadonlySet<string> = new Set([
 
 export type ExpandedVariable = {
   /** The `value` or `valueFrom` field of the variable. */
-  readonly source: { readonly [key: string]: Value };
+  readonly source: { readonly [key: string]: ManifestValue };
   /** Helper variables that must be defined before this variable. */
-  readonly helpers: readonly Value[];
+  readonly helpers: readonly ManifestValue[];
   /** The placeholders that Kubernetes cannot expand. */
   readonly unsupported: readonly string[];
 };
@@ -59,7 +59,7 @@ export function expandVariable(text: string, serviceName: string): ExpandedVaria
     withServiceName.replaceAll(PLACEHOLDER, (placeholder, name: string) =>
       POD_FIELDS.has(name) ? `(${placeholder}` : placeholder,
     ),
-  ).replaceAll(MARKED_PLACEHOLDER, (placeholder, name: string) =>
+  ).replaceAll(PLACEHOLDER_AFTER_PAREN, (placeholder, name: string) =>
     POD_FIELDS.has(name) ? `$(${POD_FIELDS.get(name)?.[0]})` : placeholder,
   );
   return {
@@ -69,6 +69,6 @@ export function expandVariable(text: string, serviceName: string): ExpandedVaria
   };
 }
 
-function fieldRef(fieldPath: string): Value {
+function fieldRef(fieldPath: string): ManifestValue {
   return { fieldRef: { fieldPath } };
 }

@@ -3,7 +3,7 @@
 
 import type { Affinity } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
-import { type Fields, nonEmpty, definedFields, type Value } from "./manifest.ts";
+import { type ManifestFields, nonEmpty, definedFields, type ManifestValue } from "./manifest.ts";
 import {
   expressionOf,
   HOSTNAME_LABEL,
@@ -16,15 +16,15 @@ import {
 const NAME_LABEL = "app.kubernetes.io/name";
 
 /** Each of the `colocationGroups` lists services whose pods must run on the same node. */
-export function placementOf(context: ServiceContext, colocationGroups: readonly (readonly string[])[]): Fields {
+export function placementOf(context: ServiceContext, colocationGroups: readonly (readonly string[])[]): ManifestFields {
   const { placement } = context.spec.template;
   if (placement.strategy === "binpack")
-    context.note(
+    context.addNote(
       "x-davit.strategy",
       "'binpack' has no effect: the Kubernetes scheduler chooses the nodes",
       "give the scheduler a profile with MostAllocated",
     );
-  const constraints = placement.constraints.flatMap((constraint) => requirementOf(constraint, context.note) ?? []);
+  const constraints = placement.constraints.flatMap((constraint) => requirementOf(constraint, context.addNote) ?? []);
   const platforms = placement.platforms.map(platformRequirements);
   const [platform] = platforms;
   const requirements = platforms.length === 1 && platform !== undefined ? [...constraints, ...platform] : constraints;
@@ -33,16 +33,16 @@ export function placementOf(context: ServiceContext, colocationGroups: readonly 
     operator === "In" &&
     values.length === 1 &&
     requirements.filter((other) => other.key === key && other.operator === "In").length === 1;
-  const forSelector = requirements.filter(fitsNodeSelector);
-  const forAffinity = requirements.filter((requirement) => !fitsNodeSelector(requirement));
+  const selectorRequirements = requirements.filter(fitsNodeSelector);
+  const affinityRequirements = requirements.filter((requirement) => !fitsNodeSelector(requirement));
   const terms =
     platforms.length > 1
-      ? platforms.map((platformTerms) => [...forAffinity, ...platformTerms])
-      : forAffinity.length > 0
-        ? [forAffinity]
+      ? platforms.map((platformTerms) => [...affinityRequirements, ...platformTerms])
+      : affinityRequirements.length > 0
+        ? [affinityRequirements]
         : [];
   return {
-    nodeSelector: definedFields(Object.fromEntries(forSelector.map(({ key, values }) => [key, values?.[0]]))),
+    nodeSelector: definedFields(Object.fromEntries(selectorRequirements.map(({ key, values }) => [key, values?.[0]]))),
     affinity: definedFields({
       nodeAffinity:
         terms.length === 0
@@ -70,10 +70,10 @@ export function placementOf(context: ServiceContext, colocationGroups: readonly 
  * Returns the service's affinities to other services. The setting `x-davit.with` pairs each replica with a replica of
  * another service. Kubernetes cannot pair replicas, so that setting becomes a required affinity.
  */
-function affinitiesOf({ spec, note }: ServiceContext): readonly Affinity[] {
+function affinitiesOf({ spec, addNote }: ServiceContext): readonly Affinity[] {
   const { affinity = [], with: colocatedService } = spec.template.placement;
   if (colocatedService === undefined) return affinity;
-  note(
+  addNote(
     "x-davit.with",
     `Kubernetes cannot pair replicas: each pod runs on a node with any pod of ${colocatedService}`,
     "put both into one pod if they belong together",
@@ -86,15 +86,15 @@ function affinitiesOf({ spec, note }: ServiceContext): readonly Affinity[] {
  * `x-davit` setting that notes to the user refer to.
  */
 function podAffinityOf(
-  { note, selectorOf }: ServiceContext,
+  { addNote, selectorOf }: ServiceContext,
   key: string,
-  requiredTerms: readonly Value[],
+  requiredTerms: readonly ManifestValue[],
   affinities: readonly Affinity[],
-): Value {
+): ManifestValue {
   const terms = affinities.flatMap(({ service, required }) => {
     const matchLabels = selectorOf(service);
     if (matchLabels === undefined)
-      note(
+      addNote(
         `x-davit.${key}`,
         `${service} (${required ? "required" : "preferred"}) is not in this stack`,
         "add a term with the labels of its pods",
@@ -118,7 +118,7 @@ function podAffinityOf(
 function colocationTerms(
   { selector }: ServiceContext,
   colocationGroups: readonly (readonly string[])[],
-): readonly Value[] {
+): readonly ManifestValue[] {
   const { [NAME_LABEL]: _, ...otherLabels } = selector;
   return colocationGroups.map((values) => ({
     labelSelector: { matchLabels: otherLabels, matchExpressions: [{ key: NAME_LABEL, operator: "In", values }] },
@@ -126,20 +126,20 @@ function colocationTerms(
   }));
 }
 
-function onePerNodeTerms({ spec, selector }: ServiceContext): readonly Value[] {
+function onePerNodeTerms({ spec, selector }: ServiceContext): readonly ManifestValue[] {
   if (spec.template.placement.maxPerNode !== 1 || spec.mode.kind === "global") return [];
   return [{ labelSelector: { matchLabels: selector }, topologyKey: HOSTNAME_LABEL }];
 }
 
-function spreadConstraintsOf({ spec, selector, note }: ServiceContext): readonly Value[] {
+function spreadConstraintsOf({ spec, selector, addNote }: ServiceContext): readonly ManifestValue[] {
   const { spreadOver, maxPerNode } = spec.template.placement;
   const labelSelector = { matchLabels: selector };
-  const spreads: Value[] = [];
+  const spreads: ManifestValue[] = [];
   const keys = new Set<string>();
   for (const attribute of spreadOver) {
     const topologyKey = labelOf(attribute);
     if (topologyKey === undefined)
-      note(
+      addNote(
         "deploy.placement.preferences",
         `'${attribute}' is not a label of a node in Kubernetes`,
         "spread over node.labels.NAME",
@@ -149,7 +149,7 @@ function spreadConstraintsOf({ spec, selector, note }: ServiceContext): readonly
     if (topologyKey !== undefined) keys.add(topologyKey);
   }
   if (maxPerNode > 1 && spec.mode.kind !== "global") {
-    note(
+    addNote(
       "deploy.placement.max_replicas_per_node",
       `Kubernetes cannot limit the pods of a service on a node. Instead, their number differs by at most ${maxPerNode} between nodes`,
       "use 1, which is converted exactly",

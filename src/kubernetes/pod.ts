@@ -6,11 +6,11 @@ import { annotationsOf, type ServiceContext } from "./context.ts";
 import {
   type ExportedPort,
   escapeDollars,
-  type Fields,
+  type ManifestFields,
   toSeconds,
   nonEmpty,
   definedFields,
-  type Value,
+  type ManifestValue,
 } from "./manifest.ts";
 import { lifecycleOf } from "./hooks.ts";
 import type { PodMounts } from "./mounts.ts";
@@ -19,7 +19,7 @@ import { placementOf } from "./placement.ts";
 import { priorityClassName } from "./priorities.ts";
 import { probesOf } from "./probes.ts";
 import { resourcesOf } from "./resources.ts";
-import { noteRuntime } from "./runtime.ts";
+import { addRuntimeNotes } from "./runtime.ts";
 import { containerSecurity, podSecurity } from "./security.ts";
 
 const PULL_POLICIES: Readonly<Record<PullPolicy, string>> = {
@@ -28,10 +28,10 @@ const PULL_POLICIES: Readonly<Record<PullPolicy, string>> = {
   never: "Never",
 };
 const MAX_NAMESERVERS = 3;
-const MAX_SEARCHES = 32;
+const MAX_SEARCH_DOMAINS = 32;
 
 export type PodInput = {
-  readonly env: readonly Value[];
+  readonly env: readonly ManifestValue[];
   readonly mounts: PodMounts;
   readonly containerPorts: readonly ExportedPort[];
   readonly restartPolicy: "Always" | "OnFailure" | "Never";
@@ -39,22 +39,22 @@ export type PodInput = {
   readonly isStateful: boolean;
 };
 
-export function podTemplateOf(context: ServiceContext, input: PodInput): Fields {
-  const { spec, labels, note } = context;
+export function podTemplateOf(context: ServiceContext, input: PodInput): ManifestFields {
+  const { spec, labels, addNote } = context;
   const { container } = spec.template;
-  noteRuntime(context);
+  addRuntimeNotes(context);
   if (isClusterImage(container.image))
-    note(
+    addNote(
       "image",
       "Kubernetes cannot pull an image that only davit stores",
       "push it to a registry, and name it in image:",
     );
-  const annotations = annotationsOf({ ...container.labels, ...container.runtime.annotations }, "labels", note);
+  const annotations = annotationsOf({ ...container.labels, ...container.runtime.annotations }, "labels", addNote);
   const { nodeSelector, affinity, topologySpreadConstraints } = placementOf(context, input.mounts.colocationGroups);
   return {
     metadata: { labels, annotations },
     spec: {
-      ...namespacesOf(context),
+      ...linuxNamespaceFieldsOf(context),
       ...dnsFieldsOf(context, input.isStateful),
       automountServiceAccountToken: false,
       enableServiceLinks: false,
@@ -73,7 +73,7 @@ export function podTemplateOf(context: ServiceContext, input: PodInput): Fields 
   };
 }
 
-function containerOf(context: ServiceContext, { env, mounts, containerPorts }: PodInput): Value {
+function containerOf(context: ServiceContext, { env, mounts, containerPorts }: PodInput): ManifestValue {
   const { container } = context.spec.template;
   return {
     name: context.name,
@@ -98,9 +98,9 @@ function containerOf(context: ServiceContext, { env, mounts, containerPorts }: P
  * Converts an entrypoint or command. An empty list gets a warning note, because Kubernetes treats it as unset and uses
  * the image's value.
  */
-function commandLineOf({ note }: ServiceContext, key: string, args: readonly string[] | undefined): Value {
+function commandLineOf({ addNote }: ServiceContext, key: string, args: readonly string[] | undefined): ManifestValue {
   if (args?.length === 0)
-    note(key, `an empty ${key} is not possible: Kubernetes uses that of the image`, "write the full command");
+    addNote(key, `an empty ${key} is not possible: Kubernetes uses that of the image`, "write the full command");
   return nonEmpty((args ?? []).map(escapeDollars));
 }
 
@@ -108,7 +108,7 @@ function commandLineOf({ note }: ServiceContext, key: string, args: readonly str
  * Sets `hostPort` only for ports with `mode: host`. A service with host networking gets no `hostPort`, because all its
  * ports are already ports of the node.
  */
-function portsOf({ spec, note }: ServiceContext, containerPorts: readonly ExportedPort[]): readonly Value[] {
+function portsOf({ spec, addNote }: ServiceContext, containerPorts: readonly ExportedPort[]): readonly ManifestValue[] {
   const usesHostNetwork = spec.template.container.networkMode === "host";
   return containerPorts.map(({ port, protocol }) => {
     const containerPort = { containerPort: port, protocol: protocol.toUpperCase() };
@@ -118,7 +118,7 @@ function portsOf({ spec, note }: ServiceContext, containerPorts: readonly Export
     if (hostPort === undefined || usesHostNetwork) return containerPort;
     const { from, to } = hostPort.published;
     if (otherHostPorts.length > 0 || from !== to)
-      note(
+      addNote(
         "ports",
         `${port} can use only one port of the node: ${from}`,
         "publish each container port on exactly one port of the node",
@@ -127,12 +127,12 @@ function portsOf({ spec, note }: ServiceContext, containerPorts: readonly Export
   });
 }
 
-/** Returns the settings for Linux namespaces (network, PID, IPC and user), not for Kubernetes namespaces. */
-function namespacesOf({ spec, note }: ServiceContext): Fields {
+function linuxNamespaceFieldsOf({ spec, addNote }: ServiceContext): ManifestFields {
   const { networkMode, init, runtime } = spec.template.container;
   const hostNetwork = networkMode === "host" ? true : undefined;
   const hostPID = runtime.pidMode === "host" ? true : undefined;
-  if (networkMode === "none") note("network_mode", "every pod has a network", "deny its traffic with a NetworkPolicy");
+  if (networkMode === "none")
+    addNote("network_mode", "every pod has a network", "deny its traffic with a NetworkPolicy");
   // With a shared process namespace, the pod's first process reaps zombies, like an init process.
   const shareProcessNamespace = init === true && hostPID !== true ? true : undefined;
   return {
@@ -144,50 +144,50 @@ function namespacesOf({ spec, note }: ServiceContext): Fields {
   };
 }
 
-function dnsFieldsOf({ spec, note, name }: ServiceContext, isStateful: boolean): Fields {
+function dnsFieldsOf({ spec, addNote, name }: ServiceContext, isStateful: boolean): ManifestFields {
   const { hostname, networkMode, runtime } = spec.template.container;
   const { dns = [], dnsSearch = [], dnsOptions = [] } = runtime;
   const isValidName = hostname !== undefined && !isStateful && isDnsLabel(hostname);
   if (hostname !== undefined && isStateful)
-    note(
+    addNote(
       "hostname",
       `'${hostname}': the pod of a StatefulSet is called ${name}-0`,
       "pass the name in an environment variable",
     );
   else if (hostname !== undefined && !isValidName)
-    note(
+    addNote(
       "hostname",
       `'${hostname}' is not a valid name of a pod`,
       "use letters, digits and '-', starting with a letter",
     );
   if (dns.length > 0)
-    note(
+    addNote(
       "dns",
       "these servers are used only after the cluster's own DNS server",
       "forward their zones in the configuration of CoreDNS",
     );
-  if (dns.length > MAX_NAMESERVERS || dnsSearch.length > MAX_SEARCHES)
-    note(
+  if (dns.length > MAX_NAMESERVERS || dnsSearch.length > MAX_SEARCH_DOMAINS)
+    addNote(
       "dns",
-      `Kubernetes accepts at most ${MAX_NAMESERVERS} servers and ${MAX_SEARCHES} search domains`,
+      `Kubernetes accepts at most ${MAX_NAMESERVERS} servers and ${MAX_SEARCH_DOMAINS} search domains`,
       "list fewer",
     );
   const searches = dnsSearch.filter((domain) => isSubdomain(domain));
   if (searches.length < dnsSearch.length)
-    note("dns_search", "has a value that is not a valid domain in Kubernetes", "write domains in lower case");
+    addNote("dns_search", "has a value that is not a valid domain in Kubernetes", "write domains in lower case");
   return {
     hostname: isValidName ? hostname : undefined,
     dnsPolicy: networkMode === "host" ? "ClusterFirstWithHostNet" : undefined,
     dnsConfig: definedFields({
       nameservers: nonEmpty(dns.slice(0, MAX_NAMESERVERS)),
-      searches: nonEmpty(searches.slice(0, MAX_SEARCHES)),
+      searches: nonEmpty(searches.slice(0, MAX_SEARCH_DOMAINS)),
       options: nonEmpty(dnsOptions.map(dnsOption)),
     }),
-    hostAliases: nonEmpty(hostAliasesOf(runtime.extraHosts ?? [], note)),
+    hostAliases: nonEmpty(hostAliasesOf(runtime.extraHosts ?? [], addNote)),
   };
 }
 
-function dnsOption(option: string): Value {
+function dnsOption(option: string): ManifestValue {
   const splitIndex = option.indexOf(":");
   return splitIndex === -1
     ? { name: option }
@@ -195,7 +195,7 @@ function dnsOption(option: string): Value {
 }
 
 /** Groups "name:address" entries by address. */
-function hostAliasesOf(hosts: readonly string[], note: ServiceContext["note"]): readonly Value[] {
+function hostAliasesOf(hosts: readonly string[], note: ServiceContext["addNote"]): readonly ManifestValue[] {
   const byAddress = new Map<string, string[]>();
   for (const host of hosts) {
     const splitIndex = host.indexOf(":");
@@ -213,12 +213,12 @@ function hostAliasesOf(hosts: readonly string[], note: ServiceContext["note"]): 
   return [...byAddress].map(([ip, hostnames]) => ({ ip, hostnames }));
 }
 
-function runtimeClassOf({ spec, note }: ServiceContext): string | undefined {
+function runtimeClassOf({ spec, addNote }: ServiceContext): string | undefined {
   const { runtimeName } = spec.template.container.runtime;
   // runc is the default runtime, so it needs no RuntimeClass.
   if (runtimeName === undefined || runtimeName === "runc") return undefined;
   const isValidName = isSubdomain(runtimeName);
-  note(
+  addNote(
     "runtime",
     isValidName
       ? `a RuntimeClass named ${runtimeName} must exist`

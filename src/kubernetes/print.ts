@@ -1,4 +1,4 @@
-// Prints manifests as YAML, with the notes as comments at the top. It quotes strings that have unprintable characters
+// Formats manifests as YAML, with the notes as comments at the top. It quotes strings that have unprintable characters
 // or that YAML 1.1 parsers would read as a number, date or boolean. Pure.
 
 import { Document, isScalar, type Pair, Scalar, visit } from "yaml";
@@ -12,8 +12,8 @@ const UNPRINTABLE = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;
 /** A multi-line string is printed as a block only if it does not start with whitespace. */
 const STARTS_UNINDENTED = /^[^\s]/;
 
-/** Prints one YAML document. */
-export function printManifest(manifest: Manifest): string {
+/** Returns one YAML document. */
+export function formatManifest(manifest: Manifest): string {
   const document = new Document(manifest, { compat: "yaml-1.1", aliasDuplicateObjects: false });
   visit(document, {
     Scalar(_, node) {
@@ -39,20 +39,20 @@ function unicodeEscape(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
-/** Prints all manifests, preceded by the notes as comments. */
-export function printManifests(manifests: readonly Manifest[], notes: readonly Note[]): string {
-  const head = printNotes(notes).map((line) => `${line}\n`);
+/** Returns all manifests as YAML, preceded by the notes as comments. */
+export function formatManifests(manifests: readonly Manifest[], notes: readonly Note[]): string {
+  const head = formatNotes(notes).map((line) => `${line}\n`);
   // Do not trim the documents: trailing blank lines can be part of the last value.
-  return [...head, ...manifests.map((manifest) => `---\n${printManifest(manifest)}`)].join("");
+  return [...head, ...manifests.map((manifest) => `---\n${formatManifest(manifest)}`)].join("");
 }
 
 /** Formats the notes as YAML comment lines. */
-export function printNotes(notes: readonly Note[]): readonly string[] {
+export function formatNotes(notes: readonly Note[]): readonly string[] {
   if (notes.length === 0) return [HEADER_LINE, "# Everything was converted."];
-  return [HEADER_LINE, "# Not converted, or converted differently:", ...notes.map((note) => `# - ${printNote(note)}`)];
+  return [HEADER_LINE, "# Not converted, or converted differently:", ...notes.map((note) => `# - ${formatNote(note)}`)];
 }
 
 /** Formats a note as one line of printable characters. */
-export function printNote({ at, message, hint }: Note): string {
+export function formatNote({ at, message, hint }: Note): string {
   return `${at}: ${message}; ${hint}`.replaceAll(/[\p{Cc}\p{Cs}\u2028\u2029\ufeff\ufffe\uffff]+/gu, " ");
 }

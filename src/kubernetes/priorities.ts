@@ -2,7 +2,7 @@
 
 import type { ServiceContext, StackContext } from "./context.ts";
 import type { Manifest } from "./manifest.ts";
-import { dnsLabel, MAX_SUBDOMAIN } from "./names.ts";
+import { dnsLabel, MAX_SUBDOMAIN_LENGTH } from "./names.ts";
 
 /** Returns undefined for a service with the default priority and no preemption. */
 export function priorityClassName({ spec, selector, options }: ServiceContext): string | undefined {
@@ -10,7 +10,7 @@ export function priorityClassName({ spec, selector, options }: ServiceContext): 
   if (priority === 0 && !preempt) return undefined;
   // PriorityClasses are cluster-scoped, so the name includes the namespace and the stack.
   const prefixParts = [options.namespace, selector["app.kubernetes.io/part-of"]].filter((part) => part !== undefined);
-  return dnsLabel(`${prefixParts.join("-")}-priority-${priority}${preempt ? "-preempting" : ""}`, MAX_SUBDOMAIN);
+  return dnsLabel(`${prefixParts.join("-")}-priority-${priority}${preempt ? "-preempting" : ""}`, MAX_SUBDOMAIN_LENGTH);
 }
 
 export function priorityClasses({ services, labels }: StackContext): readonly Manifest[] {

@@ -3,16 +3,16 @@
 
 import type { Probe, ProbeKind, ProbeOf } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
-import { escapeDollars, type Fields, toSeconds } from "./manifest.ts";
+import { escapeDollars, type ManifestFields, toSeconds } from "./manifest.ts";
 
 /** Returns the probes of a service. `imageCheck` lists the timing fields that override the image's own HEALTHCHECK. */
-export function probesOf({ spec, note }: ServiceContext): Fields {
+export function probesOf({ spec, addNote }: ServiceContext): ManifestFields {
   const { probe, intervalMs, timeoutMs, retries, startPeriodMs, startIntervalMs } = spec.template.health;
   const { imageCheck: overrides = [] } = spec;
   const handler = handlerOf(probe);
   if (handler === undefined) {
     if (probe.kind === "image")
-      note(
+      addNote(
         "healthcheck",
         `Kubernetes does not run the image's own HEALTHCHECK, if it has one${overrides.length === 0 ? "" : `: ${overrides.map(composeKey).join(", ")} have no effect`}`,
         "write the check into healthcheck.test, or set healthcheck: {disable: true}",
@@ -54,11 +54,11 @@ const HANDLERS = {
   http: ({ path, port }) => ({ httpGet: { path, port } }),
   tcp: ({ port }) => ({ tcpSocket: { port } }),
   grpc: ({ port, service }) => ({ grpc: service === "" ? { port } : { port, service } }),
-} satisfies { readonly [Kind in ProbeKind]: (probe: ProbeOf<Kind>) => Fields | undefined };
+} satisfies { readonly [Kind in ProbeKind]: (probe: ProbeOf<Kind>) => ManifestFields | undefined };
 
 /** Returns undefined if there is no handler. This includes unknown probe kinds in a spec from a newer davit version. */
-function handlerOf(probe: Probe): Fields | undefined {
-  return (HANDLERS[probe.kind] as ((probe: Probe) => Fields | undefined) | undefined)?.(probe);
+function handlerOf(probe: Probe): ManifestFields | undefined {
+  return (HANDLERS[probe.kind] as ((probe: Probe) => ManifestFields | undefined) | undefined)?.(probe);
 }
 
 function atLeastOne(value: number): number {

@@ -33,22 +33,22 @@ const UNSUPPORTED_OPTIONS: { readonly [Name in keyof RuntimeOptions]?: NoteParts
   memorySwappiness: ["mem_swappiness", "the nodes decide it", NODES_HINT],
 };
 
-export function noteRuntime({ spec, note }: ServiceContext): void {
+export function addRuntimeNotes({ spec, addNote }: ServiceContext): void {
   const { container, resources } = spec.template;
   const { runtime } = container;
   for (const [name, parts] of Object.entries(UNSUPPORTED_OPTIONS) as [keyof RuntimeOptions, NoteParts][])
-    if (isSet(runtime[name])) note(parts[0], `${formatValue(runtime[name])}: ${parts[1]}`, parts[2]);
-  for (const parts of [...containerNotes(container), ...namespaceNotes(container)]) note(...parts);
+    if (isSet(runtime[name])) addNote(parts[0], `${formatValue(runtime[name])}: ${parts[1]}`, parts[2]);
+  for (const parts of [...containerNotes(container), ...namespaceNotes(container)]) addNote(...parts);
   if (runtime.oomKillDisable === true)
-    note("oom_kill_disable", "Kubernetes cannot turn off the kernel's out-of-memory killer", QOS_HINT);
+    addNote("oom_kill_disable", "Kubernetes cannot turn off the kernel's out-of-memory killer", QOS_HINT);
   const { memorySwapBytes: swap } = runtime;
   if (swap !== undefined && swap !== resources.limits.memoryBytes)
-    note("memswap_limit", `${swap}: the kubelets decide on swap`, "set memorySwap in their configuration");
+    addNote("memswap_limit", `${swap}: the kubelets decide on swap`, "set memorySwap in their configuration");
   const devices = (runtime.devices ?? []).filter(
     (device) => runtime.privileged !== true || device.source !== device.target,
   );
   if (devices.length > 0)
-    note(
+    addNote(
       "devices",
       `${formatValue(devices)}: a pod cannot be given individual devices`,
       "use a device plugin, or make the service privileged",
@@ -77,11 +77,12 @@ function containerNotes({ stopSignal, domainname, logging }: ContainerSpec): rea
 function namespaceNotes({ networkMode, runtime }: ContainerSpec): readonly NoteParts[] {
   const { pidMode, ipcMode, utsMode, usernsMode, cgroupNamespace } = runtime;
   const notes: NoteParts[] = [];
-  const noteMode = (key: string, mode: string): void =>
+  const addUnsupportedModeNote = (key: string, mode: string): void =>
     void notes.push([key, `'${mode}' is not possible in Kubernetes`, "use 'host', or remove the option"]);
-  if (pidMode !== undefined && pidMode !== "host") noteMode("pid", pidMode);
-  if (ipcMode !== undefined && !["host", "private", "shareable"].includes(ipcMode)) noteMode("ipc", ipcMode);
-  if (usernsMode !== undefined && usernsMode !== "host") noteMode("userns_mode", usernsMode);
+  if (pidMode !== undefined && pidMode !== "host") addUnsupportedModeNote("pid", pidMode);
+  if (ipcMode !== undefined && !["host", "private", "shareable"].includes(ipcMode))
+    addUnsupportedModeNote("ipc", ipcMode);
+  if (usernsMode !== undefined && usernsMode !== "host") addUnsupportedModeNote("userns_mode", usernsMode);
   if (utsMode !== undefined && networkMode !== "host")
     notes.push([
       "uts",

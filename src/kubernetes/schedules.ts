@@ -2,7 +2,7 @@
 
 import type { ConcurrencyPolicy } from "../core/model/job.ts";
 import type { ServiceContext } from "./context.ts";
-import { type Fields, toSeconds } from "./manifest.ts";
+import { type ManifestFields, toSeconds } from "./manifest.ts";
 
 const CONCURRENCY: Readonly<Record<ConcurrencyPolicy, string>> = {
   forbid: "Forbid",
@@ -18,10 +18,10 @@ const CRON_FIELD_COUNT = 5;
 const PLACEHOLDER_SCHEDULE = "0 0 1 1 *";
 
 /** Returns undefined for a job without a schedule. */
-export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
+export function scheduleOf({ spec, addNote }: ServiceContext): ManifestFields | undefined {
   const { job } = spec;
   if (job !== undefined && job.after.length > 0)
-    note(
+    addNote(
       "x-davit.after",
       `${job.after.join(", ")}: Kubernetes cannot run a job after others: it runs at once`,
       "use a workflow engine, or wait in an initContainer",
@@ -30,7 +30,7 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
   const { cron, timezone } = job.schedule;
   const fields = cron.trim().split(/\s+/);
   if (fields.length > CRON_FIELD_COUNT)
-    note(
+    addNote(
       "x-davit.schedule",
       `'${cron}': Kubernetes has no seconds: it runs at the full minute`,
       "remove the seconds field",
@@ -39,13 +39,13 @@ export function scheduleOf({ spec, note }: ServiceContext): Fields | undefined {
   const isSupported = fields.length >= CRON_FIELD_COUNT && !UNSUPPORTED_SYNTAX.test(expression);
   const ianaName = ianaTimeZone(timezone);
   if (ianaName === undefined)
-    note(
+    addNote(
       "x-davit.schedule",
       `Kubernetes has no time zone '${timezone}': the CronJob is suspended`,
       "write a name such as Asia/Kolkata",
     );
   if (!isSupported)
-    note(
+    addNote(
       "x-davit.schedule",
       `'${cron}' is not a schedule that Kubernetes can read: the CronJob is suspended`,
       "write it with numbers, * , - and /",

@@ -13,8 +13,8 @@ export function secretName(secret: string): string {
 }
 
 /** Adds a note that explains how to create the Secret. */
-export function noteSecret({ note }: ServiceContext, secret: string): void {
-  note(
+export function addSecretNote({ addNote }: ServiceContext, secret: string): void {
+  addNote(
     "secrets",
     `the value of ${secret} is not in the manifests`,
     `create it in the cluster: kubectl create secret generic ${secretName(secret)} --from-file=${SECRET_KEY}=FILE`,

@@ -2,7 +2,7 @@
 // container. Pure.
 
 import type { ServiceContext } from "./context.ts";
-import { type Fields, nonEmpty, definedFields, type Value } from "./manifest.ts";
+import { type ManifestFields, nonEmpty, definedFields, type ManifestValue } from "./manifest.ts";
 
 const MAX_ID = 2_147_483_647;
 /** Sysctls that every node allows. Others must be enabled in the kubelet configuration. */
@@ -23,7 +23,7 @@ const SAFE_SYSCTLS = new Set([
 const NAMESPACED_SYSCTL =
   /^(kernel\.(shm|msg)[a-z_]*|kernel\.sem|fs\.mqueue\.[a-z_]+|net\.[A-Za-z0-9_./-]*[A-Za-z0-9_])$/;
 
-export function containerSecurity(context: ServiceContext): Value {
+export function containerSecurity(context: ServiceContext): ManifestValue {
   const { capAdd = [], capDrop = [], privileged } = context.spec.template.container.runtime;
   const { readOnly } = context.spec.template.container;
   const normalize = (name: string): string => name.toUpperCase().replace(/^CAP_/, "");
@@ -38,21 +38,21 @@ export function containerSecurity(context: ServiceContext): Value {
 }
 
 /**
- * Builds the pod's security context. `hasClaims` means that the pod uses PersistentVolumeClaims. A new volume belongs
- * to root, so `fsGroup` is then set to give a non-root user access.
+ * Builds the pod's security context. A new persistent volume belongs to root, so a pod with volume claims gets
+ * `fsGroup`, which gives a non-root user access.
  */
-export function podSecurity(context: ServiceContext, hasClaims: boolean): Value {
+export function podSecurity(context: ServiceContext, hasVolumeClaims: boolean): ManifestValue {
   const { groups = [] } = context.spec.template.container;
   const nonNumericGroups = groups.filter((group) => parseId(group) === undefined);
   if (nonNumericGroups.length > 0)
-    context.note(
+    context.addNote(
       "group_add",
       `${nonNumericGroups.join(", ")}: Kubernetes accepts only numbers`,
       "write the numbers of the groups",
     );
   const { runAsUser, runAsGroup } = readUser(context);
   const group = runAsGroup ?? runAsUser;
-  const needsFsGroup = hasClaims && group !== undefined && group > 0;
+  const needsFsGroup = hasVolumeClaims && group !== undefined && group > 0;
   return definedFields({
     // Docker applies a seccomp profile by default, but Kubernetes does not.
     seccompProfile: usesSeccomp(context) ? { type: "RuntimeDefault" } : undefined,
@@ -67,11 +67,11 @@ function usesSeccomp({ spec }: ServiceContext): boolean {
   return privileged !== true && !securityOpt.some((option) => /^seccomp[=:]unconfined$/.test(option));
 }
 
-function userOf(context: ServiceContext): Fields {
+function userOf(context: ServiceContext): ManifestFields {
   const { user } = context.spec.template.container;
-  const { runAsUser, runAsGroup, hasNames } = readUser(context);
-  if (hasNames)
-    context.note(
+  const { runAsUser, runAsGroup, hasNonNumericIds } = readUser(context);
+  if (hasNonNumericIds)
+    context.addNote(
       "user",
       `'${user}': Kubernetes accepts only numbers`,
       "write numbers, such as 1000:1000, or set USER in the image",
@@ -82,17 +82,17 @@ function userOf(context: ServiceContext): Fields {
 function readUser({ spec }: ServiceContext): {
   readonly runAsUser?: number | undefined;
   readonly runAsGroup?: number | undefined;
-  readonly hasNames: boolean;
+  readonly hasNonNumericIds: boolean;
 } {
   const { user } = spec.template.container;
-  if (user === undefined || user === "") return { hasNames: false };
+  if (user === undefined || user === "") return { hasNonNumericIds: false };
   const [name = "", group] = user.split(":");
   const runAsUser = parseId(name);
   const runAsGroup = group === undefined || runAsUser === undefined ? undefined : parseId(group);
   return {
     runAsUser,
     runAsGroup,
-    hasNames: runAsUser === undefined || (group !== undefined && runAsGroup === undefined),
+    hasNonNumericIds: runAsUser === undefined || (group !== undefined && runAsGroup === undefined),
   };
 }
 
@@ -105,12 +105,12 @@ function parseId(text: string): number | undefined {
  * Converts `security_opt`. `hasAdminRights` means that the container is privileged or has `SYS_ADMIN`. Kubernetes does
  * not allow `no-new-privileges` for such a container.
  */
-function securityOptionsOf({ spec, note }: ServiceContext, hasAdminRights: boolean): Fields {
+function securityOptionsOf({ spec, addNote }: ServiceContext, hasAdminRights: boolean): ManifestFields {
   const { securityOpt = [] } = spec.template.container.runtime;
-  const fields: Record<string, Value> = {};
+  const fields: Record<string, ManifestValue> = {};
   const selinux: Record<string, string> = {};
   const noteOption = (option: string, reason: string, hint: string): void =>
-    note("security_opt", `'${option}': ${reason}`, hint);
+    addNote("security_opt", `'${option}': ${reason}`, hint);
   for (const option of securityOpt) {
     const splitIndex = option.search(/[=:]/);
     const name = splitIndex === -1 ? option : option.slice(0, splitIndex);
@@ -134,26 +134,26 @@ function securityOptionsOf({ spec, note }: ServiceContext, hasAdminRights: boole
   return { ...fields, seLinuxOptions: definedFields(selinux) };
 }
 
-function appArmorOf(profile: string): Value {
+function appArmorOf(profile: string): ManifestValue {
   if (profile === "unconfined") return { type: "Unconfined" };
   return profile === "docker-default" ? { type: "RuntimeDefault" } : { type: "Localhost", localhostProfile: profile };
 }
 
-function sysctlsOf({ spec, note }: ServiceContext): readonly Value[] {
+function sysctlsOf({ spec, addNote }: ServiceContext): readonly ManifestValue[] {
   const { container } = spec.template;
   const sysctls = Object.entries(container.runtime.sysctls ?? {}).sort(([a], [b]) => (a < b ? -1 : 1));
-  return sysctls.flatMap(([name, value]): readonly Value[] => {
+  return sysctls.flatMap(([name, value]): readonly ManifestValue[] => {
     const dotted = name.replaceAll("/", ".");
     const isSafe = SAFE_SYSCTLS.has(dotted);
     const usesHostNamespace =
       (dotted.startsWith("net.") && container.networkMode === "host") ||
       (!dotted.startsWith("net.") && container.runtime.ipcMode === "host");
     if ((!isSafe && !NAMESPACED_SYSCTL.test(dotted)) || usesHostNamespace) {
-      note("sysctls", `${name} belongs to the node and cannot be set for a pod`, "set it on the nodes");
+      addNote("sysctls", `${name} belongs to the node and cannot be set for a pod`, "set it on the nodes");
       return [];
     }
     if (!isSafe)
-      note(
+      addNote(
         "sysctls",
         `${name} is an unsafe sysctl in Kubernetes`,
         "allow it with allowedUnsafeSysctls in the configuration of the kubelets",

@@ -5,7 +5,7 @@
 import { isAnyAddress } from "../core/model/published-port.ts";
 import type { PortSpec } from "../core/model/service-spec.ts";
 import type { ServiceContext, StackContext } from "./context.ts";
-import type { ExportedPort, Fields, IngressRoute, Manifest, Value } from "./manifest.ts";
+import type { ExportedPort, ManifestFields, IngressRoute, Manifest, ManifestValue } from "./manifest.ts";
 import { isDnsLabel } from "./names.ts";
 
 /** The NodePort range of Kubernetes. The Compose loader uses the same range for "any free port". */
@@ -14,7 +14,7 @@ const LOOPBACK = /^(127\.|::1$|localhost$)/;
 
 type PublishedPort = ExportedPort & { readonly target: number; readonly nodePort?: number | undefined };
 
-export type Exposure = {
+export type ServicePorts = {
   /** The known container ports, sorted by number, TCP before UDP. */
   readonly containerPorts: readonly ExportedPort[];
   readonly publishedPorts: readonly PublishedPort[];
@@ -24,13 +24,13 @@ export type Exposure = {
  * Collects the container ports and published ports of a service. `routes` holds the Ingress routes to this service. If
  * a route leads to a port, that port is left out of the published ports.
  */
-export function exposureOf(context: ServiceContext, routes: readonly IngressRoute[]): Exposure {
-  const { spec, options, note } = context;
+export function servicePortsOf(context: ServiceContext, routes: readonly IngressRoute[]): ServicePorts {
+  const { spec, options, addNote } = context;
   const { ports, health } = spec.template;
   const probePorts = "port" in health.probe ? [health.probe.port] : [];
   const knownPorts: readonly ExportedPort[] = [
     ...ports.map(({ target, protocol }) => ({ port: target, protocol })),
-    ...(options.exposed[spec.name] ?? []),
+    ...(options.exposedPorts[spec.name] ?? []),
     ...[...probePorts, ...(spec.exposed ?? []), ...routes.flatMap(({ port }) => port ?? [])].map((port) => ({
       port,
       protocol: "tcp" as const,
@@ -41,15 +41,15 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
   );
   for (const { target, names = [] } of ports)
     if (names.length > 0)
-      note(
+      addNote(
         "ports",
         `${target} has the names ${names.map((name) => `_${name}`).join(" and ")} in SRV records. In Kubernetes it has only its number`,
         "add the name to the port of the Service",
       );
-  const routedPorts = new Set(routes.map(({ port }) => port ?? onlyPort(containerPorts)));
+  const routedPorts = new Set(routes.map(({ port }) => port ?? onlyTcpPort(containerPorts)));
   const publishedPorts = ports
     .filter(({ mode, target, protocol }) => mode === "ingress" && !(protocol === "tcp" && routedPorts.has(target)))
-    .flatMap((port) => publishedOf(context, port) ?? []);
+    .flatMap((port) => toPublishedPort(context, port) ?? []);
   return { containerPorts, publishedPorts: distinctPorts(context, publishedPorts) };
 }
 
@@ -58,7 +58,7 @@ export function exposureOf(context: ServiceContext, routes: readonly IngressRout
  * protocol. For other Services, the published port and protocol are compared.
  */
 function distinctPorts(
-  { options, note }: ServiceContext,
+  { options, addNote }: ServiceContext,
   publishedPorts: readonly PublishedPort[],
 ): readonly PublishedPort[] {
   const keyOf = (port: PublishedPort): string =>
@@ -67,14 +67,14 @@ function distinctPorts(
   for (const port of publishedPorts) {
     const key = keyOf(port);
     if (byKey.has(key))
-      note("ports", `${key} is published twice: the export publishes it only once`, "publish it once");
+      addNote("ports", `${key} is published twice: the export publishes it only once`, "publish it once");
     else byKey.set(key, port);
   }
   return [...byKey.values()];
 }
 
 /** Returns the only TCP port, or undefined if there are several or none. */
-export function onlyPort(containerPorts: readonly ExportedPort[]): number | undefined {
+export function onlyTcpPort(containerPorts: readonly ExportedPort[]): number | undefined {
   const tcpPorts = containerPorts.filter(({ protocol }) => protocol === "tcp");
   return tcpPorts.length === 1 ? tcpPorts[0]?.port : undefined;
 }
@@ -83,11 +83,11 @@ function portKey({ port, protocol }: ExportedPort): string {
   return `${protocol}-${port}`;
 }
 
-function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): PublishedPort | undefined {
+function toPublishedPort({ addNote, options, spec }: ServiceContext, port: PortSpec): PublishedPort | undefined {
   const { target, published, protocol, hostIp = "" } = port;
   if (spec.template.container.networkMode !== undefined) return undefined;
   if (!isAnyAddress(hostIp)) {
-    note(
+    addNote(
       "ports",
       LOOPBACK.test(hostIp)
         ? `${target} is published on ${hostIp} only, so the export does not publish it`
@@ -98,14 +98,14 @@ function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): P
   }
   const isAnyFreePort = published.from === NODE_PORTS.from && published.to === NODE_PORTS.to;
   if (published.from !== published.to && !isAnyFreePort)
-    note(
+    addNote(
       "ports",
       `${target} is published on one of ${published.from}–${published.to}: the export uses the first one`,
       "use a single port",
     );
   const isInNodePortRange = published.from >= NODE_PORTS.from && published.from <= NODE_PORTS.to;
   if (options.publish === "node-port" && !isInNodePortRange)
-    note(
+    addNote(
       "ports",
       `${published.from} is not a node port (30000–32767): Kubernetes chooses one for ${target}`,
       "publish a port of that range, or use --publish load-balancer",
@@ -122,28 +122,28 @@ function publishedOf({ note, options, spec }: ServiceContext, port: PortSpec): P
 export function servicesOf(
   stack: StackContext,
   context: ServiceContext,
-  exposure: Exposure,
+  servicePorts: ServicePorts,
   isStateful: boolean,
 ): readonly Manifest[] {
   const { spec, options, name, composeName } = context;
   if (spec.template.container.networkMode === "none") return [];
-  const { containerPorts, publishedPorts } = exposure;
+  const { containerPorts, publishedPorts } = servicePorts;
   const isJob = spec.mode.kind.endsWith("-job");
   if (composeName !== name)
-    context.note(
+    context.addNote(
       "name",
       `it is called ${name}, because '${composeName}' is not a valid name of a Service`,
       `use the name ${name} in other services`,
     );
   const isNodePort = options.publish === "node-port";
-  const isInCluster = options.publish === "cluster-ip";
-  const externalPorts = isInCluster ? [] : publishedPorts;
+  const isClusterIp = options.publish === "cluster-ip";
+  const externalPorts = isClusterIp ? [] : publishedPorts;
   const fitsOneService =
     externalPorts.length > 0 &&
     !isStateful &&
     externalPorts.length === containerPorts.length &&
     externalPorts.every(({ port, target }) => isNodePort || port === target);
-  const internalSpec = internalSpecOf(context, containerPorts, isStateful, isInCluster ? publishedPorts : []);
+  const internalSpec = internalSpecOf(context, containerPorts, isStateful, isClusterIp ? publishedPorts : []);
   const externalSpec = {
     type: isNodePort ? "NodePort" : "LoadBalancer",
     selector: context.selector,
@@ -168,7 +168,7 @@ function internalSpecOf(
   containerPorts: readonly ExportedPort[],
   isStateful: boolean,
   extraPorts: readonly PublishedPort[],
-): Fields {
+): ManifestFields {
   const basePorts = containerPorts.map(({ port, protocol }) => ({ port, target: port, protocol }));
   const usedPortKeys = new Set(basePorts.map(portKey));
   const ports = [...basePorts, ...extraPorts.filter((port) => !usedPortKeys.has(portKey(port)))];
@@ -179,16 +179,16 @@ function internalSpecOf(
   };
 }
 
-function servicePort(port: PublishedPort): Fields {
+function servicePort(port: PublishedPort): ManifestFields {
   return { name: portKey(port), port: port.port, targetPort: port.target, protocol: port.protocol.toUpperCase() };
 }
 
-function nodePortEntry({ nodePorts }: StackContext, { note }: ServiceContext, port: PublishedPort): Value {
+function nodePortEntry({ nodePorts }: StackContext, { addNote }: ServiceContext, port: PublishedPort): ManifestValue {
   const { nodePort, target } = port;
   const basePort = servicePort({ ...port, port: target });
   if (nodePort === undefined) return basePort;
   if (nodePorts.has(nodePort)) {
-    note(
+    addNote(
       "ports",
       `${nodePort} belongs to another Service: Kubernetes chooses a port for ${target}`,
       "publish another port",
@@ -199,7 +199,7 @@ function nodePortEntry({ nodePorts }: StackContext, { note }: ServiceContext, po
   return { ...basePort, nodePort };
 }
 
-function serviceManifest({ labels }: ServiceContext, name: string, spec: Fields): Manifest {
+function serviceManifest({ labels }: ServiceContext, name: string, spec: ManifestFields): Manifest {
   return { apiVersion: "v1", kind: "Service", metadata: { name, labels }, spec };
 }
 
@@ -209,7 +209,7 @@ function aliasesOf(stack: StackContext, context: ServiceContext): readonly strin
   return [...aliases].sort().flatMap((alias) => {
     if (alias === context.name || alias === context.composeName) return [];
     if (isDnsLabel(alias) && !stack.serviceNames.has(alias)) return [stack.serviceNames.allocate(alias)];
-    context.note(
+    context.addNote(
       "networks.aliases",
       isDnsLabel(alias) ? `'${alias}' is the name of another Service` : `'${alias}' is not a valid name of a Service`,
       "use another alias: letters, digits and '-', starting with a letter",

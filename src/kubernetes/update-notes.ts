@@ -14,24 +14,24 @@ const DEFAULT_RESTART_DELAY_MS = 1_000;
 const UNDO_HINT = "check the update with kubectl rollout status, and roll it back with kubectl rollout undo";
 
 /**
- * Adds the notes for one service. `isPinned` is true if its pod writes to a node-local volume that two pods must not
- * use at once.
+ * Adds the notes for one service. An exclusive volume is a node-local volume that the pod writes to, and that two pods
+ * must not use at once.
  */
-export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
-  const { spec, note } = context;
+export function addUpdateNotes(context: ServiceContext, hasExclusiveVolume: boolean): void {
+  const { spec, addNote } = context;
   const isJob = spec.mode.kind.endsWith("-job");
-  noteFailures(context, "deploy.update_config", spec.update);
-  noteStrategy(context);
-  noteRollback(context);
-  noteRestart(context, isJob);
+  addFailurePolicyNotes(context, "deploy.update_config", spec.update);
+  addStrategyNotes(context);
+  addRollbackNotes(context);
+  addRestartNotes(context, isJob);
   if (spec.template.onLeaseLost === "stop")
-    note(
+    addNote(
       "x-davit.on_lease_lost",
       `pods on a disconnected node keep running, even after ${formatSeconds(spec.template.leaseMs)}, and get no ${FENCING_TOKEN_VARIABLE}`,
       "use a StatefulSet, and power a lost node off before you delete its pods",
     );
   if (spec.replaceAfterMs !== undefined)
-    note(
+    addNote(
       "x-davit.replace_after",
       `pods of a lost node are replaced after five minutes, not after ${formatSeconds(spec.replaceAfterMs)}`,
       "set tolerationSeconds for node.kubernetes.io/unreachable",
@@ -43,32 +43,32 @@ export function noteUpdate(context: ServiceContext, isPinned: boolean): void {
       spec.update.order === "start-first" ||
       spec.update.delayMs > 0
     )
-      note("deploy.update_config", "a Job cannot be updated, only deleted and created again", "remove it");
+      addNote("deploy.update_config", "a Job cannot be updated, only deleted and created again", "remove it");
     return;
   }
   const usesHostPorts =
     spec.template.ports.some(({ mode }) => mode === "host") || spec.template.container.networkMode === "host";
-  if (spec.update.order === "start-first" && (isPinned || usesHostPorts))
-    note(
+  if (spec.update.order === "start-first" && (hasExclusiveVolume || usesHostPorts))
+    addNote(
       "deploy.update_config.order",
-      `the old pod stops first, because ${isPinned ? "its data" : "a port of its node"} cannot be used twice`,
+      `the old pod stops first, because ${hasExclusiveVolume ? "its data" : "a port of its node"} cannot be used twice`,
       "set order: stop-first",
     );
 }
 
-function noteFailures({ note }: ServiceContext, key: string, policy: UpdatePolicy): void {
+function addFailurePolicyNotes({ addNote }: ServiceContext, key: string, policy: UpdatePolicy): void {
   const { failureAction, maxFailureRatio, monitorMs } = policy;
   if (failureAction === "rollback")
-    note(`${key}.failure_action`, "there is no automatic rollback: a failed update stops", UNDO_HINT);
-  if (failureAction === "continue") note(`${key}.failure_action`, "a failed update stops", UNDO_HINT);
+    addNote(`${key}.failure_action`, "there is no automatic rollback: a failed update stops", UNDO_HINT);
+  if (failureAction === "continue") addNote(`${key}.failure_action`, "a failed update stops", UNDO_HINT);
   if (maxFailureRatio > 0)
-    note(
+    addNote(
       `${key}.max_failure_ratio`,
       `${maxFailureRatio}: an update stops at the first pod that does not become ready`,
       UNDO_HINT,
     );
   if (monitorMs !== DEFAULT_MONITOR_MS)
-    note(
+    addNote(
       `${key}.monitor`,
       `${monitorMs} ms: Kubernetes does not monitor an update after its end`,
       "use a health check, or your monitoring",
@@ -76,11 +76,11 @@ function noteFailures({ note }: ServiceContext, key: string, policy: UpdatePolic
 }
 
 /** Kubernetes only does rolling updates: it has no canaries and does not keep old pods. */
-function noteStrategy({ spec, note }: ServiceContext): void {
+function addStrategyNotes({ spec, addNote }: ServiceContext): void {
   const { strategy, progressDeadlineMs } = spec.update;
   const key = "x-davit.update";
   if (progressDeadlineMs !== undefined)
-    note(
+    addNote(
       `${key}.progress_deadline`,
       `${progressDeadlineMs} ms: an update that misses the deadline continues; a Deployment only reports this in its status`,
       UNDO_HINT,
@@ -91,7 +91,7 @@ function noteStrategy({ spec, note }: ServiceContext): void {
     kind === "canary"
       ? "there are no canaries"
       : "there are no blue-green updates: new pods replace old ones one after the other";
-  note(
+  addNote(
     `${key}.strategy`,
     `${kind} ${formatValue(rest)}: ${reason}`,
     "create a second workload with other labels, then change the selector of the Service",
@@ -99,28 +99,31 @@ function noteStrategy({ spec, note }: ServiceContext): void {
 }
 
 /** `kubectl rollout undo` uses the update strategy, so separate rollback settings are lost. */
-function noteRollback(context: ServiceContext): void {
+function addRollbackNotes(context: ServiceContext): void {
   const { update, rollback } = context.spec;
   const key = "deploy.rollback_config";
   const differingSettings = (["parallelism", "parallelismPercent", "delayMs", "order"] as const).filter(
     (name) => update[name] !== rollback[name],
   );
   if (differingSettings.length > 0 && !isDefaultPolicy(rollback))
-    context.note(
+    context.addNote(
       key,
       `${formatValue(Object.fromEntries(differingSettings.map((name) => [displayName(name), rollback[name]])))}: a rollback works like an update`,
       "remove rollback_config",
     );
   const { progressDeadlineMs, strategy } = rollback;
   if (progressDeadlineMs !== undefined)
-    context.note(
+    context.addNote(
       "x-davit.rollback.progress_deadline",
       `${progressDeadlineMs} ms: a rollback has no deadline of its own`,
       UNDO_HINT,
     );
   if (strategy !== undefined)
-    context.note("x-davit.rollback.strategy", `${formatValue(strategy)}: a rollback has no strategy`, "remove it");
-  noteFailures(context, key, { ...rollback, failureAction: rollback.failureAction === "pause" ? "pause" : "continue" });
+    context.addNote("x-davit.rollback.strategy", `${formatValue(strategy)}: a rollback has no strategy`, "remove it");
+  addFailurePolicyNotes(context, key, {
+    ...rollback,
+    failureAction: rollback.failureAction === "pause" ? "pause" : "continue",
+  });
 }
 
 function isDefaultPolicy({ parallelism, parallelismPercent, delayMs, order }: UpdatePolicy): boolean {
@@ -132,21 +135,21 @@ function displayName(name: string): string {
   return name === "delayMs" ? "delay in ms" : name;
 }
 
-function noteRestart({ spec, note }: ServiceContext, isJob: boolean): void {
+function addRestartNotes({ spec, addNote }: ServiceContext, isJob: boolean): void {
   const { condition, delayMs, maxAttempts, windowMs } = spec.template.restart;
   const key = "deploy.restart_policy";
   if (!isJob && condition !== "any")
-    note(
+    addNote(
       key,
       `condition ${condition}: the pods of a ${workloadKindOf(spec)} are always restarted`,
       "make the service a job if it is meant to exit",
     );
   if (!isJob && maxAttempts > 0)
-    note(`${key}.max_attempts`, `${maxAttempts}: pods are restarted without a limit`, "watch for CrashLoopBackOff");
+    addNote(`${key}.max_attempts`, `${maxAttempts}: pods are restarted without a limit`, "watch for CrashLoopBackOff");
   if (delayMs !== DEFAULT_RESTART_DELAY_MS)
-    note(`${key}.delay`, `${delayMs} ms: the kubelets wait 10 s at first and up to 5 min`, "remove it");
+    addNote(`${key}.delay`, `${delayMs} ms: the kubelets wait 10 s at first and up to 5 min`, "remove it");
   if (windowMs > 0)
-    note(`${key}.window`, `${windowMs} ms: the kubelets reset the restart count after ten minutes`, "remove it");
+    addNote(`${key}.window`, `${windowMs} ms: the kubelets reset the restart count after ten minutes`, "remove it");
 }
 
 function workloadKindOf({ mode }: ServiceSpec): string {

@@ -2,27 +2,26 @@
 // the node, or memory. Pods that share a pinned volume (one on a node's local disk) are placed on one node, as davit
 // does with their tasks. Pure.
 
-import { isPinnedVolume, type ServiceSpec, type StackSpec, type VolumeSpec } from "../core/model/service-spec.ts";
+import { isNodeLocalVolume, type ServiceSpec, type StackSpec, type VolumeSpec } from "../core/model/service-spec.ts";
 import { type AddNote, formatValue } from "./manifest.ts";
 import { NameAllocator, shortName } from "./names.ts";
 
 export type VolumePlan =
   /**
-   * A PersistentVolumeClaim. `isTemplate`: a StatefulSet creates one claim per pod. `isShared`: the claim is mounted on
-   * several nodes. `isCreated`: the export creates the claim, so it does not have to exist already. `isPinned`: the
+   * A PersistentVolumeClaim. With `isClaimTemplate`, a StatefulSet creates one claim per pod. `isPinned`: the
    * volume is on a node's local disk. `colocatedServices`: the services that must run on one node to share the claim.
    */
   | {
       readonly kind: "claim";
       readonly name: string;
-      readonly isTemplate: boolean;
-      readonly isShared: boolean;
-      readonly isCreated: boolean;
+      readonly isClaimTemplate: boolean;
+      readonly isReadWriteMany: boolean;
+      readonly shouldCreate: boolean;
       readonly isPinned: boolean;
       readonly colocatedServices: readonly string[];
     }
   | { readonly kind: "nfs"; readonly name: string; readonly share: NfsShare }
-  | { readonly kind: "directory"; readonly path: string; readonly isCreated: boolean }
+  | { readonly kind: "directory"; readonly path: string; readonly shouldCreate: boolean }
   | { readonly kind: "memory"; readonly size: string | undefined };
 
 export type NfsShare = {
@@ -33,7 +32,7 @@ export type NfsShare = {
 };
 
 /**
- * Returns a plan for each mounted volume, by full volume name. The `users` of a volume are the services that mount it.
+ * Returns a plan for each mounted volume, by full volume name.
  * `noteAdderFor` returns a function that adds a note (a warning in the export). A note names a field, the problem with
  * it, and what to do.
  */
@@ -41,29 +40,31 @@ export function planVolumes(
   stack: StackSpec,
   noteAdderFor: (subject: string) => AddNote,
 ): ReadonlyMap<string, VolumePlan> {
-  const usersByVolume = new Map<string, ServiceSpec[]>();
+  const servicesByVolume = new Map<string, ServiceSpec[]>();
   for (const service of stack.services)
     for (const mount of service.template.container.mounts)
       if (mount.kind === "volume") {
-        const users = usersByVolume.get(mount.volume) ?? [];
-        if (!users.includes(service)) usersByVolume.set(mount.volume, [...users, service]);
+        const services = servicesByVolume.get(mount.volume) ?? [];
+        if (!services.includes(service)) servicesByVolume.set(mount.volume, [...services, service]);
       }
   for (const volume of stack.volumes)
-    if (!usersByVolume.has(volume.name))
+    if (!servicesByVolume.has(volume.name))
       noteAdderFor(`volumes.${shortName(volume.name, stack.name)}`)(
         "use",
         "no service mounts it, so no claim is made",
         "remove it from the file",
       );
-  const names = new NameAllocator().allocateAll([...usersByVolume.keys()].map((name) => shortName(name, stack.name)));
+  const names = new NameAllocator().allocateAll(
+    [...servicesByVolume.keys()].map((name) => shortName(name, stack.name)),
+  );
   const declaredVolumes = new Map(stack.volumes.map((volume) => [volume.name, volume]));
   return new Map(
-    [...usersByVolume].map(([fullName, users]) => {
+    [...servicesByVolume].map(([fullName, services]) => {
       const composeName = shortName(fullName, stack.name);
       const volume = declaredVolumes.get(fullName) ?? { ...UNDECLARED_VOLUME_DEFAULTS, name: fullName };
       return [
         fullName,
-        planOf(volume, names.get(composeName) ?? composeName, users, noteAdderFor(`volumes.${composeName}`)),
+        planOf(volume, names.get(composeName) ?? composeName, services, noteAdderFor(`volumes.${composeName}`)),
       ];
     }),
   );
@@ -75,7 +76,7 @@ function shortId(id: string): string {
   return id.slice(0, 12);
 }
 
-function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: AddNote): VolumePlan {
+function planOf(volume: VolumeSpec, name: string, services: readonly ServiceSpec[], note: AddNote): VolumePlan {
   if (volume.copy !== undefined)
     note(
       "x-davit.copies",
@@ -102,15 +103,15 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
       `a claim named ${name} must exist already`,
       "create the claim, or remove 'external' from the volume",
     );
-    const isPinned = isPinnedVolume(volume);
+    const isPinned = isNodeLocalVolume(volume);
     return {
       kind: "claim",
       name,
-      isTemplate: false,
-      isShared: false,
-      isCreated: false,
+      isClaimTemplate: false,
+      isReadWriteMany: false,
+      shouldCreate: false,
       isPinned,
-      colocatedServices: colocatedServicesOf(volume, users),
+      colocatedServices: colocatedServicesOf(volume, services),
     };
   }
   const driverPlan = volume.driver === "local" ? localPlan(volume, name, note) : undefined;
@@ -121,15 +122,15 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
       `the driver ${volume.driver} is only for Docker: Kubernetes uses a storage class`,
       "choose one with --storage-class",
     );
-  if (users.every((user) => user.mode.kind === "global" || user.mode.kind === "global-job")) {
+  if (services.every((service) => service.mode.kind === "global" || service.mode.kind === "global-job")) {
     note(
       "nodes",
       "a global service mounts it, so each node needs its own: it becomes a directory on the node",
       "use your cluster's driver for local volumes, if it has one",
     );
-    return { kind: "directory", path: `/var/lib/davit/volumes/${volume.name}`, isCreated: true };
+    return { kind: "directory", path: `/var/lib/davit/volumes/${volume.name}`, shouldCreate: true };
   }
-  return claimPlan(volume, name, users, note);
+  return claimPlan(volume, name, services, note);
 }
 
 /**
@@ -137,49 +138,49 @@ function planOf(volume: VolumeSpec, name: string, users: readonly ServiceSpec[],
  * StatefulSet's claim template. If several pods share a volume, they must either run on one node or use a ReadWriteMany
  * claim.
  */
-function claimPlan(volume: VolumeSpec, name: string, users: readonly ServiceSpec[], note: AddNote): VolumePlan {
+function claimPlan(volume: VolumeSpec, name: string, services: readonly ServiceSpec[], note: AddNote): VolumePlan {
   if (volume.perReplica === true) {
-    if (users.length > 1)
+    if (services.length > 1)
       note(
         "x-davit.per_replica",
-        `${users.map((user) => shortName(user.name, volume.stack ?? "")).join(" and ")} share the data of each replica in davit: here each has its own`,
+        `${services.map((service) => shortName(service.name, volume.stack ?? "")).join(" and ")} share the data of each replica in davit: here each has its own`,
         "run them as containers of one pod",
       );
     return {
       kind: "claim",
       name,
-      isTemplate: true,
-      isShared: false,
-      isCreated: true,
+      isClaimTemplate: true,
+      isReadWriteMany: false,
+      shouldCreate: true,
       isPinned: true,
       colocatedServices: [],
     };
   }
-  const podCount = totalPodCount(users);
-  const isPinned = isPinnedVolume(volume);
-  const isTemplate = isPinned && podCount === 1 && users[0]?.mode.kind === "replicated";
-  const colocatedServices = colocatedServicesOf(volume, users);
-  const isShared = podCount > 1 && colocatedServices.length === 0;
-  if (isShared)
+  const podCount = totalPodCount(services);
+  const isPinned = isNodeLocalVolume(volume);
+  const isClaimTemplate = isPinned && podCount === 1 && services[0]?.mode.kind === "replicated";
+  const colocatedServices = colocatedServicesOf(volume, services);
+  const isReadWriteMany = podCount > 1 && colocatedServices.length === 0;
+  if (isReadWriteMany)
     note(
       "access",
       `${podCount === Infinity ? "pods on every node" : `${podCount} pods on any node`} mount it: the claim needs ReadWriteMany`,
       "choose a --storage-class that offers it, or use a separate volume for each service",
     );
-  return { kind: "claim", name, isTemplate, isShared, isCreated: true, isPinned, colocatedServices };
+  return { kind: "claim", name, isClaimTemplate, isReadWriteMany, shouldCreate: true, isPinned, colocatedServices };
 }
 
 /**
  * Returns the services that must run on one node to share a pinned volume. Returns none if one of them is global,
  * because it runs on every node.
  */
-function colocatedServicesOf(volume: VolumeSpec, users: readonly ServiceSpec[]): readonly string[] {
-  const podCount = totalPodCount(users);
-  return isPinnedVolume(volume) && podCount > 1 && podCount < Infinity ? users.map(({ name }) => name) : [];
+function colocatedServicesOf(volume: VolumeSpec, services: readonly ServiceSpec[]): readonly string[] {
+  const podCount = totalPodCount(services);
+  return isNodeLocalVolume(volume) && podCount > 1 && podCount < Infinity ? services.map(({ name }) => name) : [];
 }
 
-function totalPodCount(users: readonly ServiceSpec[]): number {
-  return users.reduce((sum, { mode }) => sum + podCountOf(mode), 0);
+function totalPodCount(services: readonly ServiceSpec[]): number {
+  return services.reduce((sum, { mode }) => sum + podCountOf(mode), 0);
 }
 
 function podCountOf(mode: ServiceSpec["mode"]): number {
@@ -205,7 +206,7 @@ function localPlan({ driverOpts }: VolumeSpec, name: string, note: AddNote): Vol
       "set it in the storage class",
     );
   if (type.startsWith("nfs")) return nfsPlan(name, device, options, type, note);
-  if (options.includes("bind") && isSafePath(device)) return { kind: "directory", path: device, isCreated: false };
+  if (options.includes("bind") && isSafePath(device)) return { kind: "directory", path: device, shouldCreate: false };
   if (type === "tmpfs") {
     const size = options.find((option) => option.startsWith("size="))?.slice("size=".length);
     note(
@@ -213,7 +214,7 @@ function localPlan({ driverOpts }: VolumeSpec, name: string, note: AddNote): Vol
       "each pod gets its own tmpfs volume, but in davit the tasks on a node share one",
       "use 'tmpfs' in the service",
     );
-    return { kind: "memory", size: size === undefined ? undefined : memorySize(size) };
+    return { kind: "memory", size: size === undefined ? undefined : sizeToQuantity(size) };
   }
   if (type !== "" || device !== "" || o !== "")
     note(
@@ -253,7 +254,7 @@ export function isSafePath(path: string): boolean {
 }
 
 /** Converts a size from a mount option, such as "64m", to a Kubernetes quantity. */
-export function memorySize(text: string): string | undefined {
+export function sizeToQuantity(text: string): string | undefined {
   const match = /^(\d+)([kmgt]?)(?:i?b)?$/i.exec(text);
   const unit = (match?.[2] ?? "").toUpperCase();
   return match === null ? undefined : `${match[1]}${unit === "" ? "" : `${unit}i`}`;

@@ -1,15 +1,15 @@
-// Converts a service to a Kubernetes workload: a Deployment, a StatefulSet (for pinned volumes, which are on a node's
+// Converts a service to a Kubernetes workload: a Deployment, a StatefulSet (for volumes on a node's
 // local disk), a DaemonSet, a Job or a CronJob. The update policy becomes the update strategy, and differences in
 // behaviour get a note for the user. Pure.
 
 import type { ServiceSpec } from "../core/model/service-spec.ts";
 import { claimTemplate } from "./claims.ts";
 import { annotationsOf, type ServiceContext, type StackContext } from "./context.ts";
-import { type Fields, type Manifest, toSeconds, nonEmpty } from "./manifest.ts";
+import { type ManifestFields, type Manifest, toSeconds, nonEmpty } from "./manifest.ts";
 import type { PodMounts } from "./mounts.ts";
 import { type PodInput, podTemplateOf } from "./pod.ts";
 import { scheduleOf } from "./schedules.ts";
-import { noteUpdate } from "./update-notes.ts";
+import { addUpdateNotes } from "./update-notes.ts";
 
 export type WorkloadInput = Omit<PodInput, "restartPolicy" | "isStateful">;
 
@@ -19,11 +19,15 @@ const DEFAULT_DEADLINE_S = 600;
 export function workloadOf(stack: StackContext, context: ServiceContext, input: WorkloadInput): Manifest {
   const { mode } = context.spec;
   const { mounts } = input;
-  noteUpdate(context, mounts.isPinned);
+  addUpdateNotes(context, mounts.hasExclusiveVolume);
   switch (mode.kind) {
     case "replicated": {
-      const template = podTemplateOf(context, { ...input, restartPolicy: "Always", isStateful: mounts.isPinned });
-      return mounts.isPinned
+      const template = podTemplateOf(context, {
+        ...input,
+        restartPolicy: "Always",
+        isStateful: mounts.hasExclusiveVolume,
+      });
+      return mounts.hasExclusiveVolume
         ? statefulSet(stack, context, mounts, mode.replicas, template)
         : deployment(context, mode.replicas, template);
     }
@@ -32,7 +36,7 @@ export function workloadOf(stack: StackContext, context: ServiceContext, input: 
     case "replicated-job":
       return job(context, input, mode.completions, mode.concurrency);
     case "global-job":
-      context.note(
+      context.addNote(
         "deploy.mode",
         "Kubernetes has no job that runs once on every node: this one runs once",
         "use a DaemonSet whose initContainer does the work",
@@ -41,27 +45,27 @@ export function workloadOf(stack: StackContext, context: ServiceContext, input: 
   }
 }
 
-function manifest(context: ServiceContext, apiVersion: string, kind: string, spec: Fields): Manifest {
-  const annotations = annotationsOf(context.spec.labels, "deploy.labels", context.note);
+function manifest(context: ServiceContext, apiVersion: string, kind: string, spec: ManifestFields): Manifest {
+  const annotations = annotationsOf(context.spec.labels, "deploy.labels", context.addNote);
   const { name, labels } = context;
   return { apiVersion, kind, metadata: { name, labels, ...(annotations === undefined ? {} : { annotations }) }, spec };
 }
 
-function deployment(context: ServiceContext, replicas: number, template: Fields): Manifest {
-  const minReadySeconds = minReadyOf(context.spec);
+function deployment(context: ServiceContext, replicas: number, template: ManifestFields): Manifest {
+  const minReadySeconds = minReadySecondsOf(context.spec);
   return manifest(context, "apps/v1", "Deployment", {
     replicas,
     selector: { matchLabels: context.selector },
     strategy: strategyOf(context.spec, replicas),
     minReadySeconds,
     // Kubernetes requires this to be greater than minReadySeconds.
-    progressDeadlineSeconds: deadlineOf(context.spec, minReadySeconds ?? 0),
+    progressDeadlineSeconds: progressDeadlineSecondsOf(context.spec, minReadySeconds ?? 0),
     template,
   });
 }
 
 /** Returns `progressDeadlineSeconds`, or undefined if the default of Kubernetes applies. */
-function deadlineOf({ update }: ServiceSpec, minReadySeconds: number): number | undefined {
+function progressDeadlineSecondsOf({ update }: ServiceSpec, minReadySeconds: number): number | undefined {
   const deadlineSeconds =
     update.progressDeadlineMs === undefined ? DEFAULT_DEADLINE_S : toSeconds(update.progressDeadlineMs);
   if (deadlineSeconds <= minReadySeconds) return minReadySeconds + deadlineSeconds;
@@ -78,7 +82,7 @@ function batchSizeOf({ parallelism, parallelismPercent }: ServiceSpec["update"])
  * Returns the update strategy of a Deployment. It is Recreate if all old pods must stop before any new pod starts.
  * Recreate waits until the old pods have terminated, but a rolling update with maxUnavailable does not.
  */
-function strategyOf({ update, template }: ServiceSpec, replicas: number): Fields {
+function strategyOf({ update, template }: ServiceSpec, replicas: number): ManifestFields {
   const batchSize = batchSizeOf(update);
   const updatesAllAtOnce = typeof batchSize === "string" ? batchSize === "100%" : batchSize >= Math.max(1, replicas);
   if (update.order === "start-first" && !usesHostPorts(template))
@@ -93,12 +97,12 @@ export function usesHostPorts({ ports, container }: ServiceSpec["template"]): bo
 
 /**
  * Returns minReadySeconds, which stands in for the delay between update batches. Without a health check, it is at least
- * `settleMs`, the time that a task must run before it counts as ready.
+ * the time that a task must run before it counts as ready.
  */
-function minReadyOf({ template, update }: ServiceSpec): number | undefined {
+function minReadySecondsOf({ template, update }: ServiceSpec): number | undefined {
   // The probe kind "image" means that the service sets no health check of its own.
-  const hasCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";
-  const waitSeconds = Math.max(toSeconds(update.delayMs), hasCheck ? 0 : toSeconds(template.settleMs));
+  const hasHealthCheck = template.health.probe.kind !== "image" && template.health.probe.kind !== "none";
+  const waitSeconds = Math.max(toSeconds(update.delayMs), hasHealthCheck ? 0 : toSeconds(template.settleMs));
   return waitSeconds === 0 ? undefined : waitSeconds;
 }
 
@@ -107,11 +111,11 @@ function statefulSet(
   context: ServiceContext,
   mounts: PodMounts,
   replicas: number,
-  template: Fields,
+  template: ManifestFields,
 ): Manifest {
   const batchSize = batchSizeOf(context.spec.update);
   if (replicas > 1 && batchSize !== 1)
-    context.note(
+    context.addNote(
       "deploy.update_config.parallelism",
       `${batchSize}: a StatefulSet updates its pods one after the other`,
       "allow more time for an update",
@@ -122,13 +126,13 @@ function statefulSet(
     selector: { matchLabels: context.selector },
     // davit starts all replicas at once.
     podManagementPolicy: replicas > 1 ? "Parallel" : undefined,
-    minReadySeconds: minReadyOf(context.spec),
+    minReadySeconds: minReadySecondsOf(context.spec),
     template,
-    volumeClaimTemplates: nonEmpty(mounts.templates.map(({ volume, name }) => claimTemplate(stack, volume, name))),
+    volumeClaimTemplates: nonEmpty(mounts.claimTemplates.map(({ volume, name }) => claimTemplate(stack, volume, name))),
   });
 }
 
-function daemonSet(context: ServiceContext, template: Fields): Manifest {
+function daemonSet(context: ServiceContext, template: ManifestFields): Manifest {
   const { update } = context.spec;
   const batchSize = batchSizeOf(update);
   const isSurge = update.order === "start-first" && !usesHostPorts(context.spec.template);
@@ -138,7 +142,7 @@ function daemonSet(context: ServiceContext, template: Fields): Manifest {
       type: "RollingUpdate",
       rollingUpdate: isSurge ? { maxSurge: batchSize, maxUnavailable: 0 } : { maxSurge: 0, maxUnavailable: batchSize },
     },
-    minReadySeconds: minReadyOf(context.spec),
+    minReadySeconds: minReadySecondsOf(context.spec),
     template,
   });
 }
@@ -147,7 +151,7 @@ function job(context: ServiceContext, input: WorkloadInput, completions: number,
   const { condition, maxAttempts } = context.spec.template.restart;
   const restartPolicy = condition === "none" ? "Never" : "OnFailure";
   if (condition === "any")
-    context.note("deploy.restart_policy", "a successful Job is not started again", "use condition: on-failure");
+    context.addNote("deploy.restart_policy", "a successful Job is not started again", "use condition: on-failure");
   const { job: jobSpec } = context.spec;
   const jobFields = {
     completions,

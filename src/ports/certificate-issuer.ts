@@ -6,7 +6,7 @@ import { DavitError } from "../core/model/errors.ts";
 
 /** Proves control of a host name: an HTTP-01 response or a DNS-01 record. */
 export type ChallengeResponse =
-  | { readonly kind: "http"; readonly token: string; readonly answer: string }
+  | { readonly kind: "http"; readonly token: string; readonly keyAuthorization: string }
   | { readonly kind: "dns"; readonly name: string; readonly value: string };
 
 export type IssueRequest = {
@@ -17,7 +17,7 @@ export type IssueRequest = {
    * The old certificate that the new one replaces. It is set only if the same server issued the old certificate. The
    * new certificate then does not count against the server's rate limits.
    */
-  readonly replaces?: string;
+  readonly replacedCertificatePem?: string;
   readonly account: {
     readonly keyPem: string;
     readonly url?: AcmeAccount["url"];
@@ -28,11 +28,11 @@ export type IssueRequest = {
     readonly saveAccountUrl: (url: string) => Promise<void>;
   };
   /** Publishes a challenge response, and resolves once the server can find it. */
-  readonly publishChallenge: (proof: ChallengeResponse) => Promise<void>;
+  readonly publishChallenge: (response: ChallengeResponse) => Promise<void>;
 };
 
 /** The renewal window that a server suggests, and how long this advice is valid. */
-export type RenewalAdvice = { readonly fromMs: number; readonly untilMs: number; readonly validForMs: number };
+export type RenewalInfo = { readonly fromMs: number; readonly untilMs: number; readonly validForMs: number };
 
 /** The server refused the request. `retryAfterMs` is the delay before the next attempt, if the server named one. */
 export class IssueRefusedError extends DavitError {
@@ -52,7 +52,7 @@ export interface CertificateIssuer {
   /** Resolves with the PEM of the certificate and its chain. Rejects with the server's message and the host name. */
   issue(request: IssueRequest): Promise<string>;
   /** Returns the server's renewal advice for a certificate that it issued, or undefined if it has none. */
-  renewalAdvice(certificatePem: string): Promise<RenewalAdvice | undefined>;
+  renewalInfo(certificatePem: string): Promise<RenewalInfo | undefined>;
 }
 
 /** Creates keys, and the certificates of the cluster's own CA. */

@@ -44,20 +44,20 @@ export type EngineContainer = {
   readonly error?: string;
   readonly startedAtMs?: number;
   readonly finishedAtMs?: number;
-  /** The result of the image's own HEALTHCHECK, if it has one. `answer` is the check's output. */
-  readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly answer: string };
+  /** The result of the image's own HEALTHCHECK, if it has one. */
+  readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly output: string };
   readonly tty?: boolean;
   /** The host path of the log, if it consists of uncompressed files of Docker's json-file driver. */
   readonly logPath?: string;
   /** The host PID of the main process. Absent while the container is not running. */
   readonly pid?: number;
   /** TCP ports that are exposed by the image or by the container's configuration. */
-  readonly declaredPorts?: readonly number[];
+  readonly exposedPorts?: readonly number[];
   /**
    * The host path of the container's network namespace. Absent while it is not running, or if it uses the host's
    * network.
    */
-  readonly networkPath?: string;
+  readonly networkNamespacePath?: string;
 };
 
 export type ContainerRequest = {
@@ -69,7 +69,7 @@ export type ContainerRequest = {
 };
 
 /** Maps the target of each config mount to the path of its file on the host. */
-export type ConfigPaths = Readonly<Record<string, string>>;
+export type HostPathsByTarget = Readonly<Record<string, string>>;
 
 export type EngineInfo = {
   readonly version: string;
@@ -206,7 +206,7 @@ export interface ContainerEngine {
   /** Returns undefined if the container does not exist. */
   inspectContainer(id: string): Promise<EngineContainer | undefined>;
   /** Returns the id of the new container. Rejects with `invalid` if the task needs a feature that this engine lacks. */
-  createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string>;
+  createContainer(request: ContainerRequest, configs: HostPathsByTarget): Promise<string>;
   startContainer(id: string): Promise<void>;
   /**
    * Changes the limits and the memory reservation of a running container. Rejects if the change would require a new

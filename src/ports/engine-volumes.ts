@@ -13,7 +13,7 @@ export type EngineVolume = {
 };
 
 /** A container that mounts a volume. This includes containers that davit does not manage. */
-export type VolumeUser = {
+export type MountingContainer = {
   readonly id: string;
   readonly name: string;
   readonly state: ContainerState;
@@ -29,5 +29,5 @@ export interface EngineVolumes {
   /** Deletes a volume and its data. Succeeds if it does not exist. Rejects with `conflict` if a container mounts it. */
   remove(name: string): Promise<void>;
   /** Lists the containers that mount a volume, running or not. */
-  users(name: string): Promise<readonly VolumeUser[]>;
+  containersUsing(name: string): Promise<readonly MountingContainer[]>;
 }

@@ -16,7 +16,7 @@ export type LoopInput = {
 export class Loop {
   readonly #input: LoopInput;
   #timer: Timer | undefined;
-  #isWoken = false;
+  #isRunPending = false;
   #isRunning = false;
   #isStopped = false;
 
@@ -32,16 +32,15 @@ export class Loop {
     return this.#isRunning;
   }
 
-  /** True if another run is pending. */
   get isWoken(): boolean {
-    return this.#isWoken;
+    return this.#isRunPending;
   }
 
   wake(): void {
-    this.#isWoken = true;
+    this.#isRunPending = true;
     if (this.#isRunning || this.#isStopped) return;
     this.#isRunning = true;
-    queueMicrotask(() => void this.#runWhileWoken());
+    queueMicrotask(() => void this.#runWhilePending());
   }
 
   /** Schedules the next run, replacing any earlier timer. */
@@ -56,9 +55,9 @@ export class Loop {
     this.#timer?.cancel();
   }
 
-  async #runWhileWoken(): Promise<void> {
-    while (this.#isWoken && !this.#isStopped) {
-      this.#isWoken = false;
+  async #runWhilePending(): Promise<void> {
+    while (this.#isRunPending && !this.#isStopped) {
+      this.#isRunPending = false;
       this.#timer?.cancel();
       const delayMs = await this.#runOnce();
       if (delayMs !== undefined) this.wakeIn(delayMs);

@@ -29,7 +29,7 @@ export type NetworkView = {
    * For each service that can scale to zero: the agent's listener that accepts connections while the service has no
    * endpoint. Absent if there are no such services.
    */
-  readonly activations?: ReadonlyMap<ServiceId, Activation>;
+  readonly wakeListeners?: ReadonlyMap<ServiceId, WakeListener>;
   /** The tasks on this node, including those that have been told to stop. */
   readonly tasks: readonly TaskAssignment[];
 };
@@ -38,17 +38,17 @@ export type NetworkView = {
  * The agent's listener for a service that is scaled to zero. The agent listens at `address`. `ports` maps each
  * container port to the port on which the agent listens in the container's place.
  */
-export type Activation = { readonly address: string; readonly ports: ReadonlyMap<number, number> };
+export type WakeListener = { readonly address: string; readonly ports: ReadonlyMap<number, number> };
 
 export interface NetworkController {
   /** For messages: "mesh", "firewall", "resolver", "ingress". */
   readonly name: string;
   /** A problem that remains after everything possible was applied. It is reported, but blocks nothing. */
-  readonly error?: string | undefined;
+  readonly reportedProblem?: string | undefined;
   /** Set if the problem is so serious that the controller does not work at all, even though `apply` resolved. */
-  readonly failure?: string | undefined;
+  readonly fatalError?: string | undefined;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
-  readonly isExternalOnly?: true;
+  readonly servesOnlyExternalClients?: true;
   /**
    * Applies the view to the node. Resolves when it is in effect, or rejects with a readable message. Calls never
    * overlap, and change nothing if the node already matches.
@@ -69,7 +69,7 @@ export interface ConnectionCounter {
    * Returns the number of connections from other addresses that a stop of the container at this address should wait
    * for: open ones, and after heavy traffic also those that have just closed.
    */
-  countOpenTo(address: string): Promise<number>;
+  countOpenConnectionsTo(address: string): Promise<number>;
   /**
    * Deletes the kernel's remaining connection entries for this address. It is called after the container with that
    * address is removed, so that a client's next packet reaches another endpoint.
@@ -77,10 +77,10 @@ export interface ConnectionCounter {
   deleteConnections(address: string): Promise<void>;
 }
 
-/** Reports which tasks have their network configured. `reason` says why the others are waiting. */
+/** Reports which tasks have their network configured. `waitReason` says why the others are waiting. */
 export type NetworkState = {
   readonly isConfiguredFor: (taskId: TaskId) => boolean;
-  readonly reason: string;
+  readonly waitReason: string;
 };
 
 /** The host-side settings that containers need to join the cluster's network. */
@@ -88,5 +88,5 @@ export type ContainerNetwork = {
   /** Returns the driver options with which the engine must create the bridge of this name. */
   readonly bridgeOptions: (name: string) => Promise<Readonly<Record<string, string>>>;
   /** Returns the path of the file to mount as the task's resolv.conf, or undefined if davit provides none. */
-  readonly resolvConf: (task: TaskAssignment) => string | undefined;
+  readonly findResolvConfPath: (task: TaskAssignment) => string | undefined;
 };

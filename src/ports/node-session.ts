@@ -10,7 +10,7 @@ export interface ControlStream {
    * True while a large frame is waiting to be written. If another large frame is sent during that time, the stream
    * counts as stuck and is closed.
    */
-  readonly isFull?: boolean;
+  readonly hasPendingLargeFrame?: boolean;
   /** Sets the listener for incoming frames, which arrive in order. Call it before anything is read. */
   onFrame(listener: (frame: AgentFrame) => void): void;
   /** Sets the listener for the closing of the stream. The listener is called one time, and receives the reason. */
@@ -24,5 +24,5 @@ export interface AgentDialer<Target> {
    * Opens the control stream to the node `target`. If `via` is given, the stream goes through the connection to that
    * other node. Rejects with `ssh_failed` and a readable message.
    */
-  control(target: Target, via?: Target): Promise<ControlStream>;
+  openControlStream(target: Target, via?: Target): Promise<ControlStream>;
 }

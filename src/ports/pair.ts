@@ -2,11 +2,11 @@
 // the database, and connections to the other member and to the agents.
 
 import type { StoredImage } from "../core/model/image.ts";
-import type { EpochChain } from "../core/model/lease.ts";
+import type { EpochHistory } from "../core/model/lease.ts";
 import type { IssuerKey, Node } from "../core/model/records.ts";
 import type { State } from "../core/model/world.ts";
 import type { PairReply, PairRequest } from "../core/pair/messages.ts";
-import type { Head, PairRow } from "../core/pair/row.ts";
+import type { DatabaseHead, PairRecord } from "../core/pair/pair-record.ts";
 import type { ControlStream } from "./node-session.ts";
 import type { Signer } from "./signer.ts";
 import type { Store } from "./store.ts";
@@ -15,40 +15,41 @@ import type { Store } from "./store.ts";
  * One transaction that is on this member's disk. Only the store reads `text`. It is absent if the transaction cannot be
  * replayed, so that the standby needs a copy.
  */
-export type RecordedWrite = { readonly head: Head; readonly text?: string };
+export type RecordedWrite = { readonly head: DatabaseHead; readonly serialized?: string };
 
 /** The kinds of records that a member reads without being the coordinator. */
 export const MEMBER_RECORD_KINDS = ["cluster", "node", "issuerKey", "clusterKey", "image"] as const;
 
 /** A member's own database. Calls are carried out and answered in order, and fail like `Store.commit`. */
-export interface MemberStore extends Store {
+export interface PairMemberStore extends Store {
   /** The newest schema that this davit can open. */
-  readonly newestSchema: number;
-  head(): Promise<Head>;
+  readonly maxSchemaVersion: number;
+  head(): Promise<DatabaseHead>;
   /** Reads the epochs and the records of MEMBER_RECORD_KINDS. Unlike `load`, it works before `migrate`. */
-  loadForMember(): Promise<{ readonly state: State; readonly chain: EpochChain }>;
+  loadForMember(): Promise<{ readonly state: State; readonly epochHistory: EpochHistory }>;
   /**
-   * Sets the listener for writes. While there is a row, it gets each write before that write's promise resolves. It
-   * also gets the write that deletes the row, but not those of `replay` and `install`.
+   * Sets the listener for writes. While the pair record exists, the listener gets each write before that write's
+   * promise resolves. It also gets the write that deletes the record, but not those of
+   * `replay` and `replaceWithDump`.
    */
   onWrite(listener: (write: RecordedWrite) => void): void;
-  /** Writes or deletes the pair's row. */
-  putRow(row: PairRow | undefined): Promise<void>;
+  /** Writes or deletes the pair record. */
+  putPairRecord(pairRecord: PairRecord | undefined): Promise<void>;
   /** Adds the epochs that this database lacks. Returns the number of the newest epoch. */
-  adoptEpochs(epochs: EpochChain): Promise<number>;
+  addMissingEpochs(epochs: EpochHistory): Promise<number>;
   /** Brings the database to the newest schema. A member does this only when it becomes the coordinator. */
   migrate(): Promise<void>;
   /** Repeats the other member's writes, all in one transaction. */
-  replay(texts: readonly string[]): Promise<Head>;
+  replay(texts: readonly string[]): Promise<DatabaseHead>;
   /** Returns the whole database as text. */
-  copy(): Promise<Required<RecordedWrite>>;
-  /** Replaces the database with a copy, atomically. With `keepsOld`, the old one is kept in a folder `replaced-…`. */
-  install(text: string, keepsOld: boolean): Promise<Head>;
+  dump(): Promise<Required<RecordedWrite>>;
+  /** Replaces the database with a copy, atomically. With `keepsOldDatabase`, the old one is kept in a folder `replaced-…`. */
+  replaceWithDump(text: string, keepsOldDatabase: boolean): Promise<DatabaseHead>;
   /** Writes and syncs a file, to find out whether the disk works. */
   testDisk(): Promise<void>;
   /** Reads a small file that is not replicated. Returns undefined if it does not exist. */
   readFile(name: string): Promise<string | undefined>;
-  /** Writes such a JSON file atomically and durably. */
+  /** Writes a small JSON file that is not replicated, atomically and durably. */
   writeFile(name: string, text: string): Promise<void>;
   /** Deletes such a file durably, if it exists. */
   deleteFile(name: string): Promise<void>;
@@ -56,7 +57,7 @@ export interface MemberStore extends Store {
 
 /**
  * Confirms that this coordinator has not been replaced, by a fresh round trip to its standby. Returns undefined if no
- * standby could have replaced it. Rejects with `unavailable` if it stops acting first.
+ * standby could have replaced it. Rejects with `unavailable` if this coordinator stops being the primary first.
  */
 export type ConfirmPrimary = () => Promise<void> | undefined;
 

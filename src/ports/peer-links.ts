@@ -21,9 +21,9 @@ export interface PeerLinks {
   dial(address: string): Promise<PeerStream>;
   /**
    * Starts listening on a mesh address, and stops listening on the previous address. Does nothing if the address is
-   * unchanged. Rejects while the node does not have the address.
+   * unchanged. Rejects if the address is not assigned to this node yet.
    */
-  listenAt(address: string, accept: (stream: PeerStream, from: string) => void): Promise<void>;
+  listenAt(address: string, onConnection: (stream: PeerStream, remoteAddress: string) => void): Promise<void>;
   /** Whether a container responds at its address within half a second. A refused connection counts as a response. */
   isReachable(address: string): Promise<boolean>;
   close(): void;

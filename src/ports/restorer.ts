@@ -2,7 +2,7 @@
 // The coordinator's code implements this interface.
 
 import type { BackupManifest } from "../core/model/backup.ts";
-import type { StandbySetUp } from "../core/pair/set-up.ts";
+import type { StandbySetup } from "../core/pair/set-up.ts";
 
 export type RestoreRequest = {
   readonly dataDir: string;
@@ -35,11 +35,11 @@ export type NodePreview = {
   readonly name: string;
   readonly host: string;
   /** The number of tasks that the node runs. Absent if it did not respond. */
-  readonly tasks?: number;
+  readonly taskCount?: number;
   /** Why the node did not respond, or will reject the coordinator. Empty if there is no problem. */
   readonly problem: string;
   /** The name of the newest state backup on the node, if it is newer than the backup being restored. */
-  readonly newerCopy?: string;
+  readonly newerBackupName?: string;
 };
 
 export interface PreparedRestore {
@@ -63,8 +63,8 @@ export interface Restorer {
    */
   prepare(request: RestoreRequest): Promise<PreparedRestore>;
   /**
-   * Makes a stopped coordinator's directory that of a new standby. Returns the folder with the previous data, if that
-   * is worth keeping. Rejects with `conflict` if the directory has another cluster's data.
+   * Prepares a stopped coordinator's directory for a new standby. Returns the folder with the previous data, unless
+   * the cluster was empty. Rejects with `conflict` if the directory has another cluster's data.
    */
-  prepareStandby(dataDir: string, setUp: StandbySetUp): Promise<string | undefined>;
+  prepareStandby(dataDir: string, setUp: StandbySetup): Promise<string | undefined>;
 }

@@ -2,9 +2,9 @@
 // queue ensures that only one commit runs at a time.
 
 import type { AuditDraft, AuditEntry, Change, DavitEvent, EventDraft, RecordKind } from "../core/model/records.ts";
-import type { Refusal } from "../core/model/refusals.ts";
+import type { DeniedRequest } from "../core/model/denied-requests.ts";
 import type { MutableState } from "../core/model/world.ts";
-import type { Epoch, EpochChain } from "../core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../core/model/lease.ts";
 
 /**
  * A condition for a commit: the record's version number must equal `index`. An `index` of 0 means that the record must
@@ -31,7 +31,7 @@ export type LoadedState = {
   readonly state: MutableState;
   readonly revision: number;
   /** All epochs (runs of the coordinator), oldest first. */
-  readonly chain: EpochChain;
+  readonly epochHistory: EpochHistory;
   /** Small persistent values by name, such as the longest lease granted. */
   readonly settings: ReadonlyMap<string, string>;
   /** Changes that a standby must commit first when it has taken over. */
@@ -62,6 +62,6 @@ export interface Store {
    * Records refused requests in the audit trail, and merges each into a matching entry if there is one. The entries for
    * refused requests have their own quota. Recording them does not change the store's revision.
    */
-  recordRefusals(epoch: number, refusals: readonly Refusal[]): Promise<void>;
+  auditDeniedRequests(epoch: number, refusals: readonly DeniedRequest[]): Promise<void>;
   close(): Promise<void>;
 }

@@ -30,11 +30,11 @@ export type Authentication = {
  */
 export async function prepareAuthentication(target: SshTarget, credentials: Credentials): Promise<Authentication> {
   const parsedKeys = credentials.identities.map((text) => tryParseKey(text));
-  const namedKeys = parsedKeys.flatMap((key) => (key instanceof DavitError ? [] : [key]));
-  const fileOffers = namedKeys
+  const configuredKeys = parsedKeys.flatMap((key) => (key instanceof DavitError ? [] : [key]));
+  const fileOffers = configuredKeys
     .filter((key) => key.isPrivateKey())
     .map((key): KeyOffer => ({ key, label: `key file ${labelOf(key)}` }));
-  const agentResult = await agentOffers(credentials, namedKeys);
+  const agentResult = await agentOffers(credentials, configuredKeys);
   const offers = [...fileOffers, ...agentResult.offers];
   if (offers.length === 0)
     throw parsedKeys.find((key) => key instanceof DavitError) ?? noKeysError(target, credentials, agentResult.problem);
@@ -70,18 +70,18 @@ function parseKey(text: string): ParsedKey {
 
 async function agentOffers(
   credentials: Credentials,
-  namedKeys: readonly ParsedKey[],
+  configuredKeys: readonly ParsedKey[],
 ): Promise<{ readonly offers: readonly KeyOffer[]; readonly problem: string }> {
   if (credentials.agentSocket === undefined) return { offers: [], problem: "" };
   const agent = createAgent(credentials.agentSocket);
-  const privateKeyBlobs = new Set(namedKeys.filter((key) => key.isPrivateKey()).map((key) => blobOf(key)));
-  const namedBlobs = new Set(namedKeys.map((key) => blobOf(key)));
+  const privateKeyBlobs = new Set(configuredKeys.filter((key) => key.isPrivateKey()).map((key) => blobOf(key)));
+  const configuredBlobs = new Set(configuredKeys.map((key) => blobOf(key)));
   try {
     const keys = await identitiesOf(agent);
     const offers = keys
       .filter((key) => !privateKeyBlobs.has(blobOf(key)))
-      .filter((key) => credentials.identitiesOnly !== true || namedBlobs.has(blobOf(key)))
-      .toSorted((left, right) => Number(namedBlobs.has(blobOf(right))) - Number(namedBlobs.has(blobOf(left))))
+      .filter((key) => credentials.identitiesOnly !== true || configuredBlobs.has(blobOf(key)))
+      .toSorted((left, right) => Number(configuredBlobs.has(blobOf(right))) - Number(configuredBlobs.has(blobOf(left))))
       .map((key): KeyOffer => ({ key, agent, label: `agent key ${labelOf(key)}` }));
     return { offers, problem: "" };
   } catch (error) {

@@ -17,18 +17,18 @@ export type Hop = {
   readonly hostKeyRule: HostKeyRule;
 };
 
-export type KeepAlive = { readonly intervalMs: number; readonly misses: number };
+export type KeepAlive = { readonly intervalMs: number; readonly maxMissed: number };
 /**
  * The keep-alive for control connections, which carry heartbeats and must detect a dead peer within the node's lease
  * time. The connection closes after 6 s of silence: 1.5 s until the first keep-alive, and 1.5 s for each of three
  * unanswered keep-alives.
  */
-export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 1_500, misses: 3 };
+export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 1_500, maxMissed: 3 };
 /**
  * The keep-alive for bulk connections, which carry logs and uploads. It is more tolerant, because on a slow link a
  * keep-alive can be queued behind megabytes of data.
  */
-export const BULK_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, misses: 6 };
+export const TRANSFER_KEEP_ALIVE: KeepAlive = { intervalMs: 5_000, maxMissed: 6 };
 
 export type ConnectOptions = {
   readonly handshakeLimits: HandshakeLimits;
@@ -40,7 +40,7 @@ export type ConnectOptions = {
   /**
    * Tunnels through this connection instead of connecting from this machine. Used to reach a node through another node.
    */
-  readonly through?: Connection;
+  readonly relay?: Connection;
 };
 
 export type Connection = {
@@ -49,9 +49,9 @@ export type Connection = {
   /** The accepted host key, as "type base64". */
   readonly hostKey: string;
   /** The connections to the jump hosts, in order. */
-  readonly jump: readonly Connection[];
+  readonly jumpConnections: readonly Connection[];
   /** Set if this connection is tunnelled through another node. It is the connection to that other node. */
-  readonly through?: Connection;
+  readonly relay?: Connection;
   /** Resolves with the reason when the connection has closed. */
   readonly closed: Promise<string>;
   close(): void;
@@ -60,7 +60,7 @@ export type Connection = {
 /** Connects to the last hop, through the hops before it. Rejects with a DavitError `ssh_failed`. */
 export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOptions): Promise<Connection> {
   const openConnections: Connection[] = [];
-  let previousConnection = options.through;
+  let previousConnection = options.relay;
   try {
     for (const hop of hops) {
       previousConnection = await openHop(hop, previousConnection, openConnections, options);
@@ -77,18 +77,18 @@ export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOp
 
 async function openHop(
   hop: Hop,
-  from: Connection | undefined,
-  jump: readonly Connection[],
+  previousHop: Connection | undefined,
+  jumpConnections: readonly Connection[],
   options: ConnectOptions,
 ): Promise<Connection> {
   const { target } = hop;
   const socket =
-    from === undefined
+    previousHop === undefined
       ? await openSocket(target, options.connectTimeoutMs)
-      : await forward(from, target, options.connectTimeoutMs);
+      : await forward(previousHop, target, options.connectTimeoutMs);
   try {
     return await options.handshakeLimits.run(`${target.host}:${target.port}`, () =>
-      handshake(hop, socket, [...jump], options),
+      handshake(hop, socket, [...jumpConnections], options),
     );
   } catch (error) {
     socket.destroy();
@@ -164,7 +164,7 @@ function algorithmOptionsOf({ hostKeyRule, target }: Hop): { readonly algorithms
 async function handshake(
   hop: Hop,
   socket: Duplex,
-  jump: readonly Connection[],
+  jumpConnections: readonly Connection[],
   options: ConnectOptions,
 ): Promise<Connection> {
   const { target, hostKeyRule } = hop;
@@ -189,17 +189,17 @@ async function handshake(
     client.once("end", () => socket.destroy());
     client.once("close", () => {
       reject(hostKeyFailure ?? handshakeError(target, new Error(lastError), options));
-      for (const jumpHost of jump.toReversed()) jumpHost.close();
+      for (const jumpHost of jumpConnections.toReversed()) jumpHost.close();
     });
     client.once("ready", () =>
       resolve({
         target,
         client,
         hostKey,
-        jump,
+        jumpConnections,
         closed,
         close: () => client.end(),
-        ...(options.through === undefined ? {} : { through: options.through }),
+        ...(options.relay === undefined ? {} : { relay: options.relay }),
       }),
     );
     client.connect({
@@ -208,7 +208,7 @@ async function handshake(
       authHandler: authentication.handler,
       readyTimeout: options.handshakeTimeoutMs,
       keepaliveInterval: options.keepAlive.intervalMs,
-      keepaliveCountMax: options.keepAlive.misses,
+      keepaliveCountMax: options.keepAlive.maxMissed,
       ...algorithmOptions,
       hostVerifier: (blob: Buffer) => {
         hostKeyFailure = hostKeyError(hostKeyRule, target, blob);

@@ -7,15 +7,15 @@ import type { ClientChannel } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Connection } from "./connection.ts";
 import { Semaphore } from "./handshake-limits.ts";
-import { AGENT_BINARY, BULK_SOCKET, CONTROL_SOCKET, MEMBER_SOCKET } from "./paths.ts";
+import { AGENT_BINARY, HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET } from "./paths.ts";
 import { quoteArgv } from "./quote.ts";
 import { formatTarget } from "./target.ts";
 
 /** The argument of `davit agent dial` for each socket. */
-const DIAL_NAMES: Readonly<Record<string, string>> = {
+const DIAL_ARGUMENT_BY_SOCKET: Readonly<Record<string, string>> = {
   [CONTROL_SOCKET]: "control",
-  [BULK_SOCKET]: "http",
-  [MEMBER_SOCKET]: "member",
+  [HTTP_SOCKET]: "http",
+  [PAIR_MEMBER_SOCKET]: "member",
 };
 
 /**
@@ -28,17 +28,17 @@ const sessionLimits = new WeakMap<Connection, Semaphore>();
  * Connections on which socket forwarding has worked before. If it fails on one of them, the socket must be unreachable,
  * so the fallback is skipped.
  */
-const forwardingConnections = new WeakSet<Connection>();
+const connectionsWithWorkingForwarding = new WeakSet<Connection>();
 
 /** Opens the stream. Rejects with `ssh_failed`, or with `too_many` if all sessions for the fallback are in use. */
 export async function dialSocket(connection: Connection, path: string): Promise<Duplex> {
   try {
     const channel = await forwardTo(connection, path);
-    forwardingConnections.add(connection);
+    connectionsWithWorkingForwarding.add(connection);
     return channel;
   } catch (error) {
-    const name = DIAL_NAMES[path];
-    if (name === undefined || forwardingConnections.has(connection))
+    const name = DIAL_ARGUMENT_BY_SOCKET[path];
+    if (name === undefined || connectionsWithWorkingForwarding.has(connection))
       throw socketUnreachableError(connection, path, reasonOf(error));
     return await dialByCommand(connection, path, name);
   }
@@ -96,7 +96,7 @@ export function execStream(connection: Connection, command: string, name: string
 function socketUnreachableError(connection: Connection, path: string, reason: string): DavitError {
   return new DavitError("ssh_failed", `cannot reach ${path} on ${formatTarget(connection.target)}: ${reason}`, {
     hint:
-      path === MEMBER_SOCKET
+      path === PAIR_MEMBER_SOCKET
         ? "check that the coordinator is running there (systemctl status davit)"
         : "check that the agent is running there (systemctl status davit-agent)",
   });

@@ -41,7 +41,7 @@ class FrameStream implements ControlStream {
   }
 
   /** True while the queue holds its one oversized frame, so that it cannot take another. */
-  get isFull(): boolean {
+  get hasPendingLargeFrame(): boolean {
     return this.#hasLargeFrameQueued;
   }
 

@@ -2,7 +2,7 @@
 // (MaxStartups 10:30:100), and newer versions penalise the source address. A coordinator that has lost all connections
 // therefore reconnects to a few nodes at a time.
 
-/** Allows at most `limit` holders at a time. Others wait in FIFO order. */
+/** Grants at most `limit` permits at a time. Further callers wait in FIFO order. */
 export class Semaphore {
   readonly #limit: number;
   readonly #waiting: (() => void)[] = [];
@@ -49,18 +49,18 @@ const MAX_HANDSHAKES_PER_HOST = 4;
 /** Applies a coordinator's two handshake limits: per SSH server and in total. */
 export class HandshakeLimits {
   readonly #total = new Semaphore(MAX_HANDSHAKES);
-  readonly #perHost = new Map<string, { readonly semaphore: Semaphore; users: number }>();
+  readonly #perHost = new Map<string, { readonly semaphore: Semaphore; refCount: number }>();
 
   /** Runs a handshake with `host` once both limits allow it. */
   async run<Result>(host: string, action: () => Promise<Result>): Promise<Result> {
-    const entry = this.#perHost.get(host) ?? { semaphore: new Semaphore(MAX_HANDSHAKES_PER_HOST), users: 0 };
+    const entry = this.#perHost.get(host) ?? { semaphore: new Semaphore(MAX_HANDSHAKES_PER_HOST), refCount: 0 };
     this.#perHost.set(host, entry);
-    entry.users += 1;
+    entry.refCount += 1;
     try {
       return await entry.semaphore.run(() => this.#total.run(action));
     } finally {
-      entry.users -= 1;
-      if (entry.users === 0) this.#perHost.delete(host);
+      entry.refCount -= 1;
+      if (entry.refCount === 0) this.#perHost.delete(host);
     }
   }
 }

@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";
 import { assertNever } from "../core/model/invariant.ts";
-import { verifyHostKey, knownHostsLine, knownKeyTypes, parseKnownHosts } from "./config/known-hosts.ts";
+import { verifyHostKey, formatKnownHostsLine, knownKeyTypes, parseKnownHosts } from "./config/known-hosts.ts";
 import { type HostKeyRule, formatTarget, type SshTarget } from "./target.ts";
 
 /** Returns the "SHA256:…" fingerprint of a key blob, as `ssh-keygen -l` prints it. */
@@ -12,7 +12,7 @@ export function fingerprint(blob: Uint8Array): string {
 }
 
 /** Fingerprint of an OpenSSH public key line "type base64 [comment]". */
-export function fingerprintOf(publicKeyLine: string): string {
+export function fingerprintOfKeyLine(publicKeyLine: string): string {
   return fingerprint(Buffer.from(publicKeyLine.trim().split(/\s+/)[1] ?? "", "base64"));
 }
 
@@ -48,7 +48,7 @@ export function hostKeyError(rule: HostKeyRule, target: SshTarget, blob: Uint8Ar
   if (rule.kind === "pinned") {
     const pinned = rule.hostKey.split(" ")[1] ?? "";
     if (pinned === presented || rule.newFingerprint === fingerprint(blob)) return undefined;
-    return changedKeyError(target, [rule.newFingerprint ?? fingerprintOf(rule.hostKey)], fingerprint(blob));
+    return changedKeyError(target, [rule.newFingerprint ?? fingerprintOfKeyLine(rule.hostKey)], fingerprint(blob));
   }
   const result = verifyHostKey(parseKnownHosts(rule.knownHosts.join("\n")), target, presented);
   switch (result.kind) {
@@ -100,7 +100,7 @@ function unknownKeyError(target: SshTarget, blob: Uint8Array): DavitError {
     {
       kind: "host_key_unknown",
       hint: "compare the key with `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` on the host, then accept it with --accept-host-key",
-      details: [{ where: "known_hosts", message: knownHostsLine(target, hostKey) }],
+      details: [{ where: "known_hosts", message: formatKnownHostsLine(target, hostKey) }],
     },
   );
 }

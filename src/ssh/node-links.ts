@@ -8,7 +8,7 @@ import type { Node } from "../core/model/records.ts";
 import type { ExecResult, HostShell } from "../ports/host-shell.ts";
 import type { AgentDialer, ControlStream } from "../ports/node-session.ts";
 import {
-  BULK_KEEP_ALIVE,
+  TRANSFER_KEEP_ALIVE,
   connect,
   type Connection,
   type ConnectOptions,
@@ -21,7 +21,7 @@ import { dialSocket } from "./dial.ts";
 import { openFrameStream } from "./frame-stream.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
-import { BULK_SOCKET, CONTROL_SOCKET, MEMBER_SOCKET, USER } from "./paths.ts";
+import { HTTP_SOCKET, CONTROL_SOCKET, PAIR_MEMBER_SOCKET, SSH_USER } from "./paths.ts";
 import { invariant } from "../core/model/invariant.ts";
 import { presentedFingerprint } from "./host-keys.ts";
 import { formatTarget, type SshTarget } from "./target.ts";
@@ -42,8 +42,8 @@ const HANDSHAKE_TIMEOUTS_MS = { normal: 5_000, slow: 30_000 } as const;
 /** Timeout for opening a socket stream. On a responsive host that takes one round trip. */
 const DIAL_TIMEOUT_MS = 5_000;
 
-/** `address` combines the address, host key and jump hosts. If one of them changes, the connection is replaced. */
-type BulkConnection = { readonly address: string; readonly pendingConnection: Promise<Connection> };
+/** The key combines the address, host key and jump hosts. If one of them changes, the connection is replaced. */
+type BulkConnection = { readonly connectionKey: string; readonly pendingConnection: Promise<Connection> };
 
 /** A stream to the other coordinator of a pair. `close` does not wait for the other side, which may be dead. */
 export type MemberStream = { readonly duplex: Duplex; readonly close: () => void };
@@ -70,8 +70,8 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /** Opens a control stream on a dedicated connection. Closing the stream closes the connection, and vice versa. */
-  async control(target: NodeTarget, via?: NodeTarget): Promise<ControlStream> {
-    const connection = await this.#open(target, CONTROL_KEEP_ALIVE, via);
+  async openControlStream(target: NodeTarget, via?: NodeTarget): Promise<ControlStream> {
+    const connection = await this.#connectVia(target, CONTROL_KEEP_ALIVE, via);
     try {
       const duplex = await this.#dial(connection, CONTROL_SOCKET, target);
       this.#controlConnections.set(target.id, connection);
@@ -87,21 +87,21 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * Opens a stream to the agent's HTTP socket over the node's bulk connection, connecting first if needed. Suitable as
    * `createConnection` for node:http.
    */
-  async bulkDial(target: NodeTarget): Promise<Duplex> {
+  async dialAgentHttp(target: NodeTarget): Promise<Duplex> {
     const connection = await this.#bulkConnection(target);
-    return await this.#dial(connection, BULK_SOCKET, target);
+    return await this.#dial(connection, HTTP_SOCKET, target);
   }
 
   /**
    * Opens a stream to the coordinator on a node, on a dedicated connection, so that no other stream delays it. It is
    * never tunnelled through another node.
    */
-  async member(target: NodeTarget): Promise<MemberStream> {
-    const connection = await this.#connect(target, BULK_KEEP_ALIVE, undefined);
+  async openMemberStream(target: NodeTarget): Promise<MemberStream> {
+    const connection = await this.#connect(target, TRANSFER_KEEP_ALIVE, undefined);
     this.#memberConnections.add(connection);
     void connection.closed.then(() => this.#memberConnections.delete(connection));
     try {
-      const duplex = await this.#dial(connection, MEMBER_SOCKET, target);
+      const duplex = await this.#dial(connection, PAIR_MEMBER_SOCKET, target);
       duplex.on("error", () => connection.close()).once("close", () => connection.close());
       return { duplex, close: () => connection.client.destroy() };
     } catch (error) {
@@ -110,9 +110,9 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     }
   }
 
-  /** Like `member`, but on the node's bulk connection, which saves a login. */
-  async memberBulk(target: NodeTarget): Promise<MemberStream> {
-    const duplex = await this.#dial(await this.#bulkConnection(target), MEMBER_SOCKET, target);
+  /** Like `openMemberStream`, but on the node's bulk connection, which saves a login. */
+  async openBulkMemberStream(target: NodeTarget): Promise<MemberStream> {
+    const duplex = await this.#dial(await this.#bulkConnection(target), PAIR_MEMBER_SOCKET, target);
     duplex.on("error", () => duplex.destroy());
     return { duplex, close: () => void duplex.resume().destroy() };
   }
@@ -121,7 +121,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * Returns a shell of the user `davit` on the bulk connection. The cluster's SSH key is restricted to a few commands,
    * such as the one that uninstalls davit.
    */
-  async shell(target: NodeTarget): Promise<HostShell> {
+  async openShell(target: NodeTarget): Promise<HostShell> {
     return new SshHostShell(await this.#bulkConnection(target), { rootAccess: "is-root" });
   }
 
@@ -130,9 +130,12 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * is accepted in place of a pinned one.
    */
   async readHostKeys(target: NodeTarget, newFingerprint?: string): Promise<Pick<Node, "hostKey" | "jump">> {
-    const connection = await this.#connect(target, BULK_KEEP_ALIVE, undefined, newFingerprint);
+    const connection = await this.#connect(target, TRANSFER_KEEP_ALIVE, undefined, newFingerprint);
     connection.close();
-    const jump = target.jump.map((hop, index) => ({ ...hop, hostKey: connection.jump[index]?.hostKey ?? hop.hostKey }));
+    const jump = target.jump.map((hop, index) => ({
+      ...hop,
+      hostKey: connection.jumpConnections[index]?.hostKey ?? hop.hostKey,
+    }));
     return { hostKey: connection.hostKey, jump };
   }
 
@@ -140,10 +143,10 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * Removes the cluster's key from the last of these jump hosts. Logging in is enough: the host's `authorized_keys`
    * file has a forced command, which runs instead of `true` and removes the key.
    */
-  async runOnJumpHost(jump: Node["jump"]): Promise<ExecResult> {
+  async revokeKeyOnJumpHost(jump: Node["jump"]): Promise<ExecResult> {
     const [first, ...rest] = jump.map((hop) => this.#hopTo(hop, hop.hostKey));
     invariant(first !== undefined, "there is no jump host");
-    const connection = await connect([first, ...rest], this.#connectOptions(BULK_KEEP_ALIVE));
+    const connection = await connect([first, ...rest], this.#connectOptions(TRANSFER_KEEP_ALIVE));
     try {
       return await new SshHostShell(connection, { rootAccess: "is-root" }).exec(["true"], {
         timeoutMs: DIAL_TIMEOUT_MS,
@@ -154,7 +157,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /** Closes the connections to a removed node. */
-  forget(id: string): void {
+  closeNodeConnections(id: string): void {
     this.#controlConnections.get(id)?.close();
     this.#closeBulk(id);
     this.#slowNodeIds.delete(id);
@@ -182,12 +185,12 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   async #bulkConnection(target: NodeTarget): Promise<Connection> {
-    const address = JSON.stringify([target.address, target.hostKey, target.jump]);
+    const connectionKey = JSON.stringify([target.address, target.hostKey, target.jump]);
     const cached = this.#bulkConnections.get(target.id);
-    if (cached?.address === address) return await cached.pendingConnection;
+    if (cached?.connectionKey === connectionKey) return await cached.pendingConnection;
     this.#closeBulk(target.id);
     const pendingConnection = this.#openBulk(target);
-    const entry: BulkConnection = { address, pendingConnection };
+    const entry: BulkConnection = { connectionKey, pendingConnection };
     this.#bulkConnections.set(target.id, entry);
     const evict = (): void => {
       if (this.#bulkConnections.get(target.id) === entry) this.#bulkConnections.delete(target.id);
@@ -201,11 +204,11 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * tunnel, because a direct attempt would only time out.
    */
   async #openBulk(target: NodeTarget): Promise<Connection> {
-    const through = this.#controlConnections.get(target.id)?.through;
-    return await this.#connect(target, BULK_KEEP_ALIVE, through);
+    const through = this.#controlConnections.get(target.id)?.relay;
+    return await this.#connect(target, TRANSFER_KEEP_ALIVE, through);
   }
 
-  async #open(target: NodeTarget, keepAlive: KeepAlive, via: NodeTarget | undefined): Promise<Connection> {
+  async #connectVia(target: NodeTarget, keepAlive: KeepAlive, via: NodeTarget | undefined): Promise<Connection> {
     if (via === undefined) return await this.#connect(target, keepAlive, undefined);
     const through = this.#controlConnections.get(via.id) ?? (await this.#bulkConnection(via));
     return await this.#connect(target, keepAlive, through);
@@ -214,19 +217,19 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   async #connect(
     target: NodeTarget,
     keepAlive: KeepAlive,
-    through: Connection | undefined,
+    relay: Connection | undefined,
     newFingerprint?: string,
   ): Promise<Connection> {
     if (this.#isClosed)
       throw new DavitError("unavailable", `cannot connect to ${target.name}: the coordinator is stopping`);
     // A tunnel through another node connects to the target directly, without the coordinator's jump hosts.
-    const jump = through === undefined ? target.jump : [];
+    const jump = relay === undefined ? target.jump : [];
     const [first, ...rest] = jump.map((hop) => this.#hopTo(hop, hop.hostKey, newFingerprint));
-    const nodeHop = this.#hopTo({ user: USER, ...target.address }, target.hostKey, newFingerprint);
+    const nodeHop = this.#hopTo({ user: SSH_USER, ...target.address }, target.hostKey, newFingerprint);
     try {
       return await connect(first === undefined ? [nodeHop] : [first, ...rest, nodeHop], {
         ...this.#connectOptions(keepAlive, this.#slowNodeIds.has(target.id)),
-        ...(through === undefined ? {} : { through }),
+        ...(relay === undefined ? {} : { relay }),
       });
     } catch (error) {
       if (isHandshakeTimeout(error)) this.#slowNodeIds.add(target.id);
@@ -251,7 +254,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   async #dial(connection: Connection, path: string, target: NodeTarget): Promise<Duplex> {
     const pendingStream = dialSocket(connection, path);
-    const action = `cannot reach the ${path === MEMBER_SOCKET ? "coordinator on" : "agent of"} ${target.name}`;
+    const errorPrefix = `cannot reach the ${path === PAIR_MEMBER_SOCKET ? "coordinator on" : "agent of"} ${target.name}`;
     let timer: ReturnType<typeof setTimeout> | undefined;
     const timeout = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {
@@ -259,7 +262,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
           (lateStream) => lateStream.destroy(),
           () => undefined,
         );
-        reject(new DavitError("ssh_failed", `${action}: no answer within ${DIAL_TIMEOUT_MS / 1000} s`));
+        reject(new DavitError("ssh_failed", `${errorPrefix}: no answer within ${DIAL_TIMEOUT_MS / 1000} s`));
       }, DIAL_TIMEOUT_MS);
     });
     try {
@@ -267,7 +270,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     } catch (error) {
       throw error instanceof DavitError
         ? error
-        : new DavitError("ssh_failed", `${action}: ${reasonOf(error)}`, {
+        : new DavitError("ssh_failed", `${errorPrefix}: ${reasonOf(error)}`, {
             cause: error,
           });
     } finally {
@@ -295,14 +298,14 @@ function withJumpHostNamed(error: unknown, jump: readonly SshTarget[]): unknown 
 function withRemedy(error: unknown, name: string): unknown {
   if (!(error instanceof DavitError)) return error;
   const { code, kind, message } = error;
-  const reinstall = `If the host was reinstalled, run davit node rm --force ${name}, then add it`;
+  const reinstallHint = `If the host was reinstalled, run davit node rm --force ${name}, then add it`;
   // If a jump host failed, the node itself may be healthy, so do not advise removing the node.
   const isJumpHost = error instanceof NodeConnectionError && error.failure.kind === "jump_host_unreachable";
   if (kind === "ssh_keys_refused" && !isJumpHost)
-    return new DavitError(code, `${message}. ${reinstall}`, { kind, cause: error });
+    return new DavitError(code, `${message}. ${reinstallHint}`, { kind, cause: error });
   if (kind !== "host_key_changed") return error;
   const fingerprint = presentedFingerprint(error) ?? "FINGERPRINT";
-  const accept = `If it only has a new key, run davit node update ${name} --host-key ${fingerprint}`;
-  const text = [message, ...(isJumpHost ? [] : [reinstall]), accept].join(". ");
+  const acceptKeyHint = `If it only has a new key, run davit node update ${name} --host-key ${fingerprint}`;
+  const text = [message, ...(isJumpHost ? [] : [reinstallHint]), acceptKeyHint].join(". ");
   return new NodeConnectionError(text, { kind, fingerprint }, error);
 }

@@ -9,27 +9,27 @@ export const ENGINE_MARKER = "/etc/davit/engine-installed-by-davit";
 export const STATE_DIR = "/var/lib/davit";
 export const RUNTIME_DIR = "/run/davit";
 export const USER_HOME = "/var/lib/davit-ssh";
-export const USER = "davit";
-export const UNIT = "davit-agent.service";
-export const UNIT_FILE = `/etc/systemd/system/${UNIT}`;
+export const SSH_USER = "davit";
+export const AGENT_UNIT_NAME = "davit-agent.service";
+export const UNIT_FILE = `/etc/systemd/system/${AGENT_UNIT_NAME}`;
 /**
  * A systemd drop-in for every login session. The name `session-` ends with a dash, so systemd applies the drop-in to
  * all scope units whose names start with `session-`.
  */
-export const SESSIONS_FILE = "/etc/systemd/system/session-.scope.d/davit.conf";
+export const SESSION_DROP_IN_FILE = "/etc/systemd/system/session-.scope.d/davit.conf";
 /**
  * The file name of the systemd drop-ins that give davit priority over containers. Drop-ins whose names sort later
  * override them.
  */
-export const PRIORITY_FILE = "10-davit-priority.conf";
+export const PRIORITY_DROP_IN_NAME = "10-davit-priority.conf";
 export const CONTROL_SOCKET = "/run/davit/control.sock";
 /** The agent's HTTP socket for large transfers, such as logs, images and volume data. */
-export const BULK_SOCKET = "/run/davit/agent.sock";
+export const HTTP_SOCKET = "/run/davit/agent.sock";
 /** The socket on which the primary coordinator and its standby serve each other. It exists only on their machines. */
-export const MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
+export const PAIR_MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
 
 /** The binary of the Debian package, which also ships the coordinator's unit. */
-export const PACKAGED_BINARY = "/usr/lib/davit/davit";
+export const DEBIAN_BINARY_PATH = "/usr/lib/davit/davit";
 /** The data directory of a coordinator that `davit install` set up. */
 export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";
 /** What the command line asks an SSH server to run for an `ssh+token://` address. A key's forced command replaces it. */

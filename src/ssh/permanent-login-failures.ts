@@ -6,11 +6,11 @@ import { DavitError, type ErrorKind } from "../core/model/errors.ts";
  * `no-access`: the host is the expected one, but rejects the login key. `other-host`: the host at this address has a
  * different host key.
  */
-export type PermanentLoginFailure = "no-access" | "other-host";
+export type PermanentLoginFailure = "key-rejected" | "host-key-changed";
 
 const FAILURE_BY_ERROR_KIND: Partial<Readonly<Record<ErrorKind, PermanentLoginFailure>>> = {
-  ssh_keys_refused: "no-access",
-  host_key_changed: "other-host",
+  ssh_keys_refused: "key-rejected",
+  host_key_changed: "host-key-changed",
 };
 
 export function permanentLoginFailure(error: unknown): PermanentLoginFailure | undefined {

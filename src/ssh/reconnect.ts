@@ -13,7 +13,7 @@ const SLOW_MAX_MS = 15_000;
  * ones at most 15 s. `jitter` (0 ≤ x < 1) scales the delay to between 50% and 100%, so that nodes do not all reconnect
  * at once.
  */
-export function nextReconnectMs(attempt: number, jitter: number): number {
+export function reconnectDelayMs(attempt: number, jitter: number): number {
   if (attempt <= 0) return 0;
   const quickMs = Math.min(QUICK_MAX_MS, 125 * 2 ** (attempt - 1));
   const slowMs = Math.min(SLOW_MAX_MS, QUICK_MAX_MS * 2 ** (attempt - QUICK_ATTEMPTS));

@@ -13,14 +13,14 @@ export type RootAccessResult =
 
 /** Patterns for the English error messages of sudo and of sudo-rs (Ubuntu 25.10 and later). The first match wins. */
 const SUDO_ERROR_PATTERNS = [
-  { text: /not in the sudoers|not allowed|may not run|can't do that/i, kind: "refused" },
-  { text: /incorrect|try again|no password/i, kind: "wrong-password" },
-  { text: /password is required|authentication is required/i, kind: "password-needed" },
+  { pattern: /not in the sudoers|not allowed|may not run|can't do that/i, kind: "refused" },
+  { pattern: /incorrect|try again|no password/i, kind: "wrong-password" },
+  { pattern: /password is required|authentication is required/i, kind: "password-needed" },
 ] as const;
 
 /** Classifies sudo's error output. An unrecognised message counts as `refused`. */
 export function classifySudoError(stderr: string): (typeof SUDO_ERROR_PATTERNS)[number]["kind"] {
-  return SUDO_ERROR_PATTERNS.find(({ text }) => text.test(stderr))?.kind ?? "refused";
+  return SUDO_ERROR_PATTERNS.find(({ pattern }) => pattern.test(stderr))?.kind ?? "refused";
 }
 
 /** Tries in this order: the user is root, sudo without a password, sudo with the given password. */

@@ -61,6 +61,6 @@ export async function openRelay(
 async function connectTo(target: string, environment: Environment): Promise<Connection> {
   const home = environment["HOME"];
   const options = home === undefined || home === "" ? { environment } : { environment, home };
-  const { skippedKeys: _skipped, lockedKeys: _locked, ...access } = resolveTarget(target, options);
+  const { skippedKeyMessages: _skipped, lockedKeys: _locked, ...access } = resolveTarget(target, options);
   return await connectAsUser({ ...access, acceptNewHostKey: false }, new HandshakeLimits());
 }

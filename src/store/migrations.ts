@@ -8,13 +8,13 @@ import configs from "../../migrations/0004_configs.sql" with { type: "text" };
 import jobs from "../../migrations/0005_jobs.sql" with { type: "text" };
 import addresses from "../../migrations/0006_addresses.sql" with { type: "text" };
 import certificates from "../../migrations/0007_certificates.sql" with { type: "text" };
-import leftOnHosts from "../../migrations/0009_left_on_hosts.sql" with { type: "text" };
+import pendingHostCleanup from "../../migrations/0009_left_on_hosts.sql" with { type: "text" };
 import secrets from "../../migrations/0010_secrets.sql" with { type: "text" };
 import volumeTransfers from "../../migrations/0011_volume_transfers.sql" with { type: "text" };
 import volumeBackups from "../../migrations/0012_volume_backups.sql" with { type: "text" };
 import volumeCopies from "../../migrations/0013_volume_copies.sql" with { type: "text" };
 import images from "../../migrations/0014_images.sql" with { type: "text" };
-import pair from "../../migrations/0015_pair.sql" with { type: "text" };
+import standbyPair from "../../migrations/0015_pair.sql" with { type: "text" };
 
 export type Migration = { readonly version: number; readonly name: string; readonly sql: string };
 
@@ -26,11 +26,11 @@ export const MIGRATIONS: readonly Migration[] = [
   { version: 5, name: "jobs", sql: jobs },
   { version: 6, name: "addresses", sql: addresses },
   { version: 7, name: "certificates", sql: certificates },
-  { version: 9, name: "left-on-hosts", sql: leftOnHosts },
+  { version: 9, name: "left-on-hosts", sql: pendingHostCleanup },
   { version: 10, name: "secrets", sql: secrets },
   { version: 11, name: "volume-transfers", sql: volumeTransfers },
   { version: 12, name: "volume-backups", sql: volumeBackups },
   { version: 13, name: "volume-copies", sql: volumeCopies },
   { version: 14, name: "images", sql: images },
-  { version: 15, name: "pair", sql: pair },
+  { version: 15, name: "pair", sql: standbyPair },
 ];

@@ -3,11 +3,11 @@
 
 import { mkdirSync } from "node:fs";
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
-import type { EpochChain } from "../core/model/lease.ts";
+import type { EpochHistory } from "../core/model/lease.ts";
 import type { RecordKind } from "../core/model/records.ts";
 import { emptyState } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
-import { MEMBER_RECORD_KINDS, type MemberStore, type RecordedWrite } from "../ports/pair.ts";
+import { MEMBER_RECORD_KINDS, type PairMemberStore, type RecordedWrite } from "../ports/pair.ts";
 import type { CommitResult, LoadedState } from "../ports/store.ts";
 import type { AuditEntry } from "../core/model/records.ts";
 import type { DatabaseSnapshot, StoreCall, StoreReply } from "./messages.ts";
@@ -16,7 +16,7 @@ import { MIGRATIONS } from "./migrations.ts";
 type LoadedRows = {
   readonly records: readonly (readonly [RecordKind, readonly { readonly id: string }[]])[];
   readonly revision: number;
-  readonly chain: LoadedState["chain"];
+  readonly epochHistory: LoadedState["epochHistory"];
   readonly settings: readonly (readonly [string, string])[];
 };
 
@@ -24,7 +24,7 @@ type LoadedRows = {
  * An open database. `pragmas` holds the settings that the connection reported on opening; `synchronous` 2 means FULL.
  */
 export type OpenedStore = {
-  readonly store: MemberStore;
+  readonly store: PairMemberStore;
   /**
    * Returns a snapshot of the database. The snapshot is complete without a write-ahead log. Taking it blocks writes for
    * a few milliseconds.
@@ -34,7 +34,7 @@ export type OpenedStore = {
    * Adds the epochs that nodes have accepted but that this database lacks. An epoch identifies one run of the
    * coordinator. Returns the number of the newest epoch.
    */
-  readonly adoptEpochs: (epochs: EpochChain) => Promise<number>;
+  readonly adoptEpochs: (epochs: EpochHistory) => Promise<number>;
   readonly pragmas: { readonly synchronous: number; readonly journalMode: string };
 };
 
@@ -48,7 +48,7 @@ export async function openStore(input: {
   /** Allows opening a database whose write-ahead log is missing. The changes that were in the log are lost. */
   readonly allowLostChanges?: boolean;
   /** Leaves the database of a primary or a standby unmigrated, until `store.migrate` is called. */
-  readonly isMember?: boolean;
+  readonly defersPairMigration?: boolean;
 }): Promise<OpenedStore> {
   try {
     mkdirSync(input.dataDir, { recursive: true, mode: 0o700 });
@@ -59,14 +59,19 @@ export async function openStore(input: {
     });
   }
   const worker = new StoreWorker();
-  const { dataDir, allowLostChanges = false, isMember = false } = input;
+  const { dataDir, allowLostChanges = false, defersPairMigration = false } = input;
   try {
-    const pragmas = await worker.call<OpenedStore["pragmas"]>({ call: "open", dataDir, allowLostChanges, isMember });
+    const pragmas = await worker.call<OpenedStore["pragmas"]>({
+      call: "open",
+      dataDir,
+      allowLostChanges,
+      defersPairMigration,
+    });
     const store = createStore(worker, input.clock);
     return {
       store,
       snapshot: () => worker.call({ call: "snapshot" }),
-      adoptEpochs: (epochs) => store.adoptEpochs(epochs),
+      adoptEpochs: (epochs) => store.addMissingEpochs(epochs),
       pragmas,
     };
   } catch (error) {
@@ -84,11 +89,11 @@ export async function downgradeStore(dataDir: string, toVersion: number): Promis
 }
 
 /**
- * Replaces the database and key of a stopped coordinator with those in the folder `from`. The old files are kept in the
- * folder `keepIn`. Returns whether any old files were kept. After an interruption, call it again.
+ * Replaces the database and key of a stopped coordinator with those in `sourceDir`. The old files are kept in
+ * `oldFilesDir`. Returns whether any old files were kept. After an interruption, call it again.
  */
-export async function replaceStoreData(dataDir: string, from: string, keepIn: string): Promise<boolean> {
-  return await callInTemporaryWorker<boolean>({ call: "replaceData", dataDir, from, keepIn });
+export async function replaceStoreData(dataDir: string, sourceDir: string, oldFilesDir: string): Promise<boolean> {
+  return await callInTemporaryWorker<boolean>({ call: "replaceData", dataDir, sourceDir, oldFilesDir });
 }
 
 /** Runs one call in a temporary worker. Used for operations on a database that no coordinator has open. */
@@ -101,28 +106,30 @@ async function callInTemporaryWorker<Value>(call: StoreCall): Promise<Value> {
   }
 }
 
-function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): MemberStore {
+function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): PairMemberStore {
   return {
-    load: async () => toLoaded(await worker.call<LoadedRows>({ call: "load" })),
+    load: async () => toLoadedState(await worker.call<LoadedRows>({ call: "load" })),
     beginEpoch: (next) => worker.call({ call: "beginEpoch", next, atMs: clock.nowMs() }),
     commit: (commit) => worker.call<CommitResult>({ call: "commit", commit }),
     putSetting: (epoch, name, value) => worker.call({ call: "putSetting", epoch, name, value }),
     events: (sinceSeq, limit) => worker.call({ call: "events", sinceSeq, limit }),
     audit: (sinceSeq, limit) => worker.call<readonly AuditEntry[]>({ call: "audit", sinceSeq, limit }),
-    recordRefusals: (epoch, refusals) => worker.call({ call: "recordRefusals", epoch, refusals }),
-    newestSchema: MIGRATIONS.at(-1)?.version ?? 0,
+    auditDeniedRequests: (epoch, deniedRequests) => worker.call({ call: "auditDeniedRequests", epoch, deniedRequests }),
+    maxSchemaVersion: MIGRATIONS.at(-1)?.version ?? 0,
     head: () => worker.call({ call: "head" }),
-    loadForMember: async () => toLoaded(await worker.call<LoadedRows>({ call: "load", kinds: MEMBER_RECORD_KINDS })),
+    loadForMember: async () =>
+      toLoadedState(await worker.call<LoadedRows>({ call: "load", kinds: MEMBER_RECORD_KINDS })),
     onWrite: (listener) => void (worker.onWrite = listener),
-    putRow: (row) => worker.call({ call: "putRow", row }),
-    adoptEpochs: (epochs) => worker.call({ call: "adoptEpochs", epochs, atMs: clock.nowMs() }),
+    putPairRecord: (row) => worker.call({ call: "putPairRecord", row }),
+    addMissingEpochs: (epochs) => worker.call({ call: "adoptEpochs", epochs, atMs: clock.nowMs() }),
     migrate: () => worker.call({ call: "migrate" }),
-    replay: (texts) => worker.call({ call: "replay", texts }),
-    copy: () => worker.call({ call: "copy" }),
-    install: (text, keepsOld) => worker.call({ call: "install", text, keepsOld, atMs: clock.nowMs() }),
+    replay: (transactions) => worker.call({ call: "replay", transactions }),
+    dump: () => worker.call({ call: "dump" }),
+    replaceWithDump: (dump, keepsOldDatabase) =>
+      worker.call({ call: "replaceWithDump", dump, keepsOldDatabase, atMs: clock.nowMs() }),
     testDisk: () => worker.call({ call: "testDisk" }),
     readFile: (name) => worker.call({ call: "readFile", name }),
-    writeFile: (name, text) => worker.call({ call: "writeFile", name, text }),
+    writeFile: (name, dump) => worker.call({ call: "writeFile", name, dump }),
     deleteFile: (name) => worker.call({ call: "deleteFile", name }),
     close: async () => {
       try {
@@ -134,11 +141,11 @@ function createStore(worker: StoreWorker, clock: Pick<Clock, "nowMs">): MemberSt
   };
 }
 
-function toLoaded(rows: LoadedRows): LoadedState {
+function toLoadedState(rows: LoadedRows): LoadedState {
   const state = emptyState();
   for (const [kind, records] of rows.records)
     for (const record of records) (state[kind] as Map<string, unknown>).set(record.id, record);
-  return { state, revision: rows.revision, chain: rows.chain, settings: new Map(rows.settings) };
+  return { state, revision: rows.revision, epochHistory: rows.epochHistory, settings: new Map(rows.settings) };
 }
 
 /**

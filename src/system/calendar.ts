@@ -25,7 +25,7 @@ type ParsedSchedule = {
  * Creates the function that computes next run times. It throws `invalid_input` for an invalid cron expression or time
  * zone.
  */
-export function createCalendar(): NextRunTime {
+export function createNextRunCalculator(): NextRunTime {
   const cache = new Map<string, ParsedSchedule>();
   return (schedule, afterMs) => {
     const key = `${schedule.cron} ${schedule.timezone}`;

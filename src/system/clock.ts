@@ -12,7 +12,7 @@ const CLOCK_BOOTTIME = 7;
  * Outside Linux, the monotonic clock is used.
  */
 export function createSystemClock(): Clock {
-  const bootMs = bootClock();
+  const bootMs = createBootClock();
   const bootId = readBootId();
   return {
     nowMs: () => Date.now(),
@@ -34,7 +34,7 @@ function readBootId(): string {
   return readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
 }
 
-function bootClock(): () => number {
+function createBootClock(): () => number {
   if (process.platform !== "linux") return () => performance.now();
   try {
     const libc = dlopen("libc.so.6", { clock_gettime: { args: [FFIType.i32, FFIType.ptr], returns: FFIType.i32 } });

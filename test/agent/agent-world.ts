@@ -17,7 +17,7 @@ import { AgentCore } from "../../workers/agent/agent-core.ts";
 import { bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
 import type { ProbeResult } from "../../workers/agent/tasks/prober.ts";
 import type { PeerDeps } from "../../workers/agent/peers/peers.ts";
-import { createSealer } from "../../workers/agent/state/secret-key.ts";
+import { createCipher } from "../../workers/agent/state/secret-key.ts";
 import { IssuerKeys } from "../../workers/agent/session/issuer.ts";
 import { FakeClock, settle } from "../fakes/fake-clock.ts";
 import { FakeEngine } from "../fakes/fake-engine.ts";
@@ -113,7 +113,7 @@ export class AgentWorld {
   /** The resolv.conf path of each task. */
   readonly resolvConfs = new Map<string, string>();
   /** The key that encrypts the secrets on the agent's disk. */
-  sealKey = new Uint8Array(32).fill(1);
+  encryptionKey = new Uint8Array(32).fill(1);
   bootId = "boot-1";
   engineVersion = "20.10.24";
   /** The agent's network controllers. */
@@ -158,24 +158,24 @@ export class AgentWorld {
         log: silentLog,
         disk: this.disk,
         hasher: createHasher(),
-        sealer: createSealer(this.sealKey),
+        cipher: createCipher(this.encryptionKey),
         verifier: this.#trust.verifier(() => issuerKeys.all),
         signer: this.#trust.signer,
         issuerKeys,
-        probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, answer: "" } },
-        liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
+        probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, output: "" } },
+        runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
         watchdog: this.watchdog,
         portOwners: () => (port) => this.portOwners.get(port),
         containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, this.engineVersion, 1_420),
-          resolvConf: (task) => this.resolvConfs.get(task.taskId),
+          findResolvConfPath: (task) => this.resolvConfs.get(task.taskId),
         },
-        nodeFacts: async () => ({ ...FACTS, bootId: this.bootId }),
+        readNodeInfo: async () => ({ ...FACTS, bootId: this.bootId }),
         networkControllers: this.parts,
         listStoredImages: this.listStoredImages,
         ...(this.logStore === undefined ? {} : { logStore: this.logStore }),
         ...(this.peers === undefined ? {} : { peers: this.peers }),
-        ...(this.connections === undefined ? {} : { connections: this.connections }),
+        ...(this.connections === undefined ? {} : { connectionCounter: this.connections }),
       },
       {
         nodeId: this.nodeId,
@@ -216,7 +216,7 @@ export class AgentWorld {
       put: sectionsOf([NODE, ...contents]),
       drop: [],
     });
-    this.core.onAssignmentsReceived(receipt.kind === "stored" ? receipt.changed : []);
+    this.core.onAssignmentsReceived(receipt.kind === "stored" ? receipt.changedSectionKeys : []);
     await this.clock.advance(5);
   }
 

@@ -93,11 +93,11 @@ describe("task exits and retries", () => {
   test("a task is restarted when its health probe keeps failing, and becomes healthy once the probe passes", async () => {
     const world = await new AgentWorld().start();
     const health = { ...taskAssignmentOf(1).health, probe: { kind: "tcp", port: 80 } } as const;
-    world.probes.set(taskId(1), { ok: false, answer: "connection refused" });
+    world.probes.set(taskId(1), { ok: false, output: "connection refused" });
     await world.assign(taskAssignmentOf(1, { health }));
     await world.clock.advance(6_000);
     expect(world.core.runs.all.get(taskId(1))?.status.attempt).toBeGreaterThan(1);
-    world.probes.set(taskId(1), { ok: true, answer: "" });
+    world.probes.set(taskId(1), { ok: true, output: "" });
     await world.clock.advance(20_000);
     expect(world.status(1)).toMatchObject({ state: "running", healthy: true });
   });
@@ -154,13 +154,13 @@ describe("restarts of the agent, the engine and the host", () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1));
     await world.clock.advance(2_000);
-    expect(world.core.statuses()).toMatchObject([{ state: "running", healthy: true }]);
+    expect(world.core.taskStatuses()).toMatchObject([{ state: "running", healthy: true }]);
     world.engine.fail("ping", "unreachable", "connection refused");
     await world.reboot();
-    expect(world.core.statuses()).not.toMatchObject([{ healthy: true }]);
+    expect(world.core.taskStatuses()).not.toMatchObject([{ healthy: true }]);
     world.engine.heal("ping");
     await world.clock.advance(5_000);
-    expect(world.core.statuses()).toMatchObject([{ state: "running", healthy: true, attempt: 2 }]);
+    expect(world.core.taskStatuses()).toMatchObject([{ state: "running", healthy: true, attempt: 2 }]);
   });
 
   test("a stopped agent does not restart a container that exits", async () => {
@@ -180,7 +180,7 @@ describe("restarts of the agent, the engine and the host", () => {
     await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));
     await world.clock.advance(30_000);
     expect(world.createCalls).toBe(1);
-    expect(world.core.state).toContain("waiting for the container engine");
+    expect(world.core.statusText).toContain("waiting for the container engine");
     world.engine.heal("ping");
     await world.clock.advance(2_000);
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });

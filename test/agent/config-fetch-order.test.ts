@@ -10,11 +10,11 @@ test("the agent fetches configs one chunk at a time, even after one config was m
   const fetcher = new ConfigFetcher((frame) => void asked.push(frame), new FakeClock());
   const ends = Promise.allSettled(["a", "b", "c", "d"].map((config) => fetcher.fetch(config)));
   for (const offset of [0, 4]) {
-    expect(asked.splice(0)).toMatchObject([{ config: "a", offset }]);
-    fetcher.handleFrame({ type: "config", config: "a", offset, length: 8, data: "AAAA" });
+    expect(asked.splice(0)).toMatchObject([{ configId: "a", offset }]);
+    fetcher.handleFrame({ type: "config", configId: "a", offset, length: 8, data: "AAAA" });
   }
-  fetcher.handleFrame({ type: "configUnavailable", config: "b" });
-  fetcher.end("closed");
-  expect(asked.map(({ config }) => config)).toEqual(["b", "c"]);
+  fetcher.handleFrame({ type: "configUnavailable", configId: "b" });
+  fetcher.failAll("closed");
+  expect(asked.map(({ configId }) => configId)).toEqual(["b", "c"]);
   expect((await ends).map(({ status }) => status)).toEqual(["fulfilled", "rejected", "rejected", "rejected"]);
 });

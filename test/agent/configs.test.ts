@@ -7,7 +7,7 @@ import { encodeFolder, type FolderEntry } from "../../src/core/model/folder-cont
 import type { ConfigMount } from "../../src/core/model/mounts.ts";
 import { type AgentFrame, CONFIG_PART_CHARS } from "../../src/core/protocol/frames.ts";
 import { CHUNK_TIMEOUT_MS } from "../../workers/agent/state/config-fetcher.ts";
-import { claimState } from "../../workers/agent/state/identity.ts";
+import { assignStateToNode } from "../../workers/agent/state/identity.ts";
 import { type AgentWorld, NODE, sectionsOf, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
@@ -127,8 +127,8 @@ describe("a config that a task mounts", () => {
     await connect(world, sideOf(world), taskWithMounts(mountOf()));
     await expectRunning(world);
     expect(world.disk.durable.has(`configs/${SITE}`)).toBe(true);
-    await claimState(world.disk, { nodeId: "a", nodeName: "a", clusterId: "a", issuerKeys: [] }, silentLog);
-    await claimState(world.disk, { nodeId: "b", nodeName: "b", clusterId: "a", issuerKeys: [] }, silentLog);
+    await assignStateToNode(world.disk, { nodeId: "a", nodeName: "a", clusterId: "a", issuerKeys: [] }, silentLog);
+    await assignStateToNode(world.disk, { nodeId: "b", nodeName: "b", clusterId: "a", issuerKeys: [] }, silentLog);
     expect([...world.disk.durable.keys()].filter((name) => name.startsWith("configs/"))).toEqual([]);
   });
 });
@@ -236,7 +236,7 @@ describe("a config that does not arrive", () => {
     let swallowed = 0;
     const { link, opening } = side.connect(world, (other) => {
       other.coordinator.alter = (frame) =>
-        frame.type === "config" && swallowed++ === 0 ? { ...frame, config: "0".repeat(64) } : frame;
+        frame.type === "config" && swallowed++ === 0 ? { ...frame, configId: "0".repeat(64) } : frame;
     });
     (await opening).sendAssignments();
     await until("query finished for", () => configRequests(link).length === 1 && swallowed === 1);

@@ -2,7 +2,7 @@
 // Several instances can share one key, to simulate coordinator restarts or a stale coordinator that runs on a copy of
 // the data.
 
-import type { EpochChain } from "../../src/core/model/lease.ts";
+import type { EpochHistory } from "../../src/core/model/lease.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { Node, TaskStatus } from "../../src/core/model/records.ts";
 import type { Routes } from "../../src/core/model/routes.ts";
@@ -13,7 +13,7 @@ import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { NodeSession } from "../../src/coordinator/sessions/node-session.ts";
 import { RoutesUpdateCache } from "../../src/coordinator/documents/routes-sender.ts";
-import { createTrust, type Trust } from "../../src/coordinator/keys/trust.ts";
+import { createTrust, type AgentAuth } from "../../src/coordinator/keys/trust.ts";
 import { type FakeClock } from "../fakes/fake-clock.ts";
 import { AgentWorld, CLUSTER_ID, NODE, NODE_ID, sectionsOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
@@ -54,11 +54,11 @@ export class CoordinatorSide {
   readonly configs = new Map<string, string>();
   issuer: IssuerKeyPair;
   readonly #keys: Keys;
-  readonly #chain: EpochChain;
+  readonly #chain: EpochHistory;
   readonly #clock: FakeClock;
 
   /** `clock` is the coordinator's clock. It may differ from the agent's. */
-  constructor(keys: Keys, chain: EpochChain, clock: FakeClock) {
+  constructor(keys: Keys, chain: EpochHistory, clock: FakeClock) {
     this.#keys = keys;
     this.issuer = keys.issuer;
     this.#chain = chain;
@@ -77,21 +77,21 @@ export class CoordinatorSide {
       clock: this.#clock,
       log: silentLog,
       trust: this.trust,
-      chain: this.#chain,
+      epochHistory: this.#chain,
       newNonce: () => "coordinator-nonce",
-      keptImages: () => [],
+      imagesToKeep: () => [],
       configOf: (_, config) => this.configs.get(config),
       assignmentsOf: () => ({ revision: this.revision, sections: this.sections }),
       statusOf: (taskId) => this.known.get(taskId),
-      routes: () => ({ revision: this.revision, version: this.routesVersion, sections: this.routes }),
+      routes: () => ({ revision: this.revision, changeCount: this.routesVersion, sections: this.routes }),
       routesUpdateCache: new RoutesUpdateCache(),
       onReadyForRoutes: (session) => session.sendRoutes(),
       events: {
         onHeartbeat: () => void this.heartbeats++,
         onWelcome: async (_, { tasks }) => void this.reported.push(...tasks),
         onTaskStatuses: (_, frame) => void this.reported.push(...frame.tasks),
-        onNodeFacts: () => {},
-        onLeaving: (_, isShuttingDown) => void (this.isShuttingDown = isShuttingDown),
+        onNodeReport: () => {},
+        onShuttingDown: (_, isShuttingDown) => void (this.isShuttingDown = isShuttingDown),
         onMetrics: () => {},
         onActivity: () => {},
         onProgress: (_, { assignmentsApplied, routesApplied }) => {
@@ -107,7 +107,7 @@ export class CoordinatorSide {
     return { link, opening };
   }
 
-  get trust(): Trust {
+  get trust(): AgentAuth {
     return createTrust({
       cluster: { id: asId(CLUSTER_ID), name: "lab", createdAtMs: 0, addressPool: "10.210.0.0/16" },
       epoch: this.#chain.at(-1) ?? { epoch: 0, nonce: "" },

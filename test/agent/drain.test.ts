@@ -13,7 +13,7 @@ class Connections {
   readonly forgotten: string[] = [];
   error: string | undefined;
 
-  async countOpenTo(address: string): Promise<number> {
+  async countOpenConnectionsTo(address: string): Promise<number> {
     expect(address).toBe(ADDRESS);
     this.asked += 1;
     if (this.error !== undefined) throw new Error(this.error);

@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
 import { EngineError } from "../../src/ports/container-engine.ts";
 import { liveContainers } from "../../workers/agent/host/live-containers.ts";
-import { NodeFactsReader } from "../../workers/agent/host/node-facts.ts";
+import { NodeInfoReader } from "../../workers/agent/host/node-info.ts";
 import { Prober } from "../../workers/agent/tasks/prober.ts";
 import { createProbeRunner } from "../../workers/agent/tasks/probes.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -52,7 +52,7 @@ test.each([
 test("the agent collects its host's details within two seconds, even if Docker hangs", async () => {
   const clock = new FakeClock();
   const fixed = { bootId: "boot-1", agentVersion: "1.0.0" };
-  const facts = new NodeFactsReader(new HangingEngine(clock), clock, fixed, () => new Set()).read();
+  const facts = new NodeInfoReader(new HangingEngine(clock), clock, fixed, () => new Set()).read();
   await clock.advance(2_000);
   expect(await Promise.race([facts, Promise.resolve("still waiting")])).toMatchObject({ engineVersion: "" });
 });

@@ -6,14 +6,14 @@ import { describeUnsupportedOptions, renderCreateBody } from "../../workers/agen
 import { classifyError, negotiatedVersion } from "../../workers/agent/engine/http-client.ts";
 import { splitReference } from "../../workers/agent/engine/image-reference.ts";
 import { readContainer } from "../../workers/agent/engine/wire.ts";
-import type { ConfigPaths } from "../../src/ports/container-engine.ts";
+import type { HostPathsByTarget } from "../../src/ports/container-engine.ts";
 import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
 import { registryOf } from "../../src/core/model/registry-key.ts";
 
 type Body = { readonly HostConfig: Readonly<Record<string, unknown>> } & Readonly<Record<string, unknown>>;
 
-function bodyOf(changes: Partial<TaskAssignment> = {}, configs: ConfigPaths = {}): Body {
+function bodyOf(changes: Partial<TaskAssignment> = {}, configs: HostPathsByTarget = {}): Body {
   const request = {
     name: "web.1",
     labels: { "davit.task": "t" },
@@ -87,7 +87,7 @@ describe("further options of the request that creates a container", () => {
     });
   });
 
-  function withContainer(changes: Partial<ContainerSpec>, configs: ConfigPaths = {}): Body {
+  function withContainer(changes: Partial<ContainerSpec>, configs: HostPathsByTarget = {}): Body {
     return bodyOf({ container: { ...taskAssignmentOf(1).container, ...changes } }, configs);
   }
 
@@ -275,7 +275,7 @@ describe("engine responses", () => {
     const health = { Status: "unhealthy", Log: [{ ExitCode: 1, Output: "refused\n" }] };
     expect(readContainer({ ...json, State: { ...state, Health: health } }).engineHealth).toEqual({
       status: "unhealthy",
-      answer: "HEALTHCHECK: exit code 1: refused",
+      output: "HEALTHCHECK: exit code 1: refused",
     });
   });
 
@@ -291,9 +291,9 @@ describe("engine responses", () => {
     };
     const json = { Id: "ab", Name: "/web.1", Image: "sha256:1", State };
     const ExposedPorts = { "80/tcp": {}, "53/udp": {}, "443/tcp": {} };
-    expect(readContainer({ ...json, Config: { ExposedPorts } })).toMatchObject({ pid: 4711, declaredPorts: [80, 443] });
+    expect(readContainer({ ...json, Config: { ExposedPorts } })).toMatchObject({ pid: 4711, exposedPorts: [80, 443] });
     const ended = readContainer({ ...json, State: { ...State, Pid: 0 }, Config: { ExposedPorts: null } });
-    expect([ended.pid, ended.declaredPorts]).toEqual([undefined, []]);
+    expect([ended.pid, ended.exposedPorts]).toEqual([undefined, []]);
   });
 });
 

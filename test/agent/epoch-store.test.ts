@@ -2,7 +2,7 @@
 // newer epoch must be the one that is stored in the end.
 
 import { describe, expect, test } from "vitest";
-import type { EpochChain } from "../../src/core/model/lease.ts";
+import type { EpochHistory } from "../../src/core/model/lease.ts";
 import { EpochStore } from "../../workers/agent/session/epoch-store.ts";
 import { settle } from "../fakes/fake-clock.ts";
 import { MemoryDisk } from "../fakes/memory-disk.ts";
@@ -10,11 +10,11 @@ import { MemoryDisk } from "../fakes/memory-disk.ts";
 const A = { epoch: 1, nonce: "a" };
 const B = { epoch: 2, nonce: "b" };
 const C = { epoch: 3, nonce: "c" };
-const AFTER_A: EpochChain = [A, B];
-const AFTER_B: EpochChain = [A, B, C];
+const AFTER_A: EpochHistory = [A, B];
+const AFTER_B: EpochHistory = [A, B, C];
 
 async function acceptConcurrently(
-  ...first: readonly EpochChain[]
+  ...first: readonly EpochHistory[]
 ): Promise<{ disk: MemoryDisk; kinds: readonly string[] }> {
   const disk = new MemoryDisk();
   const keeper = await EpochStore.load(disk);

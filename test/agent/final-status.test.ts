@@ -23,10 +23,10 @@ describe("the final status of a task", () => {
     world.engine.exit("c1", 0);
     await world.clock.advance(5_000);
     const reason = "it ended; this node cannot save that status and retries every second: no space left on device";
-    expect(world.core.statuses()).toMatchObject([{ state: "running", healthy: false, exhausted: false, reason }]);
+    expect(world.core.taskStatuses()).toMatchObject([{ state: "running", healthy: false, exhausted: false, reason }]);
     world.disk.refusal = undefined;
     await world.clock.advance(1_100);
-    expect(world.core.statuses()).toMatchObject([{ state: "complete", attempt: 1, exhausted: true, reason: "" }]);
+    expect(world.core.taskStatuses()).toMatchObject([{ state: "complete", attempt: 1, exhausted: true, reason: "" }]);
   });
 
   test("while a task's final status is being written, the agent still reports the status that is on disk", async () => {
@@ -34,10 +34,10 @@ describe("the final status of a task", () => {
     const release = world.disk.blockWrites();
     world.engine.exit("c1", 0);
     await world.clock.advance(500);
-    expect(world.core.statuses()).toMatchObject([{ state: "running", exhausted: false }]);
+    expect(world.core.taskStatuses()).toMatchObject([{ state: "running", exhausted: false }]);
     release();
     await world.clock.advance(100);
-    expect(world.core.statuses()).toMatchObject([{ state: "complete", exhausted: true }]);
+    expect(world.core.taskStatuses()).toMatchObject([{ state: "complete", exhausted: true }]);
   });
 
   test("the agent reports a task's final status to the coordinator only after saving it to disk", async () => {

@@ -12,14 +12,14 @@ import { clientAddressOf, withClientUrl } from "../../workers/agent/function/cli
 function serving(fetch: NonNullable<Handlers["fetch"]>) {
   const lines: string[] = [];
   const timers = new Set<() => void>();
-  const report = (text: string, ...errors: readonly unknown[]): void =>
+  const logError = (text: string, ...errors: readonly unknown[]): void =>
     void lines.push([text, ...errors.map(String)].join(": "));
-  const after = (_: number, run: () => void): (() => void) => {
+  const setTimer = (_: number, run: () => void): (() => void) => {
     timers.add(run);
     return () => void timers.delete(run);
   };
-  const background = new BackgroundTasks(report);
-  const handle = createHandler({ handlers: { fetch }, background, timeoutMs: 2_000, report, after });
+  const background = new BackgroundTasks(logError);
+  const handle = createHandler({ handlers: { fetch }, background, timeoutMs: 2_000, logError, setTimer });
   const call = (headers: Record<string, string> = {}) =>
     handle(new Request("http://a.test/pay?card=1", { headers }), {});
   return { lines, timers, background, call };
@@ -105,7 +105,7 @@ test.each([
 ])(
   "a function's watchdog stops a process that hangs or uses too much memory, but not a healthy one (process state: %j, HTTP status: %s)",
   (signs, status) => {
-    const limits = { port: 8080, timeoutMs: 2_000, loadWithinMs: 30_000 };
+    const limits = { port: 8080, timeoutMs: 2_000, loadTimeoutMs: 30_000 };
     const verdict = findKillReason(
       { isLoaded: true, unresponsiveMs: 0, usedBytes: 80, limitBytes: 100, ...signs },
       limits,

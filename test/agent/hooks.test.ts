@@ -170,7 +170,7 @@ describe("pre_stop hooks", () => {
     world.engine.exit(world.engine.running[0]?.id ?? "", 1);
     await world.clock.advance(1_500);
     expect([world.status(1)?.attempt, runs]).toEqual([2, 0]);
-    world.probes.set(work.taskId, { ok: false, answer: "500" });
+    world.probes.set(work.taskId, { ok: false, output: "500" });
     const health = { ...work.health, probe: { kind: "tcp", port: 80 }, intervalMs: 1_000, retries: 1 } as const;
     await world.assign({ ...work, health: { ...health, startPeriodMs: 0, startIntervalMs: 0 }, desired: "running" });
     await world.clock.advance(3_500);

@@ -66,7 +66,7 @@ describe("host shutdown", () => {
     session.sendMovingCount(2);
     await advanceInSteps(world, 20_000);
     expect(waitedMs()).toBeUndefined();
-    expect(world.core.state).toContain("before the host shuts down: 2");
+    expect(world.core.statusText).toContain("before the host shuts down: 2");
     expect(world.core.readyTaskIds?.size).toBe(1);
     session.sendMovingCount(0);
     await advanceInSteps(world, 500);

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { ResolveImageResponse } from "../../src/core/protocol/image-calls.ts";
-import { ImageCollector, KEEP_UNUSED_MS, planCollection } from "../../workers/agent/tasks/image-collector.ts";
+import { ImagePruner, KEEP_UNUSED_MS, selectImagesToPrune } from "../../workers/agent/tasks/image-pruner.ts";
 import { AgentWorld, IMAGE, taskAssignmentOf } from "./agent-world.ts";
 import { silentLog } from "../fakes/silent-log.ts";
 
@@ -12,16 +12,19 @@ describe("the image cleanup plan", () => {
   const used = { "web:v2": 2, "web:v1": 1, "sha256:ab": 0 };
 
   test("image cleanup removes long-unused images, least recently used first, and never one that is needed", () => {
-    expect(planCollection(used, new Set(["web:v1"]), new Set(), KEEP_UNUSED_MS + 3)).toEqual(["sha256:ab", "web:v2"]);
-    expect(planCollection(used, new Set(), new Set(), KEEP_UNUSED_MS)).toEqual([]);
+    expect(selectImagesToPrune(used, new Set(["web:v1"]), new Set(), KEEP_UNUSED_MS + 3)).toEqual([
+      "sha256:ab",
+      "web:v2",
+    ]);
+    expect(selectImagesToPrune(used, new Set(), new Set(), KEEP_UNUSED_MS)).toEqual([]);
   });
 });
 
 describe("an image whose tag now points to another image", () => {
   const OLD = `sha256:${IMAGE}`;
 
-  function collectorOf({ engine, disk, clock, core }: AgentWorld): ImageCollector {
-    return new ImageCollector({
+  function collectorOf({ engine, disk, clock, core }: AgentWorld): ImagePruner {
+    return new ImagePruner({
       engine,
       disk,
       clock,
@@ -37,15 +40,15 @@ describe("an image whose tag now points to another image", () => {
     const collector = collectorOf(world);
     await world.assign(taskAssignmentOf(1));
     world.engine.putImage(IMAGE, "sha256:new");
-    await collector.collect();
+    await collector.prune();
     await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);
-    await collector.collect();
+    await collector.prune();
     expect([...world.engine.localImages.keys()]).toContain(OLD);
     await world.assign();
     await world.clock.advance(60_000);
-    await collector.collect();
+    await collector.prune();
     await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);
-    await collector.collect();
+    await collector.prune();
     expect([...world.engine.localImages.values()].map(({ id }) => id)).not.toContain(OLD);
   });
 
@@ -56,9 +59,9 @@ describe("an image whose tag now points to another image", () => {
     world.engine.putImage("mine:v1", OLD);
     await world.assign();
     await world.clock.advance(60_000);
-    await collector.collect();
+    await collector.prune();
     await world.clock.advance(KEEP_UNUSED_MS + DAY_MS);
-    await collector.collect();
+    await collector.prune();
     expect([...world.engine.localImages.keys()]).toEqual(["mine:v1"]);
   });
 });
@@ -87,7 +90,7 @@ describe("a nearly full disk", () => {
     await disk.write("images.json", JSON.stringify({ "": clock.nowMs() }));
     const resolveImage = async (image: string) => (image.includes("@") ? response : { reason: "not a digest" });
     const diskSpace = () => ({ free: 1, total: 100 });
-    const collection = new ImageCollector({
+    const collection = new ImagePruner({
       engine,
       disk,
       clock,
@@ -95,7 +98,7 @@ describe("a nearly full disk", () => {
       log: silentLog,
       diskSpace,
       resolveImage,
-    }).collect();
+    }).prune();
     await clock.advance(1);
     if (keptImages !== undefined) core.onKeptImages(keptImages);
     await clock.advance(10_000);

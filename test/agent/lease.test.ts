@@ -5,9 +5,9 @@ import { describe, expect, test } from "vitest";
 import {
   type AgentLease,
   beginSession,
-  isLeaseHeld,
+  isLeaseValid,
   MAX_TRACKED_HEARTBEATS,
-  sendHeartbeat,
+  recordHeartbeatSent,
   initialLease,
   applyRenewal,
 } from "../../workers/agent/session/lease-store.ts";
@@ -16,7 +16,7 @@ const LEASE_MS = 6_000;
 
 function heartbeats(count: number, everyMs: number, lease: AgentLease = initialLease()): AgentLease {
   let after = lease;
-  for (let heartbeat = 0; heartbeat < count; heartbeat++) after = sendHeartbeat(after, heartbeat * everyMs).lease;
+  for (let heartbeat = 0; heartbeat < count; heartbeat++) after = recordHeartbeatSent(after, heartbeat * everyMs).lease;
   return after;
 }
 
@@ -24,12 +24,12 @@ describe("the agent's lease", () => {
   test("a node's lease starts at the time its heartbeat was sent, however late the coordinator's renewal arrives", () => {
     const lease = applyRenewal(heartbeats(3, 2_000), 2, LEASE_MS);
     expect(lease.endsBootMs).toBe(2_000 + LEASE_MS);
-    expect(isLeaseHeld(lease, 7_999)).toBe(true);
-    expect(isLeaseHeld(lease, 8_000)).toBe(false);
+    expect(isLeaseValid(lease, 7_999)).toBe(true);
+    expect(isLeaseValid(lease, 8_000)).toBe(false);
   });
 
   test("a node has no lease until the coordinator's first renewal arrives", () => {
-    expect(isLeaseHeld(heartbeats(3, 2_000), 0)).toBe(false);
+    expect(isLeaseValid(heartbeats(3, 2_000), 0)).toBe(false);
   });
 
   test("a duplicate or out-of-order renewal does not extend a node's lease", () => {
@@ -43,7 +43,7 @@ describe("the agent's lease", () => {
     expect(applyRenewal(lease, 0, LEASE_MS)).toBe(lease);
     expect(applyRenewal(lease, 1, LEASE_MS)).toBe(lease);
     expect(applyRenewal(lease, MAX_TRACKED_HEARTBEATS + 2, LEASE_MS)).toBe(lease);
-    expect(applyRenewal(lease, 2, LEASE_MS).grantedSeq).toBe(2);
+    expect(applyRenewal(lease, 2, LEASE_MS).lastAcknowledgedSeq).toBe(2);
   });
 
   test("when the coordinator reconnects, a node's lease keeps its remaining time, and renewals for heartbeats of the old connection are ignored", () => {
@@ -69,7 +69,7 @@ describe("the agent's lease", () => {
           if (each.kind === "heartbeat") {
             nowMs += each.afterMs;
             lastSentMs = nowMs;
-            lease = sendHeartbeat(lease, nowMs).lease;
+            lease = recordHeartbeatSent(lease, nowMs).lease;
           } else lease = each.kind === "leaseRenewal" ? applyRenewal(lease, each.seq, LEASE_MS) : beginSession(lease);
           expect(lease.endsBootMs).toBeGreaterThanOrEqual(endsBootMs);
           expect(lease.endsBootMs).toBeLessThanOrEqual(lastSentMs + LEASE_MS);

@@ -2,7 +2,7 @@
 // a container starts. The agent and the coordinator's session are real, and the network controllers are fakes.
 
 import { beforeAll, describe, expect, test } from "vitest";
-import type { EpochChain } from "../../src/core/model/lease.ts";
+import type { EpochHistory } from "../../src/core/model/lease.ts";
 import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "../../src/core/model/routes.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
@@ -12,7 +12,7 @@ import { createHasher } from "../../src/system/hasher.ts";
 import { NODE, NODE_ID, type AgentWorld, sectionsOf, taskId, taskAssignmentOf } from "./agent-world.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 
-const CHAIN: EpochChain = [{ epoch: 1, nonce: "a" }];
+const CHAIN: EpochHistory = [{ epoch: 1, nonce: "a" }];
 const hasher = createHasher();
 
 let keys: Keys;
@@ -69,7 +69,7 @@ function routesOf(sections: Readonly<Record<string, RoutesSection>>): Routes["se
 class RecordingController implements NetworkController {
   readonly name: string;
   readonly applied: (readonly string[])[] = [];
-  error: string | undefined;
+  reportedProblem: string | undefined;
   hold: Promise<void> = Promise.resolve();
   underWay = 0;
 
@@ -82,7 +82,7 @@ class RecordingController implements NetworkController {
     expect(this.underWay).toBe(1);
     await this.hold;
     this.underWay -= 1;
-    if (this.error !== undefined) throw new Error(this.error);
+    if (this.reportedProblem !== undefined) throw new Error(this.reportedProblem);
     this.applied.push(view.services.map((service) => service.name));
   }
 
@@ -152,12 +152,12 @@ describe("peers of a node", () => {
       new RecordingController("firewall"),
       new RecordingLinks(),
     ];
-    mesh.error = "no interface";
-    firewall.error = "the kernel says no";
+    mesh.reportedProblem = "no interface";
+    firewall.reportedProblem = "the kernel says no";
     const { world, side } = await startAgent([mesh, firewall], links);
     const { session } = await connect(world, side);
     expect(links.listened).toEqual([]);
-    mesh.error = undefined;
+    mesh.reportedProblem = undefined;
     await world.clock.advance(1_000);
     expect(links.listened).toContain("10.210.0.1");
     // a node that joins while the firewall still fails is dialled too
@@ -232,25 +232,25 @@ describe("routes on a node", () => {
     const { world, side } = await startAgent([part]);
     const { session } = await connect(world, side);
     expect(world.engine.running).toHaveLength(1);
-    part.error = "nft: no such table";
+    part.reportedProblem = "nft: no such table";
     assignSecondTask(side, session);
     await world.clock.advance(100);
     expect(world.status(2)?.reason).toBe("waits for its network on n1: firewall: nft: no such table");
-    expect((await world.core.nodeFacts()).networkError).toBe("firewall: nft: no such table");
+    expect((await world.core.readNodeInfo()).networkError).toBe("firewall: nft: no such table");
     expect(world.engine.running).toHaveLength(1);
     expect(side.routesApplied.at(-1)).toBe(1);
-    expect(session.routesBehindMs).toBeGreaterThan(0);
-    part.error = undefined;
+    expect(session.routesLagMs).toBeGreaterThan(0);
+    part.reportedProblem = undefined;
     await world.clock.advance(1_000);
     expect(world.engine.running).toHaveLength(2);
     expect(side.routesApplied.at(-1)).toBe(2);
-    expect(session.routesBehindMs).toBe(0);
-    expect((await world.core.nodeFacts()).networkError).toBeUndefined();
+    expect(session.routesLagMs).toBe(0);
+    expect((await world.core.readNodeInfo()).networkError).toBeUndefined();
   });
 
   test("a slow or failing ingress proxy delays the acknowledgement of a node's network configuration, but not the start of tasks", async () => {
     const firewall = new RecordingController("firewall");
-    const ingress = Object.assign(new RecordingController("ingress"), { isExternalOnly: true as const });
+    const ingress = Object.assign(new RecordingController("ingress"), { servesOnlyExternalClients: true as const });
     const { world, side } = await startAgent([firewall, ingress]);
     let release = (): void => {};
     ingress.hold = new Promise((resolve) => (release = resolve));
@@ -260,12 +260,12 @@ describe("routes on a node", () => {
     assignSecondTask(side, session);
     await world.clock.advance(100);
     expect(world.engine.running).toHaveLength(2);
-    ingress.error = "the proxy does not answer";
+    ingress.reportedProblem = "the proxy does not answer";
     release();
     await world.clock.advance(100);
-    expect((await world.core.nodeFacts()).networkError).toBe("ingress: the proxy does not answer");
+    expect((await world.core.readNodeInfo()).networkError).toBe("ingress: the proxy does not answer");
     expect(side.routesApplied).toEqual([]);
-    ingress.error = undefined;
+    ingress.reportedProblem = undefined;
     await world.clock.advance(2_000);
     expect(side.routesApplied.at(-1)).toBe(2);
   });
@@ -298,11 +298,11 @@ describe("routes on a node", () => {
     await connect(world, side);
     expect(world.engine.running).toHaveLength(1);
     part.applied.length = 0;
-    part.error = "not yet";
+    part.reportedProblem = "not yet";
     await world.reboot();
     await world.clock.advance(100);
     expect(world.engine.running).toEqual([]);
-    part.error = undefined;
+    part.reportedProblem = undefined;
     await world.clock.advance(3_000);
     expect(part.applied.length).toBeGreaterThan(0);
     expect(world.engine.running).toHaveLength(1);

@@ -135,7 +135,7 @@ export class PeerWorld {
     signer: signerOf(SELF),
     newNonce: () => `nonce-${++this.#nonces}`,
     randomFraction: () => 0.5,
-    hasLease: () => this.isGranted,
+    hasCoordinatorLease: () => this.isGranted,
     readyTaskIds: () => this.ready,
     endpoints: () => this.endpoints,
     onChange: () => void (this.changes += 1),

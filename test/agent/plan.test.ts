@@ -104,20 +104,20 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     containers,
     images: new Map(hasImage ? [[IMAGE, { kind: "present", hasHealthCheck: false } as const]] : []),
     volumes: new Map(),
-    bridge: { kind: "present", subnet: NODE.subnet, containers: 0, atMs: NOW_MS } as const,
+    bridge: { kind: "present", subnet: NODE.subnet, containerCount: 0, atMs: NOW_MS } as const,
     canCountConnections: false,
     connections: new Map(),
-    network: { isConfiguredFor: () => true, reason: "" },
+    network: { isConfiguredFor: () => true, waitReason: "" },
     storedConfigs: new Set<string>(),
-    configs: new Map(),
+    failedConfigs: new Map(),
     isConnected: true,
-    verdicts: new Map(),
-    busySubjects: new Set<string>(),
+    healthResults: new Map(),
+    busyResourceKeys: new Set<string>(),
     stoppingContainerIds: new Set<string>(),
     uptimeMs: 0,
     leaseLeftMs: () => 0,
     watchdog: { problem: () => undefined, hasKilled: () => false },
-    portOwner: () => undefined,
+    describePortOwner: () => undefined,
     bootId: "boot-1",
     nowMs: NOW_MS,
   }));
@@ -146,7 +146,7 @@ describe("the agent's planner", () => {
       new Map([[taskId(1), taskAssignmentOf(1, { desired })]]);
     const input = { ...anyState, containers: [], runs: new Map([[taskId(1), run]]), tasks: tasks("shutdown") };
     const shutDown = withPlanApplied(input, planAgent(input));
-    expect(planAgent({ ...shutDown, tasks: tasks("running") }).wakeAtMs).toBeUndefined();
+    expect(planAgent({ ...shutDown, tasks: tasks("running") }).replanAtMs).toBeUndefined();
   });
 
   test("the agent's reconciliation converges: after a few rounds, its plan stays the same and changes no more records", () => {
@@ -172,12 +172,12 @@ describe("the agent's planner", () => {
     fc.assert(
       fc.property(anyInput, fc.subarray([...NUMBERS]), (input, busyNumbers) => {
         const busy = new Set(busyNumbers.map((number) => `task/${taskId(number)}`));
-        const { operations } = planAgent({ ...input, busySubjects: busy });
+        const { operations } = planAgent({ ...input, busyResourceKeys: busy });
         for (const operation of operations) {
           if ("containerId" in operation) expect(operation.containerId).toMatch(/^ours-/);
-          expect(busy.has(operation.subject), describeOperation(operation)).toBe(false);
+          expect(busy.has(operation.resourceKey), describeOperation(operation)).toBe(false);
         }
-        expect(new Set(operations.map((operation) => operation.subject)).size).toBe(operations.length);
+        expect(new Set(operations.map((operation) => operation.resourceKey)).size).toBe(operations.length);
       }),
       { numRuns: 1_000 },
     );

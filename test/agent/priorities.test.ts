@@ -4,9 +4,9 @@ import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { expect, onTestFinished, test } from "vitest";
-import { PRIORITY_FILE } from "../../src/ssh/paths.ts";
+import { PRIORITY_DROP_IN_NAME } from "../../src/ssh/paths.ts";
 import { applyPriorities } from "../../workers/agent/host/priorities.ts";
-import type { HostCommand } from "../../workers/agent/network/run-command.ts";
+import type { RunHostCommand } from "../../workers/agent/network/run-command.ts";
 import { lowerPriority } from "../../workers/agent/host/low-priority.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog } from "../fakes/silent-log.ts";
@@ -15,14 +15,14 @@ test("the agent, the coordinator and their SSH connection get a higher priority 
   const directory = mkdtempSync(`${tmpdir()}/davit-units-`);
   onTestFinished(() => rmSync(directory, { recursive: true }));
   let reloads = 0;
-  const run: HostCommand = (argv) => {
+  const run: RunHostCommand = (argv) => {
     if (argv.includes("daemon-reload")) reloads += 1;
     return Promise.resolve({ exitCode: 0, stdout: argv[0] === "id" ? "997\n" : "", stderr: "" });
   };
   await applyPriorities(run, directory);
   await applyPriorities(run, directory);
   expect(reloads).toBe(1);
-  const dropIn = (unit: string): string => readFileSync(`${directory}/${unit}.d/${PRIORITY_FILE}`, "utf8");
+  const dropIn = (unit: string): string => readFileSync(`${directory}/${unit}.d/${PRIORITY_DROP_IN_NAME}`, "utf8");
   for (const unit of ["davit-agent.service", "davit.service", "ssh.service", "sshd.service", "user-997.slice"])
     expect(dropIn(unit)).toMatch(/CPUWeight=10000\nIOWeight=500\nMemoryLow=\d+M/);
   for (const unit of ["docker.service", "containerd.service"]) expect(dropIn(unit)).toMatch(/CPUWeight=1000\n$/);
@@ -35,7 +35,7 @@ test("after one second, a program working on a volume is moved to a low-priority
   onTestFinished(() => void child.kill());
   const clock = new FakeClock();
   const { promise: scopeCommand, resolve } = Promise.withResolvers<string>();
-  const run: HostCommand = (argv) => {
+  const run: RunHostCommand = (argv) => {
     if (argv[0] === "busctl") resolve(argv.join(" "));
     return Promise.resolve({ exitCode: 0, stdout: "", stderr: "" });
   };

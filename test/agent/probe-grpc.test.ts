@@ -67,16 +67,16 @@ function probe(service: string, at = port, timeoutMs = 10_000) {
 test.each(["", "shop.Orders", LONG_NAME])(
   "a gRPC health check passes for a server that serves '%s'",
   async (service) => {
-    expect(await probe(service)).toEqual({ ok: true, answer: "" });
+    expect(await probe(service)).toEqual({ ok: true, output: "" });
   },
 );
 
 test("a gRPC health check fails with the server's answer if the service is not serving or is unknown", async () => {
   const of = (service: string): string => `gRPC health check on port ${port} of ${service}`;
-  expect(await probe("shop.Stock")).toEqual({ ok: false, answer: `${of("shop.Stock")}: NOT_SERVING` });
+  expect(await probe("shop.Stock")).toEqual({ ok: false, output: `${of("shop.Stock")}: NOT_SERVING` });
   expect(await probe("shop.Nobody")).toEqual({
     ok: false,
-    answer: `${of("shop.Nobody")}: gRPC status 5: unknown service`,
+    output: `${of("shop.Nobody")}: gRPC status 5: unknown service`,
   });
 });
 
@@ -85,9 +85,9 @@ test("a gRPC health check fails against a port that speaks another protocol, sta
   const silent = createServer((socket) => void socket.on("error", () => undefined));
   for (const other of [talking, silent]) {
     await new Promise((resolve) => void other.listen(0, "127.0.0.1", () => resolve(undefined)));
-    const { ok, answer } = await probe("", (other.address() as AddressInfo).port, 300);
+    const { ok, output } = await probe("", (other.address() as AddressInfo).port, 300);
     expect(ok).toBe(false);
-    expect(answer).toContain("gRPC health check on port");
+    expect(output).toContain("gRPC health check on port");
     other.close();
   }
   expect((await probe("", 1, 300)).ok).toBe(false);

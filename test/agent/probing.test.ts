@@ -37,7 +37,7 @@ function watch(health: Partial<HealthSpec> = {}, isUp = false): Watched {
   const runner = {
     probe: async () => {
       watched.at.push(clock.bootMs() - startMs);
-      return { ok: watched.isUp, answer: watched.isUp ? "" : "connection refused" };
+      return { ok: watched.isUp, output: watched.isUp ? "" : "connection refused" };
     },
   };
   const prober = new Prober(runner, clock, () => void watched.verdicts++);
@@ -49,7 +49,7 @@ function watch(health: Partial<HealthSpec> = {}, isUp = false): Watched {
 test("a container that responds immediately is healthy after 10 ms and is then probed at the configured interval", async () => {
   const watched = watch({}, true);
   await watched.clock.advance(10);
-  expect(watched.prober.verdicts.get("c1")).toEqual({ healthy: true, answer: "" });
+  expect(watched.prober.verdicts.get("c1")).toEqual({ healthy: true, output: "" });
   await watched.clock.advance(30_000);
   expect(watched.at).toEqual([10, 10_010, 20_010, 30_010]);
   expect(watched.verdicts, "only a change wakes the agent").toBe(1);
@@ -81,7 +81,7 @@ test("failures of the extra, more frequent health probes at startup are ignored,
   await watched.clock.advance(5_149);
   expect(watched.prober.verdicts.get("c1")).toBeUndefined();
   await watched.clock.advance(4_100);
-  expect(watched.prober.verdicts.get("c1")).toEqual({ healthy: false, answer: "connection refused" });
+  expect(watched.prober.verdicts.get("c1")).toEqual({ healthy: false, output: "connection refused" });
 });
 
 test("until its first success a command probe counts at most one failure per interval, so that slow databases can start", async () => {
@@ -133,12 +133,12 @@ test("once the agent stops monitoring a container, the container is not probed a
 
 test("a health probe result is ignored if it arrives after the agent has stopped monitoring the container", async () => {
   const clock = new FakeClock();
-  const { promise, resolve } = Promise.withResolvers<{ ok: boolean; answer: string }>();
+  const { promise, resolve } = Promise.withResolvers<{ ok: boolean; output: string }>();
   const prober = new Prober({ probe: () => promise }, clock, () => {});
   prober.sync([{ containerId: "c1", taskId: taskId(1), address: "10.210.1.10", health: HEALTH }]);
   await clock.advance(60);
   prober.sync([]);
-  resolve({ ok: true, answer: "" });
+  resolve({ ok: true, output: "" });
   await settle();
   expect(prober.verdicts.size).toBe(0);
 });

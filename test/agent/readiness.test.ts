@@ -3,7 +3,7 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { awaitedPorts, withExposed } from "../../src/core/assignments/awaited-ports.ts";
+import { readinessPortsOf, withExposedPorts } from "../../src/core/assignments/readiness-ports.ts";
 import type { PortSpec, ServiceSpec } from "../../src/core/model/service-spec.ts";
 import type { ReadinessPorts, TaskAssignment } from "../../src/core/model/assignments.ts";
 import { type ListeningSocket, readListenersOfProcess } from "../../workers/agent/host/listening.ts";
@@ -45,24 +45,24 @@ describe("the ports that a task must listen on", () => {
   test("to become ready, a task must listen on its published ports and the ports of its ingress routes, except for UDP ports", () => {
     const ports = [port(443), port(80, { mode: "host" }), port(53, { protocol: "udp" })];
     const ingress = [{ host: "a.example", path: "/", port: 8080, protocol: "http", tls: "off" }] as never;
-    expect(awaitedPorts(spec({ ports }, { ingress }))).toEqual({ called: [80, 443, 8080], declared: [] });
+    expect(readinessPortsOf(spec({ ports }, { ingress }))).toEqual({ called: [80, 443, 8080], declared: [] });
   });
 
   test("the ports that wake a scale-to-zero service are not strictly required for readiness, because the task may never listen on them", () => {
     const scale = { min: 0, idleMs: 60_000, ports: [80, 9000] };
-    expect(awaitedPorts(spec({ ports: [port(80)] }, { scale }))).toEqual({ called: [80], declared: [9000] });
+    expect(readinessPortsOf(spec({ ports: [port(80)] }, { scale }))).toEqual({ called: [80], declared: [9000] });
   });
 
   test("readiness waits for the ports under expose only if no other port is known, and those ports do not change the task template", () => {
-    const exposing = withExposed(spec({}), [9001, 9000, 9001]);
-    expect(awaitedPorts(exposing)).toEqual({ called: [], declared: [9000, 9001] });
+    const exposing = withExposedPorts(spec({}), [9001, 9000, 9001]);
+    expect(readinessPortsOf(exposing)).toEqual({ called: [], declared: [9000, 9001] });
     expect(exposing.template).toEqual(spec({}).template);
     for (const other of [
       spec({ ports: [port(80)] }),
       spec({ settleMs: 3_000 }),
       spec({}, { mode: { kind: "global-job" } }),
     ])
-      expect(withExposed(other, [9000])).toEqual(other);
+      expect(withExposedPorts(other, [9000])).toEqual(other);
   });
 
   test.each([
@@ -71,18 +71,18 @@ describe("the ports that a task must listen on", () => {
     ["the host's network", spec({ container: { ...template().container, networkMode: "host" } })],
     ["a job", spec({}, { mode: { kind: "global-job" } })],
   ])("the readiness check waits for no port when a service has %s", (_, given) => {
-    expect(awaitedPorts(given)).toBeUndefined();
+    expect(readinessPortsOf(given)).toBeUndefined();
   });
 });
 
 describe("readiness from a container's listening sockets", () => {
   test("a container is ready when it listens on all ports that receive traffic, whatever other ports its image declares", () => {
-    expect(evaluateListening(listen([80], [9000]), sockets("any:80"))).toEqual({ ok: true, answer: "" });
+    expect(evaluateListening(listen([80], [9000]), sockets("any:80"))).toEqual({ ok: true, output: "" });
     expect(evaluateListening(listen([80]), sockets("10.210.1.10:80")).ok).toBe(true);
   });
 
   test("the readiness check waits up to 10 s, without a warning, for a container that listens on only some required ports or lacks only optional ones", () => {
-    const late = { ok: false, answer: "", graceMs: 10_000 };
+    const late = { ok: false, output: "", graceMs: 10_000 };
     expect(evaluateListening(listen([80, 443]), sockets("any:80"))).toEqual(late);
     expect(evaluateListening(listen([], [5671, 5672]), sockets())).toEqual(late);
   });
@@ -97,7 +97,7 @@ describe("readiness from a container's listening sockets", () => {
     (found, words) => {
       const judged = evaluateListening(listen([80, 443]), found);
       expect(judged).toMatchObject({ ok: false, graceMs: 60_000 });
-      expect(judged.answer).toContain(words);
+      expect(judged.output).toContain(words);
     },
   );
 
@@ -133,7 +133,7 @@ describe("readiness from a container's listening sockets", () => {
 });
 
 describe("readiness of a task without a health check", () => {
-  const closed = { ok: false, answer: "nothing listens on port 80", graceMs: 60_000 };
+  const closed = { ok: false, output: "nothing listens on port 80", graceMs: 60_000 };
 
   test("a task is ready as soon as it listens on its port, and is not checked again afterwards", async () => {
     const world = await new AgentWorld().start();
@@ -177,7 +177,7 @@ describe("readiness of a task without a health check", () => {
   test("a task waits for the ports that its image declares, and a task without any port waits for its minimum ready time", async () => {
     const world = await new AgentWorld().start();
     world.engine.declaredPorts.set(taskAssignmentOf(1).container.image, [6379]);
-    world.probes.set(taskId(1), { ok: false, answer: "", graceMs: 10_000 });
+    world.probes.set(taskId(1), { ok: false, output: "", graceMs: 10_000 });
     await world.assign(taskAssignmentOf(1, awaitingPorts({ called: [] })));
     await world.clock.advance(9_000);
     expect(world.status(1)).toMatchObject({ reason: "waits until it listens on port 6379, for up to 10 s" });
@@ -208,7 +208,7 @@ describe("readiness of a task without a health check", () => {
     await world.clock.advance(50_000);
     const [container] = world.engine.running;
     if (container !== undefined) world.engine.addContainer({ ...container, pid: 4711 });
-    await world.core.view.inspect("c1");
+    await world.core.engineView.inspect("c1");
     world.core.onAssignmentsReceived([]);
     await world.clock.advance(20_000);
     expect(world.status(1)?.healthy, "20 s after its restart").toBeUndefined();

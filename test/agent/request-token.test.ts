@@ -6,8 +6,8 @@ import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import type { Claims } from "../../src/ports/signer.ts";
-import { checkRequest, type RequestContext } from "../../workers/agent/session/check-token.ts";
-import { IssuerTime } from "../../workers/agent/session/issuer.ts";
+import { checkRequestToken, type RequestContext } from "../../workers/agent/session/check-token.ts";
+import { CoordinatorClock } from "../../workers/agent/session/issuer.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { NODE_ID } from "./agent-world.ts";
 
@@ -34,14 +34,16 @@ function tokenOf(claims: Partial<Claims> = {}, by = key): Promise<string> {
 }
 
 function nodeAt(clock: FakeClock): RequestContext {
-  const issuerTime = new IssuerTime(clock);
-  issuerTime.sync(ISSUER_MS);
-  return { verifier: createVerifier(() => [key.publicJwk]), nodeId: NODE_ID, newestEpoch: EPOCH, issuerTime };
+  const coordinatorClock = new CoordinatorClock(clock);
+  coordinatorClock.sync(ISSUER_MS);
+  return { verifier: createVerifier(() => [key.publicJwk]), nodeId: NODE_ID, newestEpoch: EPOCH, coordinatorClock };
 }
 
 describe("request tokens", () => {
   test("the agent accepts an unexpired request token that the coordinator issued for this node with the right scope and epoch", async () => {
-    expect(await checkRequest(nodeAt(new FakeClock()), await tokenOf(), "agent:logs")).toMatchObject({ aud: NODE_ID });
+    expect(await checkRequestToken(nodeAt(new FakeClock()), await tokenOf(), "agent:logs")).toMatchObject({
+      aud: NODE_ID,
+    });
   });
 
   test.each([
@@ -51,20 +53,20 @@ describe("request tokens", () => {
     ["of another start with the same number", { epochNonce: "x" }, "unauthenticated", "another epoch"],
     ["that has expired", { exp: ISSUER_MS / 1_000 - 10 }, "unauthenticated", "expired"],
   ])("the agent refuses an invalid request token (case: a token %s)", async (_, claims, code, words) => {
-    const checking = checkRequest(nodeAt(new FakeClock()), await tokenOf(claims), "agent:logs");
+    const checking = checkRequestToken(nodeAt(new FakeClock()), await tokenOf(claims), "agent:logs");
     await expect(checking).rejects.toMatchObject({ code, message: expect.stringContaining(words) });
   });
 
   test("the agent refuses a request token that is signed with an unknown key, altered or unsigned", async () => {
     const node = nodeAt(new FakeClock());
     const strange = await tokenOf({}, await createIssuerKey());
-    await expect(checkRequest(node, strange, "agent:logs")).rejects.toMatchObject({ code: "unauthenticated" });
+    await expect(checkRequestToken(node, strange, "agent:logs")).rejects.toMatchObject({ code: "unauthenticated" });
     const [header, , signature] = (await tokenOf()).split(".");
     const claims = Buffer.from(JSON.stringify({ ...CLAIMS, scope: "agent:exec" })).toString("base64url");
     const forged = `${header}.${claims}.${signature}`;
-    await expect(checkRequest(node, forged, "agent:exec")).rejects.toMatchObject({ code: "unauthenticated" });
+    await expect(checkRequestToken(node, forged, "agent:exec")).rejects.toMatchObject({ code: "unauthenticated" });
     const unsigned = `${Buffer.from('{"alg":"none"}').toString("base64url")}.${claims}.`;
-    await expect(checkRequest(node, unsigned, "agent:exec")).rejects.toMatchObject({ code: "unauthenticated" });
+    await expect(checkRequestToken(node, unsigned, "agent:exec")).rejects.toMatchObject({ code: "unauthenticated" });
   });
 
   test("a request token expires with elapsed time, even if the node's wall clock is set back", async () => {
@@ -73,14 +75,14 @@ describe("request tokens", () => {
     const token = await tokenOf();
     clock.stepWall(3_600_000);
     await clock.advance(55_000);
-    expect(await checkRequest(node, token, "agent:logs")).toBeDefined();
+    expect(await checkRequestToken(node, token, "agent:logs")).toBeDefined();
     clock.stepWall(-7_200_000);
     await clock.advance(10_000);
-    await expect(checkRequest(node, token, "agent:logs")).rejects.toThrow("expired");
+    await expect(checkRequestToken(node, token, "agent:logs")).rejects.toThrow("expired");
   });
 
   test("the agent refuses request tokens until a coordinator has sent its time, so that an old token is not accepted after a restart", async () => {
-    const node = { ...nodeAt(new FakeClock()), issuerTime: new IssuerTime(new FakeClock()) };
-    await expect(checkRequest(node, await tokenOf(), "agent:logs")).rejects.toMatchObject({ code: "not_yet" });
+    const node = { ...nodeAt(new FakeClock()), coordinatorClock: new CoordinatorClock(new FakeClock()) };
+    await expect(checkRequestToken(node, await tokenOf(), "agent:logs")).rejects.toMatchObject({ code: "not_yet" });
   });
 });

@@ -47,13 +47,13 @@ test.each([
     const monitor = new ConditionMonitor({
       clock,
       readResources: () => ({ fileSystems: [], memoryBytes: PLENTY }),
-      network: { baseFailure: undefined, ingressFailure: "the ingress proxy does not start" },
+      network: { setupFailure: undefined, ingressFailure: "the ingress proxy does not start" },
       unreachablePeers: () => [],
       isShuttingDown: () => isShuttingDown,
       onChange: () => undefined,
     });
     monitor.start();
     await clock.advance(20_000);
-    expect(Object.keys(monitor.addTo({}).conditions ?? {})).toEqual(names);
+    expect(Object.keys(monitor.mergeWith({}).conditions ?? {})).toEqual(names);
   },
 );

@@ -31,14 +31,17 @@ describe("the restart policy", () => {
     "when a task's attempt %s (%j) under the restart policy %j, the task runs %s",
     (_, ended, policy, verdict) => {
       const decision = decideRetry(RUN, { ...FAILED, ...ended, policy: { ...POLICY, ...policy } });
-      expect("exhausted" in decision ? "no more" : "again").toBe(verdict);
+      expect("isLastAttempt" in decision ? "no more" : "again").toBe(verdict);
     },
   );
 
   test("a task that is interrupted by its host is restarted immediately, and the restart does not count towards the maximum number of attempts", () => {
     const tried: TaskRun = { ...RUN, quickExits: 5, retriedAtMs: [NOW_MS - 2, NOW_MS - 1] };
     const policy = { ...POLICY, maxAttempts: 1 };
-    expect(decideRetry(tried, { ...FAILED, policy, interrupted: true })).toEqual({ retryAtMs: NOW_MS, quickExits: 0 });
+    expect(decideRetry(tried, { ...FAILED, policy, interrupted: true })).toEqual({
+      retryAtMs: NOW_MS,
+      quickExitsInARow: 0,
+    });
   });
 
   test("the restart delay doubles up to a minute and resets after an attempt that ran long enough", () => {
@@ -48,11 +51,11 @@ describe("the restart policy", () => {
       const decision = decideRetry(run, FAILED);
       if (!("retryAtMs" in decision)) throw new Error("it was to be tried again");
       waits.push(decision.retryAtMs - NOW_MS);
-      run = { ...run, quickExits: decision.quickExits };
+      run = { ...run, quickExits: decision.quickExitsInARow };
     }
     expect(waits).toEqual([1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 60_000, 60_000, 60_000]);
     const lasting = { ...run, status: { ...run.status, startedAtMs: NOW_MS - STABLE_RUN_MS } };
-    expect(decideRetry(lasting, FAILED)).toEqual({ retryAtMs: NOW_MS + 1_000, quickExits: 1 });
+    expect(decideRetry(lasting, FAILED)).toEqual({ retryAtMs: NOW_MS + 1_000, quickExitsInARow: 1 });
   });
 
   test("only attempts within the restart policy's window count towards the maximum number of attempts", () => {
@@ -60,8 +63,10 @@ describe("the restart policy", () => {
     const spread: TaskRun = { ...RUN, retriedAtMs: [NOW_MS - 90_000, NOW_MS - 30_000] };
     const close: TaskRun = { ...RUN, retriedAtMs: [NOW_MS - 40_000, NOW_MS - 30_000] };
     expect(decideRetry(spread, { ...FAILED, policy })).toHaveProperty("retryAtMs");
-    expect(decideRetry(close, { ...FAILED, policy })).toMatchObject({ exhausted: true });
-    expect(decideRetry(spread, { ...FAILED, policy: { ...policy, windowMs: 0 } })).toMatchObject({ exhausted: true });
+    expect(decideRetry(close, { ...FAILED, policy })).toMatchObject({ isLastAttempt: true });
+    expect(decideRetry(spread, { ...FAILED, policy: { ...policy, windowMs: 0 } })).toMatchObject({
+      isLastAttempt: true,
+    });
   });
 
   test("from its second consecutive failure on, a task is restarted with a delay, whatever its restart policy", () => {

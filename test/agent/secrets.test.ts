@@ -107,7 +107,7 @@ test("a secret is fetched again if the node's encryption key has changed", async
   const work = taskWith({ mounts: [MOUNT] });
   await sendAssignment(world, side, work);
   await expectRunning(world);
-  world.sealKey = new Uint8Array(32).fill(2);
+  world.encryptionKey = new Uint8Array(32).fill(2);
   await world.reboot();
   await world.clock.advance(5_000);
   expect(world.status(1)?.reason).toMatch(/secret db has not arrived on n1, and no coordinator is connected/);

@@ -42,7 +42,7 @@ describe("writes of overlapping sessions", () => {
       await settle();
       disk.endFirst();
       await Promise.all([older, newer]);
-      expect(held.position).toEqual(NEWER);
+      expect(held.version).toEqual(NEWER);
       expect(JSON.parse(disk.durable.get(name) ?? "")).toMatchObject({ position: NEWER });
     },
   );

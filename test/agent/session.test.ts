@@ -3,7 +3,7 @@
 
 import { beforeAll, describe, expect, test } from "vitest";
 import { createIssuerKey } from "../../src/auth/keys.ts";
-import type { EpochChain } from "../../src/core/model/lease.ts";
+import type { EpochHistory } from "../../src/core/model/lease.ts";
 import type { Claims } from "../../src/ports/signer.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import type { AgentWorld } from "./agent-world.ts";
@@ -11,7 +11,7 @@ import { IMAGE, NODE, sectionsOf, taskId, taskAssignmentOf } from "./agent-world
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 import { until } from "./link.ts";
 
-const CHAIN: EpochChain = [
+const CHAIN: EpochHistory = [
   { epoch: 1, nonce: "a" },
   { epoch: 2, nonce: "b" },
 ];
@@ -38,7 +38,7 @@ async function connected(chain = CHAIN): Promise<{
 test("when large assignments are sent in chunks, the next chunk waits while the stream's buffer is full", async () => {
   const { world, side, link, session } = await connected();
   session.sendAssignments();
-  await until("the agent has work", () => world.core.assignments.position !== undefined);
+  await until("the agent has work", () => world.core.assignments.version !== undefined);
   const { container } = taskAssignmentOf(1);
   const env = { LARGE: "x".repeat(600_000) };
   side.sections = sectionsOf([
@@ -51,11 +51,11 @@ test("when large assignments are sent in chunks, the next chunk waits while the 
   await until("the first part arrived", () => world.core.assignments.tasks.size === 1);
   await world.clock.advance(100);
   expect(world.core.assignments.tasks.size).toBe(1);
-  expect(world.core.assignments.position?.generation).toBe(1);
+  expect(world.core.assignments.version?.generation).toBe(1);
   Object.assign(link.coordinator, { isFull: false });
-  world.core.sendProgress();
+  world.core.sendAppliedVersions();
   await until("the second part arrived", () => world.core.assignments.tasks.size === 2);
-  expect(world.core.assignments.position?.generation).toBe(2);
+  expect(world.core.assignments.version?.generation).toBe(2);
 });
 
 describe("session authentication", () => {
@@ -64,7 +64,7 @@ describe("session authentication", () => {
     await world.clock.advance(10);
     expect(world.core.isConnected).toBe(true);
     expect(side.heartbeats).toBe(1);
-    expect(world.core.lease.isHeld).toBe(true);
+    expect(world.core.lease.isValid).toBe(true);
   });
 
   const tampered: readonly (readonly [string, Readonly<Record<string, unknown>>, string])[] = [
@@ -124,9 +124,16 @@ describe("session authentication", () => {
             }
           : frame;
     });
-    link.coordinator.send({ type: "leaseRenewal", seq: 1, epoch: 2, nonce: "b", leaseMs: 60_000, issuerTimeMs: 0 });
+    link.coordinator.send({
+      type: "leaseRenewal",
+      seq: 1,
+      epoch: 2,
+      nonce: "b",
+      leaseMs: 60_000,
+      coordinatorTimeMs: 0,
+    });
     await expect(opening).rejects.toThrow("assignments arrived before the handshake");
-    expect(world.core.lease.isHeld).toBe(false);
+    expect(world.core.lease.isValid).toBe(false);
     expect(world.disk.durable.has("work.json")).toBe(false);
   });
 
@@ -159,7 +166,7 @@ describe("the chain of epochs", () => {
     expect(JSON.parse(world.disk.durable.get("epoch.json") ?? "")).toEqual({ epoch: 3, nonce: "c" });
   });
 
-  const forks: readonly (readonly [string, EpochChain])[] = [
+  const forks: readonly (readonly [string, EpochHistory])[] = [
     ["data from before the last start", [{ epoch: 1, nonce: "a" }]],
     [
       "another coordinator's start of the same number",
@@ -184,7 +191,7 @@ describe("the chain of epochs", () => {
       expect(JSON.parse(world.disk.durable.get("epoch.json") ?? "")).toEqual({ epoch: 2, nonce: "b" });
       expect(world.core.isConnected).toBe(true);
       await world.clock.advance(60_000);
-      expect(world.core.lease.isHeld, "beats and grants went on").toBe(true);
+      expect(world.core.lease.isValid, "beats and grants went on").toBe(true);
     },
   );
 
@@ -306,7 +313,7 @@ describe("assignments", () => {
     await world.clock.advance(100);
     link.coordinator.send({ type: "assignments", delta: { epoch: 1, generation: 500, put: {}, drop: [] } });
     await world.clock.advance(100);
-    expect(world.core.assignments.position).toEqual({ epoch: 2, generation: 1 });
+    expect(world.core.assignments.version).toEqual({ epoch: 2, generation: 1 });
     expect(world.engine.running).toHaveLength(1);
   });
 
@@ -345,7 +352,7 @@ describe("clock jumps and network cuts", () => {
         for (let time = 0; time < 10; time++) {
           await world.clock.advance(2_000);
           await theirs.advance(2_000);
-          expect(world.core.lease.isHeld).toBe(true);
+          expect(world.core.lease.isValid).toBe(true);
         }
       }
       expect(side.closed).toEqual([]);
@@ -363,7 +370,7 @@ describe("clock jumps and network cuts", () => {
       theirs.stepWall(apart);
       await new CoordinatorSide(keys, CHAIN, theirs).connect(world).opening;
       await world.clock.advance(10);
-      expect(world.core.lease.isHeld).toBe(true);
+      expect(world.core.lease.isValid).toBe(true);
     },
   );
 
@@ -380,7 +387,7 @@ describe("clock jumps and network cuts", () => {
     }
     expect(world.core.lease.endsBootMs).toBe(lastGranted);
     await world.clock.advance(1_500);
-    expect(world.core.lease.isHeld).toBe(false);
+    expect(world.core.lease.isValid).toBe(false);
     expect(world.engine.running.length, "tasks go on without a lease").toBeGreaterThan(0);
   });
 
@@ -403,7 +410,7 @@ describe("clock jumps and network cuts", () => {
     const heartbeats = side.heartbeats;
     await world.clock.advance(6_100);
     expect(side.heartbeats).toBe(heartbeats);
-    expect(world.core.lease.isHeld).toBe(false);
+    expect(world.core.lease.isValid).toBe(false);
   });
 
   test("a node's lease keeps its remaining time after an agent restart, but is lost after a host reboot", async () => {
@@ -414,9 +421,9 @@ describe("clock jumps and network cuts", () => {
     await world.clock.advance(3_000);
     await world.start();
     expect(world.core.lease.endsBootMs).toBe(endsBootMs);
-    expect(world.core.lease.isHeld).toBe(true);
+    expect(world.core.lease.isValid).toBe(true);
     await world.clock.advance(3_000);
-    expect(world.core.lease.isHeld).toBe(false);
+    expect(world.core.lease.isValid).toBe(false);
     await world.reboot();
     expect(world.core.lease.endsBootMs).toBe(0);
   });

@@ -79,7 +79,7 @@ describe("a peer that falls silent", () => {
     world.endpoints = [endpoint(PEER, 2)];
     await world.authenticatedStream(2);
     world.endpoints = [endpoint(PEER, 2, "waiting")];
-    world.peers.routesChanged();
+    world.peers.updateOverriddenTasks();
     expect([world.standing(2), world.changes]).toEqual(["in", 0]);
     await world.clock.advance(SILENCE_MS);
     expect([world.standing(2), world.changes]).toEqual(["waiting", 1]);

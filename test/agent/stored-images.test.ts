@@ -12,7 +12,7 @@ import { readArchive } from "../../src/images/read-archive.ts";
 import { manifestDigest } from "../../src/images/write-archive.ts";
 import type { EngineImage } from "../../src/ports/container-engine.ts";
 import { PEER_FALLBACK_DELAY_MS, FETCH_TIMEOUT_MS, NodeImages } from "../../workers/agent/images/node-images.ts";
-import { PeerImages } from "../../workers/agent/images/peer-images.ts";
+import { PeerImageTransfer } from "../../workers/agent/images/peer-images.ts";
 import { ensureAgentKey, loadAgentSigner } from "../../workers/agent/session/agent-key.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog as log } from "../fakes/silent-log.ts";
@@ -70,9 +70,9 @@ test("a node requests only the image layers that it lacks, but requests all laye
   await engine.loadImage((await imageOf(["base", "old", "top"])).archive());
   const image = await imageOf(["base", "new", "top"]);
   const fetched = images.fetch(image.reference);
-  expect(await images.offer(image)).toEqual({ hasImage: false, knownLayers: 1 });
+  expect(await images.checkImage(image)).toEqual({ hasImage: false, knownLayers: 1 });
   await expect(images.load(image.reference, pieces(Buffer.from("cut")))).rejects.toThrow("tar archive");
-  expect(await images.offer(image)).toEqual({ hasImage: false, knownLayers: 0 });
+  expect(await images.checkImage(image)).toEqual({ hasImage: false, knownLayers: 0 });
   await images.load(image.reference, image.archive());
   await fetched;
   expect(asked).toEqual([]);
@@ -87,7 +87,7 @@ test("fetching an image from the coordinator fails after a timeout if no data ar
   await clock.advance(FETCH_TIMEOUT_MS);
   expect(await unsent).toMatch(/has not sent it.*Other nodes: there are none/);
   const lost = images.fetch(reference).catch(String);
-  await images.offer({ reference });
+  await images.checkImage({ reference });
   expect(await lost).toContain("send it again with davit deploy --build");
 });
 
@@ -100,14 +100,14 @@ test("a node removes an image that was pushed to the cluster only if neither the
   ]);
   const { images, engine } = nodeWithoutPeers([assigned.reference]);
   for (const image of [kept, assigned, unused, foreign]) await engine.loadImage(image.archive());
-  expect(await images.keep({ references: [kept.reference] })).toEqual({ isDone: false });
+  expect(await images.pruneImages({ references: [kept.reference] })).toEqual({ isDone: false });
   expect([...engine.images.keys()]).toEqual([kept.reference, assigned.reference, "nginx:1"]);
 });
 
 /** Sets up three nodes on loopback addresses and returns a function that starts one of them. */
 async function mesh() {
-  const folder = mkdtempSync(join(tmpdir(), "davit-peers-"));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const downloadDir = mkdtempSync(join(tmpdir(), "davit-peers-"));
+  onTestFinished(() => rmSync(downloadDir, { recursive: true }));
   const probe = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response() });
   onTestFinished(() => probe.stop(true));
   const nodes = await Promise.all(
@@ -115,19 +115,19 @@ async function mesh() {
       name,
       nodeId: asId<"node">(name),
       meshAddress: `127.0.0.${at + 2}`,
-      agentKey: await ensureAgentKey(join(folder, name)),
+      agentKey: await ensureAgentKey(join(downloadDir, name)),
     })),
   );
   return async (nodeId: string, key = nodeId) => {
     const engine = new Engine();
-    const peers = new PeerImages({
+    const peers = new PeerImageTransfer({
       nodeId,
       engine,
-      folder,
+      downloadDir,
       log,
       port: probe.port ?? 0,
       nodes: () => nodes,
-      signer: await loadAgentSigner(join(folder, key)),
+      signer: await loadAgentSigner(join(downloadDir, key)),
       verifierOf: (jwk) => createVerifier(() => [jwk]),
       newNonce: () => crypto.randomUUID(),
       clock: new FakeClock(),

@@ -2,7 +2,12 @@
 // happens when it expires.
 
 import { describe, expect, test } from "vitest";
-import { confirmLease, sendHeartbeat, initialLease, applyRenewal } from "../../workers/agent/session/lease-store.ts";
+import {
+  confirmLease,
+  recordHeartbeatSent,
+  initialLease,
+  applyRenewal,
+} from "../../workers/agent/session/lease-store.ts";
 import { AgentWorld, taskAssignmentOf, taskId } from "./agent-world.ts";
 
 const LEASE_MS = 20_000;
@@ -11,8 +16,8 @@ const LEASE_MS = 20_000;
  * Sends a heartbeat and renews the lease immediately. The renewal names the given assignments version, by default the
  * one that the agent has stored.
  */
-function confirm({ core }: AgentWorld, work = core.assignments.position): void {
-  core.lease.renew(core.lease.recordHeartbeat(), 6_000, work, core.assignments.position);
+function confirm({ core }: AgentWorld, work = core.assignments.version): void {
+  core.lease.renew(core.lease.recordHeartbeat(), 6_000, work, core.assignments.version);
 }
 
 async function started(): Promise<AgentWorld> {
@@ -31,7 +36,7 @@ function stops({ engine }: AgentWorld): number {
 describe("the task lease", () => {
   test("a task's lease is renewed only if the node has already stored the assignments that the renewal refers to", () => {
     const work = { epoch: 1, generation: 7 };
-    const { lease, seq } = sendHeartbeat(initialLease(), 1_000);
+    const { lease, seq } = recordHeartbeatSent(initialLease(), 1_000);
     const granted = applyRenewal(lease, seq, 6_000, work);
     expect(confirmLease(granted, { epoch: 1, generation: 6 }).confirmedBootMs).toBe(Number.NEGATIVE_INFINITY);
     expect(confirmLease(granted, work).confirmedBootMs).toBe(1_000);
@@ -88,7 +93,7 @@ describe("the task lease", () => {
 
   test("an expired task lease also stops a task that is draining connections", async () => {
     const world = new AgentWorld();
-    world.connections = { countOpenTo: async () => 1, deleteConnections: async () => {} };
+    world.connections = { countOpenConnectionsTo: async () => 1, deleteConnections: async () => {} };
     await world.start();
     await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, drainMs: 600_000 }));
     confirm(world);
@@ -122,7 +127,7 @@ describe("the agent's work for the watchdog", () => {
     const { lease, assignments } = world.core;
     const [sentMs, seq] = [world.clock.bootMs(), lease.recordHeartbeat()];
     await world.clock.advance(9_000);
-    lease.renew(seq, 6_000, assignments.position, assignments.position);
+    lease.renew(seq, 6_000, assignments.version, assignments.version);
     await world.clock.advance(0);
     expect(deadlines(world)).toBe(`${taskId(1)} ${sentMs + LEASE_MS + GRACE_MS}\n`);
   });
@@ -174,11 +179,11 @@ describe("the agent's work for the watchdog", () => {
       reason: "waits for the watchdog of its node: it does not run",
     });
     expect(world.status(2)?.state).toBe("running");
-    expect((await world.core.nodeFacts()).watchdog).toEqual({ problem: "it does not run" });
+    expect((await world.core.readNodeInfo()).watchdog).toEqual({ problem: "it does not run" });
     world.watchdog.setProblem(undefined);
     await world.clock.advance(2_000);
     expect(world.status(1)?.state).toBe("running");
-    expect((await world.core.nodeFacts()).watchdog).toEqual({});
+    expect((await world.core.readNodeInfo()).watchdog).toEqual({});
   });
 
   test("a kill by the watchdog does not count as a failure, but a later exit does", async () => {

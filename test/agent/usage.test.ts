@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { containerCounters, hostCounters } from "../../workers/agent/host/usage.ts";
 
 const id = "3f".repeat(32);
-const CONTAINER = { id, pid: 42, networkPath: "/run/docker/netns/1" };
+const CONTAINER = { id, pid: 42, networkNamespacePath: "/run/docker/netns/1" };
 const SCOPE = `system.slice/docker-${id}.scope`;
 const COUNTED = { cpuSeconds: 2.5, memoryBytes: 7_000, receivedBytes: 100, sentBytes: 200 };
 

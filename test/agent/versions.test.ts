@@ -2,10 +2,10 @@
 // incompatible.
 
 import { beforeAll, expect, test } from "vitest";
-import type { EpochChain } from "../../src/core/model/lease.ts";
+import type { EpochHistory } from "../../src/core/model/lease.ts";
 import { agentWith, CoordinatorSide, createKeys, type Keys } from "./coordinator-side.ts";
 
-const CHAIN: EpochChain = [{ epoch: 1, nonce: "a" }];
+const CHAIN: EpochHistory = [{ epoch: 1, nonce: "a" }];
 
 let keys: Keys;
 beforeAll(async () => {

@@ -70,7 +70,7 @@ test("after a restart, the agent proves to an outdated coordinator which epoch i
   const outdated = new CoordinatorSide(keys, CHAIN.slice(0, 1), world.clock);
   const { link, opening } = outdated.connect(world);
   await expect(opening).rejects.toMatchObject({ code: "forked_history" });
-  const proof = link.agent.sent.find((frame) => frame.type === "refuse")?.proof ?? "";
+  const proof = link.agent.sent.find((frame) => frame.type === "refuse")?.otherCoordinatorToken ?? "";
   const { trust, node } = outdated;
   expect(await trust.epochNonceOf(node, proof)).toBe("b");
   expect(await trust.epochNonceOf(node, `${proof.slice(0, -8)}AAAAAAAA`)).toBeUndefined();

@@ -372,7 +372,7 @@ describe("names", () => {
     const [ours, theirs] = ["ci", "shop"].map((name) => {
       const reference = `davit.invalid/${name}:v1-${"0".repeat(32)}`;
       const image = { id: reference, name: `${name}:v1`, stack: name, reference, digest: blob.digest, pushedAtMs: 0 };
-      backend.model.state.image.set(reference, { ...image, isCurrent: true, config: blob, layers: [], platform: "" });
+      backend.model.state.image.set(reference, { ...image, isTagged: true, config: blob, layers: [], platform: "" });
       return reference;
     });
     expect(await forbidden(deploy(ci, stack({ image: theirs })))).toContain("image=shop");

@@ -263,11 +263,11 @@ describe("the published OpenAPI document", () => {
     await populateCluster(serving);
     const { backend, client } = serving;
     backend.model.node("n3");
-    const uncheckedHosts = [{ name: "n9", host: "10.0.0.9" }];
+    const unreportedHosts = [{ name: "n9", host: "10.0.0.9" }];
     for (const [id, cluster] of backend.model.state.cluster)
       backend.model.state.cluster.set(id, {
         ...cluster,
-        uncheckedHosts,
+        unreportedHosts,
         restore: { missing: [], uncheckedServices: [], uncheckedNodes: [] },
       });
     backend.model.state.certificate.set("auto.example.com", {

@@ -32,7 +32,9 @@ describe("open streams", () => {
       collect(deployer.events({ since: 0, reconnect: true })),
       collect(deployer.serviceLogs("shop_web", { follow: true })),
       collect(
-        deployer.progress([(await client("GET /v1/services/{ref}", { ref: "shop_web" })).id], { waitMonitor: true }),
+        deployer.watchProgress([(await client("GET /v1/services/{ref}", { ref: "shop_web" })).id], {
+          waitMonitor: true,
+        }),
       ),
     ];
     const left = collect(other.events({ since: 0 }, stop.signal));

@@ -83,12 +83,12 @@ const BODIES: Readonly<Record<string, unknown>> = {
 describe("If-Match", () => {
   test("every write endpoint refuses a stale If-Match index with 412, or with 400 if it does not support If-Match", async () => {
     const { backend, socketPath } = await serveWithRecords();
-    backend.sealCertificate = () => ({
+    backend.encryptCertificate = () => ({
       hosts: ["a.example.com"],
       issuer: "x",
       notBeforeMs: 0,
       notAfterMs: 1,
-      sealedPem: "x",
+      encryptedPem: "x",
     });
     const before = JSON.stringify(Object.values(backend.model.state).map((records) => [...records.values()]));
     const changes = [...ENDPOINTS].filter(([, { method }]) => method !== "GET");

@@ -39,14 +39,14 @@ describe("a job", () => {
     expect(await client("GET /v1/jobs")).toMatchObject([
       { name: "shop_seed", active: [1], suspended: false, after: [] },
     ]);
-    const [first] = await Array.fromAsync(client.progress([id], {}, AbortSignal.timeout(300))).catch(() => []);
+    const [first] = await Array.fromAsync(client.watchProgress([id], {}, AbortSignal.timeout(300))).catch(() => []);
     expect(first ?? []).toBeDefined();
     endAll(serving);
     expect(await client("GET /v1/jobs/{ref}", { ref: "shop_seed" })).toMatchObject({
       active: [],
       runs: [{ number: 1, state: "succeeded", cause: "deployed", completed: 2, wanted: 2 }],
     });
-    const [last] = (await Array.fromAsync(client.progress([id]))).at(-1) ?? [];
+    const [last] = (await Array.fromAsync(client.watchProgress([id]))).at(-1) ?? [];
     expect(last).toMatchObject({ done: true, ok: true, desired: 2, healthy: 2 });
     expect(backend.model.told.join("\n")).toContain("run 1 of shop_seed: succeeded");
   });
@@ -67,7 +67,7 @@ describe("a job", () => {
       { number: 1, state: "succeeded" },
     ]);
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_seed" });
-    const [last] = (await Array.fromAsync(client.progress([id]))).at(-1) ?? [];
+    const [last] = (await Array.fromAsync(client.watchProgress([id]))).at(-1) ?? [];
     expect(last).toMatchObject({ done: true, ok: false, message: expect.stringContaining("run 2 failed") });
   });
 
@@ -79,7 +79,7 @@ describe("a job", () => {
       runs: [],
     });
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_tick" });
-    const [settled] = (await Array.fromAsync(client.progress([id]))).at(-1) ?? [];
+    const [settled] = (await Array.fromAsync(client.watchProgress([id]))).at(-1) ?? [];
     expect(settled).toMatchObject({ done: true, ok: true, message: "it runs next at 2026-01-06T03:00:00.000Z" });
     expect(await client("POST /v1/jobs/{ref}/suspend", { ref: "shop_tick" })).toMatchObject({ suspended: true });
     backend.model.planUntilIdle();
@@ -107,7 +107,7 @@ describe("a job", () => {
       { state: "skipped" },
       { state: "running" },
     ]);
-    const first = (await client.progress([id], {})[Symbol.asyncIterator]().next()).value;
+    const first = (await client.watchProgress([id], {})[Symbol.asyncIterator]().next()).value;
     expect(first).toMatchObject([{ done: false, message: "run 1: 0 of 2 tasks have completed" }]);
   });
 
@@ -117,7 +117,7 @@ describe("a job", () => {
     backend.behind.add("n1");
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_seed" });
     endAll(serving);
-    const [last] = (await Array.fromAsync(client.progress([id]))).at(-1) ?? [];
+    const [last] = (await Array.fromAsync(client.watchProgress([id]))).at(-1) ?? [];
     expect(last).toMatchObject({ done: true, ok: true, healthy: 2, message: "run 1 succeeded" });
   });
 

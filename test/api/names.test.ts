@@ -2,7 +2,7 @@
 
 import { request } from "node:http";
 import { describe, expect, test } from "vitest";
-import { newAuthority, newCertificate, newKey } from "../../src/certificates/x509.ts";
+import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
 import { ENDPOINTS } from "../../src/contract/api.ts";
 import { refusal, serve } from "./serving.ts";
 
@@ -75,7 +75,7 @@ describe("names in paths", () => {
   test("a wildcard certificate can be addressed by its name in add, renew and remove requests", async () => {
     const { client } = await serve();
     const [authorityKey, keyPem] = [newKey(), newKey()];
-    const authority = { certificatePem: newAuthority("x", authorityKey, Date.now(), 1e10), keyPem: authorityKey };
+    const authority = { certificatePem: newCaCertificate("x", authorityKey, Date.now(), 1e10), keyPem: authorityKey };
     const hosts = ["*.example.com"];
     const certificatePem = newCertificate({ hosts, keyPem, authority, nowMs: Date.now(), lifetimeMs: 1e10 });
     expect(

@@ -1,7 +1,7 @@
 // Fills a served cluster with records of every kind, for tests that check every API response.
 
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
-import { newAuthority, newCertificate, newKey } from "../../src/certificates/x509.ts";
+import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
 import type { CertificateRequest } from "../../src/contract/ingress.ts";
 import { networkOf, serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB } from "../fakes/world-model.ts";
@@ -10,7 +10,7 @@ import { deploy, type Serving } from "./serving.ts";
 /** Creates a certificate for shop.example.com, signed by an external authority. */
 export function ownCertificate(): CertificateRequest {
   const [authorityKey, keyPem] = [newKey(), newKey()];
-  const authority = { certificatePem: newAuthority("other", authorityKey, Date.now(), 1e10), keyPem: authorityKey };
+  const authority = { certificatePem: newCaCertificate("other", authorityKey, Date.now(), 1e10), keyPem: authorityKey };
   const hosts = ["shop.example.com"];
   return { certificatePem: newCertificate({ hosts, keyPem, authority, nowMs: Date.now(), lifetimeMs: 1e10 }), keyPem };
 }
@@ -24,7 +24,12 @@ export async function populateCluster({ backend, client }: Serving): Promise<voi
   const web = serviceOf("shop", "web", {
     template: { ports: [{ target: 80, published: { from: 8_000, to: 8_010 }, protocol: "tcp", mode: "ingress" }] },
   });
-  backend.model.state.authority.set("internal", { id: "internal", certificatePem: "x", sealedKey: "x", notAfterMs: 0 });
+  backend.model.state.authority.set("internal", {
+    id: "internal",
+    certificatePem: "x",
+    encryptedKey: "x",
+    notAfterMs: 0,
+  });
   const own = ownCertificate();
   await client("PUT /v1/certificates/{name}", { name: "mine", body: own });
   const ingress = [{ host: "shop.example.com", path: "/", port: 80, tls: { certificate: "mine" }, sticky: true }];

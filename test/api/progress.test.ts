@@ -165,10 +165,10 @@ test("once a service's routes have reached all nodes, its progress shows no warn
   const model = running();
   const propagation = new RoutePropagation();
   const viewAt = (nowMs: number, routesApplied: number) => {
-    const progress = new Map(
+    const appliedGenerations = new Map(
       ["n1", "n2"].map((name) => [asId<"node">(name), { assignmentsApplied: 0, routesApplied }]),
     );
-    const world = { ...model.world(), progress };
+    const world = { ...model.world(), appliedGenerations };
     return propagation.apply({ world, revision: 9, nowMs }, [progressView(world, "web", false)])[0];
   };
   expect(viewAt(0, 5)).toMatchObject({ done: false });

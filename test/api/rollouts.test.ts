@@ -27,7 +27,7 @@ async function serveAt(...specs: readonly ServiceSpec[]): Promise<Serving> {
 
 async function lastProgress({ client }: Serving): Promise<unknown> {
   const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
-  return (await Array.fromAsync(client.progress([id]))).at(-1)?.[0];
+  return (await Array.fromAsync(client.watchProgress([id]))).at(-1)?.[0];
 }
 
 describe("a rollout", () => {
@@ -80,7 +80,7 @@ describe("a rollout", () => {
     expect(await lastProgress(serving)).toMatchObject({ state: "trial", done: true, ok: true, desired: 3, healthy: 3 });
     await client("POST /v1/rollouts/{ref}/promote", { ref: "shop_web" });
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
-    const [first] = (await firstOf(client.progress([id]))) ?? [];
+    const [first] = (await firstOf(client.watchProgress([id]))) ?? [];
     expect(first).toMatchObject({ state: "trial", done: false });
     backend.run(20_000);
     expect(await lastProgress(serving)).toMatchObject({ state: "converged", done: true, ok: true });

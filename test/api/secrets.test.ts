@@ -122,7 +122,10 @@ describe("a shared secret", () => {
     expect((await refusal(put("two"))).code).toBe("already_exists");
     expect((await put("two", true)).services).toEqual(["shop_web"]);
     expect(await versionOf(serving, "shop_web")).toBe(2);
-    const forces = [...backend.model.state.service.values()].map(({ name, force }) => [name, force]);
+    const forces = [...backend.model.state.service.values()].map(({ name, forceUpdateCount }) => [
+      name,
+      forceUpdateCount,
+    ]);
     expect(forces).toEqual([
       ["shop_web", 0],
       ["shop_page", 1],

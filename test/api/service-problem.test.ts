@@ -5,7 +5,7 @@ import { progressView } from "../../src/api/progress.ts";
 import { serviceViews } from "../../src/api/services.ts";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import { withoutSleep } from "../../src/core/model/scale.ts";
+import { withoutIdleReplicas } from "../../src/core/model/scale.ts";
 import { advanceTask } from "../fakes/model-agents.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, WorldModel } from "../fakes/world-model.ts";
@@ -218,7 +218,8 @@ test.each([
       hint: expect.stringContaining(hint) as unknown,
     };
     expect(problemIn(model)).toMatchObject(expected);
-    for (const service of model.state.service.values()) model.state.service.set(service.id, withoutSleep(service));
+    for (const service of model.state.service.values())
+      model.state.service.set(service.id, withoutIdleReplicas(service));
     model.run(1_000);
     expect(problemIn(model)).toMatchObject(expected);
   },

@@ -1,7 +1,7 @@
 // Tests how GET /v1/status, the watch stream and `davit status` show the cluster's problems.
 
 import { expect, onTestFinished, test } from "vitest";
-import { paintFor } from "../../src/cli/render/color.ts";
+import { createColorizer } from "../../src/cli/render/color.ts";
 import { renderControllers } from "../../src/cli/render/status.ts";
 import { readEvents, type ServerEvent } from "../../src/client/sse.ts";
 import { createTransport } from "../../src/client/transport.ts";
@@ -185,7 +185,7 @@ test("when a restored coordinator adopts a service that it found on the nodes, t
   await deploy(client, stackOf("shop", [serviceOf("shop", "web")]));
   backend.run(20_000);
   const { serviceVersion } = backend.model.state;
-  for (const record of serviceVersion.values()) serviceVersion.set(record.id, { ...record, isAdopted: true });
+  for (const record of serviceVersion.values()) serviceVersion.set(record.id, { ...record, isRebuiltFromTasks: true });
   expect((await client("GET /v1/status")).problems).toMatchObject([{ kind: "service_adopted" }]);
   await deploy(client, stackOf("shop", [serviceOf("shop", "web", { labels: { new: "yes" } })]));
   backend.run(20_000);
@@ -265,7 +265,7 @@ test("the controller table in davit status shows when each controller last ran a
     { name: "planner", state: "running", failures: 0, lastRun: { at, ok: true } },
     { name: "keys", state: "idle", failures: 4, lastRun: { at, ok: false, error: "the disk\nis full" } },
   ] as const;
-  expect(renderControllers(controllers, 5_000, paintFor(false))).toMatchInlineSnapshot(`
+  expect(renderControllers(controllers, 5_000, createColorizer(false))).toMatchInlineSnapshot(`
     "CONTROLLER  STATE    LAST RUN  RESULT
     images      idle     -         -
     planner     running  5 s       ok

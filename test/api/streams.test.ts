@@ -128,7 +128,7 @@ describe("progress", () => {
     backend.model.node("n1");
     await deploy(client, SHOP);
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id]));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id]));
     await until(() => got.length > 0);
     expect(got[0]?.[0]).toMatchObject({
       service: "shop_web",
@@ -154,7 +154,7 @@ describe("progress", () => {
     backend.behind.add("n2");
     await deploy(client, SHOP);
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id]));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id]));
     backend.run(2_500);
     await until(() => got.at(-1)?.[0]?.state === "watching");
     expect(got.at(-1)?.[0]).toMatchObject({ done: false, healthy: 2 });
@@ -165,7 +165,7 @@ describe("progress", () => {
     expect(got.at(-1)?.[0]).toMatchObject({ done: true, ok: true });
     backend.behind.add("n2");
     await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 3 } });
-    const again = collect<readonly ProgressView[]>(client.progress([id]));
+    const again = collect<readonly ProgressView[]>(client.watchProgress([id]));
     backend.run(1_500);
     await until(() => again.got.at(-1)?.[0]?.healthy === 3);
     backend.run(15_000);
@@ -182,7 +182,7 @@ describe("progress", () => {
     backend.model.node("n1");
     await deploy(client, SHOP);
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id], { waitMonitor: true }));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id], { waitMonitor: true }));
     backend.run(2_500);
     await until(() => got.at(-1)?.[0]?.state === "watching");
     backend.run(6_000);
@@ -206,7 +206,7 @@ describe("progress", () => {
     await deploy(client, stackOf("shop", [picky]));
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
     backend.run(1_000);
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id]));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id]));
     await until(() => got.length > 0);
     expect(got[0]?.[0]).toMatchObject({ state: "unplaceable", done: false });
     backend.run(4_000);
@@ -226,14 +226,14 @@ describe("progress", () => {
     await client("POST /v1/services/{ref}/update", { ref: "shop_web", body: { image: "web:bad" } });
     const { id } = await client("GET /v1/services/{ref}", { ref: "shop_web" });
     backend.run(30_000);
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id]));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id]));
     expect(await ended).toBe("ended");
     expect(got.at(-1)?.[0]).toMatchObject({ state: "rolled_back", done: true, ok: false });
     await client("POST /v1/services/{ref}/update", { ref: "shop_web", body: { image: "web:v3" } });
     backend.run(20_000);
     await client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} });
     backend.run(20_000);
-    const asked = collect<readonly ProgressView[]>(client.progress([id]));
+    const asked = collect<readonly ProgressView[]>(client.watchProgress([id]));
     expect(await asked.ended).toBe("ended");
     expect(asked.got.at(-1)?.[0]).toMatchObject({ state: "rolled_back", done: true, ok: true });
   });
@@ -244,7 +244,7 @@ describe("progress", () => {
     await deploy(client, SHOP);
     backend.run(10_000);
     const { id } = await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas: 1 } });
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id]));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id]));
     await until(() => got.length > 0);
     expect(got[0]?.[0]).toMatchObject({
       state: "converging",
@@ -268,7 +268,7 @@ describe("progress", () => {
     for (const task of backend.model.live(id))
       backend.model.status(task.id, { state: "complete", exitCode: 0, exhausted: true, healthy: false });
     backend.run(2_000);
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id]));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id]));
     expect(await ended).toBe("ended");
     expect(got.at(-1)?.[0]).toMatchObject({ done: true, ok: true, updated: 1 });
   });
@@ -279,7 +279,7 @@ describe("progress", () => {
     await deploy(client, SHOP);
     backend.run(5_000);
     const { id } = await client("DELETE /v1/services/{ref}", { ref: "shop_web" });
-    const { got, ended } = collect<readonly ProgressView[]>(client.progress([id]));
+    const { got, ended } = collect<readonly ProgressView[]>(client.watchProgress([id]));
     await until(() => got.length > 0);
     expect(got[0]?.[0]).toMatchObject({ service: "shop_web", state: "removing", done: false });
     backend.run(20_000);

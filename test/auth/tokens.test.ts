@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { checkClaims, type ExpectedClaims } from "../../src/auth/claims.ts";
 import { createIssuerKey } from "../../src/auth/keys.ts";
 import { isAllowed, mayDeployAnyStack, scopesOfRole } from "../../src/auth/roles.ts";
-import { seal, unseal } from "../../src/auth/seal.ts";
+import { encrypt, decrypt } from "../../src/auth/encryption.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
@@ -152,20 +152,20 @@ describe("roles", () => {
 describe("encryption of stored secrets", () => {
   const key = new Uint8Array(32).fill(7);
   test("an encrypted secret decrypts with its key, and encrypting it twice gives different ciphertexts", () => {
-    const [first, second] = [seal(key, "pässword"), seal(key, "pässword")];
+    const [first, second] = [encrypt(key, "pässword"), encrypt(key, "pässword")];
     expect(first).not.toBe(second);
-    expect([unseal(key, first), unseal(key, second)]).toEqual(["pässword", "pässword"]);
+    expect([decrypt(key, first), decrypt(key, second)]).toEqual(["pässword", "pässword"]);
   });
   test("decrypting a secret fails with the wrong key, an altered ciphertext or malformed input", () => {
-    const sealed = seal(key, "secret");
-    const altered = `${sealed.slice(0, -2)}${sealed.endsWith("AA") ? "BB" : "AA"}`;
+    const encrypted = encrypt(key, "secret");
+    const altered = `${encrypted.slice(0, -2)}${encrypted.endsWith("AA") ? "BB" : "AA"}`;
     for (const [tried, text] of [
-      [new Uint8Array(32).fill(8), sealed],
+      [new Uint8Array(32).fill(8), encrypted],
       [key, altered],
       [key, "v2.abc"],
       [key, ""],
     ] as const) {
-      expect(() => unseal(tried, text)).toThrow(expect.objectContaining({ code: "storage_failed" }) as Error);
+      expect(() => decrypt(tried, text)).toThrow(expect.objectContaining({ code: "storage_failed" }) as Error);
     }
   });
 });

@@ -63,7 +63,7 @@ test("secrets can be created, changed and removed in the dashboard, which never 
   await expectText(main, "There are no secrets");
   await submitDialog(main, "Create secret", { Name: "volume_backup_password", Value: "hunter2\nzwölf" });
   expect(storedValueId("volume_backup_password")).toBe(
-    backend.sealSecret("volume_backup_password", Buffer.from("hunter2\nzwölf")).id,
+    backend.encryptSecret("volume_backup_password", Buffer.from("hunter2\nzwölf")).id,
   );
   await addResources(shop);
   await expectText(rowOf("volume_backup_password"), "backups of shop_data");
@@ -93,7 +93,7 @@ test("secrets can be created, changed and removed in the dashboard, which never 
   await dialog.getByLabel("Value").fill("");
   await page.keyboard.press("Enter");
   await expectText(rowOf("key"), "nothing");
-  expect(storedValueId("key")).toBe(backend.sealSecret("key", Buffer.from([0, 255, 10])).id);
+  expect(storedValueId("key")).toBe(backend.encryptSecret("key", Buffer.from([0, 255, 10])).id);
   await submitDialog(rowOf("key"), "Remove");
   await rowOf("key").waitFor({ state: "detached" });
   expect(await page.content()).not.toContain("hunter2");

@@ -66,7 +66,7 @@ async function populateShop({ backend, client }: Serving): Promise<void> {
   model.missing.add("mailer:1.O");
   await client("PUT /v1/certificates/{name}", { name: "mine", body: ownCertificate() });
   await deployUpload(
-    { client, calendar: new Harness({ client }).context().calendar },
+    { client, loadNextRunTime: new Harness({ client }).context().loadNextRunTime },
     {
       name: "shop",
       compose: COMPOSE,

@@ -6,7 +6,7 @@ import { calculateJwkThumbprint, flattenedVerify, importJWK, type JWK } from "jo
 import { afterEach, describe, expect, test } from "vitest";
 import { createAcmeIssuer } from "../../src/certificates/acme.ts";
 import { renewalId, renewalIdOf } from "../../src/certificates/inspect.ts";
-import { newAuthority, newCertificate, newKey } from "../../src/certificates/x509.ts";
+import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
 import { reasonOf } from "../../src/core/model/errors.ts";
 import type { ChallengeResponse } from "../../src/ports/certificate-issuer.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -141,7 +141,7 @@ class Server {
 
 function chain(): string {
   const [authorityKey, keyPem] = [newKey(), newKey()];
-  const authority = { certificatePem: newAuthority("acme", authorityKey, 0, 1e12), keyPem: authorityKey };
+  const authority = { certificatePem: newCaCertificate("acme", authorityKey, 0, 1e12), keyPem: authorityKey };
   return newCertificate({ hosts: [HOST], keyPem, authority, nowMs: 0, lifetimeMs: 1e12 });
 }
 
@@ -165,7 +165,7 @@ async function issue(
   useDnsChallenge: boolean,
   directoryUrl = `${server.url}/directory`,
   clock: FakeClock = new FakeClock(),
-  replaces?: string,
+  replacedCertificatePem?: string,
 ) {
   const proofs: ChallengeResponse[] = [];
   const issuer = createAcmeIssuer({ directoryUrl, useDnsChallenge: useDnsChallenge, email: "ops@example.com" }, clock);
@@ -173,7 +173,7 @@ async function issue(
   const chainPem = await issuer.issue({
     host: HOST,
     keyPem: newKey(),
-    ...(replaces === undefined ? {} : { replaces }),
+    ...(replacedCertificatePem === undefined ? {} : { replacedCertificatePem }),
     account: { keyPem: newKey(), saveAccountUrl: async (url) => void accounts.push(url) },
     publishChallenge: async (proof) => void proofs.push(proof),
   });
@@ -183,7 +183,9 @@ async function issue(
 test("the ACME client registers an account, answers an HTTP challenge and gets a certificate, even if some nonces are rejected", async () => {
   server.badNonces = 2;
   const { chainPem, accounts, proofs } = await issue(false);
-  expect(proofs).toEqual([{ kind: "http", token: "token1", answer: await server.keyAuthorization("token1") }]);
+  expect(proofs).toEqual([
+    { kind: "http", token: "token1", keyAuthorization: await server.keyAuthorization("token1") },
+  ]);
   expect(chainPem).toContain("BEGIN CERTIFICATE");
   expect(accounts).toEqual([`${server.url}/account/1`]);
   expect(server.accounts).toBe(1);
@@ -237,7 +239,7 @@ describe("ACME renewal information", () => {
     const advice = await createAcmeIssuer(
       { directoryUrl: `${server.url}/directory`, useDnsChallenge: false },
       new FakeClock(),
-    ).renewalAdvice(pem);
+    ).renewalInfo(pem);
     expect(advice).toEqual({
       fromMs: Date.parse(window.start),
       untilMs: Date.parse(window.end),
@@ -246,7 +248,7 @@ describe("ACME renewal information", () => {
     expect(server.asked).toEqual([renewalIdOf(pem)]);
     server.renewal = undefined;
     const settings = { directoryUrl: `${server.url}/directory`, useDnsChallenge: false };
-    expect(await createAcmeIssuer(settings, new FakeClock()).renewalAdvice(pem)).toBeUndefined();
+    expect(await createAcmeIssuer(settings, new FakeClock()).renewalInfo(pem)).toBeUndefined();
   });
 
   test("an ACME renewal order names the certificate that it replaces, and is retried without that field if the server rejects it", async () => {

@@ -4,13 +4,16 @@
 import { X509Certificate } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { inspectCertificate } from "../../src/certificates/inspect.ts";
-import { newAuthority, newCertificate, newKey } from "../../src/certificates/x509.ts";
+import { newCaCertificate, newCertificate, newKey } from "../../src/certificates/x509.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 
 const NOW = Date.UTC(2026, 10, 25);
 const YEAR = 365 * 86_400_000;
 const authorityKey = newKey();
-const authority = { certificatePem: newAuthority("davit test", authorityKey, NOW, 10 * YEAR), keyPem: authorityKey };
+const authority = {
+  certificatePem: newCaCertificate("davit test", authorityKey, NOW, 10 * YEAR),
+  keyPem: authorityKey,
+};
 const key = newKey();
 
 function certificate(hosts: readonly string[], nowMs = NOW, lifetimeMs = YEAR): string {
@@ -46,7 +49,7 @@ describe("the cluster's own CA", () => {
   });
 
   test("a certificate that expires after 2049 has a date that other X.509 parsers read correctly", () => {
-    const far = new X509Certificate(newAuthority("far", authorityKey, Date.UTC(2049, 11, 1), YEAR));
+    const far = new X509Certificate(newCaCertificate("far", authorityKey, Date.UTC(2049, 11, 1), YEAR));
     expect(new Date(far.validTo).getUTCFullYear()).toBe(2050);
   });
 });
@@ -78,7 +81,7 @@ describe("user-supplied certificates", () => {
     ["an expired one", certificate(["a.test"], NOW - 2 * YEAR), key, "certificate: expired on"],
     [
       "a chain of strangers",
-      `${certificate(["a.test"])}${newAuthority("other", newKey(), NOW, YEAR)}`,
+      `${certificate(["a.test"])}${newCaCertificate("other", newKey(), NOW, YEAR)}`,
       key,
       "chain: 1 of its certificates did not sign",
     ],

@@ -5,8 +5,8 @@ import { describe, expect, test } from "vitest";
 import { prepareArguments } from "../../src/cli/arguments.ts";
 import { parseHosts } from "../../src/cli/connect.ts";
 import { parseDuration } from "../../src/cli/durations.ts";
-import { durationMs } from "../../src/core/model/duration.ts";
-import { exitCodeOf, exitCodeOfRun } from "../../src/cli/exit-codes.ts";
+import { parseDurationMs } from "../../src/core/model/duration.ts";
+import { exitCodeOf, exitCodeFromStricli } from "../../src/cli/exit-codes.ts";
 import { parseLabelChanges, parseLabels, parseVariables } from "../../src/cli/labels.ts";
 
 describe("argument preprocessing", () => {
@@ -80,7 +80,7 @@ describe("value parsers and exit codes", () => {
   test("a duration must be positive, have a known unit and stay within the maximum", () => {
     expect(parseDuration("90s")).toBe(90_000);
     expect(parseDuration("1.5m")).toBe(90_000);
-    expect(durationMs("7d")).toBe(604_800_000);
+    expect(parseDurationMs("7d")).toBe(604_800_000);
     for (const wrong of ["", "5", "0s", "-1s", "5 m", "1w", "99999d"])
       expect(() => parseDuration(wrong)).toThrow("is not a duration");
   });
@@ -104,6 +104,6 @@ describe("value parsers and exit codes", () => {
     expect(exitCodeOf("unavailable")).toBe(5);
     expect(exitCodeOf("unplaceable")).toBe(6);
     expect(exitCodeOf("ssh_failed")).toBe(1);
-    expect([-5, -4, -2, 0, 130, null].map(exitCodeOfRun)).toEqual([2, 2, 1, 0, 130, 0]);
+    expect([-5, -4, -2, 0, 130, null].map(exitCodeFromStricli)).toEqual([2, 2, 1, 0, 130, 0]);
   });
 });

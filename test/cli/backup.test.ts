@@ -5,7 +5,7 @@ import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, wr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { readBackup } from "../../src/cli/system/backup-file.ts";
+import { verifyBackup } from "../../src/cli/system/backup-file.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import { packBackup } from "../../src/store/pack-backup.ts";
 import { refusal, serve } from "../api/serving.ts";
@@ -31,7 +31,7 @@ describe("davit backup", () => {
     );
     expect(readdirSync(cwd)).toEqual(["c.tar.gz"]);
     expect(statSync(join(cwd, "c.tar.gz")).mode & 0o777).toBe(0o600);
-    const manifest = await readBackup(readFileSync(join(cwd, "c.tar.gz")));
+    const manifest = await verifyBackup(readFileSync(join(cwd, "c.tar.gz")));
     expect(Object.keys(manifest.files)).toEqual(["davit.db", "davit.db-wal", "secret.key"]);
     expect(backend.entries.at(-1)).toMatchObject({ actor: "socket", action: "getBackup", outcome: "ok" });
   });
@@ -45,7 +45,7 @@ describe("davit backup", () => {
     expect(harness.stderr).toContain("--force");
     expect(readFileSync(join(cwd, "old"), "utf8")).toBe("precious");
     expect(await harness.run("backup", "old", "--force")).toBe(0);
-    expect((await readBackup(readFileSync(join(cwd, "old")))).clusterId).toBe("cluster");
+    expect((await verifyBackup(readFileSync(join(cwd, "old")))).clusterId).toBe("cluster");
   });
 
   test("davit backup writes nothing when the received archive is truncated", async () => {
@@ -72,7 +72,7 @@ describe("davit backup", () => {
     const { client } = await serve();
     const piped = new Harness({ client });
     expect(await piped.run("backup", "-")).toBe(0);
-    expect((await readBackup(piped.piped[0] ?? new Uint8Array())).clusterId).toBe("cluster");
+    expect((await verifyBackup(piped.piped[0] ?? new Uint8Array())).clusterId).toBe("cluster");
     expect(piped.stdout).toBe("");
     const terminal = new Harness({ client, isTerminal: true });
     expect(await terminal.run("backup", "-")).toBe(2);
@@ -95,16 +95,16 @@ describe("invalid backups", () => {
 
   test("a backup is rejected when its manifest or key is missing, or when a file was modified", async () => {
     const manifest = await manifestOf();
-    expect(await refusal(readBackup(await archiveOf(FILES)))).toMatchObject({ message: /no backup\.json/ });
+    expect(await refusal(verifyBackup(await archiveOf(FILES)))).toMatchObject({ message: /no backup\.json/ });
     const noKey = { "backup.json": manifest, "davit.db": FILES["davit.db"] };
-    expect(await refusal(readBackup(await archiveOf(noKey)))).toMatchObject({ message: /it lacks secret\.key/ });
+    expect(await refusal(verifyBackup(await archiveOf(noKey)))).toMatchObject({ message: /it lacks secret\.key/ });
     const changed = { "backup.json": manifest, ...FILES, "davit.db": new Uint8Array(10_000).fill(8) };
-    expect(await refusal(readBackup(await archiveOf(changed)))).toMatchObject({ message: /davit\.db differs/ });
+    expect(await refusal(verifyBackup(await archiveOf(changed)))).toMatchObject({ message: /davit\.db differs/ });
   });
 
   test("a backup in the format of a newer davit is rejected", async () => {
     const newer = { "backup.json": await manifestOf({ format: 2, davitVersion: "9.0.0" }), ...FILES };
-    expect(await refusal(readBackup(await archiveOf(newer)))).toMatchObject({
+    expect(await refusal(verifyBackup(await archiveOf(newer)))).toMatchObject({
       code: "not_supported",
       message: /9\.0\.0/,
     });
@@ -112,8 +112,8 @@ describe("invalid backups", () => {
 
   test("a file that is not a davit backup is rejected", async () => {
     for (const other of [new Uint8Array(0), new TextEncoder().encode("hello".repeat(500))])
-      expect(await refusal(readBackup(other))).toMatchObject({ code: "invalid_input" });
+      expect(await refusal(verifyBackup(other))).toMatchObject({ code: "invalid_input" });
     const odd = { "backup.json": "[]", ...FILES };
-    expect(await refusal(readBackup(await archiveOf(odd)))).toMatchObject({ message: /does not come from davit/ });
+    expect(await refusal(verifyBackup(await archiveOf(odd)))).toMatchObject({ message: /does not come from davit/ });
   });
 });

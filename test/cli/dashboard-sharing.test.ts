@@ -2,7 +2,7 @@
 // host name.
 
 import { expect, test } from "vitest";
-import { RoutesDocuments } from "../../src/coordinator/documents/routes-documents.ts";
+import { RoutesBuilder } from "../../src/coordinator/documents/routes-documents.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import { neededCertificates } from "../../src/core/ingress/plan-certificates.ts";
 import type { IngressSpec } from "../../src/core/model/ingress.ts";
@@ -20,7 +20,7 @@ async function setUp() {
   const serving = await serve();
   const { model } = serving.backend;
   const nodes = [model.node("n1"), model.node("n2")];
-  model.state.certificate.set(HOST, { id: HOST, index: 1, source: "internal", hosts: [HOST], sealedPem: "x" });
+  model.state.certificate.set(HOST, { id: HOST, index: 1, source: "internal", hosts: [HOST], encryptedPem: "x" });
   const run = async (...argv: readonly string[]) => {
     const cli = new Harness({ client: serving.client });
     return { code: await cli.run("dashboard", ...argv), stdout: cli.stdout, stderr: cli.stderr };
@@ -79,7 +79,7 @@ test("a service and the dashboard cannot share a host name or the ports of the i
 test("nodes get no route of a service at the dashboard's host name, even if the state contains one", async () => {
   const { client, model } = await setUp();
   await deploy(client, shopAt(HOST, { path: "/session" }));
-  const documents = new RoutesDocuments(createHasher(), model.state, (sealed) => sealed);
+  const documents = new RoutesBuilder(createHasher(), model.state, (encrypted) => encrypted);
   const routes = () =>
     Object.values(documents.sections(model.state).sections).flatMap(({ content }) =>
       content.kind === "ingress" ? content.routes.map(({ path }) => `${content.name} ${path}`) : [],

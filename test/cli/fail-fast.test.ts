@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { CallRoute } from "../../src/client/types.ts";
 import { progressLines } from "../../src/cli/render/progress.ts";
-import { plain } from "../../src/cli/render/color.ts";
+import { noColor } from "../../src/cli/render/color.ts";
 import { waitUnlessDetached } from "../../src/cli/wait.ts";
 import type { ProgressView } from "../../src/contract/system.ts";
 import type { TaskView } from "../../src/contract/tasks.ts";
@@ -34,10 +34,10 @@ async function waitThrough(steps: readonly (readonly ProgressView[])[], flags: {
   const { client } = await serve();
   const mode = { kind: "replicated", replicas: 1 } as const;
   const call = (async () => [{ id: "web", version: 1, mode }]) as CallRoute;
-  const progress = async function* () {
+  const watchProgress = async function* () {
     yield* [...steps, [CONVERGED]];
   };
-  const cli = new Harness({ client: Object.assign(call, client, { progress }) });
+  const cli = new Harness({ client: Object.assign(call, client, { watchProgress }) });
   const services = [{ id: "web", name: "web", expected: { version: 1, mode } }];
   const error = await waitUnlessDetached(cli.context(), services, {
     detach: false,
@@ -103,5 +103,5 @@ test("after a rollback, the CLI's last line of output mentions the rollback only
 
 test("a task on a lost node is not shown as healthy", () => {
   const tasks = [taskView("web.1", { unseenSince: "2026-01-01T00:00:00.000Z" })];
-  expect(progressLines([progressView("web", { tasks })], 9, plain)[1]).toMatch(/ {2}unknown \(was running\)$/);
+  expect(progressLines([progressView("web", { tasks })], 9, noColor)[1]).toMatch(/ {2}unknown \(was running\)$/);
 });

@@ -8,7 +8,7 @@ import type { DavitClient } from "../../src/client/types.ts";
 import type { CliContext, StreamName, Terminal } from "../../src/cli/context.ts";
 import type { CoordinatorHost } from "../../src/cli/upgrade/coordinator-host.ts";
 import type { Restorer } from "../../src/ports/restorer.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { runCommandLine } from "../../src/cli/run.ts";
 import { UP_HELP } from "../../src/coordinator/options.ts";
 
@@ -62,8 +62,8 @@ export class Harness {
     return await runCommandLine(argv, {
       contextFor: (flags) => this.context(flags),
       writeError: (text) => this.#write("stderr", text),
-      withStack: false,
-      helpOfUp: async () => UP_HELP,
+      showStackTrace: false,
+      upCommandHelp: async () => UP_HELP,
     });
   }
 
@@ -103,25 +103,25 @@ export class Harness {
       canPrompt: answers !== undefined,
       terminal: this.#terminal(),
       nowMs: () => this.nowMs,
-      calendar: async () => createCalendar(),
+      loadNextRunTime: async () => createNextRunCalculator(),
       setTimer: (delayMs, run) => this.#after(delayMs, run),
       client: async () => {
         if (client === undefined) throw new Error("this command needs no coordinator");
         this.cluster = cluster.current;
         return client;
       },
-      isLocal: () => true,
-      coordinatorHost: async () => this.#options.coordinatorHost,
+      isCoordinatorLocal: () => true,
+      openCoordinatorHost: async () => this.#options.coordinatorHost,
       restorer: async () => {
         if (this.#options.restorer === undefined) throw new Error("this command restores nothing");
         return this.#options.restorer;
       },
-      ask: async (question) => {
+      prompt: async (question) => {
         this.asked.push(question);
         return this.#answers.shift();
       },
-      pipeOut: this.#options.isTerminal === true ? undefined : async (bytes) => void this.piped.push(bytes),
-      pipeIn:
+      writeStdoutBytes: this.#options.isTerminal === true ? undefined : async (bytes) => void this.piped.push(bytes),
+      readStdinBytes:
         this.#options.isTerminal === true
           ? undefined
           : async function* () {
@@ -156,7 +156,7 @@ export class Harness {
       isInteractive: this.#options.isTerminal ?? false,
       size: () => this.#options.size ?? { columns: 80, rows: 24 },
       onResize: (resized) => ((this.onResized = resized), told("resize off")),
-      setRaw: () => (told("raw on")(), told("raw off")),
+      enableRawMode: () => (told("raw on")(), told("raw off")),
       onInput: (receive, ended) => {
         this.onKey = receive;
         this.onKeysEnd = ended;

@@ -8,8 +8,8 @@ import { gzipSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
 import type { PushedImage } from "../../src/cli/image/upload.ts";
 import {
-  collectImages,
-  CURRENT_IMAGE_RETENTION_MS,
+  pruneUnusedImages,
+  TAGGED_IMAGE_RETENTION_MS,
   REPLACED_IMAGE_RETENTION_MS,
 } from "../../src/core/commands/images.ts";
 import { shortReference } from "../../src/core/model/image.ts";
@@ -104,12 +104,12 @@ test("removing an image that a service version still needs drops only the image'
   await push(version("b"));
   const current = await push(version("c"));
   const leftAt = async (nowMs: number) => {
-    await backend.mutate((state) => collectImages(state, nowMs));
+    await backend.mutate((state) => pruneUnusedImages(state, nowMs));
     return (await client("GET /v1/images")).map(({ digest }) => digest);
   };
   expect(await leftAt(0)).toHaveLength(3);
   expect(await leftAt(REPLACED_IMAGE_RETENTION_MS)).toEqual([current.digest, used.digest]);
-  expect(await leftAt(CURRENT_IMAGE_RETENTION_MS)).toEqual([used.digest]);
+  expect(await leftAt(TAGGED_IMAGE_RETENTION_MS)).toEqual([used.digest]);
   expect((await run(["image", "ls"])).stdout).toMatch(/team\/app:latest@\w{12} .*shop_web +earlier/);
 });
 

@@ -4,7 +4,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { mergeFlags } from "../../src/cli/system/install.ts";
-import { readOptions, renderOptions, renderUnit } from "../../src/cli/system/unit.ts";
+import { parseServiceOptions, renderOptions, renderUnit } from "../../src/cli/system/unit.ts";
 
 const UNIT = renderUnit("/usr/local/bin/davit");
 
@@ -13,7 +13,7 @@ test("a coordinator option written to /etc/default/davit is read back unchanged,
   fc.assert(
     fc.property(fc.dictionary(fc.constantFrom("--data-dir", "--acme-ca", "--acme-email"), value), (flags) => {
       const isPlain = Object.values(flags).every((text) => !/[\s\p{Cc}"'`\\$]/u.test(text));
-      if (isPlain) expect(readOptions(UNIT, renderOptions(flags))).toEqual({ ...flags });
+      if (isPlain) expect(parseServiceOptions(UNIT, renderOptions(flags))).toEqual({ ...flags });
       else expect(() => renderOptions(flags)).toThrow("cannot be written to /etc/default/davit");
     }),
   );
@@ -21,12 +21,16 @@ test("a coordinator option written to /etc/default/davit is read back unchanged,
 
 test("coordinator options written by hand into /etc/default/davit are parsed", () => {
   const file = "# mine\nDAVIT_OPTIONS='--accept-lost-changes --listen=off  --mesh-port 51821'\n";
-  expect(readOptions(UNIT, file)).toEqual({ "--accept-lost-changes": "", "--listen": "off", "--mesh-port": "51821" });
+  expect(parseServiceOptions(UNIT, file)).toEqual({
+    "--accept-lost-changes": "",
+    "--listen": "off",
+    "--mesh-port": "51821",
+  });
 });
 
 test("a reinstallation keeps the previous coordinator options and changes only those that are given", () => {
   const first = "[Service]\nExecStart=/usr/local/bin/davit up --data-dir /srv/davit --listen off\nRestart=always\n";
-  const before = readOptions(first, "");
+  const before = parseServiceOptions(first, "");
   expect(mergeFlags(before, {}, "/root")).toEqual({ "--data-dir": "/srv/davit", "--listen": "off" });
   expect(mergeFlags(before, { listen: "127.0.0.1:1", acmeCa: "ca.pem" }, "/root")).toEqual({
     "--data-dir": "/srv/davit",

@@ -64,7 +64,9 @@ describe("davit job", () => {
       [false, 6],
     ] as const) {
       const ended = cli.run("job", "run", "shop_backup");
-      await until(() => (backend.model.state.service.get("shop_backup")?.job?.requested ?? 0) > 0 || cli.stdout !== "");
+      await until(
+        () => (backend.model.state.service.get("shop_backup")?.job?.requestedRunCount ?? 0) > 0 || cli.stdout !== "",
+      );
       backend.model.planUntilIdle();
       endAll(serving, isFine);
       expect(await ended).toBe(code);

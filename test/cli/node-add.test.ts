@@ -36,8 +36,8 @@ async function createJoinFixture(
   const serving = await serve();
   const { backend, client } = serving;
   const requests: JoinRequest[] = [];
-  const joinReally = backend.join.bind(backend);
-  backend.join = async (request, onProgress, signal, actor) => {
+  const joinReally = backend.joinNode.bind(backend);
+  backend.joinNode = async (request, onProgress, signal, actor) => {
     requests.push(request);
     const failure = failWith(request);
     backend.joinFails = failure;
@@ -220,10 +220,10 @@ describe("davit node add", () => {
   test("progress messages that arrive while `node add` is prompting the user are printed after the prompt", async () => {
     const cli = new Harness({ isTerminal: true });
     const board = new JoinProgressPrinter(cli.context());
-    board.step("n1", { step: "agent", state: "started", message: "upload the agent", elapsedMs: 0 });
+    board.printStep("n1", { step: "agent", state: "started", message: "upload the agent", elapsedMs: 0 });
     const before = await board.withOutputPaused(async () => {
-      board.step("n1", { step: "agent", state: "done", message: "uploaded", elapsedMs: 1 });
-      board.step("n1", { step: "start", state: "started", message: "start the agent", elapsedMs: 0 });
+      board.printStep("n1", { step: "agent", state: "done", message: "uploaded", elapsedMs: 1 });
+      board.printStep("n1", { step: "start", state: "started", message: "start the agent", elapsedMs: 0 });
       return renderScreen(cli.screen);
     });
     expect(before).toBe("");
@@ -235,7 +235,7 @@ describe("davit node add", () => {
     const board = new JoinProgressPrinter(cli.context());
     const ages = [0, 4_000, 10_000, 12_000, 21_000];
     for (const elapsedMs of ages)
-      board.step("n1", { step: "agent", state: "started", message: `sent ${elapsedMs} bytes`, elapsedMs });
+      board.printStep("n1", { step: "agent", state: "started", message: `sent ${elapsedMs} bytes`, elapsedMs });
     expect(cli.stderr).toBe("n1  agent: sent 10000 bytes …\nn1  agent: sent 21000 bytes …\n");
   });
 
@@ -285,7 +285,7 @@ describe("davit node add", () => {
 
   test("Ctrl-C stops `node add`, which then explains how to continue", async () => {
     const { cli, backend, add } = await createJoinFixture();
-    backend.join = (_request, _onProgress, ...rest: readonly unknown[]) =>
+    backend.joinNode = (_request, _onProgress, ...rest: readonly unknown[]) =>
       new Promise((_resolve, reject) => {
         const [signal] = rest as [AbortSignal?];
         signal?.addEventListener("abort", () => reject(new DavitError("unavailable", "stopped on request")));

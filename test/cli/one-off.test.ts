@@ -52,7 +52,7 @@ async function shop() {
   backend.run(20_000);
   const cli = (options: HarnessOptions = {}) =>
     new Harness({ client, env: { COMPOSE_PROJECT_NAME: "shop", TOKEN: "t" }, ...options });
-  const oneOffs = () => [...model.state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
+  const oneOffs = () => [...model.state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
   /** Lets the scheduler create the one-off task. */
   const plannedTask = async (): Promise<Task> => {
     await until(() => oneOffs().length > 0);

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { commandContextFactory } from "../../src/coordinator/backend.ts";
 import { PreviewController } from "../../src/coordinator/scheduler/preview-controller.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import { serve } from "../api/serving.ts";
@@ -33,7 +33,12 @@ async function project(compose = WITH_VOLUMES) {
     const clock = new FakeClock();
     await clock.advance(model.nowMs - clock.nowMs());
     const context = controllerContext(clock, model);
-    const ports = { clock, random: createSystemRandom(), hasher: createHasher(), nextRunTime: createCalendar() };
+    const ports = {
+      clock,
+      random: createSystemRandom(),
+      hasher: createHasher(),
+      nextRunTime: createNextRunCalculator(),
+    };
     const controller = new PreviewController(context, commandContextFactory({ ...ports, hasDnsHook: false }));
     controller.start();
     await settle();

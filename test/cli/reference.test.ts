@@ -82,7 +82,7 @@ Failures do not count while another service of the stack is starting. With \`--t
 
 test("docs/cli.md matches the current commands, flags and exit codes", async () => {
   const codes = EXIT_MEANINGS.map(([code, meaning]) => `| ${code} | ${meaning} |`).join("\n");
-  const { root } = buildCli({ withStack: false, asJson: false });
+  const { root } = buildCli({ withStackTraces: false, asJson: false });
   const sections = commandsBelow(root, ["davit"]).map(([words, help]) => `### ${words}\n\n\`\`\`\n${help}\n\`\`\`\n`);
   const text = `${HEAD}${codes}\n\n\`exec\`, \`run\` and \`service exec\` end with the exit code of the command that they ran.\nEvery command ends at once with 1 if it cannot write to standard output, for example on a full disk. A pipe that the reader closes is no error.\n\n## Commands\n\n${sections.join("\n")}`;
   await expect(text).toMatchFileSnapshot(REFERENCE);

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { renderNodes } from "../../src/cli/node/commands.ts";
 import { sanitize, sanitizeKeepingColors, toSafeJson } from "../../src/cli/render/sanitize.ts";
-import { paintFor, plain } from "../../src/cli/render/color.ts";
+import { createColorizer, noColor } from "../../src/cli/render/color.ts";
 import { renderError, renderErrorAsJson } from "../../src/cli/render/error.ts";
 import { LiveLines } from "../../src/cli/render/live.ts";
 import { progressLines } from "../../src/cli/render/progress.ts";
@@ -16,7 +16,7 @@ import { nodeView, NOW_MS, progressView, taskView } from "./views.ts";
 
 describe("tables", () => {
   test("a table column is as wide as its widest cell, also with wide characters and colours", () => {
-    const red = paintFor(true)("bad", "failed");
+    const red = createColorizer(true)("bad", "failed");
     expect(
       Bun.stripANSI(
         renderTable(
@@ -117,13 +117,13 @@ describe("text from containers and hosts", () => {
     expect(truncate("one\n  two", 20)).toBe("one two");
     expect(truncate("abcdefgh", 5)).toBe("abcd…");
     expect(Bun.stringWidth(truncate("安安安安", 5))).toBeLessThanOrEqual(5);
-    expect(Bun.stripANSI(truncate(paintFor(true)("good", "abcdefgh"), 5))).toBe("abcd…");
+    expect(Bun.stripANSI(truncate(createColorizer(true)("good", "abcdefgh"), 5))).toBe("abcd…");
   });
 });
 
 describe("progress", () => {
   test("the progress display has a line for every task when there is enough room", () => {
-    expect(progressLines([progressView("shop_web")], 23, plain)).toEqual([
+    expect(progressLines([progressView("shop_web")], 23, noColor)).toEqual([
       "shop_web: converging, 1 of 2 healthy",
       "  shop_web.1                n1            running (healthy)",
       "  shop_web.2                n1            starting",
@@ -132,17 +132,17 @@ describe("progress", () => {
 
   test("when the progress display does not fit the terminal, it omits healthy tasks first, then all tasks", () => {
     const services = ["a", "b", "c"].map((name) => progressView(name));
-    expect(progressLines(services, 6, plain).filter((line) => line.startsWith("  "))).toEqual([
+    expect(progressLines(services, 6, noColor).filter((line) => line.startsWith("  "))).toEqual([
       "  a.2                       n1            starting",
       "  b.2                       n1            starting",
       "  c.2                       n1            starting",
     ]);
-    expect(progressLines(services, 5, plain)).toHaveLength(3);
+    expect(progressLines(services, 5, noColor)).toHaveLength(3);
   });
 
   test("the progress line of a removed service has no count of healthy tasks", () => {
     const view = progressView("web", { state: "removed", done: true, message: "removed", tasks: [] });
-    expect(progressLines([view], 20, plain)).toEqual(["web: removed"]);
+    expect(progressLines([view], 20, noColor)).toEqual(["web: removed"]);
   });
 
   test("the CLI redraws its live status lines in place below the permanent output, and never exceeds the terminal's height", () => {
@@ -196,7 +196,7 @@ describe("errors", () => {
 
 describe("untrusted escape sequences", () => {
   test("untrusted escape sequences are removed, and davit's own colours are kept when colour is enabled", () => {
-    const red = paintFor(true)("bad", "failed");
+    const red = createColorizer(true)("bad", "failed");
     const hostile = "web\u001b[2J\u001b]0;title\u0007:v1\u009b31m";
     expect(sanitizeKeepingColors(`${red} ${hostile}`, true)).toBe(`${red} web:v1`);
     expect(sanitizeKeepingColors(`${red} ${hostile}`, false)).toBe("failed web:v1");

@@ -21,10 +21,10 @@ const restorer = createRestorer({
   random: createSystemRandom(),
   hasher: createHasher(),
   files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
-  dial: () => ({
+  openNodeConnections: () => ({
     close: () => undefined,
-    readLegacyAgent: () => Promise.reject(new Error("no way in")),
-    dialer: { control: () => Promise.reject(new Error("no answer")) },
+    readLegacyAgentState: () => Promise.reject(new Error("no way in")),
+    dialer: { openControlStream: () => Promise.reject(new Error("no answer")) },
   }),
 });
 

@@ -4,7 +4,7 @@ import { chmodSync, mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { createSecretSealer } from "../../src/auth/secret-values.ts";
+import { createSecretEncrypter } from "../../src/auth/secret-values.ts";
 import { serve } from "../api/serving.ts";
 import { Harness } from "./harness.ts";
 
@@ -33,10 +33,10 @@ describe("davit deploy", () => {
     const { client, backend } = await serve();
     // There is no node for the service, so the deployment does not wait for it.
     const seen: string[] = [];
-    const sealSecret = backend.sealSecret.bind(backend);
-    backend.sealSecret = (name, bytes) => {
+    const encryptSecret = backend.encryptSecret.bind(backend);
+    backend.encryptSecret = (name, bytes) => {
       seen.push(Buffer.from(bytes).toString());
-      return sealSecret(name, bytes);
+      return encryptSecret(name, bytes);
     };
     const cwd = folderWith({
       "compose.yaml": composeWith(secret),
@@ -117,9 +117,9 @@ describe("davit secret", () => {
 });
 
 test("a secret's ID is deterministic and depends on its name, its value and the cluster's key", () => {
-  const [one, other] = [1, 2].map((byte) => createSecretSealer(new Uint8Array(32).fill(byte)));
-  const idOf = (seal = one, name = "db", value = SECRET_VALUE): string | undefined =>
-    seal?.(name, Buffer.from(value)).id;
+  const [one, other] = [1, 2].map((byte) => createSecretEncrypter(new Uint8Array(32).fill(byte)));
+  const idOf = (encrypt = one, name = "db", value = SECRET_VALUE): string | undefined =>
+    encrypt?.(name, Buffer.from(value)).id;
   expect(idOf()).toBe(idOf());
   expect(new Set([idOf(), idOf(other), idOf(one, "other"), idOf(one, "db", "x")]).size).toBe(4);
 });

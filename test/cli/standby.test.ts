@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { isOwnFile, refuseStoppedCoordinator } from "../../src/cli/standby/host.ts";
+import { isCoordinatorFile, assertNoStoppedCoordinator } from "../../src/cli/standby/host.ts";
 import { checkTakeover, describeRisk } from "../../src/cli/standby/takeover.ts";
 import { standbyOptions } from "../../src/cli/system/unit.ts";
 import type { StandbyView } from "../../src/contract/standby.ts";
@@ -195,17 +195,17 @@ describe("the data directory on a standby's machine", () => {
   test("davit standby rm deletes davit's own files, but not a user's copies of them", () => {
     const own = ["davit.db", "davit.db-wal", "davit.db.schema-14", "secret.key", "agent-x64-b79e376f.gz", "reserve"];
     const others = ["davit.db.bak", "secret.key.old", "agent-notes", "replaced-2026-01-01T00-00-00"];
-    expect([...own, ...others].filter(isOwnFile)).toEqual(own);
+    expect([...own, ...others].filter(isCoordinatorFile)).toEqual(own);
   });
 
   test("a standby is not installed over the data of a stopped coordinator, unless that was a member of a pair", () => {
     const folder = mkdtempSync(join(tmpdir(), "davit-standby-"));
     onTestFinished(() => rmSync(folder, { recursive: true }));
-    expect(() => refuseStoppedCoordinator(folder)).not.toThrow();
+    expect(() => assertNoStoppedCoordinator(folder)).not.toThrow();
     writeFileSync(join(folder, "davit.db"), "");
-    expect(() => refuseStoppedCoordinator(folder)).toThrow("has the data of a stopped coordinator");
+    expect(() => assertNoStoppedCoordinator(folder)).toThrow("has the data of a stopped coordinator");
     writeFileSync(join(folder, "member.json"), "{}");
-    expect(() => refuseStoppedCoordinator(folder)).not.toThrow();
+    expect(() => assertNoStoppedCoordinator(folder)).not.toThrow();
   });
 
   test("a former primary keeps its database when it is installed again as the standby", async () => {

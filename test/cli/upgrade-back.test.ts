@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import {
-  type CoordinatorFacts,
+  type CoordinatorInstallation,
   downgradeCoordinator,
   inspectCoordinator,
 } from "../../src/cli/upgrade/coordinator-host.ts";
@@ -33,7 +33,11 @@ function upgradedHost() {
   for (const [name, text] of Object.entries({ davit: NEW, running: NEW, "davit.previous": OLD }))
     writeFileSync(place(name), text, { mode: 0o755 });
   mkdirSync(place("data"));
-  const facts = { binary: place("davit"), unit: "davit.service", dataDir: place("data") } as CoordinatorFacts;
+  const facts = {
+    binaryPath: place("davit"),
+    systemdUnit: "davit.service",
+    dataDir: place("data"),
+  } as CoordinatorInstallation;
   return { host, read, place, back: () => downgradeCoordinator(host.shell, facts, 7) };
 }
 

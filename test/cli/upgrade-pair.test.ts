@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import packageJson from "../../package.json" with { type: "json" };
 import { DavitError } from "../../src/core/model/errors.ts";
-import { aloneRow } from "../../src/core/pair/row.ts";
+import { recordForSolePrimary } from "../../src/core/pair/pair-record.ts";
 import type { HostCommands } from "../../src/ports/host-shell.ts";
 import { serve } from "../api/serving.ts";
 import { CoordinatorMachine, hash, NEW_BINARY } from "./coordinator-machine.ts";
@@ -40,7 +40,7 @@ async function createPair() {
     passKillPoint();
   };
   const restart = (name: Name): void => {
-    if (primary() === name) pair.row = pair.row && aloneRow(pair.row, pair.row.standby);
+    if (primary() === name) pair.row = pair.row && recordForSolePrimary(pair.row, pair.row.standby);
     machines[name].running = machines[name].installed;
   };
   pair.inspect = (name) => {
@@ -53,7 +53,7 @@ async function createPair() {
     const { running } = machines[primary()];
     if (agents.get(name) !== running) step(`agent ${name}`, () => agents.set(name, running));
   };
-  backend.standby.switchSoon = () =>
+  backend.standby.scheduleSwitchover = () =>
     control.failedSwitches-- > 0 ? undefined : step("switch", () => restart(primary()));
   backend.standby.add = async ({ name }) =>
     step(`install ${name}`, () => {

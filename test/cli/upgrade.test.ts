@@ -179,7 +179,7 @@ test("an upgrade uses SSH for a node with an incompatible agent, and skips other
     nodeView("n3", { protocol: 2 }),
   ];
   expect(planNodes(nodes).map(({ node, method }) => [node.name, method])).toEqual([
-    ["n2", "login"],
+    ["n2", "ssh"],
     ["n3", "agent"],
     ["n1", "skip"],
   ]);

@@ -2,7 +2,7 @@
 
 import { expect, test, vi } from "vitest";
 import { recordBackup, recordRunFailure } from "../../src/core/commands/volumes/volume-backups.ts";
-import { PREVIOUS_DATA_DELETED } from "../../src/core/facts/volume-backups.ts";
+import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { BackupSpec, StackSpec, VolumeSpec } from "../../src/core/model/service-spec.ts";
@@ -74,7 +74,7 @@ test("when a restore with --delete-previous fails, davit does not claim that the
   const restored = cli.run("volume", "restore", "shop_data", "--yes", "--delete-previous");
   const run = await waitForPendingRun(serving);
   for (let attempt = 0; attempt < 3; attempt++) await backend.mutate(recordRunFailure(run, "connection lost", false));
-  expect(backend.model.state.volumeBackup.get(run.id)?.ownRepositories).toEqual([]);
+  expect(backend.model.state.volumeBackup.get(run.id)?.ownedRepositories).toEqual([]);
   expect(await restored).not.toBe(0);
   expect(cli.stderr).toContain("connection lost. If --delete-previous has already deleted the previous data");
   await cli.run("status");
@@ -84,15 +84,15 @@ test("when a restore with --delete-previous fails, davit does not claim that the
 test("after a failed volume import has deleted the previous data, the existing backup repository no longer counts as the empty volume's own", async () => {
   const { backend, client } = await shop();
   const [{ id } = expect.fail("no volume")] = backend.model.state.volume.values();
-  backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", ownRepositories: ["/mnt/nas"] });
+  backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", ownedRepositories: ["/mnt/nas"] });
   const ownedAfter = async (message: string): Promise<unknown> => {
     backend.receiveVolume = () => Promise.reject(new DavitError("conflict", message));
     const archive = (async function* () {})();
     await expect(client.importVolume("shop_data", { deletePrevious: true, size: 1 }, archive)).rejects.toThrow(message);
-    return backend.model.state.volumeBackup.get(id)?.ownRepositories;
+    return backend.model.state.volumeBackup.get(id)?.ownedRepositories;
   };
   expect(await ownedAfter("the archive does not fit")).toEqual(["/mnt/nas"]);
-  expect(await ownedAfter(`the archive does not fit. ${PREVIOUS_DATA_DELETED}`)).toEqual([]);
+  expect(await ownedAfter(`the archive does not fit. ${PREVIOUS_DATA_DELETED_MESSAGE}`)).toEqual([]);
 });
 
 test("`volume snapshots` lists backups, and `volume restore` asks for confirmation before it replaces data", async () => {

@@ -194,7 +194,10 @@ test("when new volumes are waiting for a host that a restored coordinator does n
   const { backend, client } = await serveShop();
   const { state } = backend.model;
   const cluster = clusterOf(state);
-  state.cluster.set(cluster.id, { ...cluster, uncheckedHosts: [{ name: "n9", host: "10.0.0.9", isUnknown: true }] });
+  state.cluster.set(cluster.id, {
+    ...cluster,
+    unreportedHosts: [{ name: "n9", host: "10.0.0.9", hasJoinedAfterBackup: true }],
+  });
   await deploy(client, stackOf("blog", [serviceOf("blog", "db", { replicas: 1, volume: "blog_data" })]));
   const cli = new Harness({ client });
   await cli.run("status");
@@ -263,7 +266,7 @@ test("if the only other node has an old copy, `volume forget` starts the service
   expect(cli.stderr).toContain("it may have started empty after davit volume forget");
   expect(state.volumeDeletion.size).toBe(0);
   await cli.run("volume", "prune", "--yes", "--detach", "--force");
-  expect([state.volumeDeletion.size, state.volumePin.get(id)?.isForgotten]).toEqual([2, undefined]);
+  expect([state.volumeDeletion.size, state.volumePin.get(id)?.wasResetToEmpty]).toEqual([2, undefined]);
 });
 
 test("`volume prune` deletes nothing if the current data has become an old copy while it waited for the answer", async () => {
@@ -306,7 +309,7 @@ test("an import that may delete the previous data is refused on a node that has 
 test("after a promotion of the second copy of a volume that has started empty, `volume prune` still keeps the old data", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
-  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], isForgotten: true });
+  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], wasResetToEmpty: true });
   state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
   backend.model.lose(N1);
   const cli = new Harness({ client });

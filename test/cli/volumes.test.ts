@@ -6,7 +6,7 @@ import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { removeExpiredPreview, withLifetime } from "../../src/core/commands/stacks/previews.ts";
 import {
   completeTransfer,
-  endTransfer,
+  cancelTransfer,
   recordTransferFailure,
 } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
@@ -61,7 +61,9 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   expect(cli.stderr).toContain("nothing was changed");
   expect(await cli.run("volume", "prune", "--detach")).toBe(0);
   expect(cli.stdout).toContain("old copy of shop_data on n2: ?\n");
-  expect(backend.model.state.volumeDeletion.get("shop_data")?.targets).toEqual([{ nodeId: other, wasUsed: true }]);
+  expect(backend.model.state.volumeDeletion.get("shop_data")?.targets).toEqual([
+    { nodeId: other, isKnownToHaveData: true },
+  ]);
   expect(await cli.run("volume", "ls")).toBe(0);
   expect(cli.stderr).toContain("an old copy of volume shop_data is still on n2: it is being deleted\n");
   expect(await cli.run("volume", "prune")).toBe(0);
@@ -240,7 +242,7 @@ test("`volume ls` shows a volume replica's age, and after the primary node is lo
     volumeIds: [id],
     nodeId: to,
     snapshotAtMs: backend.model.nowMs - 180_000,
-    failure: "disk full",
+    lastError: "disk full",
   });
   volumePin.set(id, { id, nodeIds: [from], createdOnNodeIds: [from], staleNodeIds: [to] });
   expect(await cli.run("volume", "ls")).toBe(0);
@@ -383,7 +385,7 @@ test("`davit status` reports a failing deletion of volume data, but not a deleti
   const { backend, client } = await serveShop();
   const nodeId = join(backend, "n2");
   const kindsWith = async (fields: { readonly failure?: string }): Promise<readonly string[]> => {
-    const copies = [{ nodeId, wasUsed: true as const, ...fields }];
+    const copies = [{ nodeId, isKnownToHaveData: true as const, ...fields }];
     backend.model.state.volumeDeletion.set("old", { id: "old", requestedAtMs: 0, targets: copies });
     const { problems } = await client("GET /v1/status");
     return problems.filter(({ subject }) => subject.kind === "volume").map(({ kind, reason }) => `${kind} ${reason}`);
@@ -428,7 +430,7 @@ test("`volume ls` shows when the first sync of a volume replica is failing", asy
   const { backend, client } = await serveShop();
   const { volume, volumeReplica } = backend.model.state;
   const nodeId = join(backend, "n2");
-  for (const { id } of volume.values()) volumeReplica.set(id, { id, volumeIds: [id], nodeId, failure: "disk full" });
+  for (const { id } of volume.values()) volumeReplica.set(id, { id, volumeIds: [id], nodeId, lastError: "disk full" });
   const cli = new Harness({ client });
   await cli.run("volume", "ls");
   expect(cli.stdout).toContain("n2 (first copy failing)");
@@ -489,7 +491,7 @@ test("`volume move` reports a move that was given up, even if a second copy is c
   await vi.waitFor(() => expect(cli.stderr).toContain("copying"), { timeout: 20_000 });
   const [id = ""] = backend.model.state.volumeTransfer.keys();
   await backend.mutate((state) => {
-    const outcome = endTransfer(asId(id), "the disk is full")(state);
+    const outcome = cancelTransfer(asId(id), "the disk is full")(state);
     const later = outcome.events.map((event) => ({ ...event, type: "volume.copied", message: "complete" }));
     return { ...outcome, events: [...outcome.events, ...later] };
   });
@@ -516,7 +518,7 @@ test("a volume can be neither imported nor moved to a node on which it is being 
     ["move", "n2"],
   ] as const) {
     for (const { id } of volume.values())
-      volumeBackup.set(id, { id, run: { id: asId("r"), kind: "restore", sinceMs: 0, nodeId: asId(node) } });
+      volumeBackup.set(id, { id, run: { id: asId("r"), kind: "restore", requestedAtMs: 0, nodeId: asId(node) } });
     const cli = new Harness({ client, stdin: tarOf("touch a").toString("latin1") });
     expect(await cli.run("volume", command, "shop_data", "--detach")).toBe(4);
     expect(cli.stderr).toContain("a restore of shop_data is in progress");
@@ -541,7 +543,9 @@ test("the expiry of a preview deletes only Docker volumes that the cluster has c
   await backend.mutate(withLifetime(stack, 5_000, deployStack(stack)));
   backend.run(10_000);
   await backend.mutate(removeExpiredPreview("pr"));
-  expect(backend.model.state.volumeDeletion.get("pr_data")?.targets).toMatchObject([{ isOnlyIfCreated: true }]);
+  expect(backend.model.state.volumeDeletion.get("pr_data")?.targets).toMatchObject([
+    { requiresClusterOwnership: true },
+  ]);
 });
 
 test("an old copy that a running task uses cannot be deleted", async () => {

@@ -192,7 +192,7 @@ describe("waiting for a change", () => {
     const { backend, cli, client } = await deployWeb();
     const [up, down] = [backend.model.node("up"), backend.model.node("down")];
     backend.model.lose(down);
-    const targets = [up, down].map((nodeId) => ({ nodeId, wasUsed: true }) as const);
+    const targets = [up, down].map((nodeId) => ({ nodeId, isKnownToHaveData: true }) as const);
     const deletion = { id: "shop_data", stack: "shop", targets, requestedAtMs: 0 };
     backend.model.state.volumeDeletion.set("shop_data", deletion);
     const done = cli.run("stack", "rm", "shop", "--volumes");
@@ -211,7 +211,7 @@ describe("waiting for a change", () => {
   test("Ctrl-C while `stack rm` waits for data deletion ends the command and leaves the remaining stacks in place", async () => {
     const { backend, cli, client } = await deployWeb();
     await deploy(client, stackOf("blog", [serviceOf("blog", "web")]));
-    const copies = [{ nodeId: backend.model.node("up"), wasUsed: true }] as const;
+    const copies = [{ nodeId: backend.model.node("up"), isKnownToHaveData: true }] as const;
     backend.model.state.volumeDeletion.set("shop_data", {
       id: "shop_data",
       stack: "shop",
@@ -258,9 +258,9 @@ describe("a coordinator that becomes unreachable during a wait", () => {
     });
   }
 
-  function withProgress(client: DavitClient, progress: DavitClient["progress"]): DavitClient {
+  function withProgress(client: DavitClient, watchProgress: DavitClient["watchProgress"]): DavitClient {
     const ask: CallRoute = (route, ...rest) => client(route, ...rest);
-    return Object.assign(ask, client, { progress });
+    return Object.assign(ask, client, { watchProgress });
   }
 
   async function updateWith(failures: number): Promise<{ readonly code: number; readonly cli: Harness }> {
@@ -314,7 +314,7 @@ describe("a coordinator that becomes unreachable during a wait", () => {
   test("a waiting command exits with 5 when the coordinator stays unreachable", async () => {
     const { client } = await deployWeb();
     const gone = createClient({ kind: "socket", socketPath: "/nonexistent/davit.sock" });
-    const cli = new Harness({ client: withProgress(client, (...query) => gone.progress(...query)) });
+    const cli = new Harness({ client: withProgress(client, (...query) => gone.watchProgress(...query)) });
     expect(await cli.run("service", "update", "shop_web", "--force")).toBe(5);
     expect(cli.stderr.match(/trying again/g)).toHaveLength(1);
     expect(cli.stderr).toMatch(/^davit: the coordinator does not answer at \/nonexistent/m);

@@ -55,7 +55,7 @@ function failover(targets: readonly ClientTarget[], isFirstSlow = false) {
   const waits: string[] = [];
   let nowMs = 0;
   const transport = createFailoverTransport(
-    targets.map((target) => createTransport(target, { connectTimeoutMs: 60_000 })),
+    targets.map((target) => createTransport(target, { headersTimeoutMs: 60_000 })),
     {
       nowMs: () => nowMs,
       pause: (delayMs, signal) =>

@@ -18,7 +18,11 @@ describe("client transports", () => {
     backend.model.node("n1");
     await deploy(client, SHOP);
     backend.run(3_000);
-    const dialled = createClient({ kind: "dial", target: "ssh://root@host", dial: async () => connect(socketPath) });
+    const dialled = createClient({
+      kind: "dial",
+      displayAddress: "ssh://root@host",
+      dial: async () => connect(socketPath),
+    });
     expect((await dialled("GET /v1/services")).length).toBe(1);
     const stop = new AbortController();
     const { got } = collect<EventView>(dialled.events({ since: 0 }, stop.signal));
@@ -40,7 +44,7 @@ describe("client transports", () => {
     });
     const refusing = createClient({
       kind: "dial",
-      target: "ssh://h",
+      displayAddress: "ssh://h",
       dial: () => Promise.reject(new Error("no route")),
     });
     await expect(refusing("GET /v1/version")).rejects.toMatchObject({
@@ -56,7 +60,7 @@ describe("client transports", () => {
       streams.push(stream);
       return stream;
     };
-    const client = createClient({ kind: "dial", target: "ssh://h", dial }, { connectTimeoutMs: 20 });
+    const client = createClient({ kind: "dial", displayAddress: "ssh://h", dial }, { headersTimeoutMs: 20 });
     const checks = client("GET /v1/image-checks", {});
     await expect(client("GET /v1/version")).rejects.toMatchObject({ code: "timeout" });
     streams[0]?.push("HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\n\r\n[]");
@@ -67,15 +71,15 @@ describe("client transports", () => {
     const silent = createClient(
       {
         kind: "dial",
-        target: "ssh://h",
+        displayAddress: "ssh://h",
         dial: async () => new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() }),
       },
-      { connectTimeoutMs: 20 },
+      { headersTimeoutMs: 20 },
     );
     await expect(silent("GET /v1/version")).rejects.toMatchObject({ code: "timeout" });
     const deaf = createClient(
-      { kind: "dial", target: "ssh://h", dial: () => new Promise(() => undefined) },
-      { connectTimeoutMs: 20 },
+      { kind: "dial", displayAddress: "ssh://h", dial: () => new Promise(() => undefined) },
+      { headersTimeoutMs: 20 },
     );
     await expect(deaf("GET /v1/version")).rejects.toMatchObject({ code: "timeout" });
   });

@@ -6,7 +6,7 @@ import { type LoadResult, loadStack } from "../../src/compose/load.ts";
 import type { FileContent, FolderContents } from "../../src/compose/tree/disk.ts";
 import { renderProblem } from "../../src/compose/tree/node.ts";
 import { MAX_FILE_BYTES } from "../../src/compose/tree/parse.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import type { ServiceSpec } from "../../src/core/model/service-spec.ts";
 
 export type Options = {
@@ -22,7 +22,7 @@ export type Options = {
   readonly files?: Record<string, string | Uint8Array>;
 };
 
-const nextRunTime = createCalendar();
+const nextRunTime = createNextRunCalculator();
 const DIRECTORY = "/projects/Shop";
 
 /** Loads one text, or several as if each were passed with -f. */
@@ -43,7 +43,7 @@ export function load(texts: string | readonly string[], options: Options = {}): 
     read: diskOf(options.files ?? {}),
     hash: sha256,
     nextRunTime,
-    bundle: (path) => ({ files: new Map([["source", Buffer.from(path)]]), problems: [], warnings: [] }),
+    findBundle: (path) => ({ files: new Map([["source", Buffer.from(path)]]), problems: [], warnings: [] }),
     ...(options.name === undefined ? {} : { name: options.name }),
     hasVolume: (_stack, folder) => options.known?.includes(folder) === true,
   });
@@ -60,12 +60,12 @@ function diskOf(files: Readonly<Record<string, string | Uint8Array>>): (path: st
     const content = byPath.get(path);
     if (content === undefined)
       return [...byPath.keys()].some((file) => file.startsWith(`${path}/`))
-        ? { kind: "directory", contents: () => folderIn(byPath, path) }
+        ? { kind: "directory", readContents: () => folderIn(byPath, path) }
         : { kind: "missing" };
     const isExecutable = typeof content === "string" && content.startsWith("executable:");
     const bytes = typeof content === "string" ? new TextEncoder().encode(content.replace(/^executable:/, "")) : content;
     return bytes.length > MAX_FILE_BYTES
-      ? { kind: "large", size: bytes.length }
+      ? { kind: "tooLarge", size: bytes.length }
       : { kind: "file", bytes, isExecutable };
   };
 }
@@ -77,7 +77,7 @@ function folderIn(byPath: ReadonlyMap<string, string | Uint8Array>, folder: stri
   const inside = [...byPath].filter(([path]) => path.startsWith(`${folder}/`) && !path.endsWith("/"));
   if (inside.some(([path]) => path.endsWith("/unreadable")))
     return { kind: "failed", path: "unreadable", reason: "permission denied" };
-  if (inside.length > 2) return { kind: "large", reason: "more than 2 files" };
+  if (inside.length > 2) return { kind: "tooLarge", reason: "more than 2 files" };
   const entries = inside.map(([path, content]) => ({
     kind: "file" as const,
     path: posix.relative(folder, path),
@@ -85,7 +85,7 @@ function folderIn(byPath: ReadonlyMap<string, string | Uint8Array>, folder: stri
     uid: 1_000,
     data: Buffer.from(content).toString("base64"),
   }));
-  return { kind: "small", entries, leftOut: [] };
+  return { kind: "ok", entries, skippedPaths: [] };
 }
 
 export function sha256(bytes: Uint8Array): string {

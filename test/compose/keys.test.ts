@@ -54,9 +54,9 @@ test.each(names)("the fixture for the Compose key %s matches its golden file", a
     ...(secrets.length === 0
       ? {}
       : {
-          secrets: secrets.map(({ name: secret, from }) => ({
+          secrets: secrets.map(({ name: secret, origin }) => ({
             name: secret,
-            from: from.kind === "value" ? Buffer.from(from.bytes).toString() : from,
+            from: origin.kind === "value" ? Buffer.from(origin.bytes).toString() : origin,
           })),
         }),
     problems: problems(loaded),

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { array, assert as check, constantFrom, property, record, string as anyString, uniqueArray } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { renderCompose, renderExplained } from "../../src/compose/render.ts";
+import { renderCompose, renderComposeWithOrigins } from "../../src/compose/render.ts";
 import { interpolateText } from "../../src/compose/tree/interpolate.ts";
 import { deepEqual } from "../../src/core/model/canonical.ts";
 import { specHashes } from "../../src/core/model/spec-hash.ts";
@@ -155,7 +155,9 @@ describe("printing", () => {
     for (const { name, text } of texts) {
       const first = load(text, OPTIONS);
       if (first.merged === undefined) throw new Error(name);
-      expect(load(renderExplained(first.merged, first.stack?.name ?? ""), OPTIONS).stack, name).toEqual(first.stack);
+      expect(load(renderComposeWithOrigins(first.merged, first.stack?.name ?? ""), OPTIONS).stack, name).toEqual(
+        first.stack,
+      );
     }
   });
 
@@ -164,7 +166,7 @@ describe("printing", () => {
       'services: {w: {image: x, ports: ["22:22"], environment: {SINCE: "2024-01-01", MODE: "off", BITS: "0b11", PLAIN: "a b"}}}';
     const { merged } = load(text);
     if (merged === undefined) throw new Error("nothing read");
-    for (const printed of [renderCompose(merged, "shop"), renderExplained(merged, "shop")]) {
+    for (const printed of [renderCompose(merged, "shop"), renderComposeWithOrigins(merged, "shop")]) {
       for (const quoted of ['- "22:22"', 'SINCE: "2024-01-01"', 'MODE: "off"', 'BITS: "0b11"', "PLAIN: a b"])
         expect(printed).toContain(quoted);
     }
@@ -195,7 +197,7 @@ describe("printing", () => {
       },
     );
     if (loaded.merged === undefined) throw new Error("nothing read");
-    const lines = renderExplained(loaded.merged, "shop").split("\n");
+    const lines = renderComposeWithOrigins(loaded.merged, "shop").split("\n");
     expect(lines).toContain("    image: app:v1 # compose.yaml:3 app:${TAG:-v1} (TAG not set)");
     expect(lines).toContain("    hostname: h # more-1.yaml:1 $HOST (HOST from the shell)");
   });

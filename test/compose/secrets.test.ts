@@ -41,7 +41,7 @@ describe("secrets that a service uses", () => {
   test("a secret can be binary and one byte smaller than the size limit", () => {
     const bytes = new Uint8Array(MAX_SECRET_BYTES - 1).fill(0xff);
     const { secrets, stack } = load(`${USES}secrets: {db: {file: ./db.key}}\n`, { files: { "db.key": bytes } });
-    expect(secrets).toMatchObject([{ name: "shop_db", from: { kind: "value", bytes } }]);
+    expect(secrets).toMatchObject([{ name: "shop_db", origin: { kind: "value", bytes } }]);
     expect(stack?.services[0]?.template.container.mounts).toEqual([
       { kind: "secret", secret: "shop_db", target: "/run/secrets/db", mode: 0o444 },
     ]);

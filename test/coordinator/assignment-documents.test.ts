@@ -1,7 +1,7 @@
 // Tests that a node can read only the configs of its own tasks.
 
 import { expect, test } from "vitest";
-import { configOf } from "../../src/coordinator/documents/assignment-documents.ts";
+import { configContentForTasks } from "../../src/coordinator/documents/assignment-documents.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { template, WorldModel } from "../fakes/world-model.ts";
 
@@ -22,9 +22,9 @@ test("a node can read only the configs that its tasks mount and those that initi
   for (const [name, volume] of state.volume)
     state.volume.set(name, { ...volume, folder: { path: name, parts: [`in ${name}`] } });
 
-  expect(configOf(state, tasks, "mounted")).toBe("data of mounted");
-  expect(configOf(state, tasks, "in data")).toBe("data of in data");
-  expect(configOf(state, tasks, "in other")).toBeUndefined();
-  expect(configOf(state, [], "mounted")).toBeUndefined();
-  expect(configOf(state, [asId<"task">("gone")], "mounted")).toBeUndefined();
+  expect(configContentForTasks(state, tasks, "mounted")).toBe("data of mounted");
+  expect(configContentForTasks(state, tasks, "in data")).toBe("data of in data");
+  expect(configContentForTasks(state, tasks, "in other")).toBeUndefined();
+  expect(configContentForTasks(state, [], "mounted")).toBeUndefined();
+  expect(configContentForTasks(state, [asId<"task">("gone")], "mounted")).toBeUndefined();
 });

@@ -3,22 +3,22 @@
 import { describe, expect, test } from "vitest";
 import { AuditLogController, FLUSH_INTERVAL_MS } from "../../src/coordinator/audit-log-controller.ts";
 import { DiskFullError } from "../../src/core/model/errors.ts";
-import type { Refusal } from "../../src/core/model/refusals.ts";
+import type { DeniedRequest } from "../../src/core/model/denied-requests.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 
 function startLog(clock: FakeClock): {
   log: AuditLogController;
-  writes: (readonly Refusal[])[];
+  writes: (readonly DeniedRequest[])[];
   disk: { isFull: boolean };
 } {
-  const writes: (readonly Refusal[])[] = [];
+  const writes: (readonly DeniedRequest[])[] = [];
   const disk = { isFull: false };
-  const refused = async (_epoch: number, refusals: readonly Refusal[]): Promise<void> => {
+  const refused = async (_epoch: number, refusals: readonly DeniedRequest[]): Promise<void> => {
     if (disk.isFull) throw new DiskFullError("the disk is full");
     writes.push(refusals);
   };
-  const log = new AuditLogController(controllerContext(clock), { store: { recordRefusals: refused }, epoch: 1 });
+  const log = new AuditLogController(controllerContext(clock), { store: { auditDeniedRequests: refused }, epoch: 1 });
   log.start();
   return { log, writes, disk };
 }

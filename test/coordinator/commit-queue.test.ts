@@ -41,7 +41,7 @@ function createQueue(store: GatedStore): { queue: CommitQueue; fatal: DavitError
     epoch: 1,
     state: emptyState(),
     revision: 0,
-    fatal: (error) => fatal.push(error),
+    onFatalError: (error) => fatal.push(error),
   });
   return { queue, fatal };
 }
@@ -180,8 +180,15 @@ describe("the commit queue", () => {
     const store: Pick<Store, "commit"> = {
       commit: async (commit) => ({ revision: commits.push(commit), events: [] }),
     };
-    const fatal = (error: DavitError): never => expect.fail(error.message);
-    const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
+    const onFatalError = (error: DavitError): never => expect.fail(error.message);
+    const queue = new CommitQueue({
+      store: store as Store,
+      clock,
+      epoch: 1,
+      state: world.state,
+      revision: 0,
+      onFatalError,
+    });
     const lose = (): Promise<unknown> =>
       queue.commit((state) => {
         const status = state.nodeStatus.get(id);

@@ -35,7 +35,7 @@ test("a tunnel is open to each connected node only while the dashboard is enable
   const host = "davit.test";
   model.state.cluster.set(cluster.id, { ...cluster, dashboard: { host, tls: "auto" } });
   expect([await openCount(), controller.statusOf(current).reason]).toEqual([0, "there is no certificate yet"]);
-  model.state.certificate.set(host, { id: host, index: 1, source: "internal", hosts: [host], sealedPem: "x" });
+  model.state.certificate.set(host, { id: host, index: 1, source: "internal", hosts: [host], encryptedPem: "x" });
   expect([await openCount(), controller.statusOf(current)]).toEqual([1, { state: "serving" }]);
   expect(controller.statusOf(old)).toEqual({
     state: "unavailable",

@@ -44,14 +44,14 @@ async function fullDisk() {
     },
   };
   const state = emptyState();
-  const fatal = (): never => expect.fail("the queue gave up");
+  const onFatalError = (): never => expect.fail("the queue gave up");
   const queue = new CommitQueue({
     store: store as Store,
     clock: new FakeClock(),
     epoch: 1,
     state,
     revision,
-    fatal,
+    onFatalError,
     reserve,
   });
   const isSaved = (request: CommitRequest): Promise<boolean> =>

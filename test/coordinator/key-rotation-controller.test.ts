@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import {
   KEY_RETENTION_MS,
   KEY_LIFETIME_MS,
-  planKeys,
+  planKeyRotation,
   rotateKeys,
 } from "../../src/coordinator/keys/key-rotation-controller.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -12,7 +12,7 @@ import type { IssuerKey } from "../../src/core/model/records.ts";
 import { applyChanges, emptyState, type MutableState } from "../../src/core/model/world.ts";
 
 function key(id: string, createdAtMs: number): IssuerKey {
-  return { id, publicJwk: "{}", sealedPrivateJwk: "", createdAtMs };
+  return { id, publicJwk: "{}", encryptedPrivateJwk: "", createdAtMs };
 }
 
 function stateWith(...keys: readonly IssuerKey[]): MutableState {
@@ -24,7 +24,7 @@ function stateWith(...keys: readonly IssuerKey[]): MutableState {
 describe("signing key rotation", () => {
   test("a signing key is retired and replaced when it is a month old, and not earlier", () => {
     const state = stateWith(key("a", 0));
-    expect(planKeys(state, KEY_LIFETIME_MS - 1).isNewDue).toBe(false);
+    expect(planKeyRotation(state, KEY_LIFETIME_MS - 1).needsNewKey).toBe(false);
     applyChanges(state, rotateKeys(state, KEY_LIFETIME_MS, key("b", KEY_LIFETIME_MS)).changes);
     expect([...state.issuerKey.keys()]).toEqual(["a", "b"]);
     expect(state.issuerKey.get("a")?.retiredAtMs).toBe(KEY_LIFETIME_MS);
@@ -35,8 +35,8 @@ describe("signing key rotation", () => {
     const retired: IssuerKey = { ...key("a", 0), retiredAtMs: KEY_LIFETIME_MS };
     const nowMs = KEY_LIFETIME_MS + KEY_RETENTION_MS;
     const state = stateWith(retired, key("b", nowMs));
-    expect(planKeys(state, nowMs - 1).drop).toEqual([]);
-    expect(planKeys(state, nowMs).drop).toEqual([retired]);
+    expect(planKeyRotation(state, nowMs - 1).keysToDelete).toEqual([]);
+    expect(planKeyRotation(state, nowMs).keysToDelete).toEqual([retired]);
     const token = {
       id: asId<"token">("t"),
       index: 1,
@@ -46,12 +46,12 @@ describe("signing key rotation", () => {
       expiresAtMs: nowMs * 2,
     } as const;
     state.userToken.set("t", token);
-    expect(planKeys(state, nowMs).drop).toEqual([]);
+    expect(planKeyRotation(state, nowMs).keysToDelete).toEqual([]);
     state.userToken.set("t", { ...token, revokedAtMs: 6 });
-    expect(planKeys(state, nowMs).drop).toEqual([retired]);
+    expect(planKeyRotation(state, nowMs).keysToDelete).toEqual([retired]);
   });
 
   test("a new signing key is needed when the cluster has none", () => {
-    expect(planKeys(stateWith(), 1).isNewDue).toBe(true);
+    expect(planKeyRotation(stateWith(), 1).needsNewKey).toBe(true);
   });
 });

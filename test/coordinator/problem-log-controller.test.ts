@@ -7,7 +7,7 @@ import { ProblemLogController } from "../../src/coordinator/problem-log-controll
 import { DiskFullError } from "../../src/core/model/errors.ts";
 import type { DavitEvent } from "../../src/core/model/records.ts";
 import { emptyState } from "../../src/core/model/world.ts";
-import { problemOf } from "../../src/core/problems/problem.ts";
+import { createProblem } from "../../src/core/problems/problem.ts";
 import type { Commit, Store } from "../../src/ports/store.ts";
 import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -15,13 +15,13 @@ import { WorldModel } from "../fakes/world-model.ts";
 
 const NODE = { kind: "node", id: "1", name: "n1" } as const;
 const TEXTS = { severity: "error", remedy: "" } as const;
-const LOW_DISK = problemOf(NODE, {
+const LOW_DISK = createProblem(NODE, {
   ...TEXTS,
   kind: "node_disk_low",
   summary: "has a full disk",
   reason: "1 % is free",
 });
-const LOST = problemOf(NODE, { ...TEXTS, kind: "node_down", summary: "is lost", reason: "", presence: "lost" });
+const LOST = createProblem(NODE, { ...TEXTS, kind: "node_down", summary: "is lost", reason: "", presence: "lost" });
 
 test("each problem has one event for its start and one for its end, also across a restart and a full disk", async () => {
   const clock = new FakeClock();
@@ -36,7 +36,14 @@ test("each problem has one event for its start and one for its end, also across 
       return { revision: 1, events: [] };
     },
   } as unknown as Store;
-  const queue = new CommitQueue({ store, clock, epoch: 1, state: emptyState(), revision: 0, fatal: () => undefined });
+  const queue = new CommitQueue({
+    store,
+    clock,
+    epoch: 1,
+    state: emptyState(),
+    revision: 0,
+    onFatalError: () => undefined,
+  });
   const context = { ...controllerContext(clock, new WorldModel()), queue };
   const runCoordinator = async (...phases: readonly (readonly ClusterProblem[])[]): Promise<void> => {
     const controller = new ProblemLogController(context, { store, problems: () => problems });

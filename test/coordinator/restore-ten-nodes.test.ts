@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { seal, unseal } from "../../src/auth/seal.ts";
+import { encrypt, decrypt } from "../../src/auth/encryption.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { assembleCoordinator, initializeState } from "../../src/coordinator/assemble.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
@@ -20,7 +20,7 @@ import type { DatabaseSnapshot } from "../../src/store/messages.ts";
 import { openStore, replaceStoreData } from "../../src/store/open.ts";
 import { packBackup } from "../../src/store/pack-backup.ts";
 import { unpackBackup } from "../../src/cli/system/backup-file.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import { type AgentWorld, CLUSTER_ID, IMAGE } from "../agent/agent-world.ts";
@@ -60,7 +60,7 @@ class Cluster {
   }
 
   readonly dialer: AgentDialer<Node> = {
-    control: async ({ id }) => {
+    openControlStream: async ({ id }) => {
       const link = createLink();
       this.#worlds.get(id)?.core.accept(link.agent);
       return link.coordinator;
@@ -102,12 +102,18 @@ async function startCoordinator(
 ): Promise<RunningCoordinator> {
   const { store, snapshot } = await openStore({ dataDir, clock });
   const loaded = await store.load();
-  const fatal = (error: Error): never => {
+  const onFatalError = (error: Error): never => {
     throw error;
   };
-  const ports = { clock, random: createSystemRandom(), hasher: createHasher(), nextRunTime: createCalendar(), fatal };
+  const ports = {
+    clock,
+    random: createSystemRandom(),
+    hasher: createHasher(),
+    nextRunTime: createNextRunCalculator(),
+    onFatalError,
+  };
   const begun = await initializeState({ ...ports, store, loaded, initialRecords: async () => first });
-  const opened = (sealed: string): string => unseal(SECRET, sealed);
+  const opened = (encrypted: string): string => decrypt(SECRET, encrypted);
   const { coordinator, controllers } = assembleCoordinator({
     ...ports,
     ...begun,
@@ -116,7 +122,7 @@ async function startCoordinator(
     signerOf: signerFactory(opened),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: () => Promise.reject(new Error("no new key is due")),
-    unseal: opened,
+    decrypt: opened,
     onNodeRemoved: () => undefined,
   });
   const runner = new ControllerRunner(controllers, silentLog);
@@ -155,7 +161,7 @@ test("ten nodes accept a coordinator restored from an old backup, no container r
     {
       op: "put",
       kind: "issuerKey",
-      record: { id: kid, publicJwk, sealedPrivateJwk: seal(SECRET, privateJwk), createdAtMs: nowMs },
+      record: { id: kid, publicJwk, encryptedPrivateJwk: encrypt(SECRET, privateJwk), createdAtMs: nowMs },
     },
     ...(await cluster.start()),
   ]);
@@ -184,14 +190,14 @@ test("ten nodes accept a coordinator restored from an old backup, no container r
     random: createSystemRandom(),
     hasher: createHasher(),
     files: { open: (path) => openStore({ dataDir: path, clock: cluster.clock }), replace: replaceStoreData },
-    dial: () => ({
+    openNodeConnections: () => ({
       dialer: cluster.dialer,
-      readLegacyAgent: () => Promise.reject(new Error("every agent is new")),
+      readLegacyAgentState: () => Promise.reject(new Error("every agent is new")),
       close: () => undefined,
     }),
   });
   const prepared = await restorer.prepare({ dataDir, backup: await unpackBackup([packed.bytes]), force: false });
-  expect(prepared.preview.nodes.map(({ tasks }) => tasks)).toEqual(Array.from({ length: NODES }, () => 3));
+  expect(prepared.preview.nodes.map(({ taskCount }) => taskCount)).toEqual(Array.from({ length: NODES }, () => 3));
   await prepared.finish();
   const restored = await startCoordinator(dataDir, cluster);
   await scale(restored, cluster, 31);

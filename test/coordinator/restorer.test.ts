@@ -6,11 +6,11 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { seal } from "../../src/auth/seal.ts";
+import { encrypt } from "../../src/auth/encryption.ts";
 import { unpackBackup } from "../../src/cli/system/backup-file.ts";
 import { createRestorer, type RestorerInput } from "../../src/coordinator/restore/restorer.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
-import type { EpochChain } from "../../src/core/model/lease.ts";
+import type { EpochHistory } from "../../src/core/model/lease.ts";
 import type { Change } from "../../src/core/model/records.ts";
 import type { Restorer, UnpackedBackup } from "../../src/ports/restorer.ts";
 import { openStore, replaceStoreData } from "../../src/store/open.ts";
@@ -37,13 +37,13 @@ function folder(): string {
   return made;
 }
 
-function chainTo(last: number, branch = "a", from: EpochChain = []): EpochChain {
+function chainTo(last: number, branch = "a", from: EpochHistory = []): EpochHistory {
   const rest = Array.from({ length: last - from.length }, (_, at) => from.length + at + 1);
   return [...from, ...rest.map((epoch) => ({ epoch, nonce: `${epoch}${branch}` }))];
 }
 
 /** Writes the data directory of a coordinator that has one node and has started with these epochs. */
-async function writeData(dataDir: string, chain: EpochChain): Promise<void> {
+async function writeData(dataDir: string, chain: EpochHistory): Promise<void> {
   const { store } = await openStore({ dataDir, clock: CLOCK });
   for (const epoch of chain) await store.beginEpoch(epoch);
   const side = new CoordinatorSide(keys, chain, agentWith(keys).clock);
@@ -58,7 +58,7 @@ async function writeData(dataDir: string, chain: EpochChain): Promise<void> {
     {
       op: "put",
       kind: "issuerKey",
-      record: { id: kid, publicJwk, sealedPrivateJwk: seal(SECRET, privateJwk), createdAtMs: 0 },
+      record: { id: kid, publicJwk, encryptedPrivateJwk: encrypt(SECRET, privateJwk), createdAtMs: 0 },
     },
   ];
   await store.commit({ epoch: chain.length, atMs: 0, changes, preconditions: [], events: [], audit: [] });
@@ -66,7 +66,7 @@ async function writeData(dataDir: string, chain: EpochChain): Promise<void> {
   writeFileSync(join(dataDir, "secret.key"), SECRET, { mode: 0o600 });
 }
 
-async function backupOf(chain: EpochChain): Promise<UnpackedBackup> {
+async function backupOf(chain: EpochHistory): Promise<UnpackedBackup> {
   const dataDir = folder();
   await writeData(dataDir, chain);
   const { store, snapshot } = await openStore({ dataDir, clock: CLOCK });
@@ -77,7 +77,7 @@ async function backupOf(chain: EpochChain): Promise<UnpackedBackup> {
 }
 
 /** Returns an agent that runs a task and has accepted these epochs. */
-async function nodeAfter(chain: EpochChain, listStoredImages?: AgentWorld["listStoredImages"]): Promise<AgentWorld> {
+async function nodeAfter(chain: EpochHistory, listStoredImages?: AgentWorld["listStoredImages"]): Promise<AgentWorld> {
   const world = await Object.assign(agentWith(keys), { listStoredImages }).start();
   const side = new CoordinatorSide(keys, chain, world.clock);
   side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
@@ -97,11 +97,11 @@ function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInp
     random: createSystemRandom(),
     hasher: createHasher(),
     files: { open: (dataDir) => openStore({ dataDir, clock: CLOCK }), replace: replaceStoreData },
-    dial: () => ({
+    openNodeConnections: () => ({
       close: () => undefined,
-      readLegacyAgent: () => Promise.reject(new Error("no way in")),
+      readLegacyAgentState: () => Promise.reject(new Error("no way in")),
       dialer: {
-        control: async () => {
+        openControlStream: async () => {
           if (world === undefined) throw new Error("no answer");
           const link = createLink();
           world.core.accept(link.agent);
@@ -116,11 +116,11 @@ function restorerFor(world: AgentWorld | undefined, changes: Partial<RestorerInp
 /** Starts the coordinator's next epoch from this data. Throws if the node rejects it. */
 async function startWith(dataDir: string, world: AgentWorld): Promise<void> {
   const { store } = await openStore({ dataDir, clock: CLOCK });
-  const { chain } = await store.load();
-  const next = { epoch: (chain.at(-1)?.epoch ?? 0) + 1, nonce: "restored" };
+  const { epochHistory } = await store.load();
+  const next = { epoch: (epochHistory.at(-1)?.epoch ?? 0) + 1, nonce: "restored" };
   await store.beginEpoch(next);
   await store.close();
-  await new CoordinatorSide(keys, [...chain, next], world.clock).connect(world).opening;
+  await new CoordinatorSide(keys, [...epochHistory, next], world.clock).connect(world).opening;
 }
 
 describe("davit restore", () => {
@@ -129,7 +129,7 @@ describe("davit restore", () => {
     const dataDir = join(folder(), "new");
     const backup = await backupOf(chainTo(2));
     const prepared = await restorerFor(world).prepare({ dataDir, backup, force: false });
-    expect(prepared.preview.nodes).toMatchObject([{ name: "n1", tasks: 1, problem: "" }]);
+    expect(prepared.preview.nodes).toMatchObject([{ name: "n1", taskCount: 1, problem: "" }]);
     expect(await prepared.finish()).toBeUndefined();
     expect(readdirSync(dataDir).toSorted()).toEqual(["davit.db", "lock", "secret.key"]);
     await startWith(dataDir, world);
@@ -169,7 +169,7 @@ describe("davit restore", () => {
     const backup = await backupOf(chainTo(2));
     const prepared = await restorerFor(world).prepare({ dataDir: folder(), backup, force: false });
     await prepared.discard();
-    expect(prepared.preview.nodes).toMatchObject([{ tasks: 1 }]);
+    expect(prepared.preview.nodes).toMatchObject([{ taskCount: 1 }]);
     expect(prepared.preview.notes.join()).toContain("did not list their images: n1");
   });
 

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
 import type { Change } from "../../src/core/model/records.ts";
 import { applyChanges, copyState } from "../../src/core/model/world.ts";
-import { RoutesDocuments } from "../../src/coordinator/documents/routes-documents.ts";
+import { RoutesBuilder } from "../../src/coordinator/documents/routes-documents.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { diffStates } from "../fakes/difference.ts";
 import { networkOf } from "../fakes/stacks.ts";
@@ -15,12 +15,12 @@ const hasher = createHasher();
 describe("incremental updates of the routes", () => {
   test("an incrementally updated network configuration equals a full rebuild after deploys and after nodes are lost, removed or return", () => {
     const world = new WorldModel();
-    const documents = new RoutesDocuments(hasher, world.state, (sealed) => sealed);
+    const documents = new RoutesBuilder(hasher, world.state, (encrypted) => encrypted);
     let before = copyState(world.state);
     const check = (): void => {
       documents.trackChanges(diffStates(before, world.state), world.state);
       before = copyState(world.state);
-      const fresh = new RoutesDocuments(hasher, world.state, (sealed) => sealed);
+      const fresh = new RoutesBuilder(hasher, world.state, (encrypted) => encrypted);
       expect(documents.sections(world.state).sections).toEqual(fresh.sections(world.state).sections);
     };
     const nodes = ["n1", "n2", "n3"].map((name) => world.node(name));
@@ -49,7 +49,7 @@ describe("incremental updates of the routes", () => {
     world.deploy("web", { kind: "replicated", replicas: 1 }, template());
     world.deploy("api", { kind: "replicated", replicas: 1 }, template());
     world.run(3_000);
-    const documents = new RoutesDocuments(hasher, world.state, (sealed) => sealed);
+    const documents = new RoutesBuilder(hasher, world.state, (encrypted) => encrypted);
     const first = documents.sections(world.state);
     const [task] = world.tasks("web");
     const known = world.state.taskStatus.get(task?.id ?? "");
@@ -60,10 +60,10 @@ describe("incremental updates of the routes", () => {
       documents.trackChanges([change], world.state);
     };
     tell({ reason: "something that routes do not tell" });
-    expect(documents.sections(world.state).version).toBe(first.version);
+    expect(documents.sections(world.state).changeCount).toBe(first.changeCount);
     tell({ healthy: false });
     const second = documents.sections(world.state);
-    expect(second.version).toBe(first.version + 1);
+    expect(second.changeCount).toBe(first.changeCount + 1);
     expect(second.sections["service/api"]).toBe(first.sections["service/api"]);
     expect(second.sections["service/web"]).not.toEqual(first.sections["service/web"]);
   });

@@ -11,7 +11,7 @@ function network(name: string): Routes["sections"] {
 
 test("when an agent reports a newer network configuration left from an earlier connection, the coordinator resends the full configuration", () => {
   const sent: RoutesFrame[] = [];
-  const now = { revision: 5, version: 1, sections: network("old") };
+  const now = { revision: 5, changeCount: 1, sections: network("old") };
   const sender = new RoutesSender(
     {
       epoch: 1,

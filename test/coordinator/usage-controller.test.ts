@@ -52,7 +52,7 @@ class MeteredCluster {
   }
 
   async present(meter: UsageController): Promise<UsageView> {
-    const usage = meter.current();
+    const usage = meter.currentUsage();
     await this.clock.advance(5_000);
     return await usage;
   }
@@ -74,7 +74,7 @@ test("a node's resource usage is polled once a minute when no client asks for it
   const meter = await cluster.start();
   await cluster.clock.advance(605_000);
   expect(cluster.asked).toBe(11);
-  const many = Array.from({ length: 50 }, () => meter.current());
+  const many = Array.from({ length: 50 }, () => meter.currentUsage());
   const usage = await cluster.present(meter);
   expect(new Set(await Promise.all(many))).toEqual(new Set([usage]));
   expect(usage.services).toMatchObject([{ cpuCores: 0.1, memoryBytes: 64 * 2 ** 20, sentBytesPerSecond: 8_192 }]);

@@ -3,27 +3,27 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  addRefusal,
+  addDeniedRequest,
   MAX_SUBJECTS,
   OTHER_SUBJECTS,
-  type Refusal,
-  type Refusals,
-} from "../../src/core/model/refusals.ts";
+  type DeniedRequest,
+  type DeniedRequestsByActor,
+} from "../../src/core/model/denied-requests.ts";
 
-function refusal(actor: string, action: string, subject: string, atMs: number): Refusal {
+function refusal(actor: string, action: string, subject: string, atMs: number): DeniedRequest {
   return { actor, action, subject, message: "", count: 1, firstAtMs: atMs, lastAtMs: atMs };
 }
 
 describe("refused requests", () => {
   test("repeated refused requests become one audit log entry with a count and the times of the first and last request", () => {
-    const known: Refusals = new Map();
-    for (const atMs of [5, 7, 9]) addRefusal(known, refusal("ann", "scale", "shop_web", atMs));
-    expect(addRefusal(known, refusal("ann", "scale", "shop_web", 11))).toMatchObject({
+    const known: DeniedRequestsByActor = new Map();
+    for (const atMs of [5, 7, 9]) addDeniedRequest(known, refusal("ann", "scale", "shop_web", atMs));
+    expect(addDeniedRequest(known, refusal("ann", "scale", "shop_web", 11))).toMatchObject({
       count: 4,
       firstAtMs: 5,
       lastAtMs: 11,
     });
-    expect(addRefusal(known, refusal("bob", "scale", "shop_web", 12))).toMatchObject({ count: 1, firstAtMs: 12 });
+    expect(addDeniedRequest(known, refusal("bob", "scale", "shop_web", 12))).toMatchObject({ count: 1, firstAtMs: 12 });
   });
 
   test("the audit log counts every refused request, but keeps a limited number of entries per caller, however many resources the caller tries", () => {
@@ -33,8 +33,10 @@ describe("refused requests", () => {
     );
     fc.assert(
       fc.property(requests, (all) => {
-        const known: Refusals = new Map();
-        all.forEach(({ action, subject }, at) => void addRefusal(known, refusal("ann", action, `${subject}`, at)));
+        const known: DeniedRequestsByActor = new Map();
+        all.forEach(
+          ({ action, subject }, at) => void addDeniedRequest(known, refusal("ann", action, `${subject}`, at)),
+        );
         const entries = [...(known.get("ann")?.values() ?? [])];
         expect(entries.reduce((sum, { count }) => sum + count, 0)).toBe(all.length);
         expect(entries.length).toBeLessThanOrEqual(MAX_SUBJECTS + 2);

@@ -2,7 +2,7 @@
 // not lost are connected. A connection or a user's scale command wakes it.
 
 import { describe, expect, test } from "vitest";
-import { scaleDownIdle, canScaleDown, planScale, wakeServices } from "../../src/core/commands/idle-scaling.ts";
+import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "../../src/core/commands/idle-scaling.ts";
 import { scaleService } from "../../src/core/commands/services.ts";
 import { asId, type ServiceId } from "../../src/core/model/ids.ts";
 import type { Service } from "../../src/core/model/records.ts";
@@ -39,13 +39,13 @@ function serviceOf(state: MutableState): Service {
 describe("scale-to-zero planning", () => {
   test("a scale-to-zero service is scaled down after its configured idle time, and the scheduler sets a timer for that moment", () => {
     const world = worldOf(stateWith());
-    expect(planScale(world, () => 1_000, 60_999)).toEqual({ idleServiceIds: [], nextCheckMs: 61_000 });
-    expect(planScale(world, () => 1_000, 61_000)).toEqual({ idleServiceIds: [ID], nextCheckMs: undefined });
+    expect(planIdleScaleDown(world, () => 1_000, 60_999)).toEqual({ idleServiceIds: [], nextCheckMs: 61_000 });
+    expect(planIdleScaleDown(world, () => 1_000, 61_000)).toEqual({ idleServiceIds: [ID], nextCheckMs: undefined });
   });
 
   test("idle services are not scaled to zero while a node is disconnected, unless that node is marked as lost", () => {
-    expect(planScale(worldOf(stateWith(), "suspect"), () => 0, 100_000).idleServiceIds).toEqual([]);
-    expect(planScale(worldOf(stateWith(), "lost"), () => 0, 100_000).idleServiceIds).toEqual([ID]);
+    expect(planIdleScaleDown(worldOf(stateWith(), "suspect"), () => 0, 100_000).idleServiceIds).toEqual([]);
+    expect(planIdleScaleDown(worldOf(stateWith(), "lost"), () => 0, 100_000).idleServiceIds).toEqual([ID]);
   });
 
   test("an idle service is not scaled down if it is already scaled down, is at its minimum replicas, or is being updated", () => {

@@ -3,7 +3,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  checkPool,
+  parseAddressPool,
   meshAddress,
   nextServiceAddress,
   nextSubnet,
@@ -24,7 +24,7 @@ describe("address pool", () => {
 
   test("no node gets a subnet inside the range of service addresses, and no node gets a number above 254", () => {
     for (const text of ["10.210.0.0/16", "10.0.0.0/8", "10.210.0.0/20", "10.210.8.0/21"]) {
-      const pool = checkPool(text);
+      const pool = parseAddressPool(text);
       const taken = new Set<string>();
       for (let subnet = nextSubnet(pool, taken); subnet !== undefined; subnet = nextSubnet(pool, taken)) {
         taken.add(subnet);
@@ -38,8 +38,8 @@ describe("address pool", () => {
   });
 
   test("an address pool that is too small or too large is rejected with the allowed sizes", () => {
-    expect(() => checkPool("10.210.0.0/22")).toThrow("must be between /8 and /21");
-    expect(() => checkPool("10.0.0.0/7")).toThrow("must be between /8 and /21");
+    expect(() => parseAddressPool("10.210.0.0/22")).toThrow("must be between /8 and /21");
+    expect(() => parseAddressPool("10.0.0.0/7")).toThrow("must be between /8 and /21");
   });
 });
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { deployUpload } from "../../src/dashboard/deploy.ts";
-import type { Upload } from "../../src/dashboard/protocol.ts";
+import type { ComposeUpload } from "../../src/dashboard/protocol.ts";
 import { refusal, serve } from "../api/serving.ts";
 import { Harness } from "../cli/harness.ts";
 
@@ -17,9 +17,9 @@ async function machine() {
   const cwd = mkdtempSync(join(tmpdir(), "davit-upload-"));
   writeFileSync(join(cwd, ".env"), "IN_FILE=private\n");
   const context = new Harness({ client, cwd, env: { IN_SHELL: "private", HOME: cwd } }).context();
-  const send = (web: object, top: object = {}, rest: Partial<Upload> = {}) =>
+  const send = (web: object, top: object = {}, rest: Partial<ComposeUpload> = {}) =>
     deployUpload(
-      { client, calendar: context.calendar },
+      { client, loadNextRunTime: context.loadNextRunTime },
       {
         name: "shop",
         variables: "",

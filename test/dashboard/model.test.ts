@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 import type { ClusterProblem } from "../../src/contract/status.ts";
 import type { WatchState } from "../../src/contract/watch.ts";
-import { resultOf } from "../../src/dashboard/model/backups.ts";
+import { lastOperationResult } from "../../src/dashboard/model/backups.ts";
 import { applyWatchState } from "../../src/dashboard/model/cluster.ts";
 import { routeUrl } from "../../src/dashboard/model/routes.ts";
 import { appendPoint } from "../../src/dashboard/model/series.ts";
@@ -52,9 +52,11 @@ test("the dashboard does not mistake an earlier backup's result for the result o
   const events = [
     { seq: 1, revision: 1, at: "2026-01-01T10:00:00.000Z", type: "volume.backed_up", subject, message: "" },
   ];
-  expect(resultOf(volume, events)).toMatchObject({ tone: "good" });
-  expect(resultOf({ ...volume, backup: { warnings: ["no hook ran"] } }, events)).toMatchObject({ tone: "warn" });
-  expect(resultOf(volume, events, "2026-01-01T11:00:00.000Z")).toBeUndefined();
+  expect(lastOperationResult(volume, events)).toMatchObject({ tone: "good" });
+  expect(lastOperationResult({ ...volume, backup: { warnings: ["no hook ran"] } }, events)).toMatchObject({
+    tone: "warn",
+  });
+  expect(lastOperationResult(volume, events, "2026-01-01T11:00:00.000Z")).toBeUndefined();
 });
 
 test("a dashboard graph drops old points, and points that lie in the future after the clock was set back", () => {

@@ -36,7 +36,7 @@ test("a sender that waits for room loses no item, and is released when the page 
     while (pushedCount < 20) {
       outbox.push("x".repeat(1_500_000));
       pushedCount += 1;
-      await outbox.waitForRoom();
+      await outbox.waitForBufferSpace();
     }
   })();
   await settle();

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { KNOWN_KEYS } from "../../src/compose/keys/table.ts";
 import type { ServiceSpec } from "../../src/contract/service-spec.ts";
-import { differences } from "../../src/dashboard/model/differences.ts";
+import { diffServiceSettings } from "../../src/dashboard/model/differences.ts";
 import { serviceSettings } from "../../src/dashboard/model/service-settings.ts";
 import { load, services } from "../compose/harness.ts";
 import { FULL } from "../kubernetes/full-stack.ts";
@@ -77,7 +77,7 @@ test("the dashboard shows every setting of a fully configured service under a va
       if (KNOWN_KEYS.childrenOf(path).size === 0 && KNOWN_KEYS.pathOf(path, part) !== `${path}.*`) break;
       path = KNOWN_KEYS.pathOf(path, part);
     }
-    return KNOWN_KEYS.row(path) !== undefined;
+    return KNOWN_KEYS.definitionOf(path) !== undefined;
   };
   const [spec] = FULL.services;
   const { strategy: _onlyForUpdates, ...rollback } = spec.rollback;
@@ -104,7 +104,7 @@ test("the dashboard's comparison of two service versions lists removed, added an
   const mount = 'volumes: ["./nginx.conf:/etc/nginx.conf:ro"]';
   const before = specOf(`{ image: "web:v1", environment: { A: a, C: c }, ${mount} }`);
   const after = specOf(`{ image: "web:v2", environment: { B: b, C: d }, ${mount}, scale: 3 }`, { "nginx.conf": "b" });
-  expect(differences(before, after).map(({ kind, key }) => `${kind} ${key}`)).toEqual([
+  expect(diffServiceSettings(before, after).map(({ kind, key }) => `${kind} ${key}`)).toEqual([
     "removed image",
     "added image",
     "removed environment.A",

@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { FREE_ATTEMPTS } from "../../src/auth/login-throttle.ts";
 import { openWebSocket, upgradeHeaders } from "../../src/client/websocket.ts";
 import { MAX_SESSIONS_PER_TOKEN } from "../../src/core/commands/dashboard-logins.ts";
-import { MAX_SUBJECTS } from "../../src/core/model/refusals.ts";
+import { MAX_SUBJECTS } from "../../src/core/model/denied-requests.ts";
 import { deploy, refusal, serve } from "../api/serving.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { DASHBOARD_HOST, shareDashboard } from "./shared-dashboard.ts";

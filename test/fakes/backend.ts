@@ -5,11 +5,11 @@
 import { randomBytes } from "node:crypto";
 import { PassThrough, type Duplex } from "node:stream";
 import type { Backend, JoiningHost, TaskLogLine } from "../../src/api/backend.ts";
-import { seal, unseal } from "../../src/auth/seal.ts";
-import { createSecretSealer } from "../../src/auth/secret-values.ts";
+import { encrypt, decrypt } from "../../src/auth/encryption.ts";
+import { createSecretEncrypter } from "../../src/auth/secret-values.ts";
 import { initializeState } from "../../src/coordinator/assemble.ts";
 import { type BackendInput, createBackend } from "../../src/coordinator/backend.ts";
-import { createBackups } from "../../src/coordinator/state-backups/backups.ts";
+import { createBackupRunner } from "../../src/coordinator/state-backups/backups.ts";
 import { createJitter } from "../../src/coordinator/certificates/create-controller.ts";
 import type { CommitQueue } from "../../src/coordinator/commit-queue.ts";
 import { StorageController } from "../../src/coordinator/storage-controller.ts";
@@ -32,7 +32,7 @@ import { BlobStore } from "../../src/images/blob-store.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { ExecRequest } from "../../src/ports/container-engine.ts";
 import { REMOVAL_SUCCESS_LINE } from "../../src/ssh/bootstrap/removal.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { createSystemClock } from "../../src/system/clock.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
@@ -168,20 +168,20 @@ class FakeCluster {
       needsUpgrade: () => false,
       rejectionReasonOf: () => undefined,
       coordinatorPauseOf: () => undefined,
-      routesBehindMs: () => 0,
+      routesLagMs: () => 0,
     };
   }
 
   #worldOf(state: State, revision: number): World {
     const nodes = [...state.node.values()].filter(({ id }) => !this.behind.has(id));
     const upToDate = { assignmentsApplied: revision, routesApplied: revision };
-    return { ...this.model.world(), state, progress: new Map(nodes.map(({ id }) => [id, upToDate])) };
+    return { ...this.model.world(), state, appliedGenerations: new Map(nodes.map(({ id }) => [id, upToDate])) };
   }
 
   /** Replaced by tests that give nodes an SSH server. */
   links: BackendInput["links"] = {
     readHostKeys: () => Promise.reject(new DavitError("ssh_failed", "no answer")),
-    runOnJumpHost: () => Promise.reject(new DavitError("ssh_failed", "no answer")),
+    revokeKeyOnJumpHost: () => Promise.reject(new DavitError("ssh_failed", "no answer")),
   };
 
   /** Fakes for calls to agents and for operations on hosts. */
@@ -211,7 +211,7 @@ class FakeCluster {
           this.joinedBy.push(actor);
           return this.model.node(request.name ?? request.host);
         },
-        inProgress: () => this.hostsJoining,
+        joiningHosts: () => this.hostsJoining,
       },
       upgrades: {
         upgrade: async (node, request, report) => {
@@ -246,29 +246,29 @@ class FakeCluster {
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
       volumes: {
-        missing: async (_node, names) => names.filter((name) => this.goneVolumes.includes(name)),
+        findMissingVolumes: async (_node, names) => names.filter((name) => this.goneVolumes.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
-        read: async function* (this: void, node, { name }) {
+        exportArchive: async function* (this: void, node, { name }) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);
           const failure = readFailure();
           if (failure !== undefined) throw failure;
         },
-        receive: async (node, { name }, archive) => {
+        importArchive: async (node, { name }, archive) => {
           archives.set(`${node.name}/${name}`, Buffer.concat(await Array.fromAsync(archive)));
           return { replacedFiles: 50, isPreviousDataDeleted: false };
         },
-        discard: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
+        discardStaging: async (node, { name }) => void archives.delete(`${node.name}/${name}`),
       },
       transfers: { checkMove: async ({ to }) => this.refuseMove(this.model.state.node.get(to)?.name ?? "") },
       backups: {
-        snapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
-        sourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),
+        listSnapshots: async (volume) => this.snapshotsOf(this.model.state.volume.get(volume)?.name ?? ""),
+        listSourceSnapshots: async ({ volume }) => this.snapshotsOf(volume),
       },
       cleanupMessageOf: () => "",
       addressAdviceFor: () => undefined,
       links: {
         readHostKeys: (...args) => this.links.readHostKeys(...args),
-        runOnJumpHost: (jump) => this.links.runOnJumpHost(jump),
+        revokeKeyOnJumpHost: (jump) => this.links.revokeKeyOnJumpHost(jump),
       },
       shell: async ({ id, name }) => {
         if (this.model.presence.get(id) === "lost") throw new DavitError("ssh_failed", `connect to ${name}: no answer`);
@@ -295,12 +295,12 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
   const { model, file, clock } = around;
   const random = createSystemRandom();
   const store = new SimStore(file, IMMEDIATE_SCHEDULER, new SeededRandom("store"), new Lifetime("coordinator"));
-  const fatal = (error: DavitError): never => {
+  const onFatalError = (error: DavitError): never => {
     throw error;
   };
   // The model and the coordinator share one state object.
   const loaded = { ...(await store.load()), state: model.state };
-  const { queue, chain, epoch } = await initializeState({ store, loaded, clock, random, fatal });
+  const { queue, epochHistory, epoch } = await initializeState({ store, loaded, clock, random, onFatalError });
   const hasher = createHasher();
   const secretKey = new Uint8Array(randomBytes(32));
   const copy = async () => ({ bytes: new TextEncoder().encode("a database"), revision: queue.revision });
@@ -326,7 +326,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     controllers: () => [],
     hostName: "manager",
     canCommit: () => true,
-    send: createSender((sealed) => unseal(secretKey, sealed), createSystemClock()),
+    send: createSender((encrypted) => decrypt(secretKey, encrypted), createSystemClock()),
   });
   const pair = new FakePair(() => queue.state);
   const backend: Backend = createBackend({
@@ -341,16 +341,16 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     clock,
     random,
     hasher,
-    nextRunTime: createCalendar(),
+    nextRunTime: createNextRunCalculator(),
     auditLog: refusals,
     dashboardStatusOf: (id) => around.dashboardStatusOn(id),
     controllers: () => [refusals.status(), usage.status()],
     storage: () => storageController.storageStatus(),
-    backup: createBackups({ snapshot: copy, secretKey, queue, chain, clock }),
+    backup: createBackupRunner({ snapshot: copy, secretKey, queue, epochHistory, clock }),
     blobs: new BlobStore(imagesFolder),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
-    seal: (text) => seal(secretKey, text),
-    sealSecret: createSecretSealer(secretKey),
+    encrypt: (text) => encrypt(secretKey, text),
+    encryptSecret: createSecretEncrypter(secretKey),
     jitterOf: createJitter(hasher),
     hasDnsHook: false,
   });

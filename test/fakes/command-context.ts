@@ -3,10 +3,10 @@
 import { randomBytes } from "node:crypto";
 import type { CommandContext } from "../../src/core/commands/command.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "../../src/core/model/ids.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 
 /** Uses real hashes. IDs are random unless a seed is given. */
 export function commandContext(nowMs: number, seed: string = idFromBytes(randomBytes(ID_BYTES))): CommandContext {
-  return { nowMs, newId: idSourceFrom(seed), ...createHasher(), nextRunTime: createCalendar() };
+  return { nowMs, newId: idSourceFrom(seed), ...createHasher(), nextRunTime: createNextRunCalculator() };
 }

@@ -4,7 +4,7 @@
 import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
 import type { VolumeAssignment } from "../../src/core/model/assignments.ts";
 import {
-  type ConfigPaths,
+  type HostPathsByTarget,
   type ContainerEngine,
   type ContainerRequest,
   type EngineContainer,
@@ -23,7 +23,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 
 export type FakeContainer = EngineContainer & {
   readonly request?: ContainerRequest;
-  readonly configs?: ConfigPaths;
+  readonly configs?: HostPathsByTarget;
   readonly output?: string;
 };
 export type EngineCall = keyof ContainerEngine;
@@ -165,7 +165,7 @@ export class FakeEngine implements ContainerEngine {
     return this.containersById.get(id);
   }
 
-  async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
+  async createContainer(request: ContainerRequest, configs: HostPathsByTarget): Promise<string> {
     this.#recordCall("createContainer", request.name);
     const { image } = request.task.container;
     if ([...this.containersById.values()].some((container) => container.name === request.name))
@@ -181,7 +181,7 @@ export class FakeEngine implements ContainerEngine {
       labels: request.labels,
       state: "created",
       imageId: this.localImages.get(image)?.id ?? `sha256:${image}`,
-      declaredPorts: this.declaredPorts.get(image) ?? [],
+      exposedPorts: this.declaredPorts.get(image) ?? [],
       request,
       configs,
     });

@@ -4,7 +4,7 @@
 import type { StandbyOperationsInput } from "../../src/coordinator/pair/hosts/operations.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { State } from "../../src/core/model/world.ts";
-import { aloneRow, type PairRow } from "../../src/core/pair/row.ts";
+import { recordForSolePrimary, type PairRecord } from "../../src/core/pair/pair-record.ts";
 import { describeProblem, type PairProblemKind, type PairStatus } from "../../src/core/pair/status.ts";
 import type { ExecResult } from "../../src/ports/host-shell.ts";
 import { silentLog } from "./silent-log.ts";
@@ -12,7 +12,7 @@ import { silentLog } from "./silent-log.ts";
 const SHA256 = "a".repeat(64);
 
 export class FakePair {
-  row: PairRow | undefined;
+  row: PairRecord | undefined;
   /** Overrides the problem that follows from the number of nodes. */
   problem: PairProblemKind | undefined;
   role: PairStatus["role"] = "primary";
@@ -36,15 +36,15 @@ export class FakePair {
     return {
       member: this.#member(),
       machine: {
-        isService: () => this.isService,
+        runsAsSystemdService: () => this.isService,
         nodeId: () => [...this.#state().node.values()].find(({ name }) => name === this.primaryName)?.id,
-        groupId: () => undefined,
+        sshUserGroupId: () => undefined,
         memberSocket: "",
       },
       listen: () => Promise.resolve(),
       sendBlobs: () => Promise.resolve(),
-      binaryFor: async () => ({ sha256: SHA256, pack: async () => new Uint8Array() }),
-      commands: ({ name }) => ({
+      binaryFor: async () => ({ sha256: SHA256, compress: async () => new Uint8Array() }),
+      shellFor: ({ name }) => ({
         target: name,
         exec: async ([program, , verb = ""], { stdin = "" } = {}) => {
           if (program === "sh") return this.inspect(name);
@@ -66,30 +66,33 @@ export class FakePair {
       },
       standbyNode: undefined,
       status: () => this.#status(),
-      add: async ({ primary, standby, witness }) => {
+      addStandby: async ({ primary, standby, witness }) => {
         this.row = { id: "pair", term: 1, primary, standby, votes: [], ...(witness && { preferredWitness: witness }) };
         return "{}";
       },
-      remove: async () => void (this.row = undefined),
-      checkSwitch: () => {
+      removeStandby: async () => void (this.row = undefined),
+      checkSwitchover: () => {
         if (this.row === undefined) throw new DavitError("conflict", "cannot switch: there is no standby");
       },
-      switchRoles: () => void (this.row = this.row && aloneRow(this.row, this.row.standby)),
+      switchRoles: () => void (this.row = this.row && recordForSolePrimary(this.row, this.row.standby)),
     };
   }
 
   #status(): PairStatus {
-    const { row, role } = this;
-    if (row === undefined) return { role: "single", isPaired: false, isProtected: false, unreachedByStandby: [] };
+    const { row: pairRecord, role } = this;
+    if (pairRecord === undefined)
+      return { role: "single", isPaired: false, isProtected: false, unreachedByStandby: [] };
     const { node: nodes } = this.#state();
     const witness =
-      row.preferredWitness ?? [...nodes.values()].find(({ id }) => id !== row.primary && id !== row.standby)?.id;
+      pairRecord.preferredWitness ??
+      [...nodes.values()].find(({ id }) => id !== pairRecord.primary && id !== pairRecord.standby)?.id;
     const kind = this.problem ?? (witness === undefined ? "no_witness" : undefined);
-    const [self, other] = role === "primary" ? [row.primary, row.standby] : [row.standby, row.primary];
+    const [self, other] =
+      role === "primary" ? [pairRecord.primary, pairRecord.standby] : [pairRecord.standby, pairRecord.primary];
     const names = { other: nodes.get(other)?.name ?? "", witness: (witness && nodes.get(witness)?.name) ?? "" };
     return {
       role,
-      row,
+      pairRecord,
       self,
       isPaired: this.problem === undefined,
       isProtected: kind === undefined,

@@ -3,13 +3,13 @@
 
 import type { FolderEntry } from "../../src/core/model/folder-contents.ts";
 import type { AgentDisk } from "../../workers/agent/state/disk.ts";
-import type { FileOwnership } from "../../workers/agent/state/write-folder.ts";
+import type { FilePermissions } from "../../workers/agent/state/write-folder.ts";
 
 export class MemoryDisk implements AgentDisk {
   readonly durable = new Map<string, string>();
   readonly volatile = new Map<string, string>();
   /** The ownership of each file that was written as bytes. */
-  readonly ownerships = new Map<string, FileOwnership>();
+  readonly ownerships = new Map<string, FilePermissions>();
   /** The folders written with `writeFolder`, by absolute path. */
   readonly folders = new Map<string, readonly FolderEntry[]>();
   /** The number of completed durable writes. */
@@ -40,7 +40,7 @@ export class MemoryDisk implements AgentDisk {
     return text === undefined ? undefined : Buffer.from(text, "latin1");
   }
 
-  async writeBytes(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<void> {
+  async writeBytes(name: string, bytes: Uint8Array, ownership: FilePermissions): Promise<void> {
     await this.write(name, Buffer.from(bytes).toString("latin1"));
     this.ownerships.set(name, ownership);
   }
@@ -68,7 +68,7 @@ export class MemoryDisk implements AgentDisk {
     this.volatile.set(name, text);
   }
 
-  async writeVolatileMount(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<string> {
+  async writeVolatileMount(name: string, bytes: Uint8Array, ownership: FilePermissions): Promise<string> {
     this.volatile.set(name, Buffer.from(bytes).toString("latin1"));
     this.ownerships.set(name, ownership);
     return `/run/davit/${name}`;

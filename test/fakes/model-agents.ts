@@ -36,10 +36,10 @@ export function advanceTask(model: WorldModel, task: Task): void {
  * Whether the task is only to be prepared and may not start yet, because it has no `startsAfter` or those tasks have
  * not ended.
  */
-function mustWaitToStart({ state }: WorldModel, { onlyPrepare, startsAfter }: Task): boolean {
+function mustWaitToStart({ state }: WorldModel, { isPrepareOnly, startsAfter }: Task): boolean {
   const isBefore = (id: string): boolean =>
     state.task.get(id)?.desired === "running" || (state.task.has(id) && !hasTerminated(state.taskStatus.get(id)));
-  return onlyPrepare === true && (startsAfter?.some(isBefore) ?? true);
+  return isPrepareOnly === true && (startsAfter?.some(isBefore) ?? true);
 }
 
 /** Simulates creating the task's container without starting it. */

@@ -35,7 +35,7 @@ export class NodeLogs {
   readonly archive: LogArchive;
   freeBytes = 100 * 2 ** 30;
   readonly #output = new Map<string, readonly TimedText[]>();
-  readonly #core: Pick<AgentCore, "view" | "assignments" | "clock">;
+  readonly #core: Pick<AgentCore, "engineView" | "assignments" | "clock">;
 
   constructor() {
     const folder = mkdtempSync(join(tmpdir(), "davit-logs-"));
@@ -58,7 +58,7 @@ export class NodeLogs {
     });
     this.archive.configure(NODE);
     const assignments = { tasks: new Map() } as unknown as AgentCore["assignments"];
-    this.#core = { view: new EngineView(engine, ""), assignments, clock: this.clock };
+    this.#core = { engineView: new EngineView(engine, ""), assignments, clock: this.clock };
   }
 
   async configure(logRetention: LogRetention): Promise<void> {
@@ -87,7 +87,7 @@ export class NodeLogs {
       },
     } as const;
     this.#output.set(container.id, output);
-    this.#core.view.put(container);
+    this.#core.engineView.put(container);
     return container;
   }
 
@@ -97,7 +97,7 @@ export class NodeLogs {
       await this.archive.save(container, undefined, signal);
     } finally {
       this.#output.delete(container.id);
-      this.#core.view.delete(container.id);
+      this.#core.engineView.delete(container.id);
       await this.archive.prune();
     }
   }

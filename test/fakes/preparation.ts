@@ -9,8 +9,8 @@ import { type State, versionKey } from "../../src/core/model/world.ts";
  * Returns the task on the same node that a prepared task replaces, unless it has ended. Until then the two share one
  * reservation.
  */
-export function predecessorOnSameNode(state: State, { onlyPrepare, replaces, nodeId }: Task): Task | undefined {
-  const other = onlyPrepare === true ? state.task.get(replaces ?? "") : undefined;
+export function predecessorOnSameNode(state: State, { isPrepareOnly, replaces, nodeId }: Task): Task | undefined {
+  const other = isPrepareOnly === true ? state.task.get(replaces ?? "") : undefined;
   return other?.nodeId === nodeId && other !== undefined && !hasTerminated(state.taskStatus.get(other.id))
     ? other
     : undefined;
@@ -28,8 +28,8 @@ export function reservedCpus(state: State, task: Task): number {
  * Whether a slot's new task is only prepared while its old task still runs. `live` holds the slot's tasks that are not
  * stopping.
  */
-export function isOnlyPrepared(live: readonly Task[]): boolean {
-  const waits = ({ onlyPrepare, startsAfter }: Task): boolean => onlyPrepare === true && startsAfter === undefined;
+export function awaitsStartOrder(live: readonly Task[]): boolean {
+  const waits = ({ isPrepareOnly, startsAfter }: Task): boolean => isPrepareOnly === true && startsAfter === undefined;
   return live.some(waits) && !live.every(waits);
 }
 
@@ -49,7 +49,7 @@ export function areAllOldTasksBroken(
       task.desired === "running" &&
       task.deregistration === undefined &&
       isCounted(task) &&
-      (hashOf(task.specVersion) !== hashOf(service.version) || task.force < service.force),
+      (hashOf(task.specVersion) !== hashOf(service.version) || task.forceUpdateCount < service.forceUpdateCount),
   );
   const isLost = (task: Task): boolean =>
     !isHealthy(task) &&

@@ -77,7 +77,8 @@ export class VolumeNode {
         this.#change();
         this.entries.delete(name);
       },
-      users: async (name) => (this.inUse.has(name) ? [{ id: "c", name: "db.1", state: "running", labels: {} }] : []),
+      containersUsing: async (name) =>
+        this.inUse.has(name) ? [{ id: "c", name: "db.1", state: "running", labels: {} }] : [],
     };
   }
 
@@ -98,18 +99,18 @@ export class VolumeNode {
         const [files, removedFiles] = [writes.length, writes.filter((write) => !nextWrites.has(write)).length];
         return { files, bytes: files, removedFiles, removedBytes: removedFiles, unchangedFiles: files - removedFiles };
       },
-      separateData: async () => this.#change(),
+      breakHardLinks: async () => this.#change(),
       moveData: async (from, to) => {
         this.#change();
         const [source, target] = [this.#entry(from), this.#entry(to)];
         if ((target.data?.writes.length ?? 0) > 0) throw new Error("directory not empty");
         [target.data, source.data] = [source.data, undefined];
       },
-      retireData: async (volume) => {
+      moveDataToTrash: async (volume) => {
         this.#change();
         this.#entry(volume).data = undefined;
       },
-      deleteRetiredData: async () => this.#change(),
+      emptyTrash: async () => this.#change(),
     };
   }
 }

@@ -4,13 +4,13 @@ import type { VolumeStoreClient } from "../../src/coordinator/volumes/volume-sto
 import { nextLineage } from "../../src/core/model/data-history.ts";
 
 /** Every node reports that it has the current data of every volume. */
-export function agreeableStore(activate: VolumeStoreClient["activate"]): VolumeStoreClient {
+export function agreeableStore(swapInStagedData: VolumeStoreClient["swapInStagedData"]): VolumeStoreClient {
   return {
     list: async () => undefined,
     assignRole: async (_node, { volume, assignment }) => {
       const lineage = (assignment.role === "stale" ? undefined : assignment.lineage) ?? nextLineage("first");
       return { volume, dataId: "data", lineage, role: assignment.role };
     },
-    activate,
+    swapInStagedData,
   };
 }

@@ -20,7 +20,7 @@ import {
   emptyState,
   type NodeMetrics,
   type MutableState,
-  type NodeProgress,
+  type AppliedGenerations,
   type Presence,
   versionKey,
   type World,
@@ -30,10 +30,10 @@ import { stepToChanges, type Step } from "../../src/core/plan/step.ts";
 import { describeStep } from "../../src/core/plan/describe-step.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../src/core/protocol/agent-features.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { advanceTask } from "./model-agents.ts";
 
-const nextRunTime = createCalendar();
+const nextRunTime = createNextRunCalculator();
 
 export const UPDATE: UpdatePolicy = {
   parallelism: 1,
@@ -112,7 +112,7 @@ export class WorldModel {
   failoverSuspended = false;
   routesGeneration = 0;
   readonly measured = new Map<NodeId, NodeMetrics>();
-  readonly progress = new Map<NodeId, NodeProgress>();
+  readonly progress = new Map<NodeId, AppliedGenerations>();
   /** The time at which the planner asked to run again, even if nothing changes. */
   wakeAtMs: number | undefined;
   /** Images whose containers exit at once. */
@@ -132,7 +132,16 @@ export class WorldModel {
   }
 
   world(): World {
-    const { state, presence, connecting, measured, progress, failoverSuspended, routesGeneration, nowMs } = this;
+    const {
+      state,
+      presence,
+      connecting,
+      measured,
+      progress: appliedGenerations,
+      failoverSuspended,
+      routesGeneration,
+      nowMs,
+    } = this;
     const [heardMs, leaving] = [new Map(this.heardMs), new Set(this.leaving)];
     const unresponsiveMs = (id: NodeId): number => nowMs - (heardMs.get(id) ?? nowMs);
     return {
@@ -142,7 +151,7 @@ export class WorldModel {
       shuttingDown: leaving,
       unresponsiveMs,
       metrics: measured,
-      progress,
+      appliedGenerations,
       failoverSuspended,
       routesGeneration,
       epoch: this.epoch,
@@ -267,10 +276,10 @@ export class WorldModel {
       updatedAtMs: this.nowMs,
       mode,
       version: number,
-      force: known?.force ?? 0,
+      forceUpdateCount: known?.forceUpdateCount ?? 0,
       isRollback: false,
       changeReason: `image ${from.container.image}`,
-      ...(isJobMode(mode) ? { job: known?.job ?? { suspended: false, requested: 0 } } : {}),
+      ...(isJobMode(mode) ? { job: known?.job ?? { suspended: false, requestedRunCount: 0 } } : {}),
       ...(known === undefined ? {} : { previousVersion: known.version }),
     };
     applyChanges(this.state, [

@@ -7,7 +7,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { isImageName } from "../../src/core/model/image-name.ts";
-import { builtImageName, isDigestOf, normalizeImageName, referenceOf } from "../../src/core/model/image.ts";
+import { builtImageName, referenceHasDigest, normalizeImageName, referenceOf } from "../../src/core/model/image.ts";
 import { readArchive } from "../../src/images/read-archive.ts";
 import { manifestDigest, writeArchive } from "../../src/images/write-archive.ts";
 import { classicFiles, digestOf, layerOf, ociFiles, pieces, tarOf, readAll } from "./archives.ts";
@@ -92,8 +92,8 @@ test("every service name and image name gives a valid image reference", () => {
       const reference = referenceOf(normalizeImageName(name), digestOf(name));
       expect([
         isImageName(reference),
-        isDigestOf(reference, digestOf(name)),
-        isDigestOf(reference, digestOf("")),
+        referenceHasDigest(reference, digestOf(name)),
+        referenceHasDigest(reference, digestOf("")),
       ]).toEqual([true, true, false]);
     }),
   );

@@ -65,11 +65,11 @@ test("an image layer is kept while an image uses it, and for a day after a push 
   const { store } = newStore();
   const nowMs = 1_800_000_000_000;
   await store.receive(BLOB, 0, pieces(LAYER));
-  await store.release([BLOB]);
-  await store.sweep(() => true, nowMs);
+  await store.markPushFinished([BLOB]);
+  await store.deleteUnused(() => true, nowMs);
   expect(await store.findMissing([digest], nowMs)).toEqual([]);
-  await store.sweep(() => false, nowMs + UPLOAD_RETENTION_MS);
+  await store.deleteUnused(() => false, nowMs + UPLOAD_RETENTION_MS);
   expect(await store.sizeOf(digest)).toBe(LAYER.length);
-  await store.sweep(() => false, nowMs + UPLOAD_RETENTION_MS + 1);
+  await store.deleteUnused(() => false, nowMs + UPLOAD_RETENTION_MS + 1);
   expect(await store.sizeOf(digest)).toBeUndefined();
 });

@@ -23,7 +23,7 @@ export const OPTIONS: ExportOptions = {
   volumeSize: "1Gi",
   networkPolicies: false,
   imagePullSecrets: [],
-  exposed: {},
+  exposedPorts: {},
 };
 
 const RUNTIME: Complete<RuntimeOptions> = {

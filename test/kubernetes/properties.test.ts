@@ -7,7 +7,7 @@ import { parse } from "yaml";
 import type { StackSpec } from "../../src/core/model/service-spec.ts";
 import { exportStack } from "../../src/kubernetes/export.ts";
 import type { ExportOptions } from "../../src/kubernetes/manifest.ts";
-import { printManifest, printManifests } from "../../src/kubernetes/print.ts";
+import { formatManifest, formatManifests } from "../../src/kubernetes/print.ts";
 import { arbitraryOptions, arbitraryStack } from "./arbitrary-stacks.ts";
 import { ruleFaults } from "./rules.ts";
 import { schemaFaults } from "./schemas.ts";
@@ -76,9 +76,9 @@ test(
         const metadata = { name: "odd" };
         const manifest = { apiVersion: "v1", kind: "ConfigMap", metadata, data: { first: value, last: value } };
         for (const version of ["1.1", "1.2"] as const)
-          expect(parse(printManifest(manifest), { version })).toEqual(manifest);
+          expect(parse(formatManifest(manifest), { version })).toEqual(manifest);
         // eslint-disable-next-line no-control-regex -- they are what must not be there
-        expect(printManifest(manifest)).toMatch(/^[^\u0000-\u0008\u000b-\u001f\u007f-\u009f\u2028\u2029\ufeff]*$/);
+        expect(formatManifest(manifest)).toMatch(/^[^\u0000-\u0008\u000b-\u001f\u007f-\u009f\u2028\u2029\ufeff]*$/);
       }),
       { numRuns: 1_000 },
     );
@@ -94,8 +94,8 @@ test(
         const { manifests, notes } = exportStack(stack, optionsFor(stack, given));
         for (const manifest of manifests)
           for (const version of ["1.1", "1.2"] as const)
-            expect(parse(printManifest(manifest), { version })).toEqual(manifest);
-        const lines = printManifests(manifests, notes).split("\n");
+            expect(parse(formatManifest(manifest), { version })).toEqual(manifest);
+        const lines = formatManifests(manifests, notes).split("\n");
         const head = lines.slice(0, lines.indexOf("---"));
         expect(head.every((line) => line.startsWith("#"))).toBe(true);
       }),

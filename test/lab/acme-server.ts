@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { waitUntil } from "./cluster.ts";
 import type { Lab } from "./lab.ts";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 
 /** How the ACME server resolves names: through lines in /etc/hosts, or through a DNS server. */
 type AcmeNames = { readonly hosts: string } | { readonly dnsServer: string };
@@ -55,7 +55,7 @@ cat > /root/Caddyfile <<'E'\n${config}E
 systemd-run -q --unit=acme ${"hosts" in names ? "" : "-p BindReadOnlyPaths=/root/resolv.conf:/etc/resolv.conf"} -E HOME=/root -E XDG_DATA_HOME=/root/caddy caddy run --config /root/Caddyfile`,
   );
   await waitUntil("the ACME server answers", 60_000, async () =>
-    mustRun(["curl", "-fsS", "--cacert", caFile, directory]).then(
+    runOrThrow(["curl", "-fsS", "--cacert", caFile, directory]).then(
       () => true,
       () => false,
     ),

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { TokenCreated } from "../../src/contract/access.ts";
 import type { VersionView } from "../../src/contract/system.ts";
 import { BINARY, CoordinatorProcess } from "./cluster.ts";
-import { mustRun, runCommand } from "./run-command.ts";
+import { runOrThrow, runCommand } from "./run-command.ts";
 
 describe("the binary in a project folder", () => {
   const folder = mkdtempSync(join(tmpdir(), "davit-project-"));
@@ -125,7 +125,7 @@ describe("davit backup", () => {
   test("a coordinator started from a backup has the original tokens, registry logins and keys", async () => {
     const dataDir = join(folder, "second");
     mkdirSync(dataDir, { mode: 0o700 });
-    await mustRun(["tar", "-xzf", file, "-C", dataDir]);
+    await runOrThrow(["tar", "-xzf", file, "-C", dataDir]);
     const second = new CoordinatorProcess(dataDir, ["--listen", address]);
     await second.start();
     const env = { DAVIT_HOST: `http://${address}`, DAVIT_TOKEN: token };

@@ -6,7 +6,7 @@ import type { CertificateView } from "../../src/contract/ingress.ts";
 import { acmeServerOf, startAcmeServer } from "./acme-server.ts";
 import { type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 import { LabStack } from "./stack.ts";
 import { openTxtZone, type TxtZone } from "./txt-zone.ts";
 
@@ -64,7 +64,7 @@ test("a failing DNS hook is reported with its output; once it works, the wildcar
   const at = (host: string): string => `${host}:443:${lab.ip("n1")}`;
   for (const host of ["a.dns.example.com", "b.dns.example.com"])
     await waitUntil(`${host} is served`, 30_000, async () => {
-      const answer = mustRun(["curl", "-fsS", "--cacert", caFile, "--resolve", at(host), `https://${host}/`]);
+      const answer = runOrThrow(["curl", "-fsS", "--cacert", caFile, "--resolve", at(host), `https://${host}/`]);
       return (await answer.catch(() => "")).includes("version=v1");
     });
   const [present, cleanup] = zone.calls().slice(-2);

@@ -8,7 +8,7 @@ import type { NodeView } from "../../src/contract/nodes.ts";
 import type { StackView } from "../../src/contract/stacks.ts";
 import { AGENT_BINARY } from "../../src/ssh/paths.ts";
 import type { HostKind, Lab } from "./lab.ts";
-import { mustRun, noteTime, runCommand, type CommandOptions, type CommandResult } from "./run-command.ts";
+import { runOrThrow, noteTime, runCommand, type CommandOptions, type CommandResult } from "./run-command.ts";
 
 export const BINARY = process.env["DAVIT_BINARY"] ?? join(import.meta.dirname, "..", "..", "dist", "davit-linux-x64");
 
@@ -123,7 +123,7 @@ export class CoordinatorProcess {
 
   /** Runs a CLI command and returns its output. Throws unless the exit code is 0. */
   must(argv: readonly string[], options: CommandOptions = {}): Promise<string> {
-    return mustRun([this.#binary, ...argv], { ...options, env: { ...this.environment, ...options.env } });
+    return runOrThrow([this.#binary, ...argv], { ...options, env: { ...this.environment, ...options.env } });
   }
 
   /** Runs a read-only command with --json and parses the output. The caller specifies the type. */

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { BINARY, type Cluster, sharedCluster } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 import { fetchPage, LabStack } from "./stack.ts";
 
 const lab = testLab();
@@ -102,7 +102,7 @@ test("deploying a Compose project uploads its bind-mounted files and makes all s
   );
   writeFileSync(join(folder, "large", "numbers"), numbers);
   const filling = `tar -c -C large . | '${BINARY}' service exec -i ${shop.name}_db -- busybox tar -x -C /data`;
-  await mustRun(["bash", "-o", "pipefail", "-c", filling], { cwd: folder, env: cluster.coordinator.environment });
+  await runOrThrow(["bash", "-o", "pipefail", "-c", filling], { cwd: folder, env: cluster.coordinator.environment });
   expect((await inside("db", "busybox", "sha256sum", "/data/numbers")).stdout).toContain(
     createHash("sha256").update(numbers).digest("hex"),
   );

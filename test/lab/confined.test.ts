@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { BINARY, cleanLab, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { type CommandResult, mustRun, runCommand } from "./run-command.ts";
+import { type CommandResult, runOrThrow, runCommand } from "./run-command.ts";
 
 const lab = testLab();
 const home = mkdtempSync(join(tmpdir(), "davit-home-"));
@@ -25,7 +25,7 @@ beforeAll(async () => {
   const hostKey = (await lab.on("n1", "cat /etc/ssh/ssh_host_ed25519_key.pub")).split(" ").slice(0, 2).join(" ");
   mkdirSync(join(home, ".ssh"), { mode: 0o700 });
   writeFileSync(join(home, ".ssh", "known_hosts"), `${lab.ip("n1")} ${hostKey}\n`);
-  await mustRun(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key]);
+  await runOrThrow(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key]);
   await lab.on("n1", "useradd --create-home deploy && install -d -o deploy -m 700 /home/deploy/.ssh");
   const line = `restrict,command="davit relay" ${readFileSync(`${key}.pub`, "utf8")}`;
   writeFileSync(`${lab.rootOf("n1")}/home/deploy/.ssh/authorized_keys`, line, { mode: 0o644 });

@@ -10,7 +10,7 @@ import { submitDialog, expectText, navigate, startChromium, terminalOf, visit } 
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
 import { serialOf } from "./ingress-callers.ts";
 import { testLab } from "./lab.ts";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 
 const lab = testLab();
 let cluster: Cluster;
@@ -124,7 +124,7 @@ test("a colleague reaches the dashboard through the ingress, stays logged in ove
   // The client cannot choose the address by which its failures are counted.
   const resolve = `${host}:443:${lab.ip("n2")}`;
   const guess = ["-ks", "--noproxy", "*", "--resolve", resolve, "-H", `origin: https://${host}`, "-d", "guess"];
-  await mustRun(["curl", ...guess, "-H", "x-forwarded-for: 192.0.2.1", `https://${host}/session/login`]);
+  await runOrThrow(["curl", ...guess, "-H", "x-forwarded-for: 192.0.2.1", `https://${host}/session/login`]);
   const logins = (await coordinator.get<readonly AuditView[]>("/v1/audit")).filter(
     ({ action }) => action === "dashboard.login",
   );

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { CoordinatorProcess, waitUntil } from "./cluster.ts";
-import { type CommandResult, mustRun } from "./run-command.ts";
+import { type CommandResult, runOrThrow } from "./run-command.ts";
 
 type Mail = {
   readonly to: readonly string[];
@@ -32,7 +32,7 @@ let untrusted: MailServer;
 async function startMailServer(name: string): Promise<MailServer> {
   const [certificate, key] = [join(folder, `${name}.pem`), join(folder, `${name}.key`)];
   const subject = ["-subj", `/CN=${name}`, "-addext", "subjectAltName=IP:127.0.0.1"];
-  await mustRun([
+  await runOrThrow([
     "openssl",
     "req",
     "-x509",

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { TokenView } from "../../src/contract/access.ts";
 import { CoordinatorProcess, waitUntil } from "./cluster.ts";
-import { mustRun, runCommand } from "./run-command.ts";
+import { runOrThrow, runCommand } from "./run-command.ts";
 
 const RESERVE_PARTS = 64;
 
@@ -16,11 +16,11 @@ function stackOf(name: string): string {
 
 test("on a full disk the owner revokes a token and removes a stack, also after the coordinator was killed", async () => {
   const disk = mkdtempSync(join(tmpdir(), "davit-full-"));
-  await mustRun(["mount", "-t", "tmpfs", "-o", "size=256m", "davit-full", disk]);
+  await runOrThrow(["mount", "-t", "tmpfs", "-o", "size=256m", "davit-full", disk]);
   const coordinator = new CoordinatorProcess(join(disk, "data"));
   onTestFinished(async () => {
     await coordinator.kill();
-    await mustRun(["umount", "-l", disk]);
+    await runOrThrow(["umount", "-l", disk]);
     rmSync(disk, { recursive: true });
   });
   const fillDisk = async (): Promise<void> => {

@@ -4,13 +4,13 @@
 import { join } from "node:path";
 import { cleanLab } from "./cluster.ts";
 import { TEST_LABS, testLab } from "./lab.ts";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 
 export async function buildBinary(target: "linux-x64" | "linux-arm64"): Promise<void> {
   const build = [process.execPath, join(ROOT, "scripts", "build.ts"), "--target", target] as const;
-  await mustRun(build, { cwd: ROOT, timeoutMs: 300_000 });
+  await runOrThrow(build, { cwd: ROOT, timeoutMs: 300_000 });
 }
 
 export async function setup(): Promise<() => Promise<void>> {

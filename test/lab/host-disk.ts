@@ -3,7 +3,7 @@
 import { appendFile, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import type { Lab } from "./lab.ts";
-import { mustRun, runCommand } from "./run-command.ts";
+import { runOrThrow, runCommand } from "./run-command.ts";
 
 /** `fallocate` fails if the host writes meanwhile, so it leaves this much for real writes. */
 const MARGIN_BYTES = 16 * 1024 ** 2;
@@ -16,7 +16,7 @@ export function diskOf(lab: Lab, host: string): string {
 export async function fillDisk(lab: Lab, host: string): Promise<void> {
   const disk = diskOf(lab, host);
   // Otherwise this would fill the disk of this machine.
-  await mustRun(["mountpoint", disk]);
+  await runOrThrow(["mountpoint", disk]);
   const { bavail, bsize } = await statfs(disk);
   const filler = join(disk, "filler");
   await runCommand(["fallocate", "-l", String(Math.max(1, bavail * bsize - MARGIN_BYTES)), filler]);
@@ -37,8 +37,8 @@ export function freeDisk(lab: Lab, host: string): Promise<void> {
 
 /** Makes every write wait until `thawDisk`. */
 export async function freezeDisk(lab: Lab, host: string): Promise<void> {
-  await mustRun(["mountpoint", diskOf(lab, host)]);
-  await mustRun(["fsfreeze", "--freeze", diskOf(lab, host)]);
+  await runOrThrow(["mountpoint", diskOf(lab, host)]);
+  await runOrThrow(["fsfreeze", "--freeze", diskOf(lab, host)]);
 }
 
 /** Does nothing if the disk is not frozen. */

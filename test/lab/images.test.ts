@@ -10,7 +10,7 @@ import type { ImageView } from "../../src/contract/images.ts";
 import type { TokenCreated } from "../../src/contract/access.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 import { fetchTaskPage, LabStack } from "./stack.ts";
 
 const lab = testLab();
@@ -149,7 +149,7 @@ test("when a registry tag points to a new image, a service runs the new code onl
   const blog = new LabStack(cluster, "blog");
   const files = join(cluster.coordinator.dataDir, "moving");
   mkdirSync(files);
-  await mustRun(["sh", "-c", 'cp "$(command -v busybox)" busybox'], { cwd: files });
+  await runOrThrow(["sh", "-c", 'cp "$(command -v busybox)" busybox'], { cwd: files });
   const pushTag = (code: string) => lab.pushImage("web:moving", files, ["/busybox", "sleep", "999"], [`CODE=${code}`]);
   const codeOf = async (command: string) => await davit([command, "blog_web", "/busybox", "sh", "-c", "echo $CODE"]);
   const web = {
@@ -193,7 +193,7 @@ test("the CI recipes in the manual use a token to deploy a commit, create a prev
   const create = ["token", "create", "ci", "--role", "deployer", "--expires", "365d"];
   const { token } = await cluster.coordinator.json<TokenCreated>(create);
   const git = (line: string) =>
-    mustRun(["git", "-c", "user.name=Ann", "-c", "user.email=ann@example.com", ...line.split(" ")], { cwd: folder });
+    runOrThrow(["git", "-c", "user.name=Ann", "-c", "user.email=ann@example.com", ...line.split(" ")], { cwd: folder });
   writeFileSync(join(folder, "compose.yaml"), "services: {web: {build: .}}");
   await shop.remove();
   for (const line of ["init -q", "add ."]) await git(line);
@@ -209,7 +209,7 @@ test("the CI recipes in the manual use a token to deploy a commit, create a prev
     };
     const access = { DAVIT_HOST: `http://${API}`, DAVIT_TOKEN: token, DAVIT_DOWNLOAD: `file://${BINARY}` };
     const env = { ...runner, ...access, ENGINE: USER, PATH: `${folder}:${process.env["PATH"]}` };
-    const run = (script: string) => mustRun(["bash", "-ec", script], { cwd: folder, env });
+    const run = (script: string) => runOrThrow(["bash", "-ec", script], { cwd: folder, env });
     await edit(`ci${index}`, 1_000);
     await git(`commit -q --allow-empty -m release${index}`);
     await run(recipe.deploy);

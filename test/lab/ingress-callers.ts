@@ -2,7 +2,7 @@
 
 import { connect as connectHttp2 } from "node:http2";
 import { connect as connectTls } from "node:tls";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 
 /** The talker test app's response, which describes the request and the server. */
 export type TalkerResponse = {
@@ -32,7 +32,7 @@ export function overTls(address: string, servername: string): Promise<string> {
 /** Returns the serial number of the server's certificate. */
 export function serialOf(address: string, servername: string): Promise<string> {
   const ask = `openssl s_client -connect ${address}:443 -servername ${servername} 2>/dev/null`;
-  return mustRun(["sh", "-c", `echo | ${ask} | openssl x509 -noout -serial`]);
+  return runOrThrow(["sh", "-c", `echo | ${ask} | openssl x509 -noout -serial`]);
 }
 
 /** Sends one request over HTTP/2 with prior knowledge, as gRPC clients do. */

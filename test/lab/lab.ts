@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { copyFile, mkdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { mustRun, runCommand, type CommandOptions, type CommandResult } from "./run-command.ts";
+import { runOrThrow, runCommand, type CommandOptions, type CommandResult } from "./run-command.ts";
 
 const SCRIPT = join(import.meta.dirname, "lab");
 
@@ -115,13 +115,13 @@ export class Lab {
 
   /** Like `run`, with another time limit or more variables. */
   runWith(options: CommandOptions, ...argv: readonly string[]): Promise<string> {
-    return mustRun([SCRIPT, ...argv], { ...options, env: { ...this.#env, ...options.env } });
+    return runOrThrow([SCRIPT, ...argv], { ...options, env: { ...this.#env, ...options.env } });
   }
 
   /** Creates the SSH key, the certificates and the root file systems of both Debian releases, unless they exist. */
   async prepare(): Promise<void> {
     await this.run("prepare", "quiet");
-    await mustRun([SCRIPT, "prepare", "quiet"], { env: { ...this.#env, SUITE: NEWER_SUITE }, timeoutMs: 600_000 });
+    await runOrThrow([SCRIPT, "prepare", "quiet"], { env: { ...this.#env, SUITE: NEWER_SUITE }, timeoutMs: 600_000 });
   }
 
   /**
@@ -133,7 +133,7 @@ export class Lab {
     await this.run("up", String(count - newer), kind);
     if (newer === 0) return names;
     const late = names.slice(-newer);
-    await mustRun([SCRIPT, "create", kind, ...late], { env: { ...this.#env, SUITE: NEWER_SUITE } });
+    await runOrThrow([SCRIPT, "create", kind, ...late], { env: { ...this.#env, SUITE: NEWER_SUITE } });
     await this.run("start", ...late);
     await this.run("wait", ...late);
     return names;
@@ -149,7 +149,7 @@ export class Lab {
     { disk = "", memory = "", isNewer = false }: { disk?: string; memory?: string; isNewer?: boolean } = {},
   ): Promise<void> {
     const env = { ...this.#env, DISK: disk, MEM: memory, ...(isNewer ? { SUITE: NEWER_SUITE } : {}) };
-    await mustRun([SCRIPT, "create", kind, host], { env });
+    await runOrThrow([SCRIPT, "create", kind, host], { env });
     await this.run("start", host);
     await this.run("wait", host);
   }

@@ -2,7 +2,7 @@
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import { mustRun, runCommand } from "./run-command.ts";
+import { runOrThrow, runCommand } from "./run-command.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const CACHE = process.env["CACHE"] ?? "/var/lib/davit-lab/cache";
@@ -25,12 +25,12 @@ export async function buildOldVersion(version: keyof typeof COMMITS): Promise<st
   // use a unique folder, because two test files may build the same version at the same time
   const source = mkdtempSync(join(CACHE, `source-${commit}-`));
   try {
-    await mustRun(["sh", "-c", `git -C "$1" archive ${commit} | tar -x -C "$2"`, "archive", ROOT, source]);
+    await runOrThrow(["sh", "-c", `git -C "$1" archive ${commit} | tar -x -C "$2"`, "archive", ROOT, source]);
     if (canReuseNodeModules(source)) symlinkSync(join(ROOT, "node_modules"), join(source, "node_modules"));
-    else await mustRun(["npm", "ci", "--no-audit", "--no-fund"], { cwd: source, timeoutMs: 600_000 });
+    else await runOrThrow(["npm", "ci", "--no-audit", "--no-fund"], { cwd: source, timeoutMs: 600_000 });
     const bun = join(source, "node_modules", ".bin", "bun");
     const build = ["scripts/build.ts", "--target", "linux-x64", "--out", join(source, "out")] as const;
-    await mustRun([bun, ...build], { cwd: source, timeoutMs: 600_000 });
+    await runOrThrow([bun, ...build], { cwd: source, timeoutMs: 600_000 });
     renameSync(join(source, "out", "davit-linux-x64"), binary);
   } finally {
     rmSync(source, { recursive: true, force: true });

@@ -1,4 +1,4 @@
-// Runs a program and collects its output. `runCommand` never throws for an exit code; `mustRun` does.
+// Runs a program and collects its output. `runCommand` never throws for an exit code; `runOrThrow` does.
 
 import { spawn } from "node:child_process";
 import { appendFileSync } from "node:fs";
@@ -68,7 +68,7 @@ export function runCommand(argv: readonly [string, ...string[]], options: Comman
 }
 
 /** Runs a command and returns its trimmed stdout. Throws with the output if the exit code is not 0. */
-export async function mustRun(argv: readonly [string, ...string[]], options: CommandOptions = {}): Promise<string> {
+export async function runOrThrow(argv: readonly [string, ...string[]], options: CommandOptions = {}): Promise<string> {
   const result = await runCommand(argv, options);
   if (result.exitCode !== 0) {
     const said = `${result.stderr}\n${result.stdout}`.trim().slice(-4_000);

@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
-import { mustRun, runCommand } from "./run-command.ts";
+import { runOrThrow, runCommand } from "./run-command.ts";
 
 const lab = testLab();
 let cluster: Cluster;
@@ -31,12 +31,12 @@ async function pushRedis(): Promise<string> {
     mkdirSync(dirname(join(root, to)), { recursive: true });
     cpSync(from, join(root, to), { dereference: true });
   };
-  const busybox = (await mustRun(["which", "busybox"])).trim();
+  const busybox = (await runOrThrow(["which", "busybox"])).trim();
   for (const name of ["sh", "cat", "ls", "sleep"]) copy(busybox, `/bin/${name}`);
   // in Debian, redis-server is the same program as redis-check-rdb
   copy("/usr/bin/redis-check-rdb", "/bin/redis-server");
   copy("/usr/bin/redis-cli", "/bin/redis-cli");
-  const libraries = await mustRun(["ldd", "/usr/bin/redis-check-rdb", "/usr/bin/redis-cli"]);
+  const libraries = await runOrThrow(["ldd", "/usr/bin/redis-check-rdb", "/usr/bin/redis-cli"]);
   for (const [, path = ""] of libraries.matchAll(/(\/\S+\.so\S*)/g)) if (existsSync(path)) copy(path);
   mkdirSync(join(root, "tmp"));
   await lab.pushImage("redis:v1", root, ["/bin/redis-server"]);

@@ -5,10 +5,10 @@ import { existsSync, readFileSync } from "node:fs";
 import { join as joinPath } from "node:path";
 import { publicKeyLine } from "../ssh/public-key.ts";
 import type { NodeLinks, NodeTarget } from "../../src/ssh/node-links.ts";
-import { type Binary, type PackableBinary, packBinary } from "../../src/ssh/bootstrap/binary.ts";
+import { type CompressedBinary, type CompressibleBinary, compressBinary } from "../../src/ssh/bootstrap/binary.ts";
 import { joinHost, type JoinInput, type JoinOutcome } from "../../src/ssh/bootstrap/join-host.ts";
 import type { StepProgress } from "../../src/ssh/bootstrap/steps.ts";
-import type { UserAccess } from "../../src/ssh/bootstrap/user-connection.ts";
+import type { UserSshLogin } from "../../src/ssh/bootstrap/user-connection.ts";
 import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { createKeyPair } from "../../src/ssh/key-pair.ts";
 import { testLab } from "./lab.ts";
@@ -30,18 +30,18 @@ export function userKey(): string {
 }
 
 /** Returns root access with the lab's key. Unknown host keys are accepted, because every host is new. */
-export function userAccess(host: string): UserAccess {
+export function userAccess(host: string): UserSshLogin {
   return { user: "root", host, port: 22, identities: [userKey()], jump: [], knownHosts: [], acceptNewHostKey: true };
 }
 
-let binary: Promise<Binary> | undefined;
+let binary: Promise<CompressedBinary> | undefined;
 
 /** Returns the agent binary from DAVIT_BINARY, or else from the build output. */
-export async function agentBinary(): Promise<PackableBinary> {
+export async function agentBinary(): Promise<CompressibleBinary> {
   const path = process.env["DAVIT_BINARY"] ?? new URL("../../dist/davit-linux-x64", import.meta.url).pathname;
-  binary ??= packBinary(path);
+  binary ??= compressBinary(path);
   const { gz, sha256 } = await binary;
-  return { sha256, pack: async () => gz };
+  return { sha256, compress: async () => gz };
 }
 
 export const clusterKey = createKeyPair("cluster").privateKey;
@@ -57,17 +57,17 @@ export async function join(
     request: { ...userAccess(request.host), ...request },
     clusterId: CLUSTER_ID,
     nodeId: createHash("sha256").update(request.host).digest("hex").slice(0, 25),
-    nameOf: (hostName) => hostName,
+    chooseNodeName: (hostName) => hostName,
     addressPool: "10.210.0.0/16",
-    published: new Map(),
+    servicesByPublishedPort: new Map(),
     mesh: { port: 51_820, encryption: "wireguard" },
-    members: new Map(),
+    nodeNamesById: new Map(),
     issuerKeys: ['{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo","kid":"k1"}'],
     clusterKey: { publicKey: publicKeyLine(clusterKey), privateKey: clusterKey },
     binaryFor: agentBinary,
     handshakeLimits,
     wallNowMs: () => Date.now(),
-    nowMs: () => performance.now(),
+    monotonicNowMs: () => performance.now(),
     report,
   });
 }
@@ -83,7 +83,7 @@ export async function outcomesOf(request: Parameters<typeof join>[0]): Promise<R
 
 /** Returns whether a control stream to the agent of `target` can be opened through the node `via`. */
 export async function opensSessionVia(links: NodeLinks, target: NodeTarget, via: NodeTarget): Promise<boolean> {
-  const stream = await links.control(target, via).catch(() => undefined);
+  const stream = await links.openControlStream(target, via).catch(() => undefined);
   stream?.close("done");
   return stream !== undefined;
 }

@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { asId } from "../../src/core/model/ids.ts";
-import { BULK_KEEP_ALIVE, connect, CONTROL_KEEP_ALIVE, type KeepAlive } from "../../src/ssh/connection.ts";
+import { TRANSFER_KEEP_ALIVE, connect, CONTROL_KEEP_ALIVE, type KeepAlive } from "../../src/ssh/connection.ts";
 import { SshHostShell } from "../../src/ssh/host-shell.ts";
 import { NodeLinks, type NodeTarget } from "../../src/ssh/node-links.ts";
 import { clusterKey, handshakeLimits, join, lab, newHost, userKey, opensSessionVia } from "./ssh-lab.ts";
@@ -50,7 +50,7 @@ async function shellOn(node: NodeTarget, keepAlive: KeepAlive): Promise<SshHostS
 test("four concurrent uploads to a node over a slow link do not block the coordinator's control connection to that node", async () => {
   const node = nodeAt(0);
   await lab.shape(node.name, 40, 5, 1);
-  const bulk = await shellOn(node, BULK_KEEP_ALIVE);
+  const bulk = await shellOn(node, TRANSFER_KEEP_ALIVE);
   const control = await shellOn(node, CONTROL_KEEP_ALIVE);
   const content = new Uint8Array(4_000_000).fill(7);
   const state = { isUploading: true };
@@ -73,7 +73,7 @@ test("four concurrent uploads to a node over a slow link do not block the coordi
 });
 
 test("the coordinator reaches a node through another node, and verifies the target's own host key", async () => {
-  const stream = await links.control(nodeAt(1), nodeAt(0));
+  const stream = await links.openControlStream(nodeAt(1), nodeAt(0));
   const frame = await new Promise((resolve) => stream.onFrame(resolve));
   expect(frame).toMatchObject({ type: "challenge" });
   stream.close("done");
@@ -88,7 +88,7 @@ test("a node that is cut off from the other nodes is not reachable through them"
 });
 
 test("the control stream to a node closes within 7.5 s after the node's link is cut", async () => {
-  const stream = await links.control(nodeAt(1));
+  const stream = await links.openControlStream(nodeAt(1));
   stream.onFrame(() => undefined);
   const ended = new Promise<string>((resolve) => stream.onClose(resolve));
   const startMs = performance.now();

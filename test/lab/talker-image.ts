@@ -4,7 +4,7 @@
 import { cpSync, existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { Lab } from "./lab.ts";
-import { mustRun } from "./run-command.ts";
+import { runOrThrow } from "./run-command.ts";
 
 const SOURCE = join(import.meta.dirname, "apps", "talker.ts");
 
@@ -14,8 +14,8 @@ export async function pushTalker(lab: Lab, versions: readonly string[]): Promise
   try {
     const program = join(folder, "bin", "talker");
     mkdirSync(dirname(program), { recursive: true });
-    await mustRun([process.execPath, "build", "--compile", SOURCE, "--outfile", program]);
-    const { stdout } = { stdout: await mustRun(["ldd", program]) };
+    await runOrThrow([process.execPath, "build", "--compile", SOURCE, "--outfile", program]);
+    const { stdout } = { stdout: await runOrThrow(["ldd", program]) };
     const libraries = [...stdout.matchAll(/(\/\S+\.so\S*)/g)].map(([, path = ""]) => path);
     for (const path of libraries.filter((each) => existsSync(each)))
       cpSync(path, join(folder, path), { dereference: true, recursive: true });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { onTestFinished } from "vitest";
 import { serveApi } from "../../src/api/serve.ts";
-import { unseal } from "../../src/auth/seal.ts";
+import { decrypt } from "../../src/auth/encryption.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
@@ -14,17 +14,17 @@ import { assembleCoordinator, initializeState } from "../../src/coordinator/asse
 import { createBackend } from "../../src/coordinator/backend.ts";
 import { createStandbyOperations } from "../../src/coordinator/pair/hosts/operations.ts";
 import { FakePair } from "../fakes/fake-pair.ts";
-import { createBackups } from "../../src/coordinator/state-backups/backups.ts";
+import { createBackupRunner } from "../../src/coordinator/state-backups/backups.ts";
 import { createJitter } from "../../src/coordinator/certificates/create-controller.ts";
 import { signerFactory } from "../../src/coordinator/keys/start-up.ts";
-import { createSecretSealer } from "../../src/auth/secret-values.ts";
+import { createSecretEncrypter } from "../../src/auth/secret-values.ts";
 import { loadSecretKey } from "../../src/coordinator/keys/secret-key.ts";
 import { AuditLogController } from "../../src/coordinator/audit-log-controller.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import type { State } from "../../src/core/model/world.ts";
 import { BlobStore } from "../../src/images/blob-store.ts";
 import { openStore } from "../../src/store/open.ts";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 import { createHasher } from "../../src/system/hasher.ts";
 import { createSystemRandom } from "../../src/system/random.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
@@ -52,7 +52,7 @@ export type OpenedRelease = {
   readonly client: DavitClient;
   readonly socketPath: string;
   readonly state: State;
-  readonly unseal: (sealed: string) => string;
+  readonly decrypt: (encrypted: string) => string;
 };
 
 /** Opens a copy of a release's data, with the clock set to the time of the recording. */
@@ -63,26 +63,26 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
   writeBlobs(join(import.meta.dirname, release), dataDir);
   const clock = new FakeClock((recordedJson(release, "recorded.json") as RecordingInfo).atMs);
   const random = createSystemRandom();
-  const ports = { clock, random, hasher: createHasher(), nextRunTime: createCalendar(), log: silentLog };
+  const ports = { clock, random, hasher: createHasher(), nextRunTime: createNextRunCalculator(), log: silentLog };
   const { store, snapshot } = await openStore({ dataDir, clock });
   const loaded = await store.load();
-  const fatal = (error: DavitError): never => {
+  const onFatalError = (error: DavitError): never => {
     throw error;
   };
-  const { queue, chain, epoch } = await initializeState({ store, loaded, clock, random, fatal });
+  const { queue, epochHistory, epoch } = await initializeState({ store, loaded, clock, random, onFatalError });
   const secretKey = loadSecretKey(dataDir, random, true);
-  const opened = (sealed: string): string => unseal(secretKey, sealed);
+  const opened = (encrypted: string): string => decrypt(secretKey, encrypted);
   const { coordinator, trust, signer } = assembleCoordinator({
     ...ports,
     queue,
-    chain,
+    epochHistory,
     epoch,
-    fatal,
-    dialer: { control: unreachable },
+    onFatalError,
+    dialer: { openControlStream: unreachable },
     signerOf: signerFactory(opened),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: unreachable,
-    unseal: opened,
+    decrypt: opened,
     onNodeRemoved: () => undefined,
   });
   const nowhere = new Proxy({}, { get: () => unreachable }) as never;
@@ -98,7 +98,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
       world: () => coordinator.worldOf(queue.state),
     }),
     auditLog: refusals,
-    backup: createBackups({ snapshot, secretKey, queue, chain, clock }),
+    backup: createBackupRunner({ snapshot, secretKey, queue, epochHistory, clock }),
     recovery: () => ({ key: "AAAAA-BBBBB-CCCCC-DDDDD-EEEEE", copies: [{ node: "n1" }] }),
     queue,
     store,
@@ -117,8 +117,8 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     addressAdviceFor: () => undefined,
     links: nowhere,
     shell: unreachable,
-    seal: (text) => text,
-    sealSecret: createSecretSealer(secretKey),
+    encrypt: (text) => text,
+    encryptSecret: createSecretEncrypter(secretKey),
     jitterOf: createJitter(ports.hasher),
     hasDnsHook: false,
     epoch: epoch.epoch,
@@ -137,5 +137,5 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     await store.close();
     rmSync(dataDir, { recursive: true, force: true });
   });
-  return { client: createClient({ kind: "socket", socketPath }), socketPath, state: queue.state, unseal: opened };
+  return { client: createClient({ kind: "socket", socketPath }), socketPath, state: queue.state, decrypt: opened };
 }

@@ -13,7 +13,7 @@ import type { VolumeView } from "../../src/contract/volumes.ts";
 import { acmeServerOf, startAcmeServer } from "../lab/acme-server.ts";
 import { cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../lab/cluster.ts";
 import { testLab } from "../lab/lab.ts";
-import { mustRun } from "../lab/run-command.ts";
+import { runOrThrow } from "../lab/run-command.ts";
 import { SECRETS, writeBlobs } from "./recorded-files.ts";
 
 const FILES = ["davit.db", "secret.key"] as const;
@@ -129,7 +129,7 @@ async function ownCertificate(coordinator: CoordinatorProcess): Promise<void> {
   const [key, certificate] = ["own.key", "own.crt"].map((name) => join(dataDir, "..", name)) as [string, string];
   const subject = ["-subj", "/CN=own.example.com", "-addext", "subjectAltName=DNS:own.example.com", "-days", "3650"];
   const made = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-keyout", key, "-out", certificate];
-  await mustRun(["openssl", "req", "-x509", "-nodes", ...made, ...subject]);
+  await runOrThrow(["openssl", "req", "-x509", "-nodes", ...made, ...subject]);
   await coordinator.must(["certificate", "add", "own", "--cert", certificate, "--key", key]);
 }
 
@@ -205,7 +205,7 @@ type Commands = Readonly<Record<string, readonly string[]>>;
 
 /** Returns each command with the flags that its help text lists. */
 async function commandsOf(program: string, words: readonly string[]): Promise<Commands> {
-  const help = await mustRun([program, ...words, "--help"]);
+  const help = await runOrThrow([program, ...words, "--help"]);
   const flags = [...new Set([...help.matchAll(/^ +(?:-\w +)?\[?(--[a-z][a-z-]*)/gm)].map((match) => match[1] ?? ""))];
   const found: Record<string, readonly string[]> = { [words.join(" ")]: flags.sort() };
   const [, listed = ""] = help.split(/^COMMANDS$/m);

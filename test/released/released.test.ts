@@ -109,9 +109,9 @@ describe.each(RELEASES)("release %s", (release) => {
 
 describe.each(RELEASES.filter((release) => hasKind(release, "secret")))("release %s", (release) => {
   test("secrets stored by an earlier release still decrypt to their values", async () => {
-    const { state, unseal } = await openRecorded(release);
+    const { state, decrypt } = await openRecorded(release);
     const values = [...state.secret.values()].map(({ name, value }) => {
-      return [name, atob(unseal(state.secretValue.get(value)?.sealed ?? ""))];
+      return [name, atob(decrypt(state.secretValue.get(value)?.sealed ?? ""))];
     });
     expect(Object.fromEntries(values)).toEqual({
       shop_db_password: SECRETS.db_password,

@@ -42,7 +42,7 @@ function start(pinned: number): Scene {
     serviceOf("shop", `store${index}`, { replicas: 1, volume: `shop_data${index}` }),
   );
   void machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", { replicas: 30 }), ...stores])));
-  void machine.command(addNotificationChannel({ name: "ops", kind: "ntfy", sealedAddress: "" }, false));
+  void machine.command(addNotificationChannel({ name: "ops", kind: "ntfy", encryptedAddress: "" }, false));
   cluster.run(MINUTE_MS);
   setOthers("active");
   cluster.run(5_000);
@@ -72,13 +72,13 @@ function addNotifications({ cluster: { machine, simulation }, received, channel 
     const backend: ViewDependencies["backend"] = {
       world: () => context.worldOf(context.queue.state),
       nowMs: () => context.clock.nowMs(),
-      nodeContact: (id) => ({
+      nodeSessionStatus: (id) => ({
         message: machine.running?.coordinator.statusMessageOf(id) ?? "",
         needsUpgrade: false,
-        routesBehindMs: 0,
+        routesLagMs: 0,
       }),
-      jitterOf: () => 0,
-      storage: () => ({ hostName: "manager", dataDir: "/data", disk: undefined, writeError: undefined }),
+      renewalJitterOf: () => 0,
+      storageStatus: () => ({ hostName: "manager", dataDir: "/data", disk: undefined, writeError: undefined }),
       controllers,
       notifications,
     };

@@ -89,7 +89,7 @@ test("a node that was repaired after rejecting its coordinator accepts new tasks
     void apart.oldMachines[0]?.command(deployStack(stackOf("stale", [serviceOf("stale", "web")])));
     apart.run(10_000);
   });
-  expect(first.core?.assignments.position?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
+  expect(first.core?.assignments.version?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
   repair(first);
   cluster.run(30_000);
   expect(cluster.running?.coordinator.rejectionReasonOf(first.id)).toBeUndefined();

@@ -51,7 +51,7 @@ test("uploading the agent binary reports progress and speed, and neither compres
   const notes: string[] = [];
   let atMs = 0;
   let packs = 0;
-  const source = { sha256: "new", pack: async () => (packs++, new Uint8Array(6_000_000)) };
+  const source = { sha256: "new", compress: async () => (packs++, new Uint8Array(6_000_000)) };
   const telling = { reportProgress: (message: string) => void notes.push(message), nowMs: () => atMs };
   const shell: HostCommands = {
     target: "n1",

@@ -67,7 +67,7 @@ describe("~/.ssh/config", () => {
     const resolved = resolveTarget("web", options());
     expect(resolved.identities).toEqual(["-----BEGIN PRIVATE KEY-----\none\n", "ssh-rsa AAAA two"]);
     expect(resolved.identitiesOnly).toBe(true);
-    expect(resolved.skippedKeys).toEqual([
+    expect(resolved.skippedKeyMessages).toEqual([
       `${home}/.ssh/two has a passphrase: load it into ssh-agent (ssh-add ${home}/.ssh/two)`,
     ]);
   });
@@ -171,7 +171,7 @@ describe("~/.ssh/config", () => {
     put("config", "");
     const resolved = resolveTarget("web", options());
     expect(resolved.identities).toEqual(["one"]);
-    expect(resolved.skippedKeys).toEqual([
+    expect(resolved.skippedKeyMessages).toEqual([
       expect.stringMatching(/id_ecdsa_sk needs a security key/),
       expect.stringMatching(/id_ed25519_sk needs a security key/),
     ]);

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
-import { BULK_KEEP_ALIVE, connect, type Connection, type Hop, type KeepAlive } from "../../src/ssh/connection.ts";
+import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop, type KeepAlive } from "../../src/ssh/connection.ts";
 import { dialSocket } from "../../src/ssh/dial.ts";
 import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { SshHostShell } from "../../src/ssh/host-shell.ts";
@@ -37,7 +37,7 @@ function hopTo(
   return { target: host.target, credentials: credentialsOf(...keys), hostKeyRule };
 }
 
-async function open(hops: readonly [Hop, ...Hop[]], keepAlive: KeepAlive = BULK_KEEP_ALIVE): Promise<Connection> {
+async function open(hops: readonly [Hop, ...Hop[]], keepAlive: KeepAlive = TRANSFER_KEEP_ALIVE): Promise<Connection> {
   const connection = await connect(hops, {
     handshakeLimits,
     keepAlive,
@@ -69,7 +69,7 @@ test("an SSH login with an unauthorised key fails with the list of tried keys an
   expect(failure.code).toBe("ssh_failed");
   expect(failure.message).toMatch(/the server accepted none of the 1 keys: key file ssh-ed25519 SHA256:/);
   expect(failure.hint).toContain("authorized_keys");
-  expect(permanentLoginFailure(failure)).toBe("no-access");
+  expect(permanentLoginFailure(failure)).toBe("key-rejected");
 });
 
 test("SSH keys are offered one by one until the server accepts one", async () => {
@@ -90,7 +90,7 @@ test("a changed host key is rejected with both fingerprints, even when new host 
   const other = makeKey().publicKey;
   const failure = await failureOf(open([hopTo(host, [key], { kind: "pinned", hostKey: other })]));
   expect(failure.message).toMatch(/the host key changed: expected SHA256:\S+, got SHA256:/);
-  expect(permanentLoginFailure(failure)).toBe("other-host");
+  expect(permanentLoginFailure(failure)).toBe("host-key-changed");
   const line = `[127.0.0.1]:${host.target.port} ${other}`;
   const known = await failureOf(open([hopTo(host, [key], { kind: "known", knownHosts: [line], acceptNew: true })]));
   expect(known.message).toMatch(/the host key changed/);
@@ -122,7 +122,7 @@ test("a host is reached through its jump host, and both host keys are checked", 
   const jump = await startFakeHost({ authorized: [key.publicKey] });
   const host = await startFakeHost({ authorized: [key.publicKey] });
   const connection = await open([hopTo(jump), hopTo(host)]);
-  expect(connection.jump.map((hop) => hop.hostKey)).toEqual([jump.hostKey]);
+  expect(connection.jumpConnections.map((hop) => hop.hostKey)).toEqual([jump.hostKey]);
   const result = await new SshHostShell(connection, { rootAccess: "is-root" }).exec(["echo", "there"]);
   expect(result.stdout).toBe("there\n");
 });
@@ -151,7 +151,7 @@ test("an SSH connection is closed when the host stops answering keep-alives", as
   const hop = hopTo(host);
   const connection = await open([{ ...hop, target: { ...hop.target, port: relay.port } }], {
     intervalMs: 20,
-    misses: 3,
+    maxMissed: 3,
   });
   const shell = new SshHostShell(connection, { rootAccess: "is-root" });
   const running = failureOf(shell.exec(["sh", "-c", "echo up; sleep 10"], { onOutput: () => relay.cut() }));

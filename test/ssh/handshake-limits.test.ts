@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { Semaphore, HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
-import { nextReconnectMs } from "../../src/ssh/reconnect.ts";
+import { reconnectDelayMs } from "../../src/ssh/reconnect.ts";
 
 /** Creates jobs that finish when the test says so, and counts how many run at once. */
 function makeWork(): { start: () => Promise<void>; finishOne: () => void; peak: () => number; running: () => number } {
@@ -59,13 +59,13 @@ test("a job that fails releases its semaphore permit", async () => {
 });
 
 test("the first SSH reconnect is immediate, the next eight wait at most one second, and later ones at most fifteen seconds", () => {
-  expect(nextReconnectMs(0, 0.99)).toBe(0);
-  for (let attempt = 1; attempt <= 8; attempt++) expect(nextReconnectMs(attempt, 0.999)).toBeLessThanOrEqual(1_000);
-  expect(nextReconnectMs(40, 0.999)).toBeLessThanOrEqual(15_000);
-  expect(nextReconnectMs(40, 0)).toBe(7_500);
+  expect(reconnectDelayMs(0, 0.99)).toBe(0);
+  for (let attempt = 1; attempt <= 8; attempt++) expect(reconnectDelayMs(attempt, 0.999)).toBeLessThanOrEqual(1_000);
+  expect(reconnectDelayMs(40, 0.999)).toBeLessThanOrEqual(15_000);
+  expect(reconnectDelayMs(40, 0)).toBe(7_500);
 });
 
 test("with jitter, each SSH reconnect waits between half and all of its backoff delay", () => {
-  expect(nextReconnectMs(5, 0)).toBe(500);
-  expect(nextReconnectMs(5, 0.5)).toBe(750);
+  expect(reconnectDelayMs(5, 0)).toBe(500);
+  expect(reconnectDelayMs(5, 0.5)).toBe(750);
 });

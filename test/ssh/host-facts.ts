@@ -12,9 +12,9 @@ export const context: PreflightContext = {
   mesh: { port: 51_820, encryption: "wireguard" },
   host: "192.0.2.11",
   sshAddress: "192.0.2.11",
-  members: new Map([["n".repeat(25), "web-1"]]),
-  wallMs: NOW_MS + 500,
-  wallErrorMs: 50,
+  nodeNamesById: new Map([["n".repeat(25), "web-1"]]),
+  coordinatorTimeMs: NOW_MS + 500,
+  clockUncertaintyMs: 50,
 };
 
 /** The output of the preflight script on a healthy, minimal Debian 12 host. */

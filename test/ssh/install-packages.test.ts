@@ -15,7 +15,12 @@ for last; do :; done
 [ -e "$FOLDER/etc/docker/daemon.json" ] && settings=" (configured)"
 echo "\${0##*/} $last$settings" >> "$FOLDER/calls"
 `;
-const DOCKER = { with: "apt", packages: ["docker.io"], refresh: false, withDocker: true } as const;
+const DOCKER = {
+  packageManager: "apt",
+  packages: ["docker.io"],
+  refreshPackageIndex: false,
+  withDocker: true,
+} as const;
 
 async function install(plan: Parameters<typeof installScriptArgv>[0], dockerFlags = "") {
   const host = new KilledHost([], { "apt-get": RECORDER, dnf: RECORDER, dpkg: RECORDER, systemctl: RECORDER });
@@ -27,7 +32,7 @@ async function install(plan: Parameters<typeof installScriptArgv>[0], dockerFlag
 }
 
 test("with apt, the installation script writes daemon.json, repairs dpkg, updates the package lists, and installs and starts Docker", async () => {
-  expect((await install({ ...DOCKER, refresh: true })).calls).toEqual([
+  expect((await install({ ...DOCKER, refreshPackageIndex: true })).calls).toEqual([
     "dpkg -a (configured)",
     "apt-get update (configured)",
     "apt-get docker.io (configured)",
@@ -36,12 +41,16 @@ test("with apt, the installation script writes daemon.json, repairs dpkg, update
 });
 
 test("with dnf, daemon.json is written after Docker is installed, because the package brings the distribution's own Docker flags", async () => {
-  const { calls } = await install({ ...DOCKER, with: "dnf", packages: ["moby-engine"] });
+  const { calls } = await install({ ...DOCKER, packageManager: "dnf", packages: ["moby-engine"] });
   expect(calls).toEqual(["dnf moby-engine", "systemctl docker (configured)"]);
 });
 
 test("on a host that already has Docker, the installation script leaves Docker alone and disables the distribution's haproxy unit", async () => {
-  const { calls } = await install({ with: "apt", packages: ["haproxy", "rsync"], refresh: false });
+  const { calls } = await install({
+    packageManager: "apt",
+    packages: ["haproxy", "rsync"],
+    refreshPackageIndex: false,
+  });
   expect(calls).toEqual(["dpkg -a", "apt-get rsync", "systemctl haproxy"]);
 });
 

@@ -4,7 +4,7 @@
 import { describe, expect, test } from "vitest";
 import { REMOVAL_SCRIPT } from "../../src/ssh/bootstrap/removal.ts";
 import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
-import { planFirewall, planTools } from "../../src/ssh/bootstrap/network-plan.ts";
+import { planFirewall, planToolInstallation } from "../../src/ssh/bootstrap/network-plan.ts";
 import { context, factsOf } from "./host-facts.ts";
 
 const FEATURES = "overlay yes\nbridge yes\nveth yes\nnf_tables yes\nvxlan yes\nbr_netfilter yes\nwireguard";
@@ -87,18 +87,22 @@ describe("network preflight checks", () => {
 
 describe("network tools", () => {
   test("missing network tools are installed with the host's package manager", () => {
-    expect(planTools(factsOf())).toEqual({
+    expect(planToolInstallation(factsOf())).toEqual({
       kind: "install",
-      with: "apt",
+      packageManager: "apt",
       packages: ["nftables", "wireguard-tools", "conntrack", "haproxy", "rsync"],
     });
-    expect(planTools(factsOf({ tools: "ip\nnft\nwg\nconntrack\nhaproxy\nrsync" }))).toEqual({ kind: "present" });
+    expect(planToolInstallation(factsOf({ tools: "ip\nnft\nwg\nconntrack\nhaproxy\nrsync" }))).toEqual({
+      kind: "present",
+    });
   });
 
   test("wireguard-go is installed when WireGuard is not found in the kernel", () => {
     for (const answer of ["no", "unknown"])
       expect(
-        planTools(factsOf({ features: `${FEATURES} ${answer}`, tools: "ip\nnft\nwg\nconntrack\nhaproxy\nrsync" })),
+        planToolInstallation(
+          factsOf({ features: `${FEATURES} ${answer}`, tools: "ip\nnft\nwg\nconntrack\nhaproxy\nrsync" }),
+        ),
       ).toMatchObject({
         packages: ["wireguard-go"],
       });

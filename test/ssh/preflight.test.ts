@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { installArgv, planEngine } from "../../src/ssh/bootstrap/engine-plan.ts";
 import { parseFacts } from "../../src/ssh/bootstrap/facts.ts";
-import { formerIdOf, hasLeftovers, originalOf } from "../../src/ssh/bootstrap/leftovers.ts";
+import { previousNodeIdOf, hasLeftovers, cloneSourceNameOf } from "../../src/ssh/bootstrap/leftovers.ts";
 import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
 import { overlaps } from "../../src/ssh/bootstrap/subnets.ts";
 import { CLUSTER, context, factsOf, NOW_MS } from "./host-facts.ts";
@@ -91,9 +91,9 @@ describe("preflight checks", () => {
     expect(checkPreflight(factsOf({ time: String(NOW_MS / 1_000 + 3_600) }), context)[0]?.message).toBe(
       "its clock is 3600 s ahead of the coordinator's",
     );
-    expect(checkPreflight(factsOf({ time: String(NOW_MS / 1_000 - 9) }), { ...context, wallErrorMs: 8_000 })).toEqual(
-      [],
-    );
+    expect(
+      checkPreflight(factsOf({ time: String(NOW_MS / 1_000 - 9) }), { ...context, clockUncertaintyMs: 8_000 }),
+    ).toEqual([]);
     expect(checkPreflight(factsOf({ time: String(NOW_MS / 1_000 - 9) }), context)).toMatchObject([
       { isBlocking: false, where: "clock" },
     ]);
@@ -138,15 +138,15 @@ describe("preflight checks", () => {
   test("joining a host cleans up files left over from its earlier removal from a cluster, and continues an interrupted join", () => {
     const file = (more: object): string =>
       JSON.stringify({ clusterId: CLUSTER, nodeId: "x", nodeName: "old", ...more });
-    const removed = { ...context, removed: new Set(["x"]) };
+    const removed = { ...context, removedNodeIds: new Set(["x"]) };
     expect(hasLeftovers(factsOf({ node: file({}) }), context)).toBe(false);
     expect(hasLeftovers(factsOf({ node: file({}) }), removed)).toBe(true);
     expect(hasLeftovers(factsOf({ node: file({}), containers: "c1" }), context)).toBe(true);
     expect(hasLeftovers(factsOf({ node: file({}), addresses: "davit0 10.210.1.1/24" }), context)).toBe(true);
     expect(hasLeftovers(factsOf({ node: file({ nodeId: "n".repeat(25) }), containers: "c1" }), removed)).toBe(false);
-    expect(formerIdOf(factsOf({ node: file({}) }), removed)).toBe("x");
-    expect(formerIdOf(factsOf({ node: file({ nodeId: "y", formerId: "x" }) }), removed)).toBe("x");
-    expect(formerIdOf(factsOf({ node: file({ nodeId: "y" }) }), removed)).toBeUndefined();
+    expect(previousNodeIdOf(factsOf({ node: file({}) }), removed)).toBe("x");
+    expect(previousNodeIdOf(factsOf({ node: file({ nodeId: "y", formerId: "x" }) }), removed)).toBe("x");
+    expect(previousNodeIdOf(factsOf({ node: file({ nodeId: "y" }) }), removed)).toBeUndefined();
   });
 
   test("preflight rejects a Docker that is too old and accepts a newer one", () => {
@@ -207,7 +207,7 @@ describe("planning the engine installation", () => {
     expect(installArgv(plan).join(" ")).toBe(
       "apt-get -q -y --no-install-recommends -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold -o Acquire::Retries=3 install docker.io iptables ca-certificates apparmor",
     );
-    expect(plan.refresh).toBe(false);
+    expect(plan.refreshPackageIndex).toBe(false);
   });
 
   test("on Debian 13, docker-cli is installed too, because docker.io no longer includes it", () => {
@@ -221,7 +221,7 @@ describe("planning the engine installation", () => {
   test("before installing packages, davit updates the package lists on a host that has none", () => {
     const plan = planEngine(factsOf({ candidates: "" }));
     if (plan.kind !== "install") throw new Error(plan.kind);
-    expect(plan.refresh).toBe(true);
+    expect(plan.refreshPackageIndex).toBe(true);
   });
 
   test("on Fedora, Docker is installed from the Moby packages with dnf", () => {
@@ -249,10 +249,10 @@ test("two networks overlap when one contains the other", () => {
 describe("a host with the files of a member", () => {
   const nodeId = "n".repeat(25);
   const node = JSON.stringify({ nodeId, clusterId: CLUSTER });
-  const connected = { ...context, connected: new Set([nodeId]) };
+  const connected = { ...context, connectedNodeIds: new Set([nodeId]) };
 
   test("a joining host counts as a clone of a node if the coordinator is connected to that node on another host", () => {
-    expect(originalOf(factsOf({ node }), connected)).toBe("web-1");
+    expect(cloneSourceNameOf(factsOf({ node }), connected)).toBe("web-1");
     expect(hasLeftovers(factsOf({ node }), connected)).toBe(true);
   });
 

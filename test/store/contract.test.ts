@@ -20,7 +20,9 @@ afterAll(() => {
 function newSqlitePlace() {
   const dataDir = mkdtempSync(join(tmpdir(), "davit-contract-"));
   made.push(dataDir);
-  return { open: async () => (await openStore({ dataDir, clock: { nowMs: () => 1 }, isMember: true })).store };
+  return {
+    open: async () => (await openStore({ dataDir, clock: { nowMs: () => 1 }, defersPairMigration: true })).store,
+  };
 }
 
 describeStore("SQLite", newSqlitePlace, (asked) => asked);

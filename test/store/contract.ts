@@ -38,7 +38,7 @@ export function describeStore(
     test("a new store is empty, at revision 0 and without an epoch", async () => {
       const loaded = await settle((await settle(newPlace().open())).load());
       expect(loaded.revision).toBe(0);
-      expect(loaded.chain).toEqual([]);
+      expect(loaded.epochHistory).toEqual([]);
       expect(loaded.state.registryLogin.size).toBe(0);
     });
 
@@ -55,7 +55,7 @@ export function describeStore(
         { id: "b", index: 2, username: "u", sealedPassword: "s" },
       ]);
       expect(loaded.revision).toBe(2);
-      expect(loaded.chain).toEqual([{ epoch: 1, nonce: "n1" }]);
+      expect(loaded.epochHistory).toEqual([{ epoch: 1, nonce: "n1" }]);
       expect(loaded.settings.get("hold")).toBe("1");
     });
 
@@ -64,7 +64,7 @@ export function describeStore(
       for (const epoch of [1, 3])
         await expect(settle(store.beginEpoch({ epoch, nonce: "x" }))).rejects.toMatchObject({ code: "forked_history" });
       await settle(store.beginEpoch({ epoch: 2, nonce: "n2" }));
-      expect((await settle(store.load())).chain.map(({ nonce }) => nonce)).toEqual(["n1", "n2"]);
+      expect((await settle(store.load())).epochHistory.map(({ nonce }) => nonce)).toEqual(["n1", "n2"]);
     });
 
     test("a store rejects commits and settings from an old epoch and stays unchanged", async () => {
@@ -106,10 +106,10 @@ export function describeStore(
       const change = { ...entry, outcome: "ok" } as const;
       await settle(store.commit(commitOf(1, [], { audit: [change, { ...entry, outcome: "refused" }] })));
       const refused = (count: number, atMs: number): Promise<void> =>
-        settle(store.recordRefusals(1, [{ ...entry, count, firstAtMs: atMs, lastAtMs: atMs + 1 }]));
+        settle(store.auditDeniedRequests(1, [{ ...entry, count, firstAtMs: atMs, lastAtMs: atMs + 1 }]));
       await refused(3, 10);
       await refused(4, 20);
-      await settle(store.recordRefusals(1, [{ ...entry, subject: "db", count: 1, firstAtMs: 30, lastAtMs: 30 }]));
+      await settle(store.auditDeniedRequests(1, [{ ...entry, subject: "db", count: 1, firstAtMs: 30, lastAtMs: 30 }]));
       expect(await settle(store.audit(0, 10))).toEqual([
         { ...change, seq: 1, revision: 1, atMs: 1 },
         { ...entry, outcome: "refused", seq: 2, revision: 1, atMs: 1 },
@@ -117,7 +117,7 @@ export function describeStore(
         { ...entry, subject: "db", outcome: "refused", count: 1, firstAtMs: 30, seq: 5, revision: 1, atMs: 30 },
       ]);
       expect((await settle(store.load())).revision).toBe(1);
-      await expect(settle(store.recordRefusals(2, []))).rejects.toMatchObject({ code: "forked_history" });
+      await expect(settle(store.auditDeniedRequests(2, []))).rejects.toMatchObject({ code: "forked_history" });
     });
 
     test("a store numbers events and audit entries in commit order and records the commit's revision and time", async () => {

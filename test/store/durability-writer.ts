@@ -20,10 +20,10 @@ function pair(index: number): Change[] {
 
 async function main(): Promise<void> {
   const { store } = await openStore({ dataDir, clock: { nowMs: () => 1 } });
-  const { state, chain } = await store.load();
+  const { state, epochHistory } = await store.load();
   const [left = 0, right = 0] = PAIR.map((id) => state.registryLogin.get(id)?.index);
   writeSync(1, `loaded ${left} ${right}\n`);
-  const epoch = (chain.at(-1)?.epoch ?? 0) + 1;
+  const epoch = (epochHistory.at(-1)?.epoch ?? 0) + 1;
   await store.beginEpoch({ epoch, nonce: String(process.pid) });
   for (let index = left + 1; index <= left + Number(count); index++) {
     const event = { type: "a.b", subject: { kind: "service", id: "s", name: "s" }, message: String(index) };

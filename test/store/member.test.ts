@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { forceTakeover } from "../../src/coordinator/pair/offline.ts";
-import { MEMBER_FILE } from "../../src/core/pair/row.ts";
-import type { MemberStore, RecordedWrite } from "../../src/ports/pair.ts";
+import { MEMBER_FILE } from "../../src/core/pair/pair-record.ts";
+import type { PairMemberStore, RecordedWrite } from "../../src/ports/pair.ts";
 import { downgradeStore, openStore } from "../../src/store/open.ts";
 import { HISTORY_LIMIT } from "../../workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";
@@ -24,16 +24,16 @@ function newDir(): string {
   return dir;
 }
 
-async function open(dataDir: string, isMember = true): Promise<MemberStore> {
-  return (await openStore({ dataDir, clock: { nowMs: () => 0 }, isMember })).store;
+async function open(dataDir: string, defersPairMigration = true): Promise<PairMemberStore> {
+  return (await openStore({ dataDir, clock: { nowMs: () => 0 }, defersPairMigration })).store;
 }
 
 async function openPair() {
   const [primaryDir, standbyDir] = [newDir(), newDir()];
   const [primary, standby] = [await open(primaryDir), await open(standbyDir)];
   await primary.beginEpoch({ epoch: 1, nonce: "a" });
-  await primary.putRow(ROW);
-  await standby.install((await primary.copy()).text, false);
+  await primary.putPairRecord(ROW);
+  await standby.replaceWithDump((await primary.dump()).serialized, false);
   const writes: RecordedWrite[] = [];
   primary.onWrite((write) => void writes.push(write));
   return { primaryDir, standbyDir, primary, standby, writes };
@@ -71,11 +71,13 @@ test("if one of several replayed writes fails, the standby keeps none of them", 
 test("a damaged copy, or one from a newer davit, leaves the standby's database as it was", async () => {
   const { primary, primaryDir, standby, standbyDir } = await openPair();
   const before = await standby.head();
-  await expect(standby.install((await primary.copy()).text.slice(0, 20_000), false)).rejects.toThrow("damaged");
+  await expect(standby.replaceWithDump((await primary.dump()).serialized.slice(0, 20_000), false)).rejects.toThrow(
+    "damaged",
+  );
   await primary.close();
   execute(primaryDir, "INSERT INTO migration VALUES (999, 'later', '')");
   const newer = readFileSync(join(primaryDir, "davit.db")).toBase64();
-  await expect(standby.install(newer, false)).rejects.toThrow("newer davit");
+  await expect(standby.replaceWithDump(newer, false)).rejects.toThrow("newer davit");
   expect(await standby.head()).toEqual(before);
   expect(readdirSync(standbyDir).filter((name) => name.includes("copy"))).toEqual([]);
 });
@@ -84,7 +86,7 @@ test("a member that was overruled keeps its database and key in a folder from wh
   const { primary, standby, standbyDir } = await openPair();
   writeFileSync(join(standbyDir, "secret.key"), "key");
   await standby.commit(commitOf(1, [put("only here")]));
-  await standby.install((await primary.copy()).text, true);
+  await standby.replaceWithDump((await primary.dump()).serialized, true);
   expect((await standby.load()).state.registryLogin.size).toBe(0);
   const folder = join(standbyDir, "replaced-1970-01-01T00-00-00");
   expect(readFileSync(join(folder, "secret.key"), "utf8")).toBe("key");
@@ -97,7 +99,7 @@ test("a member's database keeps its older schema until the member migrates it, a
   // Undoing a migration in the middle stands in for one that a later release adds.
   execute(standbyDir, "DROP TABLE volume_copy; DELETE FROM migration WHERE version = 13");
   const reopened = await open(standbyDir);
-  expect((await reopened.loadForMember()).chain).toEqual([{ epoch: 1, nonce: "a" }]);
+  expect((await reopened.loadForMember()).epochHistory).toEqual([{ epoch: 1, nonce: "a" }]);
   await expect(reopened.load()).rejects.toThrow("volume_copy");
   const writes: RecordedWrite[] = [];
   reopened.onWrite((write) => void writes.push(write));
@@ -124,7 +126,7 @@ test("a member's database is converted for an older davit only after the standby
     hint: expect.stringContaining("standby rm"),
   });
   const reopened = await open(primaryDir);
-  await reopened.putRow(undefined);
+  await reopened.putPairRecord(undefined);
   await reopened.close();
   await expect(downgradeStore(primaryDir, 14)).resolves.toBeUndefined();
 });

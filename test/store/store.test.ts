@@ -12,7 +12,7 @@ import { type Migration, MIGRATIONS } from "../../src/store/migrations.ts";
 import { openStore, downgradeStore } from "../../src/store/open.ts";
 import { savePreMigrationDatabase } from "../../workers/store/pre-migration.ts";
 import { migrate, migrateBack } from "../../workers/store/migrate.ts";
-import { HISTORY_LIMIT, REFUSAL_HISTORY_LIMIT } from "../../workers/store/store-database.ts";
+import { HISTORY_LIMIT, DENIED_REQUEST_HISTORY_LIMIT } from "../../workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";
 
 const VERSIONS = MIGRATIONS.map(({ version }) => version);
@@ -68,7 +68,7 @@ describe("the SQLite store", () => {
     await store.commit(commitOf(1, [], { audit: old }));
     for (let round = 0; round < 30; round++) {
       const refusals = Array.from({ length: 50 }, (_, at) => ({ ...entry, actor: `a${round}`, subject: `${at}` }));
-      await store.recordRefusals(
+      await store.auditDeniedRequests(
         1,
         refusals.map((one) => ({ ...one, count: 1, firstAtMs: 1, lastAtMs: 1 })),
       );
@@ -76,7 +76,7 @@ describe("the SQLite store", () => {
     await store.commit(commitOf(1, [], { events: Array.from({ length: 500 }, () => event) }));
     const kept = await store.audit(0, 20_000);
     expect(kept.filter(({ outcome }) => outcome === "ok").length).toBe(1);
-    expect(kept.length).toBe(1 + REFUSAL_HISTORY_LIMIT);
+    expect(kept.length).toBe(1 + DENIED_REQUEST_HISTORY_LIMIT);
     await store.close();
   });
 
@@ -204,7 +204,7 @@ describe("a database without its write-ahead log", () => {
   test("a database without its write-ahead log opens when the user accepts losing recent changes, and opens normally afterwards", async () => {
     const dataDir = await copiedAlone();
     const { store } = await openStore({ dataDir, clock: { nowMs: () => 1 }, allowLostChanges: true });
-    expect((await store.load()).chain).toEqual([{ epoch: 1, nonce: "a" }]);
+    expect((await store.load()).epochHistory).toEqual([{ epoch: 1, nonce: "a" }]);
     await store.beginEpoch({ epoch: 2, nonce: "b" });
     await store.close();
     await (await open(dataDir)).close();
@@ -216,7 +216,7 @@ describe("a database without its write-ahead log", () => {
     other.exec("INSERT INTO epoch (epoch, nonce, at_ms) VALUES (2, 'b', 1)");
     other.close();
     const store = await open(snapshot);
-    expect((await store.load()).chain).toHaveLength(2);
+    expect((await store.load()).epochHistory).toHaveLength(2);
     await store.close();
   });
 
@@ -232,7 +232,7 @@ describe("a database without its write-ahead log", () => {
     const snapshot = newDir();
     copyFileSync(`${path}.schema-${VERSIONS.at(-2)}`, join(snapshot, "davit.db"));
     const reopened = await open(snapshot);
-    expect((await reopened.load()).chain).toEqual([{ epoch: 1, nonce: "a" }]);
+    expect((await reopened.load()).epochHistory).toEqual([{ epoch: 1, nonce: "a" }]);
     await reopened.close();
   });
 
@@ -344,8 +344,8 @@ describe("migrations", () => {
     const other = newDir();
     copyFileSync(`${path}.schema-7`, join(other, "davit.db"));
     const restored = await open(other);
-    const { chain, state } = await restored.load();
-    expect(chain).toEqual([
+    const { epochHistory, state } = await restored.load();
+    expect(epochHistory).toEqual([
       { epoch: 1, nonce: "a" },
       { epoch: 2, nonce: "b" },
     ]);

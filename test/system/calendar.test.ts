@@ -1,9 +1,9 @@
 // Tests when cron schedules fire, especially around daylight saving time changes, and the errors for invalid schedules.
 
 import { describe, expect, test } from "vitest";
-import { createCalendar } from "../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../src/system/calendar.ts";
 
-const nextRunTime = createCalendar();
+const nextRunTime = createNextRunCalculator();
 
 function runTimes(cron: string, timezone: string, from: string, count: number): readonly string[] {
   const found: string[] = [];

@@ -6,13 +6,13 @@ import { reasonOf } from "../../src/core/model/errors.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
 import { STATE_BACKUPS_FOLDER } from "../../src/core/model/state-backup.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
-import type { VoteBox } from "../../src/core/pair/vote-box.ts";
+import type { VoteStore } from "../../src/core/pair/vote-store.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Log } from "../../src/ports/log.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
 import type { AgentIdentity, AgentPorts } from "./agent-ports.ts";
 import { AppliedVersions } from "./applied-versions.ts";
-import { TaskFence, watchdogFacts } from "./fence/task-fence.ts";
+import { TaskFence, watchdogStatus } from "./fence/task-fence.ts";
 import { ConditionMonitor } from "./host/condition-monitor.ts";
 import { ConfigStore } from "./state/config-store.ts";
 import { RoutesStore } from "./state/routes-store.ts";
@@ -28,18 +28,18 @@ import { AgentSession } from "./session/agent-session.ts";
 import { welcomeClaims } from "./session/check-token.ts";
 import { HostShutdown, PEER_ACK_TIMEOUT_MS, PEER_REROUTE_MS } from "./session/host-shutdown.ts";
 import { EpochStore } from "./session/epoch-store.ts";
-import { type IssuerKeys, IssuerTime } from "./session/issuer.ts";
+import { type IssuerKeys, CoordinatorClock } from "./session/issuer.ts";
 import { LeaseStore } from "./session/lease-store.ts";
-import type { AgentStream, OpenSession, SessionShared } from "./session/shared.ts";
-import { createVoteBox } from "./session/witness.ts";
-import { EngineOutage } from "./tasks/engine-outage.ts";
+import type { AgentStream, OpenSession, SharedSessionState } from "./session/shared.ts";
+import { createVoteStore } from "./session/witness.ts";
+import { EngineOutageMonitor } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
-import { EngineWatch, type EngineWorker } from "./tasks/engine-watch.ts";
+import { EngineWatch, type EngineListener } from "./tasks/engine-watch.ts";
 import { Prober } from "./tasks/prober.ts";
 import { Reconciler } from "./tasks/reconciler.ts";
 
 const KEPT_IMAGES_TIMEOUT_MS = 5_000;
-/** A restore waits 5 s for the node's report, which must arrive even if Docker hangs. */
+/** A coordinator that restores a backup waits 5 s for this node's report, which must arrive even if Docker hangs. */
 const LIST_IMAGES_TIMEOUT_MS = 3_000;
 
 /**
@@ -57,7 +57,7 @@ type LoadedStores = {
   readonly secrets: SecretStore;
 };
 
-export class AgentCore implements SessionShared {
+export class AgentCore implements SharedSessionState {
   readonly nodeId: string;
   readonly agentVersion: string;
   readonly clock: Clock;
@@ -65,21 +65,21 @@ export class AgentCore implements SessionShared {
   readonly verifier: Verifier;
   /** The issuer is the coordinator, which issues the tokens that this agent verifies. */
   readonly issuerKeys: IssuerKeys;
-  readonly issuerTime: IssuerTime;
-  readonly votes: VoteBox;
+  readonly issuerTime: CoordinatorClock;
+  readonly votes: VoteStore;
   readonly epochs: EpochStore;
   readonly lease: LeaseStore;
   readonly assignments: AssignmentStore;
   readonly routes: RoutesStore;
   readonly runs: RunStore;
-  readonly view: EngineView;
+  readonly engineView: EngineView;
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
   readonly #fence: TaskFence;
   readonly #reconciler: Reconciler;
   readonly #engineWatch: EngineWatch;
-  readonly #outage: EngineOutage;
+  readonly #outage: EngineOutageMonitor;
   readonly #conditions: ConditionMonitor | undefined;
   readonly #network: NetworkStages;
   readonly #peers: Peers | undefined;
@@ -98,9 +98,9 @@ export class AgentCore implements SessionShared {
     this.log = ports.log;
     this.verifier = ports.verifier;
     this.issuerKeys = ports.issuerKeys;
-    this.issuerTime = new IssuerTime(ports.clock);
+    this.issuerTime = new CoordinatorClock(ports.clock);
     this.epochs = loaded.epochs;
-    this.votes = createVoteBox(ports.disk, () => this.newNonce());
+    this.votes = createVoteStore(ports.disk, () => this.newNonce());
     this.lease = loaded.lease;
     this.assignments = loaded.assignments;
     this.routes = loaded.routes;
@@ -108,7 +108,7 @@ export class AgentCore implements SessionShared {
     this.#configs = loaded.configs;
     this.#secrets = loaded.secrets;
     this.#readyTasks = new ReadyTasks(loaded.assignments, loaded.runs);
-    this.view = new EngineView(ports.engine, identity.clusterId);
+    this.engineView = new EngineView(ports.engine, identity.clusterId);
     this.#network = this.#createNetworkStages(ports);
     this.#peers = ports.peers === undefined ? undefined : this.#createPeers(ports, ports.peers);
     this.#fence = new TaskFence({
@@ -119,12 +119,18 @@ export class AgentCore implements SessionShared {
     this.#reconciler = this.#createReconciler(ports, identity);
     this.#outage = this.#createOutage(ports);
     this.#conditions = this.#createConditionMonitor(ports);
-    this.#engineWatch = new EngineWatch(ports.engine, this.view, this.#engineWorker(), ports.clock, ports.log);
+    this.#engineWatch = new EngineWatch(
+      ports.engine,
+      this.engineView,
+      this.#createEngineListener(),
+      ports.clock,
+      ports.log,
+    );
     this.#appliedVersions = new AppliedVersions({
       ...loaded,
       appliedRoutes: () => this.#network.appliedVersion,
       sendFrame: (frame) => this.sendFrame(frame),
-      onTaskRemoved: (id) => this.#session?.observe([], [id]),
+      onTaskRemoved: (id) => this.#session?.reportTaskChanges([], [id]),
     });
     this.lease.onConfirmed = () => this.#onLeaseConfirmed();
   }
@@ -134,34 +140,34 @@ export class AgentCore implements SessionShared {
     return new Reconciler({
       ...identity,
       engine: ports.engine,
-      view: this.view,
+      view: this.engineView,
       assignments: this.assignments,
       runs: this.runs,
       prober,
       configs: this.#configs,
       secrets: this.#secrets,
-      configSource: () => this.#configSource(),
+      configSource: () => this.#configFetcher(),
       network: () => this.#network.state,
       clock: ports.clock,
       log: ports.log,
-      portOwners: ports.portOwners,
-      connections: ports.connections,
+      createPortOwnerLookup: ports.portOwners,
+      connections: ports.connectionCounter,
       leaseLeftMs: (leaseMs) => this.lease.remainingTaskLeaseMs(leaseMs),
       watchdog: ports.watchdog,
       fence: this.#fence,
       containerNetwork: ports.containerNetwork,
       fetchImage: ports.fetchImage,
-      admitTask: ports.admitTask,
+      checkAndRecordVolumeUse: ports.checkAndRecordVolumeUse,
       releaseTask: ports.releaseTask,
       logStore: ports.logStore,
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
-      onStatuses: (changed, removed) => this.#session?.observe(changed, removed),
+      onStatuses: (changed, removed) => this.#session?.reportTaskChanges(changed, removed),
       onPlanned: (plan) => this.#onPlanned(plan),
     });
   }
 
   #onLeaseConfirmed(): void {
-    this.#fence.renew();
+    this.#fence.renewDeadlines();
     if ([...this.assignments.tasks.values()].some((assignment) => assignment.leaseMs !== undefined))
       this.#reconciler.wake();
   }
@@ -187,23 +193,23 @@ export class AgentCore implements SessionShared {
       signer,
       newNonce: () => this.newNonce(),
       randomFraction: () => random.fraction(),
-      hasLease: () => this.lease.isHeld,
+      hasCoordinatorLease: () => this.lease.isValid,
       readyTaskIds: () => this.readyTaskIds,
       endpoints: () => endpointsOf(this.routes.sections),
       onChange: () => this.#network.wake(),
     });
   }
 
-  #createOutage({ clock, liveContainers }: AgentPorts): EngineOutage {
-    return new EngineOutage({
+  #createOutage({ clock, runningContainerIds }: AgentPorts): EngineOutageMonitor {
+    return new EngineOutageMonitor({
       clock,
       checkTasks: () => {
-        this.#reconciler.checkWithoutEngine(liveContainers());
+        this.#reconciler.checkWithoutEngine(runningContainerIds());
         // Publish readiness only if there are records of task runs. An agent that has lost its state files has none,
         // and would wrongly tell the other agents that none of its tasks is ready.
         if (this.runs.all.size > 0) this.#publishReadiness();
       },
-      onChange: () => this.#reportNodeFacts(),
+      onChange: () => this.#sendNodeReport(),
     });
   }
 
@@ -215,17 +221,17 @@ export class AgentCore implements SessionShared {
       network: this.#network,
       unreachablePeers: () => this.#peers?.unreachablePeers ?? [],
       isShuttingDown: () => this.isShuttingDown,
-      onChange: () => this.#reportNodeFacts(),
+      onChange: () => this.#sendNodeReport(),
     });
   }
 
-  #engineWorker(): EngineWorker {
+  #createEngineListener(): EngineListener {
     return {
       resume: (wasUnavailable) => {
         // After a restart, Docker may have recreated its own firewall rules in front of davit's.
         if (wasUnavailable) this.#network.recheck();
         this.#reconciler.resume();
-        this.#outage.end();
+        this.#outage.recordRecovery();
       },
       onFailure: (error) => this.#outage.recordFailure(error),
       pause: () => this.#reconciler.pause(),
@@ -235,7 +241,7 @@ export class AgentCore implements SessionShared {
 
   /** Loads the state that the previous agent process stored. Rejects if a state file cannot be read. */
   static async load(ports: AgentPorts, identity: AgentIdentity): Promise<AgentCore> {
-    const { disk, clock, log, hasher, sealer } = ports;
+    const { disk, clock, log, hasher, cipher } = ports;
     const [epochs, lease, assignments, routes, runs, configs, secrets] = [
       await EpochStore.load(disk),
       await LeaseStore.load(disk, clock, log),
@@ -243,7 +249,7 @@ export class AgentCore implements SessionShared {
       await RoutesStore.load(disk),
       await RunStore.load(disk, identity.bootId),
       await ConfigStore.load(disk, hasher),
-      await SecretStore.load(disk, sealer),
+      await SecretStore.load(disk, cipher),
     ];
     return new AgentCore(ports, identity, { epochs, lease, assignments, routes, runs, configs, secrets });
   }
@@ -289,12 +295,12 @@ export class AgentCore implements SessionShared {
       clock: this.clock,
       sendFrame: (frame) => this.sendFrame(frame),
       isConnected: () => this.isConnected,
-      hasLease: () => this.lease.isHeld,
+      hasLease: () => this.lease.isValid,
     });
     this.log.info("the host is shutting down");
     const reason = await this.#hostShutdown.done;
     this.log.info("ready for the host shutdown", { reason });
-    const hadReadyTasks = this.#readyTasks.markShutdown();
+    const hadReadyTasks = this.#readyTasks.markAllNotReady();
     if (this.#peers === undefined) return;
     this.#peers.readinessChanged();
     if (!hadReadyTasks) return;
@@ -303,7 +309,7 @@ export class AgentCore implements SessionShared {
   }
 
   onTasksMoving(tasks: number): void {
-    this.#hostShutdown?.setMovingTasks(tasks);
+    this.#hostShutdown?.setMovingTaskCount(tasks);
   }
 
   /**
@@ -327,8 +333,8 @@ export class AgentCore implements SessionShared {
   }
 
   /** A short status text for the agent. */
-  get state(): string {
-    if (this.#hostShutdown !== undefined) return this.#hostShutdown.state;
+  get statusText(): string {
+    if (this.#hostShutdown !== undefined) return this.#hostShutdown.statusText;
     const tasks = `${this.assignments.tasks.size} tasks`;
     const session = this.#session === undefined ? "no coordinator connected" : "coordinator connected";
     return this.#engineWatch.unavailableReason === undefined
@@ -379,15 +385,19 @@ export class AgentCore implements SessionShared {
   }
 
   /** Returns the facts that the node reports about its host, including the current network error. */
-  async nodeFacts(): Promise<Welcome["node"]> {
-    const hostFacts = await this.#ports.nodeFacts();
-    const watchdog = watchdogFacts(this.#ports.watchdog);
-    const facts = { ...hostFacts, watchdog, ...(this.#conditions?.addTo(this.#outage.facts) ?? this.#outage.facts) };
+  async readNodeInfo(): Promise<Welcome["node"]> {
+    const hostFacts = await this.#ports.readNodeInfo();
+    const watchdog = watchdogStatus(this.#ports.watchdog);
+    const facts = {
+      ...hostFacts,
+      watchdog,
+      ...(this.#conditions?.mergeWith(this.#outage.facts) ?? this.#outage.facts),
+    };
     const { problem } = this.#network;
     return problem === undefined ? facts : { ...facts, networkError: problem };
   }
 
-  statuses(): readonly TaskStatus[] {
+  taskStatuses(): readonly TaskStatus[] {
     return this.runs.statuses;
   }
 
@@ -415,30 +425,29 @@ export class AgentCore implements SessionShared {
 
   onAssignmentsReceived(changedSections: readonly string[]): void {
     this.#appliedVersions.markChanged(changedSections);
-    // `position` is the version of the stored assignments.
-    this.lease.confirm(this.assignments.position);
+    this.lease.confirmRenewals(this.assignments.version);
     this.#network.wake();
-    this.sendProgress();
+    this.sendAppliedVersions();
     this.#reconciler.wake();
     // The assignments arrive in sections, and the `node` section is last. Until then the task list may be incomplete,
     // so no configs or secrets may be deleted.
     if (this.assignments.node === undefined) return;
     for (const store of [this.#configs, this.#secrets])
       store
-        .retain(() => [...this.assignments.tasks.values()])
+        .deleteUnused(() => [...this.assignments.tasks.values()])
         .catch((error: unknown) =>
           this.log.error("cannot delete unused configs and secrets", { reason: reasonOf(error) }),
         );
   }
 
   onRoutesReceived(): void {
-    this.#peers?.routesChanged();
+    this.#peers?.updateOverriddenTasks();
     this.#network.wake();
-    this.sendProgress();
+    this.sendAppliedVersions();
   }
 
   #networkInput(): NetworkInput | undefined {
-    const { position: version } = this.routes;
+    const { version: version } = this.routes;
     const view = networkView(this.assignments.node, this.assignments.tasks, this.routes.sections);
     if (view === undefined || version === undefined) return undefined;
     const peers = this.#peers;
@@ -446,46 +455,48 @@ export class AgentCore implements SessionShared {
     const { activity } = this.#ports;
     return {
       view:
-        activity === undefined ? withPeerHealth : { ...withPeerHealth, activations: activity.update(withPeerHealth) },
+        activity === undefined ? withPeerHealth : { ...withPeerHealth, wakeListeners: activity.update(withPeerHealth) },
       version,
     };
   }
 
   #onNetworkChanged(): void {
-    this.sendProgress();
+    this.sendAppliedVersions();
     this.#reconciler.wake();
     const { problem } = this.#network;
     if (problem === this.#reportedNetworkError) return;
     this.#reportedNetworkError = problem;
-    this.#reportNodeFacts();
+    this.#sendNodeReport();
   }
 
   #onWatchdogChanged(): void {
     this.#reconciler.wake();
-    this.#reportNodeFacts();
+    this.#sendNodeReport();
   }
 
-  #reportNodeFacts(): void {
-    this.nodeFacts()
+  #sendNodeReport(): void {
+    this.readNodeInfo()
       .then((node) => this.sendFrame({ type: "node", node }))
       .catch((error: unknown) => this.log.error("cannot report the node's facts", { reason: reasonOf(error) }));
   }
 
-  #configSource(): ((config: string) => Promise<Uint8Array>) | undefined {
+  #configFetcher(): ((config: string) => Promise<Uint8Array>) | undefined {
     const session = this.#session;
     return session === undefined ? undefined : (config) => session.fetchConfig(config);
   }
 
   /** Reports to the coordinator which versions of the assignments and routes this node has applied. */
-  sendProgress(): void {
+  sendAppliedVersions(): void {
     this.#appliedVersions.report();
   }
 
   /** Called after each planning pass over all tasks. */
-  #onPlanned({ unsettled }: AgentPlan): void {
+  #onPlanned({ unconvergedTaskIds }: AgentPlan): void {
     this.#publishReadiness();
-    this.#appliedVersions.onPlanned(unsettled);
-    this.#fence.release((taskId) => this.view.containers.some(({ labels }) => labels["davit.task"] === taskId));
+    this.#appliedVersions.onPlanned(unconvergedTaskIds);
+    this.#fence.removeUnusedCgroups((taskId) =>
+      this.engineView.containers.some(({ labels }) => labels["davit.task"] === taskId),
+    );
   }
 
   #publishReadiness(): void {

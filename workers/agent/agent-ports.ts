@@ -12,12 +12,12 @@ import type { Signer, Verifier } from "../../src/ports/signer.ts";
 import type { Watchdog } from "./fence/task-fence.ts";
 import type { HostResources } from "./host/resource-pressure.ts";
 import type { AgentDisk } from "./state/disk.ts";
-import type { Sealer } from "./state/secret-store.ts";
-import type { ServiceActivity } from "./network/activator/service-activity.ts";
+import type { Cipher } from "./state/secret-store.ts";
+import type { ServiceActivityReporter } from "./network/activator/service-activity.ts";
 import type { PeerDeps } from "./peers/peers.ts";
 import type { IssuerKeys } from "./session/issuer.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
-import type { PoolLimits, PortOwners } from "./tasks/reconciler.ts";
+import type { ConcurrencyLimits, CreatePortOwnerLookup } from "./tasks/reconciler.ts";
 import type { LogStore } from "./tasks/log-saver.ts";
 
 export type AgentPorts = {
@@ -28,16 +28,16 @@ export type AgentPorts = {
   readonly disk: AgentDisk;
   readonly hasher: Hasher;
   /** Encrypts secrets with a key that never leaves this node. */
-  readonly sealer: Sealer;
+  readonly cipher: Cipher;
   readonly verifier: Verifier;
   readonly signer: Signer;
   readonly issuerKeys: IssuerKeys;
   readonly probes: ProbeRunner;
   /** Returns the IDs of the containers that have a running process. Works even while Docker is down. */
-  readonly liveContainers: () => ReadonlySet<string>;
-  /** Kills tasks with a lease if the agent or Docker fails to stop them. */
+  readonly runningContainerIds: () => ReadonlySet<string>;
+  /** Kills tasks whose lease has expired if the agent or Docker fails to stop them. */
   readonly watchdog: Watchdog;
-  readonly portOwners: PortOwners;
+  readonly portOwners: CreatePortOwnerLookup;
   readonly containerNetwork: ContainerNetwork;
   /**
    * Fetches an image from the cluster's own image store and loads it into Docker. If this function is absent, Docker
@@ -50,12 +50,12 @@ export type AgentPorts = {
    * Called before a task's container starts: checks that the task may use its volumes, and records that use. If absent,
    * nothing is checked.
    */
-  readonly admitTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
+  readonly checkAndRecordVolumeUse?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   /** Called when a task's container has been stopped: records the end of its use of the volumes. Never rejects. */
   readonly releaseTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   /** Keeps the logs of removed containers. If absent, a log is deleted with its container. */
   readonly logStore?: LogStore;
-  readonly nodeFacts: () => Promise<Welcome["node"]>;
+  readonly readNodeInfo: () => Promise<Welcome["node"]>;
   /**
    * Reads the free disk space and memory. If absent, the only node condition (health problem) that the agent reports is
    * a Docker outage.
@@ -64,11 +64,11 @@ export type AgentPorts = {
   /** The components that apply the network configuration on this node. The WireGuard mesh comes first. */
   readonly networkControllers: readonly NetworkController[];
   /** Counts open connections in the kernel. If absent, connections are not drained. */
-  readonly connections?: ConnectionCounter;
+  readonly connectionCounter?: ConnectionCounter;
   /** If absent, agents do not communicate with each other. */
   readonly peers?: PeerDeps;
   /** Tracks requests to services that scale to zero. If absent, scale to zero is not supported. */
-  readonly activity?: ServiceActivity;
+  readonly activity?: ServiceActivityReporter;
 };
 
 export type AgentIdentity = {
@@ -76,5 +76,5 @@ export type AgentIdentity = {
   readonly clusterId: string;
   readonly bootId: string;
   readonly version: string;
-  readonly limits: PoolLimits;
+  readonly limits: ConcurrencyLimits;
 };

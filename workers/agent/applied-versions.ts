@@ -1,6 +1,6 @@
 // Tracks which versions of the task assignments and routes (network configuration) this node has received and applied,
 // and reports them. The coordinator relies on this, for example to stop a task only after all nodes have removed it
-// from their routes. A store's `position` is the version that it has received.
+// from their routes.
 
 import type { TaskId } from "../../src/core/model/ids.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../src/core/model/assignments.ts";
@@ -37,19 +37,19 @@ export class AppliedVersions {
   }
 
   /**
-   * Call this each time the agent has planned the next steps for its tasks. `unsettled` holds the tasks that do not
-   * match their assignment yet and have not reported why. Each task has its own section in the assignments. A changed
-   * section counts as applied once its task is not in `unsettled`.
+   * Call this each time the agent has planned the next steps for its tasks. Each task has its own section in the
+   * assignments. A changed section counts as applied once its task matches its assignment or has reported why it does
+   * not. All other tasks are in `unconvergedTaskIds`.
    */
-  onPlanned(unsettled: ReadonlySet<TaskId>): void {
+  onPlanned(unconvergedTaskIds: ReadonlySet<TaskId>): void {
     const { assignments, runs, onTaskRemoved } = this.#input;
     for (const key of this.#pendingSections) {
       const id = key.slice("task/".length) as TaskId;
-      if (unsettled.has(id)) continue;
+      if (unconvergedTaskIds.has(id)) continue;
       this.#pendingSections.delete(key);
       if (assignments.tasks.get(id)?.desired === "remove" && !runs.all.has(id)) onTaskRemoved(id);
     }
-    const { position: version } = assignments;
+    const { version: version } = assignments;
     if (this.#pendingSections.size > 0 || version === undefined) return;
     if (this.#appliedVersion !== undefined && compareDocumentVersions(this.#appliedVersion, version) === 0) return;
     this.#appliedVersion = version;
@@ -59,15 +59,15 @@ export class AppliedVersions {
   /** Reports the versions to the coordinator. Does nothing until the first assignments have arrived. */
   report(): void {
     const { assignments, routes, appliedRoutes, sendFrame } = this.#input;
-    if (assignments.position === undefined) return;
+    if (assignments.version === undefined) return;
     const applied = appliedRoutes();
     const routesField =
-      routes.position === undefined
+      routes.version === undefined
         ? {}
-        : { routes: { received: routes.position, ...(applied === undefined ? {} : { applied }) } };
+        : { routes: { received: routes.version, ...(applied === undefined ? {} : { applied }) } };
     sendFrame({
       type: "applied",
-      received: assignments.position,
+      received: assignments.version,
       applied: this.#appliedVersion ?? { epoch: 0, generation: 0 },
       ...routesField,
     });

@@ -5,7 +5,7 @@
 import { chmodSync, mkdirSync, readFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { createVerifier } from "../../src/auth/verifier.ts";
-import { runtimeName } from "../../src/core/model/function.ts";
+import { runtimeVersion } from "../../src/core/model/function.ts";
 import { DavitError, reasonOf } from "../../src/core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
@@ -28,24 +28,24 @@ import { HostWatchdog } from "./fence/host-watchdog.ts";
 import { lowerPriority } from "./host/low-priority.ts";
 import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
 import { resolveImage } from "./http/images.ts";
-import { createImages } from "./images/create-images.ts";
+import { createNodeImages } from "./images/create-images.ts";
 import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import { startDiskRecovery } from "./host/disk-recovery.ts";
 import { HostReporter } from "./host/host-reporter.ts";
 import { createPortOwnerLookup } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
-import { NodeFactsReader } from "./host/node-facts.ts";
+import { NodeInfoReader } from "./host/node-info.ts";
 import { applyPriorities } from "./host/priorities.ts";
 import { diskBytes, readBootId, readHostResources } from "./host/proc.ts";
 import type { HostResources } from "./host/resource-pressure.ts";
 import { isHostStopping } from "./host/host-stopping.ts";
 import { createSdNotify, type SdNotify } from "./host/sd-notify.ts";
-import { serveBulk } from "./http/server.ts";
-import { type CollectorContext, ImageCollector } from "./tasks/image-collector.ts";
-import type { PoolLimits } from "./tasks/reconciler.ts";
+import { serveHttpApi } from "./http/server.ts";
+import { type ImagePrunerContext, ImagePruner } from "./tasks/image-pruner.ts";
+import type { ConcurrencyLimits } from "./tasks/reconciler.ts";
 import { Activator } from "./network/activator/activator.ts";
-import { ServiceActivity } from "./network/activator/service-activity.ts";
+import { ServiceActivityReporter } from "./network/activator/service-activity.ts";
 import { createIngress } from "./network/ingress/create-ingress.ts";
 import { DASHBOARD_SOCKET } from "./network/ingress/dashboard-backend.ts";
 import type { IngressController } from "./network/ingress/ingress-controller.ts";
@@ -53,7 +53,7 @@ import { ensureMeshKey } from "./network/mesh-key.ts";
 import { DnsController } from "./network/dns/dns-controller.ts";
 import { Conntrack } from "./network/firewall/conntrack.ts";
 import { FirewallController } from "./network/firewall/firewall-controller.ts";
-import { LinuxHost } from "./network/firewall/linux-host.ts";
+import { LinuxFirewallHost } from "./network/firewall/linux-host.ts";
 import { LinuxBridgePorts } from "./network/firewall/linux-bridge-ports.ts";
 import { AntiSpoofing } from "./network/firewall/anti-spoofing.ts";
 import { watchMeshDeletions } from "./network/mesh/deletion-watch.ts";
@@ -63,10 +63,10 @@ import { removeNetwork } from "./network/remove-network.ts";
 import { runOnHost } from "./network/run-command.ts";
 import { createContainerNetwork } from "./network/container-network.ts";
 import { TcpLinks } from "./peers/tcp-links.ts";
-import { listenForControl } from "./session/control-server.ts";
+import { listenForControlStreams } from "./session/control-server.ts";
 import { createAgentDisk, diskReserveOf } from "./state/disk.ts";
-import { createSealer, ensureSecretKey } from "./state/secret-key.ts";
-import { claimState } from "./state/identity.ts";
+import { createCipher, ensureSecretKey } from "./state/secret-key.ts";
+import { assignStateToNode } from "./state/identity.ts";
 import { ensureAgentKey, loadAgentSigner } from "./session/agent-key.ts";
 import type { ProgramObserver } from "./volumes/program.ts";
 import { createVolumeDisk } from "./volumes/store/volume-disk.ts";
@@ -134,26 +134,43 @@ async function serve(paths: AgentPaths): Promise<number> {
   const volumeStore = createVolumeStore(volumes, config);
   const logArchive = createLogArchive(paths);
   const components = await createComponents(paths, config, volumeStore, logArchive);
-  const { core, facts, reporter, collector, engine, ingress, images } = components;
+  const { core, facts, reporter, imagePruner, engine, ingress, images } = components;
   const groupId = groupIdOf("davit");
-  const control = listenForControl(`${paths.runtimeDir}/control.sock`, groupId, (stream) => core.accept(stream));
-  const volumeHost = { ...paths, ...priorityControl(core), volumes, clock: core.clock, clusterId: config.clusterId };
+  const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
+    core.accept(stream),
+  );
+  const volumeOperationDeps = {
+    ...paths,
+    ...lowerPriorityOption(core),
+    volumes,
+    clock: core.clock,
+    clusterId: config.clusterId,
+  };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const dashboard = new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress });
-  // The HTTP socket is called "bulk" because it carries large transfers, such as logs and images.
-  const bulkContext = { core, dashboard, engine, ingress, images, volumes, volumeHost, volumeStore, logArchive };
-  const httpServer = await serveBulk(`${paths.runtimeDir}/agent.sock`, groupId, {
-    ...bulkContext,
-    ...priorityControl(core),
+  const httpContext = {
+    core,
+    dashboard,
+    engine,
+    ingress,
+    images,
+    volumes,
+    volumeOperationDeps,
+    volumeStore,
+    logArchive,
+  };
+  const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
+    ...httpContext,
+    ...lowerPriorityOption(core),
   });
-  const stopRequest = stopSignal(systemd, core);
+  const stopRequest = createStopSignal(systemd, core);
   systemd.ready();
   const watchdogTimer = startWatchdog(systemd, core);
   reporter.start();
   applyPriorities(runOnHost, UNIT_DIRECTORY).catch((error: unknown) =>
     core.log.warn("cannot give davit priority over containers", { reason: reasonOf(error) }),
   );
-  collector.start();
+  imagePruner.start();
   const diskRecovery = startDiskRecovery({
     clock: core.clock,
     log: core.log,
@@ -166,9 +183,9 @@ async function serve(paths: AgentPaths): Promise<number> {
   systemd.stopping();
   clearInterval(watchdogTimer);
   reporter.stop();
-  collector.stop();
+  imagePruner.stop();
   diskRecovery.stop();
-  control.stop(true);
+  controlServer.stop(true);
   httpServer.close();
   await core.close();
   return 0;
@@ -176,9 +193,9 @@ async function serve(paths: AgentPaths): Promise<number> {
 
 type AgentComponents = {
   readonly core: AgentCore;
-  readonly facts: NodeFactsReader;
+  readonly facts: NodeInfoReader;
   readonly reporter: HostReporter;
-  readonly collector: ImageCollector;
+  readonly imagePruner: ImagePruner;
   readonly engine: DockerEngine;
   readonly ingress: IngressController;
   readonly images: NodeImages;
@@ -205,13 +222,13 @@ function createLogArchive({ stateDir, engineSocket }: AgentPaths): LogArchive {
 async function createComponents(
   paths: AgentPaths,
   config: NodeConfig,
-  store: VolumeStore,
+  volumeStore: VolumeStore,
   logStore: LogArchive,
 ): Promise<AgentComponents> {
   const clock = createSystemClock();
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
-  await claimState(disk, config, log);
+  await assignStateToNode(disk, config, log);
   const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost, (): string | undefined =>
     addressPoolOf(core.routes.sections),
   );
@@ -219,8 +236,8 @@ async function createComponents(
   const { nodeId, clusterId } = config;
   const bootId = readBootId();
   const meshKey = ensureMeshKey(meshKeyPath(paths));
-  const staticFacts = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
-  const facts = new NodeFactsReader(engine, clock, { ...staticFacts, functionRuntime: runtimeName(Bun.version) }, () =>
+  const staticInfo = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
+  const facts = new NodeInfoReader(engine, clock, { ...staticInfo, functionRuntime: runtimeVersion(Bun.version) }, () =>
     publishedPorts(core),
   );
   const conntrack = new Conntrack(runOnHost);
@@ -234,48 +251,48 @@ async function createComponents(
       log,
       disk,
       hasher: createHasher(),
-      sealer: createSealer(ensureSecretKey(`${paths.configDir}/secrets.key`)),
+      cipher: createCipher(ensureSecretKey(`${paths.configDir}/secrets.key`)),
       verifier: createVerifier(() => issuerKeys.all),
       signer,
       fetchImage: (reference) => images.fetch(reference),
       listStoredImages: () => images.list(),
-      admitTask: (volumes) => store.admitTask(volumes),
-      releaseTask: (volumes) => store.releaseTask(volumes),
+      checkAndRecordVolumeUse: (volumes) => volumeStore.admitTask(volumes),
+      releaseTask: (volumes) => volumeStore.releaseTask(volumes),
       logStore,
       issuerKeys,
       probes: createProbeRunner(engine, clock),
-      liveContainers,
+      runningContainerIds: liveContainers,
       watchdog: new HostWatchdog({ run: runOnHost, engine, clock, log, runtimeDir: paths.runtimeDir }),
       portOwners: createPortOwnerLookup,
       containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),
-      nodeFacts: () => facts.read(),
+      readNodeInfo: () => facts.read(),
       readResources: () => readResources(facts, paths),
       networkControllers: controllers,
-      connections: conntrack,
+      connectionCounter: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),
       peers: { links: new TcpLinks(), verifierOf },
     },
     { nodeId, clusterId, bootId, version: packageJson.version, limits: poolLimits(cpus().length) },
   );
   const reporter = new HostReporter(core, facts, paths.stateDir);
-  const collector = createImageCollector(core, engine, disk, () => diskBytes(facts.engineRoot ?? paths.stateDir));
-  const images = createImages(core, { engine, signer, verifierOf, folder: paths.stateDir });
-  return { core, facts, reporter, collector, engine, ingress, images };
+  const imagePruner = createImagePruner(core, engine, disk, () => diskBytes(facts.engineDataDir ?? paths.stateDir));
+  const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
+  return { core, facts, reporter, imagePruner, engine, ingress, images };
 }
 
-function createImageCollector(
+function createImagePruner(
   core: AgentCore,
   engine: DockerEngine,
-  disk: CollectorContext["disk"],
-  diskSpace: CollectorContext["diskSpace"],
-): ImageCollector {
+  disk: ImagePrunerContext["disk"],
+  diskSpace: ImagePrunerContext["diskSpace"],
+): ImagePruner {
   const { clock, log } = core;
-  const resolve: CollectorContext["resolveImage"] = (image) => resolveImage({ engine, core }, { image });
-  return new ImageCollector({ engine, disk, clock, log, core, diskSpace, resolveImage: resolve });
+  const resolve: ImagePrunerContext["resolveImage"] = (image) => resolveImage({ engine, core }, { image });
+  return new ImagePruner({ engine, disk, clock, log, core, diskSpace, resolveImage: resolve });
 }
 
 /** Returns the `lowerPriority` callback for the programs that volume operations and log searches run. */
-function priorityControl({ clock, log }: AgentCore): { readonly lowerPriority: ProgramObserver } {
+function lowerPriorityOption({ clock, log }: AgentCore): { readonly lowerPriority: ProgramObserver } {
   return { lowerPriority: (processGroup) => lowerPriority({ clock, log, run: runOnHost }, processGroup) };
 }
 
@@ -283,8 +300,8 @@ function priorityControl({ clock, log }: AgentCore): { readonly lowerPriority: P
  * Reads the host's free disk space and memory. Uses Docker's default data directory until Docker has reported the
  * actual one.
  */
-function readResources({ engineRoot = "/var/lib/docker" }: NodeFactsReader, { stateDir }: AgentPaths): HostResources {
-  return readHostResources([engineRoot, stateDir]);
+function readResources({ engineDataDir = "/var/lib/docker" }: NodeInfoReader, { stateDir }: AgentPaths): HostResources {
+  return readHostResources([engineDataDir, stateDir]);
 }
 
 function verifierOf(publicJwk: string): Verifier {
@@ -295,9 +312,13 @@ function verifierOf(publicJwk: string): Verifier {
  * Creates the tracker of requests to scale-to-zero services on this node. It reads the traffic from conntrack and from
  * the ingress.
  */
-function createServiceActivity(conntrack: Conntrack, ingress: IngressController, clock: Clock): ServiceActivity {
+function createServiceActivity(
+  conntrack: Conntrack,
+  ingress: IngressController,
+  clock: Clock,
+): ServiceActivityReporter {
   const log = createLog("activator");
-  return new ServiceActivity({
+  return new ServiceActivityReporter({
     activator: new Activator({ clock, log }),
     clock,
     log,
@@ -314,11 +335,11 @@ function createNetworkControllers(
   engine: DockerEngine,
   isCoordinatorConnected: () => boolean,
 ): { readonly controllers: readonly NetworkController[]; readonly ingress: IngressController } {
-  const run = runOnHost;
+  const runCommand = runOnHost;
   const endpointResolver = new EndpointResolver(resolveHostName, createLog("firewall"));
   const clock = createSystemClock();
   const ingress = createIngress({
-    run,
+    runCommand,
     clock,
     hasher: createHasher(),
     log: createLog("ingress"),
@@ -326,7 +347,7 @@ function createNetworkControllers(
   });
   const controllers = [
     new MeshController({
-      run,
+      run: runCommand,
       clock,
       lookup: resolveHostName,
       log: createLog("mesh"),
@@ -336,18 +357,21 @@ function createNetworkControllers(
       isCoordinatorConnected,
       unitDirectory: UNIT_DIRECTORY,
       recheckIntervalMs: MESH_RECHECK_INTERVAL_MS,
-      watchKernel: (onDeletion) => watchMeshDeletions(clock, onDeletion),
+      watchDeletions: (onDeletion) => watchMeshDeletions(clock, onDeletion),
     }),
     new FirewallController({
-      host: new LinuxHost(run, clock),
+      host: new LinuxFirewallHost(runCommand, clock),
       clock,
       log: createLog("firewall"),
-      conntrack: new Conntrack(run),
-      antiSpoofing: new AntiSpoofing(new LinuxBridgePorts(run, engine, createLog("resolver")), createLog("firewall")),
-      endpointsOf: (nodes) => endpointResolver.resolveAll(nodes),
+      conntrack: new Conntrack(runCommand),
+      antiSpoofing: new AntiSpoofing(
+        new LinuxBridgePorts(runCommand, engine, createLog("resolver")),
+        createLog("firewall"),
+      ),
+      resolveUnderlayAddresses: (nodes) => endpointResolver.resolveAll(nodes),
     }),
     new DnsController({
-      run,
+      run: runCommand,
       clock,
       log: createLog("resolver"),
       directory: resolvConfDirectory(paths),
@@ -375,12 +399,12 @@ function resolvConfDirectory(paths: AgentPaths): string {
  * limited to two per core. A container stop spends most of its time waiting. Stops have their own high limit, so that
  * they never delay a start.
  */
-function poolLimits(cores: number): PoolLimits {
+function poolLimits(cores: number): ConcurrencyLimits {
   return { inspect: 8, change: 8, pull: 3, start: Math.min(16, Math.max(2, cores * 2)), hook: 16, stop: 64 };
 }
 
 function publishedPorts(core: AgentCore): ReadonlySet<string> {
-  const running = core.view.containers.filter((container) => container.state === "running");
+  const running = core.engineView.containers.filter((container) => container.state === "running");
   return new Set(running.flatMap((container) => (container.labels["davit.ports"] ?? "").split(",")));
 }
 
@@ -391,16 +415,16 @@ function startWatchdog(systemd: SdNotify, core: AgentCore): ReturnType<typeof se
 }
 
 function notifySystemd(systemd: SdNotify, core: AgentCore): void {
-  systemd.alive();
-  systemd.status(core.state);
-  if (core.isShuttingDown) systemd.extend(STOP_TIMEOUT_EXTENSION_MS);
+  systemd.pingWatchdog();
+  systemd.status(core.statusText);
+  if (core.isShuttingDown) systemd.extendTimeout(STOP_TIMEOUT_EXTENSION_MS);
 }
 
 /**
  * Returns a signal that aborts when the agent must exit. During a host shutdown, tasks are moved away first. That works
  * because Docker and the network stop after the agent.
  */
-function stopSignal(systemd: SdNotify, core: AgentCore): AbortSignal {
+function createStopSignal(systemd: SdNotify, core: AgentCore): AbortSignal {
   const stopRequest = new AbortController();
   const stop = async (): Promise<void> => {
     if (await isHostStopping(runOnHost)) {
@@ -415,7 +439,7 @@ function stopSignal(systemd: SdNotify, core: AgentCore): AbortSignal {
   return stopRequest.signal;
 }
 
-/** Returns undefined if the group does not exist. Only root can use the sockets then. */
+/** Returns undefined if the group does not exist. Sockets meant for that group are then accessible only to root. */
 function groupIdOf(name: string): number | undefined {
   const line = readFileSync("/etc/group", "utf8")
     .split("\n")

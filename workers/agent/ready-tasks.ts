@@ -37,7 +37,7 @@ export class ReadyTasks {
   }
 
   /** Marks all tasks as not ready, for a host shutdown. Returns whether any task was ready. */
-  markShutdown(): boolean {
+  markAllNotReady(): boolean {
     this.#isShuttingDown = true;
     return (this.#ids?.size ?? 0) > 0;
   }

@@ -4,7 +4,7 @@
 // two coordinators ran.
 
 import type { Database } from "bun:sqlite";
-import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../../src/core/model/lease.ts";
 
 /**
  * The name of a setting that holds a JSON list of epochs. An adopted epoch is stored there if the `epoch` table already
@@ -13,7 +13,7 @@ import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";
 const CONFLICTING_EPOCHS_SETTING = "other-epochs";
 
 /** Returns all known epochs, with this database's newest one last. */
-export function readChain(database: Database): EpochChain {
+export function readEpochHistory(database: Database): EpochHistory {
   return [
     ...readConflictingEpochs(database),
     ...database.query<Epoch, []>("SELECT epoch, nonce FROM epoch ORDER BY epoch").all(),
@@ -21,10 +21,12 @@ export function readChain(database: Database): EpochChain {
 }
 
 /** Adds epochs that nodes have accepted. Returns the newest epoch number; the next start continues from it. */
-export function adoptEpochs(database: Database, epochs: EpochChain, atMs: number): number {
+export function adoptEpochs(database: Database, epochs: EpochHistory, atMs: number): number {
   return database.transaction(() => {
-    const knownKeys = new Set(readChain(database).map(keyOf));
-    const missingEpochs = epochs.filter((epoch) => !knownKeys.has(keyOf(epoch))).toSorted((a, b) => a.epoch - b.epoch);
+    const trustedKeyIds = new Set(readEpochHistory(database).map(keyOf));
+    const missingEpochs = epochs
+      .filter((epoch) => !trustedKeyIds.has(keyOf(epoch)))
+      .toSorted((a, b) => a.epoch - b.epoch);
     const insert = database.query("INSERT OR IGNORE INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)");
     const conflictingEpochs = missingEpochs.filter(({ epoch, nonce }) => insert.run(epoch, nonce, atMs).changes === 0);
     if (conflictingEpochs.length > 0)
@@ -33,16 +35,16 @@ export function adoptEpochs(database: Database, epochs: EpochChain, atMs: number
           "INSERT INTO setting (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
         )
         .run(CONFLICTING_EPOCHS_SETTING, JSON.stringify([...readConflictingEpochs(database), ...conflictingEpochs]));
-    const newest = "SELECT coalesce(max(epoch), 0) AS newest FROM epoch";
-    return database.query<{ newest: number }, []>(newest).get()?.newest ?? 0;
+    const newestEpochSql = "SELECT coalesce(max(epoch), 0) AS newest FROM epoch";
+    return database.query<{ newest: number }, []>(newestEpochSql).get()?.newest ?? 0;
   })();
 }
 
-function readConflictingEpochs(database: Database): EpochChain {
+function readConflictingEpochs(database: Database): EpochHistory {
   const row = database
     .query<{ value: string }, [string]>("SELECT value FROM setting WHERE name = ?")
     .get(CONFLICTING_EPOCHS_SETTING);
-  return row === null ? [] : (JSON.parse(row.value) as EpochChain);
+  return row === null ? [] : (JSON.parse(row.value) as EpochHistory);
 }
 
 function keyOf({ epoch, nonce }: Epoch): string {

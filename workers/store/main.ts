@@ -12,7 +12,7 @@ import { StoreDatabase } from "./store-database.ts";
 declare const self: Worker;
 
 let database: StoreDatabase | undefined;
-let path = "the database";
+let databasePath = "the database";
 let dataDir = "";
 
 self.onmessage = (event: MessageEvent<StoreRequest>) => {
@@ -27,23 +27,23 @@ function handleRequest(request: StoreRequest): StoreResult {
   try {
     return { ok: true, value: run(request) };
   } catch (thrown) {
-    const error = storageError(thrown, path);
+    const error = storageError(thrown, databasePath);
     const { code, message, hint } = error;
     const isDiskFull = error instanceof DiskFullError;
     return { ok: false, code, message, isDiskFull, ...(hint === undefined ? {} : { hint }) };
   }
 }
 
-/** Runs one request. "recordRefusals" writes denied API requests to the audit log. */
+/** Runs one request.  */
 function run(request: StoreRequest): unknown {
   if (request.call === "open") {
-    path = `${request.dataDir}/davit.db`;
+    databasePath = `${request.dataDir}/davit.db`;
     ({ dataDir } = request);
-    database = new StoreDatabase(dataDir, request.allowLostChanges, request.isMember);
+    database = new StoreDatabase(dataDir, request.allowLostChanges, request.defersPairMigration);
     return database.pragmas();
   }
   if (request.call === "downgrade") return downgradeDatabase(request.dataDir, request.toVersion);
-  if (request.call === "replaceData") return replaceData(request.dataDir, request.from, request.keepIn);
+  if (request.call === "replaceData") return replaceData(request.dataDir, request.sourceDir, request.oldFilesDir);
   if (database === undefined) throw new DavitError("internal", "cannot use the store: it is not open");
   switch (request.call) {
     case "load":
@@ -60,28 +60,28 @@ function run(request: StoreRequest): unknown {
       return database.events(request.sinceSeq, request.limit);
     case "audit":
       return database.audit(request.sinceSeq, request.limit);
-    case "recordRefusals":
-      return database.recordRefusals(request.epoch, request.refusals);
+    case "auditDeniedRequests":
+      return database.auditDeniedRequests(request.epoch, request.deniedRequests);
     case "snapshot":
       return database.snapshot();
     case "head":
       return database.replica.head();
-    case "putRow":
-      return database.replica.putRow(request.row);
+    case "putPairRecord":
+      return database.replica.putPairRecord(request.row);
     case "migrate":
       return database.migrate();
     case "replay":
-      return database.replica.replay(request.texts);
-    case "copy":
-      return database.replica.copy();
-    case "install":
-      return database.replica.install(request.text, request.keepsOld, request.atMs);
+      return database.replica.replay(request.transactions);
+    case "dump":
+      return database.replica.dump();
+    case "replaceWithDump":
+      return database.replica.replaceWithDump(request.dump, request.keepsOldDatabase, request.atMs);
     case "testDisk":
       return testDisk(dataDir);
     case "readFile":
       return readSmallFile(dataDir, request.name);
     case "writeFile":
-      return writeSmallFile(dataDir, request.name, request.text);
+      return writeSmallFile(dataDir, request.name, request.dump);
     case "deleteFile":
       return deleteSmallFile(dataDir, request.name);
     case "close":

@@ -1,17 +1,17 @@
-// Writes the files that a member of a pair has beside its database: a copy from the primary, the database that a
-// takeover has overruled, and a few small files that are not replicated.
+// Writes the files that a primary or standby coordinator keeps beside its database: a copy of the primary's database,
+// its own old database after the other coordinator forced a takeover, and a few small files that are not replicated.
 
 import { Database } from "bun:sqlite";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { MIGRATIONS } from "../../src/store/migrations.ts";
-import { appliedVersions } from "./migrate.ts";
+import { checkAppliedMigrations } from "./migrate.ts";
 import { syncPath } from "./private-files.ts";
 
 /** A disk writes one sector atomically. */
 const SECTOR_BYTES = 512;
-/** More than a file system keeps inside an inode, and about what one transaction needs. */
+/** Too large to be stored inline in an inode, so the test write needs disk blocks. About the size of a transaction. */
 const TEST_WRITE_BYTES = 16 * 1024;
 
 export function readSmallFile(dataDir: string, name: string): string | undefined {
@@ -52,7 +52,7 @@ export function testDisk(dataDir: string): void {
 }
 
 /** Saves a copy of a database beside `path`, and returns its path. Throws unless this davit can open it. */
-export function stageCopy(path: string, bytes: Uint8Array): string {
+export function stageDatabaseCopy(path: string, bytes: Uint8Array): string {
   const stagedPath = `${path}.copy`;
   try {
     rmSync(`${stagedPath}-wal`, { force: true });
@@ -71,14 +71,14 @@ function checkCopy(path: string): void {
     database.exec("PRAGMA locking_mode = EXCLUSIVE");
     const result = database.query<{ quick_check: string }, []>("PRAGMA quick_check(1)").get()?.quick_check;
     if (result !== "ok") throw new DavitError("storage_failed", `the primary's database is damaged: ${result}`);
-    appliedVersions(database, MIGRATIONS);
+    checkAppliedMigrations(database, MIGRATIONS);
   } finally {
     database.close();
   }
 }
 
 /** Keeps a database and its key in a new folder, as a restore does. */
-export function keepReplaced(dataDir: string, bytes: Uint8Array, atMs: number): void {
+export function archiveReplacedDatabase(dataDir: string, bytes: Uint8Array, atMs: number): void {
   const folder = join(dataDir, `replaced-${new Date(atMs).toISOString().slice(0, 19).replaceAll(":", "-")}`);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   try {

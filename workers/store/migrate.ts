@@ -13,17 +13,17 @@ const CREATE_MIGRATION_TABLE = `CREATE TABLE IF NOT EXISTS migration (
 ) STRICT`;
 
 /**
- * Applies the missing migrations and returns their versions. `backup` is called once before an existing schema is
+ * Applies the missing migrations and returns their versions. `saveBackup` is called once before an existing schema is
  * changed.
  */
 export function migrate(
   database: Database,
   migrations: readonly Migration[],
-  backup: (fromVersion: number) => void,
+  saveBackup: (fromVersion: number) => void,
 ): readonly number[] {
-  const applied = appliedVersions(database, migrations);
+  const applied = checkAppliedMigrations(database, migrations);
   const missingMigrations = migrations.filter(({ version }) => !applied.includes(version));
-  if (missingMigrations.length > 0 && applied.length > 0) backup(applied.at(-1) ?? 0);
+  if (missingMigrations.length > 0 && applied.length > 0) saveBackup(applied.at(-1) ?? 0);
   database.transaction(() => {
     for (const migration of missingMigrations) {
       database.exec(migration.sql);
@@ -37,15 +37,15 @@ export function migrate(
 
 /**
  * Downgrades the schema to an earlier version. Newer tables are dropped, and all other data is kept. Returns the
- * reverted versions. `backup` is called once before the first change.
+ * reverted versions. `saveBackup` is called once before the first change.
  */
 export function migrateBack(
   database: Database,
   migrations: readonly Migration[],
   toVersion: number,
-  backup: (fromVersion: number) => void,
+  saveBackup: (fromVersion: number) => void,
 ): readonly number[] {
-  const revertedVersions = appliedVersions(database, migrations).filter((version) => version > toVersion);
+  const revertedVersions = checkAppliedMigrations(database, migrations).filter((version) => version > toVersion);
   if (revertedVersions.length === 0) return revertedVersions;
   const scratchDatabase = new Database(":memory:");
   migrate(
@@ -61,7 +61,7 @@ export function migrateBack(
       hint: `start the older davit on the copy from before the upgrade: stop the coordinator, remove davit.db-wal, and put davit.db.schema-${toVersion} in the place of davit.db`,
     });
   }
-  backup(revertedVersions.at(-1) ?? 0);
+  saveBackup(revertedVersions.at(-1) ?? 0);
   database.transaction(() => {
     // Drop indexes first, because dropping a table also drops its indexes.
     for (const kind of ["index", "table"])
@@ -76,7 +76,7 @@ export function migrateBack(
  * Returns the versions applied to the database, in order. Throws `storage_failed` if an applied migration is missing
  * from `migrations` or differs from it.
  */
-export function appliedVersions(database: Database, migrations: readonly Migration[]): readonly number[] {
+export function checkAppliedMigrations(database: Database, migrations: readonly Migration[]): readonly number[] {
   database.exec(CREATE_MIGRATION_TABLE);
   const applied = database
     .query<{ version: number; hash: string }, []>("SELECT version, hash FROM migration ORDER BY version")

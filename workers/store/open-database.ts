@@ -8,11 +8,11 @@ import { DavitError } from "../../src/core/model/errors.ts";
 import { MIGRATIONS } from "../../src/store/migrations.ts";
 import { lockFile } from "./file-lock.ts";
 import { migrateBack } from "./migrate.ts";
-import { hasPairRow, readHead } from "./pair-row.ts";
+import { hasPairRecord, readDatabaseHead } from "./pair-record.ts";
 import { savePreMigrationDatabase } from "./pre-migration.ts";
 import { createPrivateFile, restrictPermissions } from "./private-files.ts";
 import { storageError } from "./storage-error.ts";
-import { hasWriteAheadLog, markClosed, throwIfLogIsNeeded } from "./wal-mark.ts";
+import { hasWriteAheadLog, clearInUseMark, throwIfWalIsNeeded } from "./wal-mark.ts";
 
 /** The write-ahead log is checkpointed after this many 4 KiB pages, which keeps it near 4 MiB. */
 const CHECKPOINT_PAGES = 1_000;
@@ -52,8 +52,8 @@ export function openDatabase(path: string, allowLostChanges: boolean): Database 
         },
       );
   }
-  if (!hasWalFile && !allowLostChanges) throwIfLogIsNeeded(database, path);
-  markClosed(database); // Clear the in-use mark, so that pre-migration databases lack it.
+  if (!hasWalFile && !allowLostChanges) throwIfWalIsNeeded(database, path);
+  clearInUseMark(database); // Clear the in-use mark, so that pre-migration databases lack it.
   return database;
 }
 
@@ -64,7 +64,7 @@ export function downgradeDatabase(dataDir: string, toVersion: number): void {
   const unlock = lockFile(join(dataDir, "lock"));
   try {
     const database = openDatabase(path, false);
-    if (hasPairRow(database) && toVersion < readHead(database).schema) {
+    if (hasPairRecord(database) && toVersion < readDatabaseHead(database).schema) {
       database.close();
       throw new DavitError("conflict", `cannot convert ${path}: the cluster has a standby coordinator`, {
         hint: "start the coordinator, and remove the standby first: davit standby rm NODE",

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { lockFile } from "./file-lock.ts";
 import { syncPath } from "./private-files.ts";
 
-/** Matches the database, its log, the pre-migration databases, the key, and the file of a pair's member. */
+/** Matches the database, its log, the pre-migration databases, the key, and a primary's or standby's identity. */
 const DATA_FILE_PATTERN = /^(davit\.db|secret\.key|member\.json)/;
 
 /**
@@ -15,18 +15,18 @@ const DATA_FILE_PATTERN = /^(davit\.db|secret\.key|member\.json)/;
  * `conflict` if a coordinator is running.
  */
 export function replaceData(dataDir: string, newFilesFolder: string, oldFilesFolder: string): boolean {
-  const [source, keepDirectory] = [join(dataDir, newFilesFolder), join(dataDir, oldFilesFolder)];
+  const [newFilesPath, oldFilesPath] = [join(dataDir, newFilesFolder), join(dataDir, oldFilesFolder)];
   const unlock = lockFile(join(dataDir, "lock"));
   try {
     const oldFiles = readdirSync(dataDir).filter((name) => DATA_FILE_PATTERN.test(name));
-    if (oldFiles.length > 0) mkdirSync(keepDirectory, { recursive: true, mode: 0o700 });
-    for (const name of oldFiles) renameSync(join(dataDir, name), join(keepDirectory, name));
+    if (oldFiles.length > 0) mkdirSync(oldFilesPath, { recursive: true, mode: 0o700 });
+    for (const name of oldFiles) renameSync(join(dataDir, name), join(oldFilesPath, name));
     // Move the database last. A coordinator refuses to start with only the key or only the database.
-    const newFiles = readdirSync(source).filter((name) => DATA_FILE_PATTERN.test(name));
-    for (const name of newFiles.toSorted().toReversed()) renameSync(join(source, name), join(dataDir, name));
+    const newFiles = readdirSync(newFilesPath).filter((name) => DATA_FILE_PATTERN.test(name));
+    for (const name of newFiles.toSorted().toReversed()) renameSync(join(newFilesPath, name), join(dataDir, name));
     syncPath(dataDir);
-    rmSync(source, { recursive: true });
-    return existsSync(keepDirectory);
+    rmSync(newFilesPath, { recursive: true });
+    return existsSync(oldFilesPath);
   } finally {
     unlock();
   }

@@ -4,16 +4,16 @@
 import { renameSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { DavitError } from "../../src/core/model/errors.ts";
-import type { Head, PairRow } from "../../src/core/pair/row.ts";
+import type { DatabaseHead, PairRecord } from "../../src/core/pair/pair-record.ts";
 import type { RecordedWrite } from "../../src/ports/pair.ts";
 import type { Connection, RecordedStatement } from "./connection.ts";
-import { keepReplaced, stageCopy } from "./member-files.ts";
-import { readHead } from "./pair-row.ts";
+import { archiveReplacedDatabase, stageDatabaseCopy } from "./member-files.ts";
+import { readDatabaseHead } from "./pair-record.ts";
 import { syncPath } from "./private-files.ts";
 import { storageError } from "./storage-error.ts";
-import { markInUse, withoutMark } from "./wal-mark.ts";
+import { markInUse, withoutInUseMark } from "./wal-mark.ts";
 
-const PUT_ROW = "INSERT INTO pair VALUES (1, 0, ?) ON CONFLICT (only) DO UPDATE SET record = excluded.record";
+const PUT_PAIR_RECORD = "INSERT INTO pair VALUES (1, 0, ?) ON CONFLICT (only) DO UPDATE SET record = excluded.record";
 
 export class Replica {
   readonly #connection: Connection;
@@ -24,19 +24,21 @@ export class Replica {
     this.#connection = connection;
   }
 
-  head(): Head {
-    return readHead(this.#connection.database);
+  head(): DatabaseHead {
+    return readDatabaseHead(this.#connection.database);
   }
 
-  putRow(row: PairRow | undefined): void {
+  putPairRecord(pairRecord: PairRecord | undefined): void {
     const connection = this.#connection;
     const change = () =>
-      row === undefined ? connection.run("DELETE FROM pair") : connection.run(PUT_ROW, JSON.stringify(row));
+      pairRecord === undefined
+        ? connection.run("DELETE FROM pair")
+        : connection.run(PUT_PAIR_RECORD, JSON.stringify(pairRecord));
     connection.write(change, true);
-    connection.hasRow = row !== undefined;
+    connection.hasPairRecord = pairRecord !== undefined;
   }
 
-  replay(texts: readonly string[]): Head {
+  replay(texts: readonly string[]): DatabaseHead {
     const connection = this.#connection;
     const epoch = connection.database.transaction(() => {
       for (const text of texts)
@@ -45,20 +47,20 @@ export class Replica {
       if (newest !== this.#markedEpoch) markInUse(connection.database, newest);
       return newest;
     })();
-    if (epoch !== this.#markedEpoch) this.#checkpointMark(epoch);
+    if (epoch !== this.#markedEpoch) this.#checkpointInUseMark(epoch);
     return this.head();
   }
 
-  copy(): Required<RecordedWrite> {
-    return { head: this.head(), text: this.#serialize().toBase64() };
+  dump(): Required<RecordedWrite> {
+    return { head: this.head(), serialized: this.#serialize().toBase64() };
   }
 
-  install(text: string, keepsOld: boolean, atMs: number): Head {
+  replaceWithDump(text: string, keepsOldDatabase: boolean, atMs: number): DatabaseHead {
     const connection = this.#connection;
     const { path, database } = connection;
-    const stagedPath = stageCopy(path, Uint8Array.fromBase64(text));
+    const stagedPath = stageDatabaseCopy(path, Uint8Array.fromBase64(text));
     try {
-      if (keepsOld) keepReplaced(dirname(path), this.#serialize(), atMs);
+      if (keepsOldDatabase) archiveReplacedDatabase(dirname(path), this.#serialize(), atMs);
       // The old file must be complete without its log, because SQLite would apply that log to the new file.
       database.exec("PRAGMA user_version = 0");
       database.exec("PRAGMA wal_checkpoint(TRUNCATE)");
@@ -82,11 +84,11 @@ export class Replica {
   }
 
   #serialize(): Uint8Array {
-    return withoutMark(this.#connection.database.serialize());
+    return withoutInUseMark(this.#connection.database.serialize());
   }
 
   /** Writes the in-use mark to the main file (see wal-mark.ts). A failure changes no data, so it is not reported. */
-  #checkpointMark(epoch: number): void {
+  #checkpointInUseMark(epoch: number): void {
     this.#markedEpoch = epoch;
     try {
       this.#connection.database.exec("PRAGMA wal_checkpoint(PASSIVE)");

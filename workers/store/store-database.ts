@@ -4,7 +4,7 @@
 
 import { join } from "node:path";
 import { DavitError } from "../../src/core/model/errors.ts";
-import type { Epoch, EpochChain } from "../../src/core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../../src/core/model/lease.ts";
 import type {
   AuditDraft,
   AuditEntry,
@@ -13,22 +13,22 @@ import type {
   RecordKind,
   RecordKinds,
 } from "../../src/core/model/records.ts";
-import { combineRefusals, type Refusal } from "../../src/core/model/refusals.ts";
+import { mergeDeniedRequests, type DeniedRequest } from "../../src/core/model/denied-requests.ts";
 import { RECORD_KINDS } from "../../src/core/model/world.ts";
 import type { Commit, CommitResult, Precondition } from "../../src/ports/store.ts";
 import type { DatabaseSnapshot } from "../../src/store/messages.ts";
 import { MIGRATIONS } from "../../src/store/migrations.ts";
 import { savePreMigrationDatabase, addEpochToPreMigrationDatabases } from "./pre-migration.ts";
-import { adoptEpochs, readChain } from "./epochs.ts";
+import { adoptEpochs, readEpochHistory } from "./epochs.ts";
 import { lockFile } from "./file-lock.ts";
 import { parseRecord } from "./stored-names.ts";
-import { markClosed, markInUse, withoutMark } from "./wal-mark.ts";
+import { clearInUseMark, markInUse, withoutInUseMark } from "./wal-mark.ts";
 import { Connection } from "./connection.ts";
-import { appliedVersions, migrate } from "./migrate.ts";
+import { checkAppliedMigrations, migrate } from "./migrate.ts";
 import { type Pragmas, pragmasOf } from "./open-database.ts";
 import { Replica } from "./replica.ts";
 import { storageError } from "./storage-error.ts";
-import { putSql, putValues, TABLES } from "./tables.ts";
+import { upsertSql, upsertValues, TABLES } from "./tables.ts";
 
 /**
  * How many events and how many audited changes are kept. That is weeks of history for a small cluster, and a few
@@ -39,16 +39,15 @@ export const HISTORY_LIMIT = 10_000;
  * How many audit entries for denied requests are kept. They have their own limit, so that many denials cannot push out
  * the record of changes.
  */
-export const REFUSAL_HISTORY_LIMIT = 1_000;
-const IS_REFUSED = "json_extract(record, '$.outcome') = 'refused'";
+export const DENIED_REQUEST_HISTORY_LIMIT = 1_000;
+const IS_DENIED_SQL = "json_extract(record, '$.outcome') = 'refused'";
 /** The number of written rows between two trims. Trimming needs a table scan, so it does not run on every write. */
 const TRIM_INTERVAL_ROWS = 500;
 
 export type LoadedRows = {
   readonly records: readonly (readonly [RecordKind, readonly RecordKinds[RecordKind][]])[];
   readonly revision: number;
-  /** The history of epochs. */
-  readonly chain: readonly Epoch[];
+  readonly epochHistory: readonly Epoch[];
   readonly settings: readonly (readonly [string, string])[];
 };
 
@@ -61,14 +60,15 @@ export class StoreDatabase {
    */
   #rowsSinceTrim = TRIM_INTERVAL_ROWS;
 
-  /** With `isMember`, a database that has the pair's row is not migrated, because it must match the primary's. */
-  constructor(dataDir: string, allowLostChanges = false, isMember = false) {
+  /** With `defersPairMigration`, a primary's or standby's database is not migrated, because the two must match. */
+  constructor(dataDir: string, allowLostChanges = false, defersPairMigration = false) {
     const path = join(dataDir, "davit.db");
     this.#unlock = lockFile(join(dataDir, "lock"));
     try {
       this.connection = new Connection(path, allowLostChanges);
       this.replica = new Replica(this.connection);
-      if (isMember && this.connection.hasRow) appliedVersions(this.connection.database, MIGRATIONS);
+      if (defersPairMigration && this.connection.hasPairRecord)
+        checkAppliedMigrations(this.connection.database, MIGRATIONS);
       else this.#migrate();
     } catch (error) {
       this.#unlock();
@@ -91,12 +91,17 @@ export class StoreDatabase {
       }[];
       return [kind, rows.map((row) => parseRecord(kind, row.record))] as const;
     });
-    const chain = readChain(this.connection.database);
+    const epochHistory = readEpochHistory(this.connection.database);
     const settings = this.connection.statement("SELECT name, value FROM setting").all() as {
       name: string;
       value: string;
     }[];
-    return { records, revision: this.#revision(), chain, settings: settings.map(({ name, value }) => [name, value]) };
+    return {
+      records,
+      revision: this.#revision(),
+      epochHistory,
+      settings: settings.map(({ name, value }) => [name, value]),
+    };
   }
 
   beginEpoch(next: Epoch, atMs: number): void {
@@ -112,9 +117,9 @@ export class StoreDatabase {
     addEpochToPreMigrationDatabases(this.connection.path, next, atMs);
   }
 
-  adoptEpochs(epochs: EpochChain, atMs: number): number {
+  adoptEpochs(epochs: EpochHistory, atMs: number): number {
     return this.connection.write(() => {
-      this.connection.dropRecording(); // This is rare, so the standby gets a copy.
+      this.connection.dropRecording(); // Rare, so not recorded: the standby gets a full copy instead.
       return adoptEpochs(this.connection.database, epochs, atMs);
     });
   }
@@ -139,7 +144,7 @@ export class StoreDatabase {
         return { ...draft, revision, seq: Number(row.lastInsertRowid), atMs: commit.atMs };
       });
       for (const draft of commit.audit) this.#insertAudit(revision, commit.atMs, draft);
-      this.#trim(events.length + commit.audit.length);
+      this.#trimHistory(events.length + commit.audit.length);
       return { revision, events };
     });
   }
@@ -171,23 +176,23 @@ export class StoreDatabase {
     return this.#history<AuditEntry>("audit", sinceSeq, limit);
   }
 
-  recordRefusals(epoch: number, refusals: readonly Refusal[]): void {
+  auditDeniedRequests(epoch: number, deniedRequests: readonly DeniedRequest[]): void {
     this.connection.write(() => {
       this.#checkEpoch(epoch);
-      const existing = this.#history<AuditEntry>("audit", 0, Number.MAX_SAFE_INTEGER, IS_REFUSED);
-      const { replacedSeqs, entries } = combineRefusals(existing, refusals);
+      const existing = this.#history<AuditEntry>("audit", 0, Number.MAX_SAFE_INTEGER, IS_DENIED_SQL);
+      const { replacedSeqs, entries } = mergeDeniedRequests(existing, deniedRequests);
       for (const seq of replacedSeqs) this.connection.run("DELETE FROM audit WHERE seq = ?", seq);
       const revision = this.#revision();
       for (const { atMs, ...draft } of entries) this.#insertAudit(revision, atMs, draft);
-      this.#trimAudit(IS_REFUSED, REFUSAL_HISTORY_LIMIT);
+      this.#trimAudit(IS_DENIED_SQL, DENIED_REQUEST_HISTORY_LIMIT);
     });
   }
 
   snapshot(): DatabaseSnapshot {
-    return { bytes: withoutMark(this.connection.database.serialize()), revision: this.#revision() };
+    return { bytes: withoutInUseMark(this.connection.database.serialize()), revision: this.#revision() };
   }
 
-  /** Applies the migrations that opening has left out. The standby then needs a copy. */
+  /** Applies the migrations that the constructor deferred. The standby then needs a full copy of the database. */
   migrate(): void {
     if (this.#migrate().length > 0) this.connection.onWrite({ head: this.replica.head() });
   }
@@ -195,7 +200,7 @@ export class StoreDatabase {
   close(): void {
     this.connection.finalizeStatements();
     try {
-      if (markClosed(this.connection.database)) this.connection.database.exec("PRAGMA wal_checkpoint(TRUNCATE)");
+      if (clearInUseMark(this.connection.database)) this.connection.database.exec("PRAGMA wal_checkpoint(TRUNCATE)");
     } finally {
       this.connection.database.close();
       this.#unlock();
@@ -227,7 +232,7 @@ export class StoreDatabase {
 
   #apply(change: Change): void {
     if (change.op === "delete") this.connection.run(`DELETE FROM ${TABLES[change.kind].table} WHERE id = ?`, change.id);
-    else this.connection.run(putSql(change.kind), ...putValues(change.kind, change.record));
+    else this.connection.run(upsertSql(change.kind), ...upsertValues(change.kind, change.record));
   }
 
   #checkPrecondition(precondition: Precondition): void {
@@ -256,12 +261,12 @@ export class StoreDatabase {
     );
   }
 
-  #trim(written: number): void {
-    this.#rowsSinceTrim += written;
-    if (written === 0 || this.#rowsSinceTrim < TRIM_INTERVAL_ROWS) return;
+  #trimHistory(writtenRows: number): void {
+    this.#rowsSinceTrim += writtenRows;
+    if (writtenRows === 0 || this.#rowsSinceTrim < TRIM_INTERVAL_ROWS) return;
     this.#rowsSinceTrim = 0;
     this.connection.run("DELETE FROM event WHERE seq <= (SELECT max(seq) FROM event) - ?", HISTORY_LIMIT);
-    this.#trimAudit(`NOT ${IS_REFUSED}`, HISTORY_LIMIT);
+    this.#trimAudit(`NOT ${IS_DENIED_SQL}`, HISTORY_LIMIT);
   }
 
   /** Deletes all but the newest `limit` audit entries that match a condition. */

@@ -4,11 +4,11 @@
 import type { RecordKind, RecordKinds } from "../../src/core/model/records.ts";
 import { serializeRecord } from "./stored-names.ts";
 
-export type Cell = string | number | null;
+export type ColumnValue = string | number | null;
 
 type Table<Kind extends RecordKind> = {
   readonly table: string;
-  readonly columns: Readonly<Record<string, (record: RecordKinds[Kind]) => Cell>>;
+  readonly columns: Readonly<Record<string, (record: RecordKinds[Kind]) => ColumnValue>>;
 };
 
 /**
@@ -81,7 +81,7 @@ export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
     columns: { name: ({ name }) => name, stack: ({ stack }) => stack ?? null, idx: ({ index }) => index },
   },
   secretValue: { table: "secret_value", columns: {} },
-  job: { table: "job", columns: { next_tick_at_ms: ({ nextTickAtMs }) => nextTickAtMs ?? null } },
+  job: { table: "job", columns: { next_tick_at_ms: ({ nextScheduledAtMs }) => nextScheduledAtMs ?? null } },
   run: {
     table: "run",
     columns: { service_id: ({ serviceId }) => serviceId, number: ({ number }) => number, state: ({ state }) => state },
@@ -99,7 +99,7 @@ export const TABLES: { readonly [Kind in RecordKind]: Table<Kind> } = {
 };
 
 /** Returns the upsert statement for a kind. Its parameters are the id, the kind's columns and the JSON record. */
-export function putSql(kind: RecordKind): string {
+export function upsertSql(kind: RecordKind): string {
   const names = ["id", ...Object.keys(TABLES[kind].columns), "record"];
   return `INSERT INTO ${TABLES[kind].table} (${names.join(", ")}) VALUES (${names.map(() => "?").join(", ")})
     ON CONFLICT (id) DO UPDATE SET ${names
@@ -108,8 +108,8 @@ export function putSql(kind: RecordKind): string {
       .join(", ")}`;
 }
 
-/** Returns the parameter values for `putSql`. */
-export function putValues<Kind extends RecordKind>(kind: Kind, record: RecordKinds[Kind]): Cell[] {
+/** Returns the parameter values for `upsertSql`. */
+export function upsertValues<Kind extends RecordKind>(kind: Kind, record: RecordKinds[Kind]): ColumnValue[] {
   const columns: Table<Kind>["columns"] = TABLES[kind].columns;
   return [record.id, ...Object.values(columns).map((read) => read(record)), serializeRecord(kind, record)];
 }

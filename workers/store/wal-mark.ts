@@ -18,7 +18,7 @@ export function markInUse(database: Database, epoch: number): void {
  * Clears the mark. Call it before closing the database, which deletes the log. If the write fails, for example on a
  * full disk, the log is kept and the result is false.
  */
-export function markClosed(database: Database): boolean {
+export function clearInUseMark(database: Database): boolean {
   try {
     database.exec("PRAGMA user_version = 0");
     return true;
@@ -29,7 +29,7 @@ export function markClosed(database: Database): boolean {
 }
 
 /** Clears the mark in a serialised database, which is complete and needs no log. Modifies `bytes` in place. */
-export function withoutMark(bytes: Uint8Array): Uint8Array {
+export function withoutInUseMark(bytes: Uint8Array): Uint8Array {
   return bytes.fill(0, USER_VERSION_OFFSET, USER_VERSION_OFFSET + 4);
 }
 
@@ -39,11 +39,11 @@ export function hasWriteAheadLog(path: string): boolean {
 }
 
 /** Call this when the log is missing. If the mark shows that the database was in use, closes it and throws. */
-export function throwIfLogIsNeeded(database: Database, path: string): void {
-  const mark = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
-  if (mark === 0) return;
+export function throwIfWalIsNeeded(database: Database, path: string): void {
+  const markedEpoch = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
+  if (markedEpoch === 0) return;
   const newest = database.query<{ newest: number | null }, []>("SELECT max(epoch) AS newest FROM epoch").get()?.newest;
-  if (mark !== newest) return;
+  if (markedEpoch !== newest) return;
   database.close();
   throw new DavitError(
     "storage_failed",

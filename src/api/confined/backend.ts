@@ -1,7 +1,7 @@
 // Wraps the backend for one confined token. Its handlers are the same as everybody's, but they read a state that has
 // only the token's stacks, and their commands are judged inside the commit. So a handler cannot forget a filter.
 
-import { auditEntry, type Command } from "../../core/commands/command.ts";
+import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
 import { withinLimits } from "../../core/commands/limits.ts";
 import { checkTaskAccess, checkVolumeAccess, confine, type Confinement } from "../../core/confinement/confine.ts";
 import { nameHider, visibleState } from "../../core/confinement/visible-state.ts";
@@ -36,7 +36,7 @@ export function confinedBackend(backend: Backend, confinement: Confinement, chan
       const response = await backend.listLogs(id, request);
       return { ...response, logs: response.logs.filter(({ stack }) => matchesStack(pattern, stack)) };
     },
-    nodeContact: () => ({ message: "", needsUpgrade: false, routesBehindMs: 0 }),
+    nodeSessionStatus: () => ({ message: "", needsUpgrade: false, routesLagMs: 0 }),
     joiningHosts: () => [],
   };
 }
@@ -50,7 +50,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
       if (error instanceof DavitError && error.code === "forbidden") {
         const message = [error.message, ...error.details.map((detail) => `${detail.where} ${detail.message}`)];
         const entry = { actor: confinement.token, action: "confinement", subject: confinement.pattern };
-        backend.auditRefusal(auditEntry({ ...entry, outcome: "refused", message: message.join("; ") }));
+        backend.auditDeniedRequest(truncateAuditEntry({ ...entry, outcome: "refused", message: message.join("; ") }));
       }
       throw error;
     }
@@ -123,8 +123,8 @@ function confinedEvents(backend: Backend, pattern: string) {
 
 function confinedUsage(usage: UsageBackend, ownState: () => State, { token, pattern }: Confinement): UsageBackend {
   return {
-    current: async () => {
-      const { at, services, tasks, missing } = await usage.current();
+    currentUsage: async () => {
+      const { at, services, tasks, missing } = await usage.currentUsage();
       const own = ownState().service;
       return {
         at,
@@ -134,7 +134,7 @@ function confinedUsage(usage: UsageBackend, ownState: () => State, { token, patt
         missing: missing.map(({ node }) => ({ node, reason: "it did not answer" })),
       };
     },
-    readings: async () => [],
+    rawCounters: async () => [],
     history: async (key, seconds) => {
       if (ownState().service.has(key)) return await usage.history(key, seconds);
       throw new DavitError(

@@ -12,33 +12,32 @@ export async function* toBatches<Item>(
   read: (onItem: OnItem<Item>, signal: AbortSignal) => Promise<void>,
   signal: AbortSignal,
 ): AsyncGenerator<readonly Item[]> {
-  const stopped = new AbortController();
+  const abortController = new AbortController();
   const items: Item[] = [];
-  // `changed` resolves when an item arrives or `read` ends. `taken` resolves when the consumer takes the batch.
-  let changed = Promise.withResolvers<void>();
-  let taken = Promise.withResolvers<void>();
+  let itemOrEnd = Promise.withResolvers<void>();
+  let batchTaken = Promise.withResolvers<void>();
   let hasEnded = false;
   const onItem: OnItem<Item> = (item) => {
-    changed.resolve();
-    return items.push(item) < MAX_BATCH_ITEMS ? undefined : taken.promise;
+    itemOrEnd.resolve();
+    return items.push(item) < MAX_BATCH_ITEMS ? undefined : batchTaken.promise;
   };
   const onEnd = (): void => {
     hasEnded = true;
-    changed.resolve();
+    itemOrEnd.resolve();
   };
-  const reading = read(onItem, AbortSignal.any([signal, stopped.signal]));
+  const reading = read(onItem, AbortSignal.any([signal, abortController.signal]));
   reading.then(onEnd, onEnd);
   try {
     for (;;) {
       if (items.length === 0 && hasEnded) return await reading;
-      if (items.length === 0) await changed.promise;
+      if (items.length === 0) await itemOrEnd.promise;
       const batch = items.splice(0);
-      taken.resolve();
-      [changed, taken] = [Promise.withResolvers(), Promise.withResolvers()];
+      batchTaken.resolve();
+      [itemOrEnd, batchTaken] = [Promise.withResolvers(), Promise.withResolvers()];
       yield batch;
     }
   } finally {
-    stopped.abort();
-    taken.resolve();
+    abortController.abort();
+    batchTaken.resolve();
   }
 }

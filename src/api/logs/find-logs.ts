@@ -1,5 +1,5 @@
 // Asks the nodes which logs they have, and selects those that a request reads. For a node with an older agent, which
-// has no list and no archive, the logs are derived from the coordinator's tasks.
+// cannot list or archive logs, the logs are derived from the coordinator's tasks.
 
 import { isAllowed, stackOfScopes } from "../../auth/roles.ts";
 import type { LogNote } from "../../contract/tasks.ts";
@@ -35,10 +35,10 @@ export type FoundLogs = {
 
 export async function findLogs(deps: ApiDependencies, actor: Actor, selection: LogSelection): Promise<FoundLogs> {
   const { state } = deps.backend.world();
-  const asksAllNodes = needsAllNodes(state, selection);
-  const taskLogs = (selection.isHistory ? selectedTaskLogs : recentTaskLogs)(state, selection);
+  const queriesAllNodes = needsAllNodes(state, selection);
+  const taskLogs = (selection.includesHistory ? selectedTaskLogs : recentTaskLogs)(state, selection);
   const nodes = [...state.node.values()].filter(
-    ({ id }) => asksAllNodes || taskLogs.some(({ node }) => node.id === id),
+    ({ id }) => queriesAllNodes || taskLogs.some(({ node }) => node.id === id),
   );
   const listings = await Promise.all(nodes.map((node) => listLogs(deps, node, selection, taskLogs)));
   const listed = listings.flatMap(({ logs }) => logs);
@@ -47,7 +47,7 @@ export async function findLogs(deps: ApiDependencies, actor: Actor, selection: L
   const logs = selected.filter(
     (log) => stack === undefined || isAllowed(actor.scopes, "api:deploy", log.stack) || state.task.has(log.taskId),
   );
-  const notes = listings.flatMap((listing) => warningOf(listing, asksAllNodes || selection.isHistory) ?? []);
+  const notes = listings.flatMap((listing) => warningOf(listing, queriesAllNodes || selection.includesHistory) ?? []);
   if (logs.length < selected.length)
     notes.push({ message: `this token is for the stack ${stack}, so it cannot read deleted tasks of other stacks` });
   return { listings, logs, notes };

@@ -3,7 +3,7 @@
 import {
   currentLogOf,
   isCurrentTask,
-  isOfSelectedTask,
+  belongsToSelectedTask,
   type LogSelection,
   type NodeLog,
   selectedTaskLogs,
@@ -20,8 +20,8 @@ import type { ReadPositions } from "./past-lines.ts";
 /** Maximum number of logs that are followed at once. Each uses one channel of an SSH connection. */
 const MAX_FOLLOWED_TASKS = 200;
 /**
- * With `since` alone, Docker reads a log from its start. To avoid that, the follower asks for only this many last lines
- * if the client requested few past lines. Those are sent quickly, so fewer lines than this are written in the meantime.
+ * With `since` alone, Docker reads a log from its start. To avoid that, the follower passes this number as `tail` if
+ * the client requested few past lines. Sending a few lines is quick, so a task cannot write this many in the meantime.
  */
 const CATCH_UP_LINES = 10_000;
 
@@ -30,7 +30,7 @@ export type SeenAttempts = Map<string, number>;
 
 /** Returns the attempts of the selected tasks that have started. Call it before the past lines are read. */
 export function startedAttempts(state: State, selection: LogSelection): SeenAttempts {
-  const logs = selectedTaskLogs(state, selection).filter(({ taskId }) => hasOutput(state.taskStatus.get(taskId)));
+  const logs = selectedTaskLogs(state, selection).filter(({ taskId }) => mayHaveLogs(state.taskStatus.get(taskId)));
   return new Map(logs.map(({ taskId, attempt }) => [taskId, attempt]));
 }
 
@@ -54,16 +54,16 @@ export class LogFollower {
     const { state } = backend.world();
     const failedNodeIds = new Set(listings.filter(({ kind }) => kind === "failed").map(({ node }) => node.id));
     const listedTaskIds = new Set(logs.map(({ taskId }) => taskId));
-    const current = selectedTaskLogs(state, this.#selection).filter(
+    const currentLogs = selectedTaskLogs(state, this.#selection).filter(
       ({ taskId, node }) => isCurrentTask(state, taskId) && !failedNodeIds.has(node.id),
     );
-    const omittedCount = current.length - MAX_FOLLOWED_TASKS;
+    const omittedCount = currentLogs.length - MAX_FOLLOWED_TASKS;
     if (omittedCount > 0)
-      this.#request.note({ message: `${omittedCount} more tasks are not followed: name one to follow its logs` });
+      this.#request.sendNote({ message: `${omittedCount} more tasks are not followed: name one to follow its logs` });
     const { tail, last, grep } = this.#request.query;
-    const wasQuick = (tail ?? last ?? Infinity) < CATCH_UP_LINES && grep === undefined;
-    for (const log of current.slice(0, MAX_FOLLOWED_TASKS))
-      void this.#follow(log, wasQuick && listedTaskIds.has(log.taskId) ? CATCH_UP_LINES : undefined);
+    const requestsFewPastLines = (tail ?? last ?? Infinity) < CATCH_UP_LINES && grep === undefined;
+    for (const log of currentLogs.slice(0, MAX_FOLLOWED_TASKS))
+      void this.#follow(log, requestsFewPastLines && listedTaskIds.has(log.taskId) ? CATCH_UP_LINES : undefined);
     this.#followNewAttempts();
     const unsubscribe = backend.onChange(() => this.#followNewAttempts());
     await waitForAbort(this.#request.signal);
@@ -75,9 +75,9 @@ export class LogFollower {
     for (const task of state.task.values()) {
       if (this.#activeTaskIds.has(task.id) || this.#activeTaskIds.size >= MAX_FOLLOWED_TASKS) continue;
       const status = state.taskStatus.get(task.id);
-      if (!hasOutput(status) || status.attempt <= (this.#attempts.get(task.id) ?? 0)) continue;
+      if (!mayHaveLogs(status) || status.attempt <= (this.#attempts.get(task.id) ?? 0)) continue;
       const log = currentLogOf(state, task);
-      if (log !== undefined && isOfSelectedTask(state, this.#selection, log)) void this.#follow(log, undefined);
+      if (log !== undefined && belongsToSelectedTask(state, this.#selection, log)) void this.#follow(log, undefined);
       // Remember tasks that are not selected, so that they are not examined at each change.
       else this.#attempts.set(task.id, status.attempt);
     }
@@ -92,7 +92,7 @@ export class LogFollower {
     const since = position ?? request.filter.since;
     try {
       const options = { follow: true, ...optionalField("since", since), ...optionalField("tail", tail) };
-      for await (const lines of request.readTask(log, options)) {
+      for await (const lines of request.readUnfilteredTaskLog(log, options)) {
         const newLines = lines.filter(({ at }) => at > (position ?? ""));
         const lastLine = newLines.at(-1);
         if (lastLine !== undefined) this.#positions.set(taskId, lastLine.at);
@@ -102,7 +102,7 @@ export class LogFollower {
       const hasStarted = request.deps.backend.world().state.taskStatus.get(taskId)?.startedAtMs !== undefined;
       const isMissing = error instanceof DavitError && error.code === "not_found";
       const reason = isMissing && !hasStarted ? "it has not started" : reasonOf(error);
-      request.note({ node: node.name, message: `${log.task} on ${node.name}: no log: ${reason}` });
+      request.sendNote({ node: node.name, message: `${log.task} on ${node.name}: no log: ${reason}` });
     } finally {
       this.#activeTaskIds.delete(taskId);
     }
@@ -115,6 +115,6 @@ export class LogFollower {
  * Whether the task may have written logs. Ended tasks count too, because a container that crashes immediately may never
  * be reported as running.
  */
-function hasOutput(status: TaskStatus | undefined): status is TaskStatus {
+function mayHaveLogs(status: TaskStatus | undefined): status is TaskStatus {
   return status !== undefined && ["running", "failed", "complete"].includes(status.state);
 }

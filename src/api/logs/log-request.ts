@@ -1,5 +1,5 @@
-// Holds what the parts of one log stream share: its filter, its connection to the client, and the way to read the log
-// of one task and filter it on the coordinator.
+// Holds the state of one log request: its filter and its connection to the client. It can also read a task's log from
+// a node and filter it on the coordinator.
 
 import type { LogLine, LogNote, LogQuery } from "../../contract/tasks.ts";
 import { isInTimeRange, toLogTime } from "../../core/logs/line-filter.ts";
@@ -44,7 +44,7 @@ export class LogRequest {
     }
   }
 
-  note(note: LogNote): void {
+  sendNote(note: LogNote): void {
     this.#sink.send("note", note);
   }
 
@@ -61,8 +61,8 @@ export class LogRequest {
     }
   }
 
-  /** Reads a task's log without a filter, with the request that agents of all releases serve. */
-  async *readTask(log: NodeLog, options: TaskLogOptions): AsyncGenerator<readonly LogLine[]> {
+  /** Uses the endpoint that all agent versions support, which cannot filter. */
+  async *readUnfilteredTaskLog(log: NodeLog, options: TaskLogOptions): AsyncGenerator<readonly LogLine[]> {
     const batches = this.readFromNode<TaskLogLine>(log.node, (onLine, signal) =>
       this.deps.backend.taskLogs(asId<"task">(log.taskId), options, onLine, signal),
     );

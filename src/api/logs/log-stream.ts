@@ -18,7 +18,7 @@ import { sendPastLines } from "./past-lines.ts";
 /** Buffer limit for slow clients. Each followed task can add a line of 64 KiB after the buffer is congested. */
 const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;
 
-/** What the endpoint selects. The query can narrow it. */
+/** The stack, services, job run or task whose logs are requested. The query can narrow the selection. */
 export type LogSubject = Pick<LogSelection, "stack" | "run"> & {
   /** Names or IDs of services, or names of removed services. */
   readonly serviceRefs?: readonly string[];
@@ -36,7 +36,7 @@ export async function logStream(
 ): Promise<Response> {
   validateQuery(query);
   const { state } = deps.backend.world();
-  const services = subject.serviceRefs?.map((ref) => orNotFound(() => resolveService(state, ref).name, ref));
+  const services = subject.serviceRefs?.map((ref) => lookUpOrFallback(() => resolveService(state, ref).name, ref));
   const taskRefs = [subject.taskRef, query.task].filter((ref) => ref !== undefined);
   const selection: LogSelection = {
     ...optionalField("stack", subject.stack),
@@ -47,21 +47,21 @@ export async function logStream(
     ),
     ...optionalField("attempt", query.attempt),
     taskRefs,
-    isHistory: isHistoryQuery(query) || taskRefs.length > 0,
+    includesHistory: isHistoryQuery(query) || taskRefs.length > 0,
   };
   const attempts = startedAttempts(state, selection);
   const found = await findLogs(deps, actor, selection);
-  if (subject.notFound !== undefined && found.logs.length === 0) throw withNotes(subject.notFound, found);
-  for (const { value: name, notFound } of services ?? [])
-    if (notFound !== undefined && !isListed(found, name)) throw withNotes(notFound, found);
+  if (subject.notFound !== undefined && found.logs.length === 0) throw withMissingLogsNote(subject.notFound, found);
+  for (const { value: name, notFoundError } of services ?? [])
+    if (notFoundError !== undefined && !hasServiceLogs(found, name)) throw withMissingLogsNote(notFoundError, found);
   return eventStream(
     deps,
     actor,
     async (sink) => {
       const request = new LogRequest(deps, actor, query, sink);
-      for (const note of found.notes) request.note(note);
+      for (const note of found.notes) request.sendNote(note);
       if (found.logs.length === 0 && found.notes.length === 0)
-        request.note({ message: describeNoLogs(selection, selectedTaskLogs(state, selection).length > 0) });
+        request.sendNote({ message: describeNoLogs(selection, selectedTaskLogs(state, selection).length > 0) });
       const positions = await sendPastLines(request, found);
       if (query.follow === true) await new LogFollower(request, selection, attempts, positions).run(found);
     },
@@ -75,14 +75,14 @@ export function isHistoryQuery({ all, since, until, grep, task, attempt }: LogQu
 }
 
 /** Returns the result of a lookup, or else `fallback` together with the lookup's `not_found` error. */
-export function orNotFound<Value>(
+export function lookUpOrFallback<Value>(
   lookUp: () => Value,
   fallback: Value,
-): { readonly value: Value; readonly notFound?: DavitError } {
+): { readonly value: Value; readonly notFoundError?: DavitError } {
   try {
     return { value: lookUp() };
   } catch (error) {
-    if (error instanceof DavitError && error.code === "not_found") return { value: fallback, notFound: error };
+    if (error instanceof DavitError && error.code === "not_found") return { value: fallback, notFoundError: error };
     throw error;
   }
 }
@@ -100,12 +100,12 @@ function validateQuery({ follow, since, until, attempt, grep, ignoreCase }: LogQ
   if (grep !== undefined) compilePattern(grep);
 }
 
-function isListed({ listings }: FoundLogs, service: string): boolean {
+function hasServiceLogs({ listings }: FoundLogs, service: string): boolean {
   return listings.some(({ logs }) => logs.some((log) => log.service === service));
 }
 
-/** Explains in the error that the nodes were asked too, and names those that did not respond. */
-function withNotes(error: DavitError, { listings }: FoundLogs): DavitError {
+/** Adds to a `not_found` error why no logs were found, and names the nodes that did not respond. */
+function withMissingLogsNote(error: DavitError, { listings }: FoundLogs): DavitError {
   const names = listings.filter(({ kind }) => kind === "failed").map(({ node }) => node.name);
   const note =
     names.length === 0

@@ -51,7 +51,7 @@ async function* searchOnNode(
     keys: [...logsByKey.keys()],
   };
   const warn = (reason: string): void =>
-    request.note({ node: node.name, message: `logs of ${node.name} are incomplete: ${reason}` });
+    request.sendNote({ node: node.name, message: `logs of ${node.name} are incomplete: ${reason}` });
   const batches = request.readFromNode<ReadLogsMessage>(node, (onMessage, signal) =>
     request.deps.backend.readLogs(node.id, search, onMessage, signal),
   );
@@ -99,7 +99,7 @@ async function* readAttempt(
     ...(tail !== undefined && until === undefined && grep === undefined && { tail: Math.max(1, tail) }),
   };
   try {
-    for await (const lines of request.readTask(log, options)) {
+    for await (const lines of request.readUnfilteredTaskLog(log, options)) {
       const at = lines.at(-1)?.at ?? "";
       if (at > (positions.get(log.taskId) ?? "")) positions.set(log.taskId, at);
       yield await request.applyFilter(lines);
@@ -107,6 +107,6 @@ async function* readAttempt(
   } catch (error) {
     // The attempt had no container, or it was removed.
     if (error instanceof DavitError && error.code === "not_found") return;
-    request.note({ node: log.node.name, message: `${log.task} on ${log.node.name}: no log: ${reasonOf(error)}` });
+    request.sendNote({ node: log.node.name, message: `${log.task} on ${log.node.name}: no log: ${reasonOf(error)}` });
   }
 }

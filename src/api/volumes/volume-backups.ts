@@ -11,15 +11,15 @@ import { repositoryCheckFailure } from "../../core/commands/volumes/repository-c
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
-  backupOf,
+  backupRecordOf,
   backUpVolume,
-  withReadSettings,
+  withLastUsedBackupSettings,
   repositoryOf,
   restoreNewVolume,
   restoreVolume,
   verifyBackup,
 } from "../../core/commands/volumes/volume-backups.ts";
-import { backupObstacles } from "../../core/facts/backup-obstacles.ts";
+import { backupSettingsErrors } from "../../core/facts/backup-settings-errors.ts";
 import { isSameSnapshot } from "../../core/facts/volume-backups.ts";
 import { backupFailureCauseOf } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -30,7 +30,7 @@ import type { State, World } from "../../core/model/world.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { iso, optionalField } from "../view-helpers.ts";
+import { toIsoTime, optionalField } from "../view-helpers.ts";
 
 export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -96,10 +96,10 @@ async function listSnapshots(
 ): Promise<readonly Snapshot[]> {
   const world = backend.world();
   const volume = findByNameOrId("volume", world.state.volume.values(), ref);
-  const record = backupOf(world.state, volume.id);
-  if (repositoryOf(withReadSettings(volume, record), record) === undefined) return [];
+  const record = backupRecordOf(world.state, volume.id);
+  if (repositoryOf(withLastUsedBackupSettings(volume, record), record) === undefined) return [];
   const node = readerNodeOf(world, volume.name, volume, nodeRef);
-  const mayInstall = isAllowed(actor.scopes, "api:deploy", volume.settingsStack ?? volume.stack);
+  const mayInstall = isAllowed(actor.scopes, "api:deploy", volume.configuredByStack ?? volume.stack);
   if (!mayInstall && node.id !== chooseReaderNode(world, volume.id)?.id)
     throw new DavitError(
       "forbidden",
@@ -126,7 +126,7 @@ async function resolveSourceSnapshots(
   const volume = [...world.state.volume.values()].find(({ id, name }) => id === ref || name === ref);
   const source = resolveBackupSource(world.state, volume?.name ?? ref, from);
   const reader = readerNodeOf(world, source.volume, volume, node);
-  const list = (): Promise<readonly Snapshot[]> => deps.backend.sourceSnapshots(source, reader.id);
+  const list = (): Promise<readonly Snapshot[]> => deps.backend.repositorySnapshots(source, reader.id);
   const snapshots = await deps.nodeStreamLimits.during(actor, reader, list);
   return { source, snapshots, ...(volume && { volume }) };
 }
@@ -158,7 +158,7 @@ function readerNodeOf(world: World, name: string, volume: Volume | undefined, no
 }
 
 function snapshotView({ atMs, ...rest }: Snapshot): SnapshotView {
-  return { ...rest, at: iso(atMs) };
+  return { ...rest, at: toIsoTime(atMs) };
 }
 
 /**
@@ -172,30 +172,36 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
   const { lastBackup, lastVerification, nextRuns: dueTimes, run, lastFailures: failuresByKind = {} } = record ?? {};
   const failures = Object.entries(failuresByKind).map(([kind, failure]) => {
     const cause = optionalField("cause", backupFailureCauseOf(failure));
-    return { kind: kind as BackupRun["kind"], at: iso(failure.atMs), message: failure.message, ...cause };
+    return { kind: kind as BackupRun["kind"], at: toIsoTime(failure.atMs), message: failure.message, ...cause };
   });
-  const obstacles = [...backupObstacles(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
+  const obstacles = [...backupSettingsErrors(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
   return {
     ...optionalField("repository", repositoryOf(volume, record)),
     ...(obstacles.length === 0 ? {} : { obstacles }),
     ...optionalField("warnings", repositoryOf(volume, record) === undefined ? undefined : lastBackup?.warnings),
-    ...(record?.beforeShrinking === undefined ? {} : { hasShrunk: true as const }),
+    ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
     ...(lastBackup === undefined
       ? {}
-      : { lastAt: iso(lastBackup.atMs), snapshot: lastBackup.snapshot, bytes: lastBackup.bytes }),
-    ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: iso(dueTimes.backup.atMs) }),
-    ...(lastVerification === undefined ? {} : { verifiedAt: iso(lastVerification.atMs) }),
+      : { lastAt: toIsoTime(lastBackup.atMs), snapshot: lastBackup.snapshot, bytes: lastBackup.bytes }),
+    ...(dueTimes?.backup?.atMs === undefined ? {} : { nextAt: toIsoTime(dueTimes.backup.atMs) }),
+    ...(lastVerification === undefined ? {} : { verifiedAt: toIsoTime(lastVerification.atMs) }),
     ...(run === undefined ? {} : { run: runView(run) }),
     ...(failures.length === 0 ? {} : { failures }),
   };
 }
 
-function runView({ id, kind, sinceMs, isOverdue, message }: BackupRun): NonNullable<VolumeBackupView["run"]> {
+function runView({
+  id,
+  kind,
+  requestedAtMs,
+  wasReportedOverdue,
+  message,
+}: BackupRun): NonNullable<VolumeBackupView["run"]> {
   return {
     id,
     kind,
-    since: iso(sinceMs),
-    ...optionalField("isOverdue", isOverdue),
+    since: toIsoTime(requestedAtMs),
+    ...optionalField("isOverdue", wasReportedOverdue),
     ...optionalField("message", message),
   };
 }

@@ -3,7 +3,7 @@
 
 import type { Command } from "../../core/commands/command.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
-import { checkIndex, ChangeSet, type IfMatch } from "../../core/commands/change-set.ts";
+import { checkRecordVersion, ChangeSet, type IfMatch } from "../../core/commands/change-set.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import {
   resolveDataSource,
@@ -11,11 +11,11 @@ import {
   resolveImportTarget,
   importVolume,
   moveVolume,
-  deletingOldCopies,
+  withOldCopiesDeleted,
   startedTransfers,
 } from "../../core/commands/volumes/volume-transfers.ts";
 import { recordEmptiedVolume } from "../../core/commands/volumes/volume-backups.ts";
-import { PREVIOUS_DATA_DELETED } from "../../core/facts/volume-backups.ts";
+import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../core/facts/volume-backups.ts";
 import { checkDeletesOnlyCurrentData, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
 import { checkNoRestore, NO_SPACE_REASON } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
@@ -24,7 +24,7 @@ import type { Volume } from "../../core/model/records.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { type ArchiveContents, validateTarStream } from "../../core/protocol/tar-validation.ts";
-import type { DeletePrevious } from "../../core/protocol/volume-transfer-calls.ts";
+import type { DeletePreviousOptions } from "../../core/protocol/volume-transfer-calls.ts";
 import type * as contract from "../../contract/volumes.ts";
 import type { Backend } from "../backend.ts";
 import { type Handlers, mutate, writeAuditEntry, requireStackAccess } from "../bind.ts";
@@ -63,7 +63,7 @@ export function volumeDataHandlers(deps: ApiDependencies): DataHandlers {
       const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
       requireStackAccess(deps, actor, "volume.move", stack);
       const command = await prepareMoveCommand(backend, body, (unsuitableNodes) => {
-        const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: worldOf(backend) });
+        const move = moveVolume({ ref: id, node: body.node, unsuitableNodes, worldOf: createWorldBuilder(backend) });
         return ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), move);
       });
       const { result } = await mutate(deps, actor, "volume.move", command);
@@ -91,11 +91,11 @@ async function prepareMoveCommand(
     const [transfer] = backend.dryRun(withTransfersAsResult(command));
     if (transfer === undefined) return command;
     try {
-      await backend.checkMove(transfer);
+      await backend.checkVolumeMove(transfer);
       return command;
     } catch (error) {
       if (isBlockedByOldCopy(error, backend.world().state, transfer)) {
-        if (deletePrevious) return deletingOldCopies(command);
+        if (deletePrevious) return withOldCopiesDeleted(command);
         throw new DavitError("conflict", `${error.message}, because the old copy on that node takes up space`, {
           kind: error.kind,
           hint: "free some space on that node, or use another one. Or add --delete-previous (API: deletePrevious), which deletes the old copy there for good",
@@ -108,7 +108,7 @@ async function prepareMoveCommand(
 }
 
 /**
- * Whether the target node lacks space because it holds an outdated copy of one of the volumes. A standby copy does not
+ * Whether the target node lacks space because it holds an outdated copy of one of the volumes. A volume replica does not
  * count, because a move never deletes it.
  */
 function isBlockedByOldCopy(error: unknown, state: State, { volumeIds, to }: VolumeTransfer): error is DavitError {
@@ -129,7 +129,7 @@ function withTransfersAsResult(command: Command<unknown>): Command<readonly Volu
  * Returns a function that combines the nodes' current connection states and metrics with the stored records that a
  * command sees.
  */
-function worldOf(backend: Backend): (state: State) => World {
+function createWorldBuilder(backend: Backend): (state: State) => World {
   return (state) => ({ ...backend.world(), state });
 }
 
@@ -138,13 +138,16 @@ async function exportVolume(
   deps: ApiDependencies,
   actor: Actor,
   location: VolumeLocation,
-  isHead: boolean,
+  isHeadRequest: boolean,
 ): Promise<Response> {
   const { backend, nodeStreamLimits, streams } = deps;
-  const { volume, node } = resolveDataSource(backend.world().state, { ...location, worldOf: worldOf(backend) });
+  const { volume, node } = resolveDataSource(backend.world().state, {
+    ...location,
+    worldOf: createWorldBuilder(backend),
+  });
   requireStackAccess(deps, actor, "volume.export", volume.stack);
   const headers = { "content-type": "application/x-tar", "cache-control": "no-store" };
-  if (isHead) return new Response(null, { headers });
+  if (isHeadRequest) return new Response(null, { headers });
   await writeAuditEntry(deps, actor, "volume.export", volume.name, `from ${node.name}`);
   const release = nodeStreamLimits.acquire(actor, node);
   const chunks = readVolume(backend, node.id, volume);
@@ -172,9 +175,9 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   } catch (error) {
     const { id, name } = volume;
     const message = `cannot export ${name}: ${reasonOf(error)}`;
-    const draft = new ChangeSet();
-    draft.event({ type: "volume.export_failed", subject: { kind: "volume", id, name }, message });
-    await backend.mutate(() => draft.finish(undefined)).catch(() => undefined);
+    const changeSet = new ChangeSet();
+    changeSet.addEvent({ type: "volume.export_failed", subject: { kind: "volume", id, name }, message });
+    await backend.mutate(() => changeSet.finish(undefined)).catch(() => undefined);
     throw error;
   }
 }
@@ -217,7 +220,7 @@ type Upload = {
   readonly actor: Actor;
   readonly ifMatch: IfMatch | undefined;
   readonly allowEmpty: boolean;
-  readonly deletePrevious: DeletePrevious | undefined;
+  readonly deletePrevious: DeletePreviousOptions | undefined;
   readonly archive: ReadableStream<Uint8Array> | null;
 };
 
@@ -239,8 +242,8 @@ async function receiveVolume(
   const { backend, nodeStreamLimits, streams } = deps;
   const requestedVolume = findByNameOrId("volume", backend.world().state.volume.values(), location.ref);
   requireStackAccess(deps, actor, "volume.import", requestedVolume.stack);
-  checkIndex(`volume ${requestedVolume.name}`, requestedVolume, ifMatch);
-  const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: worldOf(backend) };
+  checkRecordVersion(`volume ${requestedVolume.name}`, requestedVolume, ifMatch);
+  const input: ImportInput = { ...location, ref: requestedVolume.id, worldOf: createWorldBuilder(backend) };
   const { volume, node } = resolveImportTarget(backend.world().state, input);
   checkNoRestore(backend.world().state, volume, node.id, `cannot import ${volume.name}`);
   if (upload.deletePrevious !== undefined)
@@ -259,7 +262,7 @@ async function receiveVolume(
     );
     return { volume: (await mutate(deps, actor, "volume.import", command)).result, imported };
   } catch (error) {
-    await backend.discardVolume(node.id, volume);
+    await backend.discardStagedImport(node.id, volume);
     throw error;
   }
 }
@@ -283,7 +286,7 @@ async function unpack(
   const { replacedFiles, isPreviousDataDeleted } = await backend
     .receiveVolume(nodeId, volume, validatedArchive, deletePrevious)
     .catch(async (error: unknown) => {
-      if (reasonOf(error).includes(PREVIOUS_DATA_DELETED)) await backend.mutate(recordEmptiedVolume(volume));
+      if (reasonOf(error).includes(PREVIOUS_DATA_DELETED_MESSAGE)) await backend.mutate(recordEmptiedVolume(volume));
       if (!(error instanceof DavitError) || error.message.startsWith(errorPrefix)) throw error;
       throw new DavitError(error.code, `${errorPrefix}: ${error.message}`, error);
     });

@@ -9,13 +9,13 @@ import { promoteVolumeReplica } from "../../core/commands/volumes/promote-volume
 import { nodeWithStaleData, useVolumeData } from "../../core/commands/volumes/use-volume-data.ts";
 import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import { importVolume, resolveImportTarget, volumesToSwitch } from "../../core/commands/volumes/volume-transfers.ts";
-import { forgetData } from "../../core/commands/volumes/volumes.ts";
+import { abandonVolumeData } from "../../core/commands/volumes/volumes.ts";
 import { primaryNodeOf, volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
-import { lostReplicaVolumes } from "../../core/volume-history/review-inventories.ts";
+import { lostReplicaVolumes } from "../../core/volume-history/reconcile-inventories.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
@@ -32,12 +32,17 @@ export function recoveryHandlers(deps: ApiDependencies) {
       const volume = find(params.ref);
       const { id, name, stack } = volume;
       requireStackAccess(deps, actor, "volume.forget", stack);
-      const to = node === undefined ? undefined : findByNameOrId("node", current.node.values(), node);
-      const companions = to === undefined ? [] : volumesToSwitch(current, volume, to.id);
-      const forget = forgetData({ ref: id, node, companions, isConnected: (other) => presence.get(other) === "ready" });
+      const targetNode = node === undefined ? undefined : findByNameOrId("node", current.node.values(), node);
+      const relatedVolumes = targetNode === undefined ? [] : volumesToSwitch(current, volume, targetNode.id);
+      const forget = abandonVolumeData({
+        ref: id,
+        node,
+        relatedVolumes,
+        isConnected: (other) => presence.get(other) === "ready",
+      });
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), forget);
       const { result } = await mutate(deps, actor, "volume.forget", command);
-      if (node === undefined) await setOldCopiesAside(deps, actor, result);
+      if (node === undefined) await replaceStaleDataWithEmpty(deps, actor, result);
       return volumeView(backend.world().state, result);
     },
     "POST /v1/volumes/{ref}/use": async ({ params, body: { node }, actor, ifMatch }) => {
@@ -46,7 +51,12 @@ export function recoveryHandlers(deps: ApiDependencies) {
       if (originalName !== undefined) requireStackAccess(deps, actor, "volume.use", find(originalName).stack);
       const names = [...backend.world().state.volume.values()].map((volume) => volume.name);
       const missing = await backend.missingVolumes(nodeWithStaleData(backend.world(), { ref: id, node }).id, names);
-      const use = useVolumeData({ ref: id, node, worldOf, namesOnNode: new Set(names).difference(new Set(missing)) });
+      const use = useVolumeData({
+        ref: id,
+        node,
+        worldOf,
+        volumeNamesOnNode: new Set(names).difference(new Set(missing)),
+      });
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), use);
       const { result } = await mutate(deps, actor, "volume.use", command);
       return volumeView(backend.world().state, result);
@@ -55,7 +65,7 @@ export function recoveryHandlers(deps: ApiDependencies) {
       const volume = find(params.ref);
       const { id, name, stack } = volume;
       requireStackAccess(deps, actor, "volume.promote", stack);
-      const isPrimaryGone = await checkCopies(deps, volume);
+      const isPrimaryGone = await checkIfPrimaryDataIsGone(deps, volume);
       const promote = promoteVolumeReplica(id, worldOf, isPrimaryGone);
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), promote);
       const { result } = await mutate(deps, actor, "volume.promote", command);
@@ -64,17 +74,17 @@ export function recoveryHandlers(deps: ApiDependencies) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** Imports an empty archive if the volume's services could not start otherwise. The old copy stays as replaced data. */
-async function setOldCopiesAside(deps: ApiDependencies, actor: Actor, volume: Volume): Promise<void> {
+/** Imports an empty archive if the volume's services could not start otherwise. The stale data is kept separately. */
+async function replaceStaleDataWithEmpty(deps: ApiDependencies, actor: Actor, volume: Volume): Promise<void> {
   const { backend } = deps;
-  const { nodeId, volumes = [] } = planEmptyStart(backend.world(), backend.nowMs(), volume) ?? {};
-  for (const member of volumes) {
-    if (transferOf(backend.world().state, member.id) !== undefined) continue;
-    requireStackAccess(deps, actor, "volume.forget", member.stack);
-    const input = { ref: member.id, node: nodeId, worldOf: (state: State) => ({ ...backend.world(), state }) };
+  const { nodeId, volumesWithOldCopy = [] } = planEmptyStart(backend.world(), backend.nowMs(), volume) ?? {};
+  for (const volumeToEmpty of volumesWithOldCopy) {
+    if (transferOf(backend.world().state, volumeToEmpty.id) !== undefined) continue;
+    requireStackAccess(deps, actor, "volume.forget", volumeToEmpty.stack);
+    const input = { ref: volumeToEmpty.id, node: nodeId, worldOf: (state: State) => ({ ...backend.world(), state }) };
     const { node } = resolveImportTarget(backend.world().state, input);
-    await backend.receiveVolume(node.id, member, emptyArchive());
-    await mutate(deps, actor, "volume.forget", importVolume(input, { isEmpty: true }));
+    await backend.receiveVolume(node.id, volumeToEmpty, emptyArchive());
+    await mutate(deps, actor, "volume.forget", importVolume(input, { replacesWithEmptyVolume: true }));
   }
 }
 
@@ -90,7 +100,7 @@ async function* emptyArchive(): AsyncGenerator<Uint8Array> {
  * node no longer has it. Returns false without asking if the replica is incomplete, is in the middle of a sync, or is
  * on a node that does not answer.
  */
-async function checkCopies({ backend }: ApiDependencies, { id, name }: Volume): Promise<boolean> {
+async function checkIfPrimaryDataIsGone({ backend }: ApiDependencies, { id, name }: Volume): Promise<boolean> {
   const { state, presence } = backend.world();
   const replica = volumeReplicaOf(state, id);
   if (

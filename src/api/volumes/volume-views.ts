@@ -4,7 +4,7 @@ import { mountsVolume } from "../../core/commands/volumes/volume-users.ts";
 import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
-import { volumeHold } from "../../core/facts/volume-holds.ts";
+import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
 import { volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
 import { transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -15,7 +15,7 @@ import type { State, World } from "../../core/model/world.ts";
 import type { NetworkView, VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
-import { iso, optionalField } from "../view-helpers.ts";
+import { toIsoTime, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
 const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is back";
@@ -52,8 +52,8 @@ export function volumeView(state: State, volume: Volume): VolumeView {
       : {
           replaced: {
             volume: originalName,
-            at: iso(volume.createdAtMs),
-            ...optionalField("isKeptCopy", volume.isKeptCopy),
+            at: toIsoTime(volume.createdAtMs),
+            ...optionalField("isKeptCopy", volume.isKeptAfterDataLoss),
           },
         }),
     ...dataStateFields(state, volume),
@@ -78,7 +78,7 @@ function dataStateFields(
   const {
     staleUsedAtMs = {},
     isMissing,
-    isForgotten,
+    wasResetToEmpty,
     noReplicaReason,
     nodeIds = [],
     staleNodeIds = [],
@@ -86,13 +86,13 @@ function dataStateFields(
   } = state.volumePin.get(volume.id) ?? {};
   const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...staleNodeIds].flatMap((nodeId) => {
     const atMs = staleUsedAtMs[nodeId];
-    return atMs === undefined ? [] : [{ node: nodeName(state, nodeId), at: iso(atMs) }];
+    return atMs === undefined ? [] : [{ node: nodeName(state, nodeId), at: toIsoTime(atMs) }];
   });
   return {
     ...(lastUsed.length === 0 ? {} : { lastUsed }),
-    ...optionalField("hold", volumeHold(state, volume)),
+    ...optionalField("hold", volumeBlockReason(state, volume)),
     ...optionalField("isMissing", isMissing),
-    ...optionalField("isForgotten", isForgotten),
+    ...optionalField("isForgotten", wasResetToEmpty),
     ...optionalField("noCopyReason", noReplicaReason),
   };
 }
@@ -101,11 +101,11 @@ function dataStateFields(
 function standbyCopyView(state: State, { id }: Volume): VolumeView["copy"] {
   const replica = volumeReplicaOf(state, id);
   if (replica === undefined) return undefined;
-  const { nodeId, snapshotAtMs, failure } = replica;
+  const { nodeId, snapshotAtMs, lastError } = replica;
   return {
     node: nodeName(state, nodeId),
-    ...(snapshotAtMs === undefined ? {} : { at: iso(snapshotAtMs) }),
-    ...optionalField("message", failure),
+    ...(snapshotAtMs === undefined ? {} : { at: toIsoTime(snapshotAtMs) }),
+    ...optionalField("message", lastError),
   };
 }
 
@@ -113,13 +113,13 @@ function standbyCopyView(state: State, { id }: Volume): VolumeView["copy"] {
 function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   const transfer = transferOf(state, id);
   if (transfer === undefined) return undefined;
-  const { from, to, isLocked = false, failure, failedTries } = transfer;
+  const { from, to, isLocked = false, lastError, failedAttempts } = transfer;
   return {
     ...(from === undefined ? {} : { from: nodeName(state, from) }),
     to: nodeName(state, to),
     isHeld: isLocked,
-    ...optionalField("message", upgradeWaitReason(state, transfer) ?? failure),
-    ...optionalField("failedTries", failedTries),
+    ...optionalField("message", upgradeWaitReason(state, transfer) ?? lastError),
+    ...optionalField("failedTries", failedAttempts),
   };
 }
 
@@ -165,13 +165,15 @@ export async function volumeSizes(
 }
 
 /**
- * Lists the pending deletions of volume data. A node is listed only if it is known to have data (`wasUsed`) or the
+ * Lists the pending deletions of volume data. A node is listed only if it is known to have data (`isKnownToHaveData`) or the
  * deletion failed there. `isKept` means that the volume itself still exists.
  */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   const deletions = [...world.state.volumeDeletion.values()].flatMap(
     ({ id: volume, stack, requestedAtMs, targets }) => {
-      const relevantTargets = targets.filter(({ wasUsed, failure }) => wasUsed === true || failure !== undefined);
+      const relevantTargets = targets.filter(
+        ({ isKnownToHaveData, failure }) => isKnownToHaveData === true || failure !== undefined,
+      );
       const nodes = relevantTargets.map((target) => ({
         node: nodeName(world.state, target.nodeId),
         message: deletionDelayReason(world, volume, target),
@@ -179,10 +181,10 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
       }));
       if (nodes.length === 0) return [];
       const keptField = volumeExists(world.state, volume) ? ({ isKept: true } as const) : {};
-      return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: iso(requestedAtMs), nodes }];
+      return [{ volume, ...optionalField("stack", stack), ...keptField, askedAt: toIsoTime(requestedAtMs), nodes }];
     },
   );
-  return [...deletions, ...leftoverViews(world)].sort((a, b) => (a.volume < b.volume ? -1 : 1));
+  return [...deletions, ...leftoverStagingVolumeViews(world)].sort((a, b) => (a.volume < b.volume ? -1 : 1));
 }
 
 /**
@@ -190,13 +192,13 @@ export function volumeDeletionViews(world: World): readonly VolumeDeletionView[]
  * volume is listed only if its node is down or its deletion failed; the others are being deleted right now. `isPartial`
  * means that the data is incomplete.
  */
-function leftoverViews({ state, presence }: World): readonly VolumeDeletionView[] {
+function leftoverStagingVolumeViews({ state, presence }: World): readonly VolumeDeletionView[] {
   return (clusterOf(state).stagingLeftovers ?? []).flatMap(({ nodeId, name, sinceMs, failure }) => {
     const isDown = presence.get(nodeId) !== "ready";
     const message = isDown ? NODE_DOWN_REASON : failure;
     if (message === undefined || !state.node.has(nodeId)) return [];
     const node = { node: nodeName(state, nodeId), message, ...optionalField("failure", isDown ? undefined : failure) };
-    return [{ volume: name, isPartial: true, askedAt: iso(sinceMs), nodes: [node] }];
+    return [{ volume: name, isPartial: true, askedAt: toIsoTime(sinceMs), nodes: [node] }];
   });
 }
 

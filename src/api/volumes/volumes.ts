@@ -2,7 +2,7 @@
 
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
-import { volumesWithData } from "../../core/facts/per-replica-volumes.ts";
+import { nonTemplateVolumes } from "../../core/facts/per-replica-volumes.ts";
 import { removeStaleData, removeVolume } from "../../core/commands/volumes/volumes.ts";
 import type { State } from "../../core/model/world.ts";
 import type * as contract from "../../contract/volumes.ts";
@@ -19,7 +19,7 @@ const byName = (a: { readonly name: string }, b: { readonly name: string }): num
  * service has received its own volume.
  */
 export function volumeViews(state: State): readonly contract.VolumeView[] {
-  return volumesWithData(state)
+  return nonTemplateVolumes(state)
     .map((volume) => volumeView(state, volume))
     .sort(byName);
 }

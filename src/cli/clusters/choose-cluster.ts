@@ -20,18 +20,18 @@ export type ClusterInput = {
   readonly flags: ClusterFlags;
   readonly env: Environment;
   /** The value of `x-davit.context` in the command's Compose file. */
-  readonly fileContext: string | undefined;
+  readonly composeFileContext: string | undefined;
   /**
    * The value of `x-davit.context` in the current folder's Compose file, for commands that do not otherwise use that
-   * file. It overrides `davit context use`. Unlike `fileContext`, it gives way to `--host`, `--context`, `DAVIT_HOST`
-   * and `DAVIT_CONTEXT`.
+   * file. It overrides `davit context use`. Unlike `composeFileContext`, it is overridden by `--host`, `--context`,
+   * `DAVIT_HOST` and `DAVIT_CONTEXT`.
    */
-  readonly folderContext?: string | undefined;
+  readonly currentFolderContext?: string | undefined;
   /**
    * Reads the saved contexts. Called only if a context is needed, so that --host works even if the contexts file is
    * damaged.
    */
-  readonly readSaved: () => SavedContexts;
+  readonly readSavedContexts: () => SavedContexts;
 };
 
 /** `origin` is the flag or variable that named the cluster. */
@@ -39,36 +39,37 @@ type ExplicitChoice = { readonly origin: string; readonly cluster: Cluster };
 
 /** Throws `invalid_input` if the inputs name different clusters, and `not_found` for an unknown context. */
 export function chooseCluster(input: ClusterInput): Cluster {
-  const { env, fileContext, readSaved } = input;
+  const { env, composeFileContext, readSavedContexts } = input;
   const explicit =
     explicitChoice(input, ["--host", input.flags.host], ["--context", input.flags.contextName]) ??
     explicitChoice(input, ["DAVIT_HOST", env["DAVIT_HOST"]], ["DAVIT_CONTEXT", env["DAVIT_CONTEXT"]]);
-  if (fileContext !== undefined) {
-    const required = findContext(readSaved(), fileContext, "the Compose file");
-    if (explicit === undefined || isSameCluster(explicit.cluster, required)) return required;
+  if (composeFileContext !== undefined) {
+    const composeFileCluster = findContext(readSavedContexts(), composeFileContext, "the Compose file");
+    if (explicit === undefined || isSameCluster(explicit.cluster, composeFileCluster)) return composeFileCluster;
     throw new DavitError(
       "invalid_input",
-      `the Compose file is for the context ${fileContext}, but ${explicit.origin} chooses ${describeCluster(explicit.cluster)}`,
+      `the Compose file is for the context ${composeFileContext}, but ${explicit.origin} chooses ${describeCluster(explicit.cluster)}`,
       { hint: `leave out ${explicit.origin}, or change x-davit.context in the file. Nothing was changed` },
     );
   }
   if (explicit !== undefined) return explicit.cluster;
-  if (input.folderContext !== undefined) return findContext(readSaved(), input.folderContext, "the Compose file");
+  if (input.currentFolderContext !== undefined)
+    return findContext(readSavedContexts(), input.currentFolderContext, "the Compose file");
   // DAVIT_DATA_DIR selects a coordinator on this machine.
   if (env["DAVIT_DATA_DIR"]) return {};
-  const saved = readSaved();
+  const saved = readSavedContexts();
   return saved.current === undefined ? {} : findContext(saved, saved.current, "davit context use");
 }
 
-type Setting = readonly [origin: string, value: string | undefined];
+type FlagOrVariable = readonly [origin: string, value: string | undefined];
 
 function explicitChoice(
-  { readSaved }: ClusterInput,
-  [hostOrigin, host]: Setting,
-  [nameOrigin, name]: Setting,
+  { readSavedContexts }: ClusterInput,
+  [hostOrigin, host]: FlagOrVariable,
+  [nameOrigin, name]: FlagOrVariable,
 ): ExplicitChoice | undefined {
   if (!name) return host ? { origin: hostOrigin, cluster: { host } } : undefined;
-  const cluster = findContext(readSaved(), name, nameOrigin);
+  const cluster = findContext(readSavedContexts(), name, nameOrigin);
   if (host && !isSameCluster({ host }, cluster))
     throw new DavitError(
       "invalid_input",
@@ -102,6 +103,6 @@ export function describeCluster({ name, host = "the coordinator on this machine"
  * True if the cluster is named or remote. The user may then have several clusters, so plans and confirmation prompts
  * should say which one is meant.
  */
-export function isOneOfSeveral({ name, host = "" }: Cluster): boolean {
+export function isNamedOrRemote({ name, host = "" }: Cluster): boolean {
   return name !== undefined || /^(?:ssh|https?):\/\//.test(host);
 }

@@ -29,7 +29,7 @@ export class ClusterSelection {
   }
 
   /** The selected cluster, or undefined if the command has not needed one yet. */
-  get used(): Cluster | undefined {
+  get currentIfSelected(): Cluster | undefined {
     return this.#chosen;
   }
 
@@ -37,7 +37,7 @@ export class ClusterSelection {
    * Sets the default context to the one named in the current folder's Compose file. It is for commands that do not
    * otherwise read a Compose file.
    */
-  preferContext(name: string): void {
+  setDefaultContext(name: string): void {
     this.#folderContext = name;
   }
 
@@ -55,9 +55,9 @@ export class ClusterSelection {
     return chooseCluster({
       flags: this.#flags,
       env,
-      fileContext: this.#fileContext,
-      folderContext: this.#folderContext,
-      readSaved: () => readContexts(env),
+      composeFileContext: this.#fileContext,
+      currentFolderContext: this.#folderContext,
+      readSavedContexts: () => readContexts(env),
     });
   }
 }

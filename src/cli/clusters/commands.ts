@@ -4,7 +4,7 @@ import { buildCommand } from "@stricli/core";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { connectTo, needsToken, parseHosts } from "../connect.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
-import { manyRefs, oneRef } from "../refs.ts";
+import { variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { describeCluster, findContext, isSameCluster } from "./choose-cluster.ts";
 import { DEFAULT_CONTEXT, readContexts, type SavedContext, writeContexts } from "./saved-contexts.ts";
@@ -108,7 +108,7 @@ async function checkConnection(context: CliContext, { name, host, token }: Saved
 const contextUse = buildCommand<Record<never, never>, [string], CliContext>({
   docs: { brief: "choose the cluster for the commands that follow" },
   parameters: {
-    positional: oneRef(
+    positional: singleRefArgument(
       "NAME",
       `name of a context; ${DEFAULT_CONTEXT} is the coordinator on this machine`,
       contextNames,
@@ -120,11 +120,11 @@ const contextUse = buildCommand<Record<never, never>, [string], CliContext>({
     const cluster = findContext(saved, name, "the command");
     writeContexts(this.env, { ...(name !== DEFAULT_CONTEXT && { current: name }), contexts: saved.contexts });
     printResult(this, `commands now use ${describeCluster(cluster)}`);
-    warnAboutVariable(this);
+    warnIfEnvOverridesContext(this);
   },
 });
 
-function warnAboutVariable(context: CliContext): void {
+function warnIfEnvOverridesContext(context: CliContext): void {
   const variable = ["DAVIT_HOST", "DAVIT_CONTEXT", "DAVIT_DATA_DIR"].find((name) => context.env[name]);
   if (variable === undefined) return;
   printInfo(context, `warning: ${variable} is set in this shell and chooses the cluster instead: unset ${variable}`);
@@ -149,13 +149,13 @@ const contextLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       hasToken ? "saved" : "",
     ]);
     printResult(this, renderTable(["  NAME", "ADDRESS", "TOKEN"], rows));
-    warnAboutVariable(this);
+    warnIfEnvOverridesContext(this);
   },
 });
 
 const contextRm = buildCommand<Record<never, never>, string[], CliContext>({
   docs: { brief: "remove contexts from this machine; their clusters are not changed" },
-  parameters: { positional: manyRefs("NAME", "names of contexts", contextNames), flags: {} },
+  parameters: { positional: variadicRefArgument("NAME", "names of contexts", contextNames), flags: {} },
   func(_flags, ...names) {
     const saved = readContexts(this.env);
     const unknown = names.find((name) => !saved.contexts.some((context) => context.name === name));

@@ -37,7 +37,7 @@ export async function bundleFunction(path: string, cwd: string): Promise<BundleR
   const output = await build(entry);
   const { success, logs, metafile } = output;
   const messagesOfLevel = (level: string): readonly BundleMessage[] =>
-    logs.filter((log) => log.level === level).map((log) => messageOf(log, cwd));
+    logs.filter((log) => log.level === level).map((log) => toBundleMessage(log, cwd));
   const inputs = Object.keys(metafile?.inputs ?? {});
   const sources = [
     entry,
@@ -55,14 +55,14 @@ export async function bundleFunction(path: string, cwd: string): Promise<BundleR
       `needs the native addon ${basename(nativeAddon)}: use a package without one, or deploy a container image instead`,
       sources,
     );
-  const { files, map } = await collectOutputFiles(output, dirname(entry));
+  const { files, sourceMapJson } = await collectOutputFiles(output, dirname(entry));
   const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
   if (bytes > MAX_BUNDLE_BYTES)
     return failure(
       `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}: import less, or deploy a container image instead`,
       sources,
     );
-  const compressedFiles = [...files, [`${BUNDLE_MAIN}.map`, map] as const].map(
+  const compressedFiles = [...files, [`${BUNDLE_MAIN}.map`, sourceMapJson] as const].map(
     ([name, content]) => [`${name}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(content)] as const,
   );
   return { files: new Map(compressedFiles), problems: [], warnings: messagesOfLevel("warning"), sources };
@@ -71,7 +71,7 @@ export async function bundleFunction(path: string, cwd: string): Promise<BundleR
 function validateSourceFile(path: string): string | undefined {
   const content = readDiskFile(path);
   const result = textOfFile(content);
-  if ("fault" in result && content.kind !== "large") return result.fault;
+  if ("error" in result && content.kind !== "tooLarge") return result.error;
   return /\.([cm]?[jt]s|[jt]sx)$/.test(path) ? undefined : "is not a TypeScript or JavaScript file";
 }
 
@@ -101,10 +101,10 @@ function build(entry: string): Promise<Bun.BuildOutput> {
 async function collectOutputFiles(
   { outputs, metafile }: Bun.BuildOutput,
   folder: string,
-): Promise<{ readonly files: ReadonlyMap<string, Uint8Array>; readonly map: string }> {
+): Promise<{ readonly files: ReadonlyMap<string, Uint8Array>; readonly sourceMapJson: string }> {
   const main = outputs.find(({ kind }) => kind === "entry-point");
   const sourceMap = (await outputs.find(({ kind }) => kind === "sourcemap")?.json()) as SourceMap;
-  const { code, map } = await makePortable(
+  const { code, map: sourceMapJson } = await makePortable(
     (await main?.text()) ?? "",
     sourceMap,
     Object.keys(metafile?.inputs ?? {}),
@@ -114,10 +114,10 @@ async function collectOutputFiles(
   for (const output of outputs)
     if (output !== main && output.kind !== "sourcemap")
       files.set(basename(output.path), new Uint8Array(await output.arrayBuffer()));
-  return { files, map };
+  return { files, sourceMapJson };
 }
 
-function messageOf({ message: text, position }: BuildMessage | ResolveMessage, cwd: string): BundleMessage {
+function toBundleMessage({ message: text, position }: BuildMessage | ResolveMessage, cwd: string): BundleMessage {
   const message = text
     .replace('Maybe you need to "bun install"?', "Install the package first, for example with npm install")
     .replace(

@@ -4,9 +4,9 @@
 import { dirname, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
-import { FUNCTION_PORT, functionStackName, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
-import { manyRefs, createCompleter, oneRef } from "../refs.ts";
+import { variadicRefArgument, createCompleter, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } from "../logs/flags.ts";
 import { type OpenLogStream, printLogs } from "../logs/print.ts";
@@ -16,9 +16,12 @@ import { listFunctions, findFunction, type FunctionView, servicesOf } from "./fi
 import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 import { loadFunction } from "./load.ts";
 import type { DavitClient } from "../../client/types.ts";
-import { findRemoved } from "../logs/removed.ts";
+import { findRemovedLogTarget } from "../logs/removed.ts";
 
-const FILE_ARGUMENT = oneRef("FILE", "TypeScript or JavaScript file whose default export has fetch(request)");
+const FILE_ARGUMENT = singleRefArgument(
+  "FILE",
+  "TypeScript or JavaScript file whose default export has fetch(request)",
+);
 const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
 
 type DeployFlags = FunctionFlags & WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
@@ -59,7 +62,8 @@ async function checkSafeToDeploy(context: CliContext, name: string, flags: Funct
   const serviceName = `${stack}_${name}`;
   const services = await client("GET /v1/services", { stack });
   const unrelatedService = services.find(
-    (service) => !isFunction(service) || ![serviceName, `${serviceName}${SCHEDULED_SUFFIX}`].includes(service.name),
+    (service) =>
+      !isServerlessFunction(service) || ![serviceName, `${serviceName}${SCHEDULED_SUFFIX}`].includes(service.name),
   );
   if (unrelatedService !== undefined)
     throw new DavitError(
@@ -149,7 +153,7 @@ const logs = buildCommand<LogFlags, [string], CliContext>({
     fullDescription: `Shows the logs of a function and of its last scheduled run. ${HISTORY_HELP}`,
   },
   parameters: {
-    positional: oneRef("FUNCTION", "name of the function", functionNames),
+    positional: singleRefArgument("FUNCTION", "name of the function", functionNames),
     aliases: LOG_ALIASES,
     flags: LOG_FLAGS,
   },
@@ -165,7 +169,7 @@ async function logStreamsOf(client: DavitClient, flags: LogFlags, ref: string): 
   try {
     functionView = findFunction(await listFunctions(client), ref);
   } catch (error) {
-    const target = await findRemoved(client, error, [{ stack: functionStackName(ref) }, { services: ref }]);
+    const target = await findRemovedLogTarget(client, error, [{ stack: functionStackName(ref) }, { services: ref }]);
     return [async (_, query, signal) => client.logs({ ...query, ...target }, signal)];
   }
   const { job, service } = functionView;
@@ -185,7 +189,7 @@ async function logStreamsOf(client: DavitClient, flags: LogFlags, ref: string): 
 const rm = buildCommand<Omit<WaitFlags, "waitMonitor">, string[], CliContext>({
   docs: { brief: "remove functions with their schedules" },
   parameters: {
-    positional: manyRefs("FUNCTION", "names of functions", functionNames),
+    positional: variadicRefArgument("FUNCTION", "names of functions", functionNames),
     flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
   },
   async func(flags, ...refs) {

@@ -6,7 +6,7 @@ import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
-import { RUNTIME_ROLE, RUNTIME_VARIABLES } from "../../core/model/function.ts";
+import { RUNTIME_SUBCOMMAND, RUNTIME_VARIABLES } from "../../core/model/function.ts";
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { renderError } from "../render/error.ts";
@@ -17,7 +17,7 @@ import { type FunctionSource, loadFunction } from "./load.ts";
 const POLL_INTERVAL_MS = 150;
 
 type Variables = Readonly<Record<string, string>>;
-type Version = { readonly files: BundleResult["files"]; readonly env: Variables };
+type FunctionVersion = { readonly files: BundleResult["files"]; readonly env: Variables };
 
 /** With `isScheduled`, runs the function once, as a schedule would. Otherwise serves it on `port` until Ctrl-C. */
 export async function runFunctionLocally(
@@ -76,7 +76,7 @@ class LocalFunction {
   /** The last change time (ctime) of each watched path. */
   readonly #changeTimes = new Map<string, number | undefined>();
   #child: Bun.Subprocess | undefined;
-  #runningVersion: Version | undefined;
+  #runningVersion: FunctionVersion | undefined;
   #lastError = "";
 
   constructor(context: CliContext, source: FunctionSource) {
@@ -84,7 +84,7 @@ class LocalFunction {
     this.#source = source;
   }
 
-  async load(): Promise<Version> {
+  async load(): Promise<FunctionVersion> {
     const { path, flags } = this.#source;
     const bundles = new Map<string, BundleResult>();
     for (const file of [path, ...this.#changeTimes.keys()]) this.#changeTimes.set(file, changeTimeOf(file));
@@ -124,7 +124,7 @@ class LocalFunction {
    * Starts a version in a child process. As in the cluster, the function gets only the configured variables and
    * inherits none from the shell.
    */
-  async start(version: Version, runtimeEnv: Variables): Promise<Bun.Subprocess> {
+  async start(version: FunctionVersion, runtimeEnv: Variables): Promise<Bun.Subprocess> {
     await this.#stop();
     const folder = join(this.#tempDir, "bundle");
     rmSync(folder, { recursive: true, force: true });
@@ -132,7 +132,7 @@ class LocalFunction {
     for (const [name, bytes] of version.files) writeFileSync(join(folder, name), bytes);
     const davitCommand = Bun.main.includes("/$bunfs/") ? [process.execPath] : [process.execPath, Bun.main];
     this.#runningVersion = version;
-    this.#child = Bun.spawn([...davitCommand, RUNTIME_ROLE, folder], {
+    this.#child = Bun.spawn([...davitCommand, RUNTIME_SUBCOMMAND, folder], {
       cwd: folder,
       env: { ...version.env, ...runtimeEnv, TMPDIR: folder },
       stdio: ["ignore", "inherit", "inherit"],

@@ -4,7 +4,7 @@
 import type { DavitClient } from "../../client/types.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { functionStackName, isFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { isJobMode, type StackSpec } from "../../core/model/service-spec.ts";
 import { FIRST_PROTOCOL_WITH_FUNCTIONS } from "../../core/protocol/agent-features.ts";
 
@@ -18,7 +18,7 @@ export type FunctionView = {
 
 export async function listFunctions(client: DavitClient): Promise<readonly FunctionView[]> {
   const [services, routes] = await Promise.all([client("GET /v1/services"), client("GET /v1/ingress")]);
-  const functionServices = services.filter(isFunction);
+  const functionServices = services.filter(isServerlessFunction);
   const views = functionServices.map((service): FunctionView => {
     const shortName = service.name.slice(`${service.stack}_`.length);
     const job = functionServices.find(
@@ -42,7 +42,7 @@ export async function listFunctions(client: DavitClient): Promise<readonly Funct
  * as an image, and the nodes would try to pull it from a registry.
  */
 export async function requireFunctionSupport(client: DavitClient, { name, services }: StackSpec): Promise<void> {
-  if (!services.some(({ template }) => isFunction(template.container))) return;
+  if (!services.some(({ template }) => isServerlessFunction(template.container))) return;
   const { protocol } = await client("GET /v1/version");
   if (protocol >= FIRST_PROTOCOL_WITH_FUNCTIONS) return;
   throw new DavitError("not_supported", `cannot deploy ${name}: the coordinator is too old for functions`, {

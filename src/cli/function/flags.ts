@@ -92,7 +92,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
   if (timezone !== undefined && cron === undefined)
     throw new DavitError("invalid_input", "--timezone needs --schedule");
   const secrets = (flags.secret ?? []).map(parseSecretFlag);
-  const external = (names: readonly string[]): object =>
+  const declareExternal = (names: readonly string[]): object =>
     Object.fromEntries(names.map((externalName) => [externalName, { external: true }]));
   const service = {
     environment: flags.env,
@@ -112,8 +112,8 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
   };
   const file = {
     services: { [name]: service },
-    networks: external(network),
-    secrets: external(secrets.map(([, secret]) => secret)),
+    networks: declareExternal(network),
+    secrets: declareExternal(secrets.map(([, secret]) => secret)),
   };
   // Escape `$`, because the shell has already expanded variables.
   return JSON.stringify(file, undefined, 1).replaceAll("$", "$$$$");

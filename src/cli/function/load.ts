@@ -32,12 +32,12 @@ export async function loadFunction(
     profiles: [],
     read: readDiskFile,
     hash: hashBytes,
-    nextRunTime: await context.calendar(),
+    nextRunTime: await context.loadNextRunTime(),
   };
   const { stack, merged, problems, warnings } = await loadWithBundles(context, input, bundles);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
-  // Empty the parsed Compose tree (`merged`), so that the coordinator's errors do not point to lines of the generated
+  // Empty the parsed Compose tree, so that the coordinator's errors do not point to lines of the generated
   // Compose file, which the user has never seen.
   if (stack !== undefined && merged !== undefined) return { stack, merged: { ...merged, entries: new Map() } };
   throw new DavitError(

@@ -13,15 +13,15 @@ export type SourceMap = {
 /** The text after `column` in a line has moved by `offset` characters. */
 type Shift = { readonly column: number; readonly offset: number };
 
-/** `inputs` are the bundled files. `folder` contains the function's source file. */
+/** `sourceFolder` contains the serverless function's source file. */
 export async function makePortable(
   code: string,
   map: SourceMap,
-  inputs: readonly string[],
-  folder: string,
+  bundledFiles: readonly string[],
+  sourceFolder: string,
 ): Promise<{ readonly code: string; readonly map: string }> {
-  const pathComments = new Set(inputs.flatMap((name) => [`// ${name}`, `/* ${name} */`]));
-  const generatedNamePattern = await folderDerivedNamePattern(inputs, folder);
+  const pathComments = new Set(bundledFiles.flatMap((name) => [`// ${name}`, `/* ${name} */`]));
+  const generatedNamePattern = await folderDerivedNamePattern(bundledFiles, sourceFolder);
   // An identifier that occurs in the sources may be the user's own, so it is not renamed.
   const generatedNames = [...new Set(code.match(generatedNamePattern))].filter(
     (identifier) => !map.sourcesContent.some((text) => text?.includes(identifier) === true),
@@ -44,7 +44,9 @@ export async function makePortable(
         mappings[lineIndex] = shiftMappings(mappings[lineIndex], shifts);
       return renamed;
     });
-  const sources = map.sources.map((name) => relative(folder, name).replace(/^.*\/node_modules\//, "node_modules/"));
+  const sources = map.sources.map((name) =>
+    relative(sourceFolder, name).replace(/^.*\/node_modules\//, "node_modules/"),
+  );
   // Stack traces need only positions, and the source texts would double the size.
   const sourcesContent = sources.map(() => "");
   return {
@@ -57,9 +59,9 @@ export async function makePortable(
  * Returns a pattern for identifiers that the bundler derives from folder names, such as `shop_default` and
  * `exports_shop` for `shop/index.ts`. A trial build shows how the bundler spells each folder name.
  */
-async function folderDerivedNamePattern(inputs: readonly string[], folder: string): Promise<RegExp> {
+async function folderDerivedNamePattern(bundledFiles: readonly string[], folder: string): Promise<RegExp> {
   const patterns = ["(?!)"];
-  for (const path of inputs.map((name) => resolve(name))) {
+  for (const path of bundledFiles.map((name) => resolve(name))) {
     if (!/^index\.[cm]?[jt]sx?$/.test(basename(path)) || !`${folder}/`.startsWith(`${dirname(path)}/`)) continue;
     const { outputs } = await Bun.build({
       entrypoints: [path],

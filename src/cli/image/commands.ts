@@ -3,10 +3,10 @@
 
 import { buildCommand } from "@stricli/core";
 import type { ImageView } from "../../contract/images.ts";
-import { hexOf, shortReference } from "../../core/model/image.ts";
+import { digestHex, shortReference } from "../../core/model/image.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { imageNames, manyRefs, oneRef } from "../refs.ts";
+import { completeImageNames, variadicRefArgument, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
 import type { PushOptions } from "./push.ts";
@@ -26,7 +26,7 @@ const push = buildCommand<PushOptions & { readonly json: boolean }, [string], Cl
       "Sends an image of this machine's Docker, or an archive written by docker save, to the cluster. Only missing layers are sent, and an interrupted push resumes where it stopped. From the next deployment on, Compose files that use this name get this image.",
   },
   parameters: {
-    positional: oneRef("IMAGE", "name of a local image, FILE.tar, or - for standard input"),
+    positional: singleRefArgument("IMAGE", "name of a local image, FILE.tar, or - for standard input"),
     flags: {
       name: {
         kind: "parsed",
@@ -83,7 +83,10 @@ const rm = buildCommand<{ readonly stack?: string }, string[], CliContext>({
     fullDescription:
       "Removes images from the coordinator and all nodes. If a stored version of a service still uses an image, the image is only untagged, and is deleted together with that version. Unused images are also removed automatically.",
   },
-  parameters: { positional: manyRefs("IMAGE", "names of images", imageNames), flags: { stack: STACK_FLAG } },
+  parameters: {
+    positional: variadicRefArgument("IMAGE", "names of images", completeImageNames),
+    flags: { stack: STACK_FLAG },
+  },
   async func(flags, ...names) {
     const client = await this.client();
     for (const name of names) {
@@ -106,24 +109,25 @@ const outdated = buildCommand<{ readonly stack?: string; readonly json: boolean 
     const client = await this.client();
     if (filter.stack !== undefined) await client("GET /v1/stacks/{name}", { name: filter.stack });
     const checks = await client("GET /v1/image-checks", filter);
-    const unknown = checks.filter(({ state }) => state === "unknown");
-    if (unknown.some(({ digest }) => digest !== undefined)) this.process.exitCode = EXIT.unavailable;
+    const failedChecks = checks.filter(({ state }) => state === "unknown");
+    if (failedChecks.some(({ digest }) => digest !== undefined)) this.process.exitCode = EXIT.unavailable;
     if (json) return printJson(this, checks);
-    for (const { service, image, reason } of unknown)
+    for (const { service, image, reason } of failedChecks)
       printInfo(this, `warning: ${service}: cannot check ${image}: ${reason}`);
     const rows = checks
       .filter(({ state }) => state === "outdated")
       .map(({ service, image, digest, latestDigest }) => [service, image, shortHex(digest), shortHex(latestDigest)]);
-    if (unknown.length > 0 && unknown.length === checks.length) return printResult(this, "no image could be checked");
+    if (failedChecks.length > 0 && failedChecks.length === checks.length)
+      return printResult(this, "no image could be checked");
     if (rows.length === 0)
-      return printResult(this, `no newer image was found; services checked: ${checks.length - unknown.length}`);
+      return printResult(this, `no newer image was found; services checked: ${checks.length - failedChecks.length}`);
     printResult(this, renderTable(["SERVICE", "IMAGE", "RUNNING", "LATEST"], rows));
     printInfo(this, "to update them, run davit deploy --pull in the folder of their stack");
   },
 });
 
 function shortHex(digest = ""): string {
-  return hexOf(digest).slice(0, 12);
+  return digestHex(digest).slice(0, 12);
 }
 
 export const IMAGE_COMMANDS: Commands = { push, ls, rm, outdated };

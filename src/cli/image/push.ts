@@ -11,10 +11,10 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { isImageName } from "../../core/model/image-name.ts";
 import { shortReference } from "../../core/model/image.ts";
 import { type Archive, type ArchivedImage, readArchive } from "../../images/read-archive.ts";
-import type { Bytes } from "../../images/streams.ts";
+import type { ByteStream } from "../../images/streams.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { formatBytes } from "../render/units.ts";
-import { nameImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
+import { tagImages, type PushedImage, type UploadedImage, uploadImage } from "./upload.ts";
 
 /** Default directory for temporary files. /tmp is often in memory, and so unsuitable for large files. */
 const DEFAULT_TEMP_DIR = "/var/tmp";
@@ -29,7 +29,7 @@ export async function pushImages(
   source: string,
   options: PushOptions,
 ): Promise<readonly PushedImage[]> {
-  return await nameImages(context, await uploadImages(context, source, options));
+  return await tagImages(context, await uploadImages(context, source, options));
 }
 
 async function uploadImages(
@@ -38,7 +38,8 @@ async function uploadImages(
   options: PushOptions,
 ): Promise<readonly UploadedImage[]> {
   if (source === "-") {
-    if (context.pipeIn !== undefined) return await uploadArchive(context, "standard input", context.pipeIn(), options);
+    if (context.readStdinBytes !== undefined)
+      return await uploadArchive(context, "standard input", context.readStdinBytes(), options);
     throw new DavitError("invalid_input", "cannot read an image: standard input is a terminal", {
       hint: "pipe an archive in: docker save NAME | davit image push -",
     });
@@ -71,7 +72,7 @@ export function describePushedImage({ reference, sentBytes, sizeBytes }: PushedI
  * Returns the nodes grouped by platform. Throws `not_supported` if the coordinator cannot store images, so that the
  * command fails before it does any work.
  */
-export async function clusterPlatforms(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
+export async function nodesByPlatformForPush(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
   const client = await context.client();
   await client("GET /v1/images").catch((cause: unknown) => {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
@@ -79,13 +80,13 @@ export async function clusterPlatforms(context: CliContext): Promise<ReadonlyMap
       hint: "run davit upgrade",
     });
   });
-  return await nodePlatforms(context);
+  return await nodesByPlatform(context);
 }
 
 /**
  * Returns the nodes grouped by platform, such as "linux/amd64". Also works with a coordinator that cannot store images.
  */
-export async function nodePlatforms(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
+export async function nodesByPlatform(context: CliContext): Promise<ReadonlyMap<string, readonly NodeView[]>> {
   const client = await context.client();
   const nodes = (await client("GET /v1/nodes")).filter(({ platform }) => platform.arch !== "");
   return Map.groupBy(nodes, ({ platform }) => `${platform.os}/${platform.arch}`);
@@ -94,11 +95,11 @@ export async function nodePlatforms(context: CliContext): Promise<ReadonlyMap<st
 async function uploadArchive(
   context: CliContext,
   sourceName: string,
-  input: Bytes,
+  input: ByteStream,
   options: PushOptions,
 ): Promise<readonly UploadedImage[]> {
   const explicitName = options.name === undefined ? undefined : parseImageName(options.name);
-  const platforms = await clusterPlatforms(context);
+  const platforms = await nodesByPlatformForPush(context);
   printInfo(context, `reading ${sourceName}`);
   await using archive = await readImageArchive(context, sourceName, input);
   const uploadedImages: UploadedImage[] = [];
@@ -146,7 +147,7 @@ function chooseImages(
   );
 }
 
-async function readImageArchive(context: CliContext, sourceName: string, input: Bytes): Promise<Archive> {
+async function readImageArchive(context: CliContext, sourceName: string, input: ByteStream): Promise<Archive> {
   try {
     return await readArchive(input, context.env["TMPDIR"] ?? DEFAULT_TEMP_DIR);
   } catch (cause) {
@@ -165,7 +166,7 @@ async function readImageArchive(context: CliContext, sourceName: string, input: 
 async function* streamFile(path: string): AsyncGenerator<Uint8Array> {
   try {
     if ((await stat(path)).isDirectory()) throw new Error("it is a folder");
-    yield* createReadStream(path, { highWaterMark: 1024 * 1024 }) as Bytes;
+    yield* createReadStream(path, { highWaterMark: 1024 * 1024 }) as ByteStream;
   } catch (cause) {
     const reason = (cause as NodeJS.ErrnoException).code === "ENOENT" ? "there is no such file" : reasonOf(cause);
     throw new DavitError("invalid_input", reason, {
@@ -186,7 +187,7 @@ async function* streamDockerSave({ cwd, env }: CliContext, image: string): Async
     child.on("close", (code) => done(code === 0 ? undefined : `docker save failed: ${stderrTail.trim()}`));
   });
   try {
-    if (child.pid !== undefined) yield* child.stdout as Bytes;
+    if (child.pid !== undefined) yield* child.stdout as ByteStream;
     const reason = await failure;
     if (reason !== undefined)
       throw new DavitError("engine_failed", reason, {

@@ -5,7 +5,7 @@ import type { ImageView } from "../../contract/images.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { blobsOf, type ImageContent, totalBytes } from "../../core/model/image.ts";
 import type { Archive } from "../../images/read-archive.ts";
-import { type Bytes, gzipped } from "../../images/streams.ts";
+import { type ByteStream, gzipped } from "../../images/streams.ts";
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { LiveLines } from "../render/live.ts";
 import { formatBytes } from "../render/units.ts";
@@ -29,7 +29,7 @@ export type UploadedImage = Target & { readonly config: string; readonly sentByt
  * Assigns the names to the uploaded images. Call it after all uploads, so that if one upload fails, every name still
  * refers to its previous image.
  */
-export async function nameImages(
+export async function tagImages(
   context: CliContext,
   images: readonly UploadedImage[],
 ): Promise<readonly PushedImage[]> {
@@ -109,7 +109,7 @@ class UploadProgress {
     });
   }
 
-  async *compress(uncompressed: Bytes): AsyncGenerator<Uint8Array> {
+  async *compress(uncompressed: ByteStream): AsyncGenerator<Uint8Array> {
     for await (const chunk of gzipped(this.#reportProgress(uncompressed), GZIP_LEVEL)) {
       this.sentBytes += chunk.length;
       yield chunk;
@@ -120,7 +120,7 @@ class UploadProgress {
     this.#liveLines.clear();
   }
 
-  async *#reportProgress(uncompressed: Bytes): AsyncGenerator<Uint8Array> {
+  async *#reportProgress(uncompressed: ByteStream): AsyncGenerator<Uint8Array> {
     const { nowMs, isTerminal } = this.#context;
     for await (const chunk of uncompressed) {
       if (nowMs() - this.#lastReportMs >= PROGRESS_INTERVAL_MS[isTerminal ? "terminal" : "log"]) {

@@ -3,8 +3,8 @@
 import type { LogQuery } from "../../client/types.ts";
 import { compilePattern, toLogTime } from "../../core/logs/line-filter.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { durationMs } from "../../core/model/duration.ts";
-import { localTimeMs } from "../times.ts";
+import { parseDurationMs } from "../../core/model/duration.ts";
+import { parseLocalTimeMs } from "../times.ts";
 
 export type LogFlags = {
   readonly follow: boolean;
@@ -30,7 +30,7 @@ export const ACCESS_LOG_FLAGS = {
   follow: { kind: "boolean", brief: "follow the output until Ctrl-C", default: false },
   tail: {
     kind: "parsed",
-    parse: parseCount,
+    parse: parseLineCount,
     optional: true,
     brief: "show only the last N lines of each task; 'all' shows every line",
     placeholder: "N",
@@ -64,7 +64,7 @@ export const LOG_FLAGS = {
 } as const;
 export const LOG_ALIASES = { ...ACCESS_LOG_ALIASES, i: "ignoreCase", a: "all" } as const;
 
-/** The part of the help that all these commands share. */
+/** Help text shared by all commands that show the logs of containers. */
 export const HISTORY_HELP =
   "With --since, --until, --grep, --task, --attempt or --all, it reads all logs that the nodes keep: earlier attempts, replaced versions, earlier runs of jobs, and sleeping or removed services. davit log-retention shows how long they are kept.";
 
@@ -93,7 +93,7 @@ export function toLogQuery(flags: LogFlags, nowMs: number): LogQuery {
   };
 }
 
-function parseCount(text: string): number {
+function parseLineCount(text: string): number {
   if (text === "all") return Infinity;
   if (!/^\d{1,7}$/.test(text)) throw new DavitError("invalid_input", `'${text}' is not a number of lines`);
   return Number(text);
@@ -106,11 +106,12 @@ function parseAttempt(text: string): number {
 }
 
 /** Converts a timestamp, a time of day, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. */
-export function parseTime(text: string, nowMs: number, afterMs?: number): string {
-  const agoMs = durationMs(text);
+export function parseTime(text: string, nowMs: number, rangeStartMs?: number): string {
+  const agoMs = parseDurationMs(text);
   // Date.parse would read a bare number, such as a duration without its unit, as a month or a year.
   const dateMs = /^\d{1,3}$/.test(text) ? NaN : Date.parse(text);
-  const atMs = agoMs === undefined ? (localTimeMs(text, nowMs, afterMs) ?? dateMs) : Math.max(0, nowMs - agoMs);
+  const atMs =
+    agoMs === undefined ? (parseLocalTimeMs(text, nowMs, rangeStartMs) ?? dateMs) : Math.max(0, nowMs - agoMs);
   if (Number.isNaN(atMs))
     throw new DavitError(
       "invalid_input",

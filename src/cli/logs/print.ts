@@ -4,7 +4,7 @@
 import type { DavitClient, LogQuery } from "../../client/types.ts";
 import type { LogLine, LogMessage } from "../../contract/tasks.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { paintFor } from "../render/color.ts";
+import { createColorizer } from "../render/color.ts";
 import { sanitize, toSafeJson } from "../render/sanitize.ts";
 import { type LogFlags, readsHistory, toLogQuery } from "./flags.ts";
 
@@ -46,7 +46,7 @@ export async function printLogs(
   }
 }
 
-/** Shows how the times were understood, so that users can tell a wrong time from a quiet service. */
+/** Describes the filter with its parsed times, so that users can see whether a wrong time caused the empty result. */
 function describeFilter({ grep, since, until }: LogQuery, nowMs: number): string {
   const parts = [
     grep === undefined ? "" : `match '${grep}'`,
@@ -60,15 +60,15 @@ function printLogMessage(context: CliContext, message: LogMessage, flags: LogFla
   if (flags.json) return context.process.stdout.write(`${toSafeJson(message)}\n`);
   if (message.kind === "note")
     return printInfo(context, `davit: ${message.node === undefined ? "" : "warning: "}${message.message}`);
-  const paint = paintFor(context.hasColor[message.stream] && !flags.noColor);
-  const prefix = flags.noLogPrefix ? "" : `${paint("quiet", sanitize(labelOf(message, flags)))} `;
+  const paint = createColorizer(context.hasColor[message.stream] && !flags.noColor);
+  const prefix = flags.noLogPrefix ? "" : `${paint("quiet", sanitize(linePrefixOf(message, flags)))} `;
   const text = origin === "container" ? message.text : sanitize(message.text);
   const line = `${prefix}${flags.timestamps ? `${sanitize(message.at)} ` : ""}${text}\n`;
   context.terminal.write(message.stream, new TextEncoder().encode(line));
 }
 
-/** Names the version and the attempt if the output can mix several: in the history, and after a restart. */
-function labelOf({ task, node, version, attempt }: LogLine, flags: LogFlags): string {
+/** Returns a line's prefix. It includes the version and attempt when reading the log history, and after a restart. */
+function linePrefixOf({ task, node, version, attempt }: LogLine, flags: LogFlags): string {
   const isDetailed = attempt !== undefined && (attempt > 1 || readsHistory(flags));
   return `${task}@${node}${isDetailed ? ` (v${version}, attempt ${attempt})` : ""} |`;
 }

@@ -7,17 +7,17 @@ import { DavitError } from "../../core/model/errors.ts";
 export type LogTarget = { readonly stack?: string; readonly services?: string; readonly task?: string };
 
 /**
- * Handles the error of a lookup by name. If it is `not_found`, returns the first candidate of which a node has logs.
+ * Handles the error of a lookup by name. If it is `not_found`, returns the first candidate with logs on some node.
  * Otherwise, or if there is none, throws the error.
  */
-export async function findRemoved(
+export async function findRemovedLogTarget(
   client: DavitClient,
   error: unknown,
   candidates: readonly LogTarget[],
 ): Promise<LogTarget> {
   if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
   for (const candidate of candidates) {
-    // The coordinator refuses an unknown service, and a coordinator of an earlier release refuses the whole request.
+    // Errors count as no logs: the coordinator rejects an unknown service, and older releases reject the whole request.
     const messages = await Array.fromAsync(client.logs({ ...candidate, all: true, last: 1 })).catch(() => []);
     if (messages.some(({ kind }) => kind === "line")) return candidate;
   }

@@ -3,9 +3,9 @@
 import { buildCommand } from "@stricli/core";
 import { parseBytes } from "../../compose/spec/values.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { keepsLogs, type LogRetention } from "../../core/model/log-retention.ts";
+import { isRetentionEnabled, type LogRetention } from "../../core/model/log-retention.ts";
 import { type CliContext, JSON_FLAG, printJson, printResult } from "../context.ts";
-import { durationMs } from "../../core/model/duration.ts";
+import { parseDurationMs } from "../../core/model/duration.ts";
 import { formatBytes } from "../render/units.ts";
 
 /** A smaller limit would keep almost nothing. It is probably a number whose unit was forgotten. */
@@ -18,7 +18,7 @@ const TIME_UNITS = [
 
 type RetentionFlags = { readonly maxAge?: number; readonly maxSize?: number; readonly json: boolean };
 
-export const logRetention = buildCommand<RetentionFlags, [], CliContext>({
+export const logRetentionCommand = buildCommand<RetentionFlags, [], CliContext>({
   docs: {
     brief: "show or change how long the logs of removed containers are kept",
     fullDescription:
@@ -59,7 +59,7 @@ export const logRetention = buildCommand<RetentionFlags, [], CliContext>({
 
 function describeRetention(retention: LogRetention): string {
   const { maxAgeMs, maxBytes } = retention;
-  if (!keepsLogs(retention)) {
+  if (!isRetentionEnabled(retention)) {
     const flags = [maxAgeMs === 0 ? " --max-age 7d" : "", maxBytes === 0 ? " --max-size 200MB" : ""].join("");
     return `nodes keep no logs of removed containers; to turn this on: davit log-retention${flags}`;
   }
@@ -68,7 +68,7 @@ function describeRetention(retention: LogRetention): string {
 }
 
 function parseAge(text: string): number {
-  const ms = text === "0" ? 0 : durationMs(text);
+  const ms = text === "0" ? 0 : parseDurationMs(text);
   if (ms === undefined)
     throw new DavitError("invalid_input", `'${text}' is not a duration: write 12h or 30d, or 0 to keep no logs`);
   return Math.round(ms);

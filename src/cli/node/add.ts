@@ -10,7 +10,7 @@ import type { LockedKey, ResolvedTarget } from "../../ssh/config/resolve.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { parseLabels } from "../labels.ts";
-import { manyRefs } from "../refs.ts";
+import { variadicRefArgument } from "../refs.ts";
 import { confirmHostKeys, HostKeyPrompt, newHostKeyOf, withHostKey } from "./host-keys.ts";
 import { JoinProgressPrinter } from "./join-progress.ts";
 import { JoinPrompts } from "./join-prompts.ts";
@@ -39,7 +39,7 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
   },
   parameters: {
     aliases: { i: "identity", l: "label" },
-    positional: manyRefs("[user@]host[:port]", "hosts to add"),
+    positional: variadicRefArgument("[user@]host[:port]", "hosts to add"),
     flags: {
       identity: {
         ...STRING_FLAG,
@@ -81,7 +81,7 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
   const meshEndpoint = flags.endpoint === undefined ? undefined : parseMeshEndpoint(flags.endpoint);
   const labels = parseLabels(flags.label ?? []);
   const sudoPassword = flags.sudoPasswordStdin ? (await this.readStdin()).replace(/\r?\n$/, "") : undefined;
-  const abort = new AbortController();
+  const abortController = new AbortController();
   const printer = new JoinProgressPrinter(this);
   const prompts = new JoinPrompts(this, printer);
   let wereKeysRejected = false;
@@ -91,7 +91,7 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
     return isAccepted;
   });
   const removeInterruptListener = this.onInterrupt(() => {
-    abort.abort();
+    abortController.abort();
     hostKeys.cancel();
   });
   const interaction = { printer, prompts, hostKeys };
@@ -102,16 +102,16 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
     labels,
     sudoPassword,
     ...interaction,
-    signal: abort.signal,
+    signal: abortController.signal,
     isOnlyHost: targets.length === 1,
   };
   const results = await Promise.allSettled(targets.map((target) => joinHost(job, target)));
-  printer.close();
+  printer.clearLiveLines();
   removeInterruptListener();
   const joinedNodes = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
   if (flags.json) printJson(this, joinedNodes);
   else for (const node of joinedNodes) printResult(this, `${node.name} (${node.address}) is ${node.presence}`);
-  if (abort.signal.aborted) {
+  if (abortController.signal.aborted) {
     printInfo(this, "stopped: run the same command again to continue where each host stopped");
     this.process.exitCode = EXIT.detached;
     return;
@@ -142,12 +142,12 @@ type JoinJob = {
 
 /**
  * Joins one host. After a failure it prompts for missing input and retries, as long as the answers change the request.
- * `lockedKeys` are the key files that need a passphrase. `skippedKeys` has a message for each unusable key file.
+ * `lockedKeys` are the key files that need a passphrase.
  */
 async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
   const { context, printer, hostKeys, signal, isOnlyHost } = job;
   try {
-    const { lockedKeys, skippedKeys, ...access } = await resolveSshTarget(job, target);
+    const { lockedKeys, skippedKeyMessages, ...access } = await resolveSshTarget(job, target);
     const client = await context.client();
     const existingMember = (await client("GET /v1/nodes")).find(
       (node) => node.presence === "ready" && hasAddress(node, access),
@@ -165,8 +165,8 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
           if (existingNode === undefined) {
             // For a single host or an unaccepted host key, the final error already reports the failure.
             if (!isOnlyHost && !isUnknownHostKeyError(error))
-              for (const progress of failedSteps) printer.step(target, progress);
-            throw toDisplayError(error, skippedKeys);
+              for (const progress of failedSteps) printer.printStep(target, progress);
+            throw toDisplayError(error, skippedKeyMessages);
           }
           return reportExistingMember(job, target, existingNode);
         }
@@ -174,7 +174,7 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
       }
     }
   } finally {
-    hostKeys.markSettled(target);
+    hostKeys.markNoMoreKeys(target);
   }
 }
 
@@ -192,14 +192,17 @@ async function resolveSshTarget({ context, flags }: JoinJob, target: string): Pr
   });
 }
 
-function buildJoinRequest(job: JoinJob, resolved: Omit<ResolvedTarget, "lockedKeys" | "skippedKeys">): JoinRequest {
+function buildJoinRequest(
+  job: JoinJob,
+  resolved: Omit<ResolvedTarget, "lockedKeys" | "skippedKeyMessages">,
+): JoinRequest {
   const { context, flags, labels, meshEndpoint, sudoPassword } = job;
   const { agentSocket, ...access } = resolved;
   return {
     ...access,
     labels,
     acceptNewHostKey: flags.acceptHostKey,
-    ...(agentSocket === undefined || !context.isLocal() ? {} : { agentSocket }),
+    ...(agentSocket === undefined || !context.isCoordinatorLocal() ? {} : { agentSocket }),
     ...(flags.name === undefined ? {} : { name: flags.name }),
     ...(meshEndpoint === undefined ? {} : { meshEndpoint }),
     ...(sudoPassword === undefined ? {} : { sudoPassword }),
@@ -218,9 +221,9 @@ function reportStep(
 ): void {
   const { step, state } = progress;
   // Once the login has succeeded, the host cannot present a new host key.
-  if (step !== "connect" || state === "done") hostKeys.markSettled(target);
+  if (step !== "connect" || state === "done") hostKeys.markNoMoreKeys(target);
   if (state === "failed") failedSteps.push(progress);
-  printer.step(target, progress, state === "failed");
+  printer.printStep(target, progress, state === "failed");
 }
 
 /** Prompts the user for input that may fix the error. Returns the request to retry with, or undefined. */
@@ -265,12 +268,12 @@ function hasAddress({ address }: NodeView, { host, port }: Pick<JoinRequest, "ho
  * Prepares an SSH error for display: removes the known_hosts line, which is meant for programs, and lists the key files
  * that could not be used.
  */
-function toDisplayError(error: unknown, skippedKeys: readonly string[]): unknown {
+function toDisplayError(error: unknown, skippedKeyMessages: readonly string[]): unknown {
   if (!(error instanceof DavitError) || error.code !== "ssh_failed") return error;
   const details = error.details.filter(({ where }) => where !== "known_hosts");
   return new DavitError(error.code, error.message, {
     kind: error.kind,
-    details: [...details, ...skippedKeys.map((message) => ({ message }))],
+    details: [...details, ...skippedKeyMessages.map((message) => ({ message }))],
     cause: error,
     ...(error.hint === undefined ? {} : { hint: error.hint }),
   });

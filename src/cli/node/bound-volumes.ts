@@ -33,7 +33,7 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
       .map(({ service }) => service)
       .filter((service) => tiedTo === undefined || !globalServices.has(service));
     if ((tiedTo ?? nodes).includes(name))
-      services.push(...(volume.services ?? []).filter((user) => servicesWithoutTasks.has(user)));
+      services.push(...(volume.services ?? []).filter((serviceName) => servicesWithoutTasks.has(serviceName)));
     if (services.length === 0 || (tiedTo ?? nodes).some((other) => other !== name)) return [];
     return [{ volume, services: [...new Set(services)].sort() }];
   });
@@ -43,7 +43,7 @@ export async function findBoundVolumes(context: CliContext, { id, name }: NodeVi
  * Prints the data that no service uses on a node that is about to be drained or removed: second copies, backups, and
  * volumes without a service.
  */
-export async function printOtherData(context: CliContext, node: NodeView): Promise<void> {
+export async function printAffectedData(context: CliContext, node: NodeView): Promise<void> {
   const client = await context.client();
   const { name } = node;
   const copies = (await client("GET /v1/volumes")).filter(({ copy }) => copy?.node === name);
@@ -90,7 +90,7 @@ export function namesOf(volumes: readonly VolumeView[]): string {
  * Returns the volumes that a service mounts and whose current data is only on this node. Unlike `findBoundVolumes`, it
  * includes those of services that have no task there, as after an earlier drain.
  */
-export async function findRemainingData(context: CliContext, { name }: NodeView): Promise<readonly VolumeView[]> {
+export async function findVolumesOnlyOnNode(context: CliContext, { name }: NodeView): Promise<readonly VolumeView[]> {
   const client = await context.client();
   return (await client("GET /v1/volumes")).filter(
     ({ nodes, tiedTo = nodes, services = [] }) => services.length > 0 && tiedTo.join() === name,
@@ -99,5 +99,5 @@ export async function findRemainingData(context: CliContext, { name }: NodeView)
 
 /** Formats the services and their volumes, such as "shop_db (shop_data); shop_web (shop_files)". */
 export function formatBoundVolumes(volumes: readonly BoundVolume[]): string {
-  return volumes.map(({ volume, services: users }) => `${users.join(", ")} (${volume.name})`).join("; ");
+  return volumes.map(({ volume, services: serviceNames }) => `${serviceNames.join(", ")} (${volume.name})`).join("; ");
 }

@@ -6,7 +6,7 @@ import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { type Paint, paintFor, plain } from "../render/color.ts";
+import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 
 type Flags = { readonly all: boolean; readonly throughput: boolean; readonly json: boolean };
@@ -50,7 +50,7 @@ async function check(this: CliContext, flags: Flags, ...refs: string[]): Promise
     );
   }
   if (flags.json) printJson(this, checks);
-  else printResult(this, renderChecks(checks, paintFor(this.hasColor.stdout)));
+  else printResult(this, renderChecks(checks, createColorizer(this.hasColor.stdout)));
   for (const fault of describeUndetectedFaults(await client("GET /v1/nodes"), checks))
     printInfo(this, `warning: ${fault}`);
   if (checks.some(({ verdict }) => verdict === "bad")) this.process.exitCode = EXIT.failed;
@@ -76,9 +76,9 @@ function describeUndetectedFaults(
 export function selectPairs(
   allNodes: readonly NodeView[],
   namedNodes: readonly NodeView[],
-  isAll: boolean,
+  shouldCheckAll: boolean,
 ): readonly Pair[] {
-  if (namedNodes.length === 0 && !isAll)
+  if (namedNodes.length === 0 && !shouldCheckAll)
     throw new DavitError("invalid_input", "no node is given", {
       hint: "run davit node check --all, or name the nodes to check",
     });
@@ -87,12 +87,12 @@ export function selectPairs(
       hint: "add some with davit node add user@host",
     });
   const singleNode = namedNodes.length === 1 ? namedNodes[0] : undefined;
-  const candidates = isAll || singleNode !== undefined ? allNodes : namedNodes;
+  const candidates = shouldCheckAll || singleNode !== undefined ? allNodes : namedNodes;
   const pairs = candidates.flatMap((from) =>
     candidates.filter((to) => to.id !== from.id).map((to): Pair => [from, to]),
   );
   const selectedPairs = pairs.filter(
-    ([from, to]) => isAll || singleNode === undefined || from.id === singleNode.id || to.id === singleNode.id,
+    ([from, to]) => shouldCheckAll || singleNode === undefined || from.id === singleNode.id || to.id === singleNode.id,
   );
   if (selectedPairs.length === 0)
     throw new DavitError("invalid_input", "cannot check the network: there is only one node", {
@@ -129,11 +129,11 @@ async function checkPair(
   }
 }
 
-export function renderChecks(checks: readonly PeerCheckView[], paint: Paint = plain): string {
+export function renderChecks(checks: readonly PeerCheckView[], colorize: Colorize = noColor): string {
   const rows = checks.map((result) => [
     result.from,
     result.to,
-    paint(result.verdict === "good" ? "good" : "bad", result.verdict),
+    colorize(result.verdict === "good" ? "good" : "bad", result.verdict),
     result.latencyMs === undefined ? "-" : `${result.latencyMs.toFixed(2)} ms`,
     `${Math.round(result.loss * 100)} %`,
     result.mtu === 0 ? "-" : `${result.mtu}${result.carriesFullPackets ? "" : " lost"}`,

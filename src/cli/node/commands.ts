@@ -10,8 +10,8 @@ import { parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import type { Availability } from "../../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseLabelChanges } from "../labels.ts";
-import { manyRefs, nodeNames, oneRef } from "../refs.ts";
-import { type Paint, paintFor, plain } from "../render/color.ts";
+import { variadicRefArgument, completeNodeNames, singleRefArgument } from "../refs.ts";
+import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
 import { nodeAdd } from "./add.ts";
@@ -21,7 +21,7 @@ import { nodeRm } from "./rm.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 
 /** The NODE argument that most of these commands take. */
-const NODE_REF = oneRef("NODE", "name, ID or start of the ID", nodeNames);
+const NODE_REF = singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames);
 
 async function setAvailability(context: CliContext, ref: string, availability: Availability): Promise<NodeView> {
   const client = await context.client();
@@ -45,7 +45,7 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       const coordinator = await client("GET /v1/version");
       printResult(
         this,
-        renderNodes([...nodes, ...joiningHosts], coordinator, this.nowMs(), paintFor(this.hasColor.stdout)),
+        renderNodes([...nodes, ...joiningHosts], coordinator, this.nowMs(), createColorizer(this.hasColor.stdout)),
       );
     }
     for (const removedNode of await listIfSupported(client("GET /v1/removed-nodes"))) {
@@ -70,7 +70,7 @@ export function renderNodes(
   nodes: readonly (NodeView | JoiningHostView)[],
   coordinator: Pick<VersionView, "version" | "protocol">,
   nowMs: number,
-  paint: Paint = plain,
+  paint: Colorize = noColor,
 ): string {
   return renderTable(
     ["NAME", "ADDRESS", "STATE", "AVAILABILITY", "TASKS", "CPU", "MEMORY", "DOCKER", "LABELS", "MESSAGE"],
@@ -80,19 +80,19 @@ export function renderNodes(
   );
 }
 
-/** Returns a node's table row. `engineTrouble` is the error of its container engine, if any. */
+/** Returns a node's table row.  */
 function nodeRow(
   node: NodeView,
   coordinator: Pick<VersionView, "version" | "protocol">,
   nowMs: number,
-  paint: Paint,
+  paint: Colorize,
 ): readonly string[] {
   return [
     node.name,
     node.address,
     paint(
       node.presence === "ready" && (node.conditions ?? node.engineTrouble) === undefined ? "good" : "bad",
-      stateOf(node, nowMs),
+      formatNodeState(node, nowMs),
     ),
     node.availability,
     String(node.tasks),
@@ -108,7 +108,7 @@ function nodeRow(
   ];
 }
 
-function joiningHostRow({ name = "-", address, startedAt, steps }: JoiningHostView, nowMs: number, paint: Paint) {
+function joiningHostRow({ name = "-", address, startedAt, steps }: JoiningHostView, nowMs: number, paint: Colorize) {
   const state = paint("quiet", `joining (${formatAge(startedAt, nowMs)})`);
   const message = steps.map((progress) => `${progress.step}: ${progress.message}`).join("; ");
   return [name, address, state, "-", "-", "-", "-", "-", "", message];
@@ -122,8 +122,8 @@ function describeVersionMismatch(
   { agentVersion, protocol = 1, needsUpgrade }: NodeView,
   coordinator: Pick<VersionView, "version" | "protocol">,
 ): string {
-  const isSame = agentVersion === coordinator.version && protocol === coordinator.protocol;
-  if (isSame || agentVersion === "" || needsUpgrade === true) return "";
+  const isSameVersion = agentVersion === coordinator.version && protocol === coordinator.protocol;
+  if (isSameVersion || agentVersion === "" || needsUpgrade === true) return "";
   const [agentLabel, coordinatorLabel] =
     agentVersion === coordinator.version
       ? [`${agentVersion} (protocol ${protocol})`, `${coordinator.version} (protocol ${coordinator.protocol})`]
@@ -131,11 +131,8 @@ function describeVersionMismatch(
   return `agent ${agentLabel}, coordinator ${coordinatorLabel}: run davit upgrade`;
 }
 
-/**
- * Formats the STATE column. `presence` is the node's connection state, and `unseenSince` is when a lost node was last
- * seen.
- */
-function stateOf(node: NodeView, nowMs: number): string {
+/** Formats the STATE column. */
+function formatNodeState(node: NodeView, nowMs: number): string {
   if (node.conditions !== undefined) return conditionLabels(node.conditions);
   if (node.engineTrouble !== undefined) return "engine down";
   return node.presence + (node.unseenSince === undefined ? "" : ` (${formatAge(node.unseenSince, nowMs)})`);
@@ -173,12 +170,15 @@ const nodeInspect = buildCommand<InspectFlags, [string], CliContext>({
 /** davit node label NODE k=v k- */
 const nodeLabel = buildCommand<Record<never, never>, string[], CliContext>({
   docs: { brief: "set (k=v) or remove (k-) labels of a node" },
-  parameters: { positional: { ...manyRefs("NODE K=V|K-", "a node, then labels", nodeNames), minimum: 2 }, flags: {} },
-  async func(_flags, ref = "", ...texts) {
+  parameters: {
+    positional: { ...variadicRefArgument("NODE K=V|K-", "a node, then labels", completeNodeNames), minimum: 2 },
+    flags: {},
+  },
+  async func(_flags, ref = "", ...labelArguments) {
     if (/[=-]$|=/.test(ref))
       throw new DavitError("invalid_input", `'${ref}' is not a node: name the node first, then its labels`);
     const client = await this.client();
-    const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { labels: parseLabelChanges(texts) } });
+    const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { labels: parseLabelChanges(labelArguments) } });
     const labels = Object.entries(node.labels).map(([key, value]) => `${key}=${value}`);
     printResult(this, `${node.name}: ${labels.join(" ") || "no labels"}`);
   },

@@ -6,17 +6,17 @@ import type { NodeView } from "../../contract/nodes.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { parseDuration } from "../durations.ts";
-import { waitForChange } from "../poll.ts";
-import { nodeNames, oneRef } from "../refs.ts";
+import { waitForOperation } from "../poll.ts";
+import { completeNodeNames, singleRefArgument } from "../refs.ts";
 import { waitForTransfer } from "../volume/data.ts";
 import { DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS } from "../wait.ts";
 import {
   findBoundVolumes,
   findIdleData,
-  findRemainingData,
+  findVolumesOnlyOnNode,
   formatBoundVolumes,
   namesOf,
-  printOtherData,
+  printAffectedData,
 } from "./bound-volumes.ts";
 
 const MAX_LISTED_TASKS = 8;
@@ -36,7 +36,7 @@ export const nodeDrain = buildCommand<Flags, [string], CliContext>({
       "Each replacement starts before the old task stops. update_config.parallelism limits how many tasks of a service move at once. Tasks that no other node can run are stopped immediately. With --deadline they keep running until the deadline, when all remaining tasks are stopped. Services with local data on the node stop until you run davit node activate; davit lists them first. With --move-volumes their data is first moved to other nodes, one volume at a time; if some of it stays, the command fails. Backups and volumes that no service uses stay on the node, and the command names them.",
   },
   parameters: {
-    positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
+    positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames),
     flags: {
       detach: WAIT_FLAGS.detach,
       timeout: {
@@ -76,7 +76,7 @@ async function drain(this: CliContext, flags: Flags, ref: string): Promise<void>
 
 /** Throws `conflict` if services still have their only current data on the node. */
 async function requireNoRemainingData(context: CliContext, node: NodeView): Promise<void> {
-  const names = (await findRemainingData(context, node)).map(({ name }) => name);
+  const names = (await findVolumesOnlyOnNode(context, node)).map(({ name }) => name);
   if (names.length === 0) return;
   throw new DavitError("conflict", `the data of ${names.join(", ")} did not move, and is still only on ${node.name}`, {
     hint: `do not retire the host yet. Remove the cause that is printed above, then run davit volume move ${names[0]} NODE`,
@@ -93,7 +93,7 @@ async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: F
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const attempted = new Set<string>();
   for (;;) {
-    const next = (await findRemainingData(context, node)).find(({ name }) => !attempted.has(name));
+    const next = (await findVolumesOnlyOnNode(context, node)).find(({ name }) => !attempted.has(name));
     if (next === undefined) break;
     const { id, name } = next;
     try {
@@ -124,7 +124,7 @@ async function confirmDrain(
   const client = await context.client();
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { name } = node;
-  await printOtherData(context, node);
+  await printAffectedData(context, node);
   const affectedVolumes = await findBoundVolumes(context, node);
   if (affectedVolumes.length === 0) return true;
   const [first] = affectedVolumes;
@@ -140,7 +140,7 @@ async function confirmDrain(
 async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<boolean> {
   const client = await context.client();
   const seenTaskNames = new Set<string>();
-  const lastState = await waitForChange(context, {
+  const lastState = await waitForOperation(context, {
     read: async () => {
       const remaining = (await client("GET /v1/nodes/{ref}/tasks", { ref: node.id })).filter(blocksDrain);
       for (const task of remaining) seenTaskNames.add(task.name);
@@ -169,7 +169,7 @@ async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: 
     context,
     (await client("GET /v1/tasks")).filter(({ name }) => seenTaskNames.has(name)),
   );
-  const remainingData = (await findRemainingData(context, node)).map(({ name }) => name);
+  const remainingData = (await findVolumesOnlyOnNode(context, node)).map(({ name }) => name);
   const { withBackups, unused } = await findIdleData(context, node);
   const idleData = [
     ...(unused.length === 0 ? [] : [`the data of ${namesOf(unused)}`]),

@@ -4,7 +4,7 @@
 import type { JoinRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { parseKnownHosts } from "../../ssh/config/known-hosts.ts";
-import { fingerprintOf } from "../../ssh/host-keys.ts";
+import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import { askYesNo, type CliContext } from "../context.ts";
 import { renderTable } from "../render/table.ts";
 
@@ -23,7 +23,7 @@ export function newHostKeyOf(error: unknown): NewHostKey | undefined {
   return parseKnownHosts(knownHostsLine).map(({ hosts, keyType, key }) => ({
     host: hosts,
     type: keyType,
-    fingerprint: fingerprintOf(`${keyType} ${key}`),
+    fingerprint: fingerprintOfKeyLine(`${keyType} ${key}`),
     knownHostsLine,
   }))[0];
 }
@@ -65,19 +65,19 @@ export class HostKeyPrompt {
   }
 
   /** Records that this host will present no more new keys. */
-  markSettled(target: string): void {
-    if (this.#pendingTargets.delete(target)) this.#promptIfComplete();
+  markNoMoreKeys(target: string): void {
+    if (this.#pendingTargets.delete(target)) this.#promptIfAllKeysCollected();
   }
 
   /**
    * Resolves with the user's answer. The prompt appears only after every other host has presented its key or was passed
-   * to `markSettled`.
+   * to `markNoMoreKeys`.
    */
   confirm(target: string, key: NewHostKey): Promise<boolean> {
     return new Promise((resolve) => {
       this.#unconfirmedKeys.set(target, { key, resolve });
       this.#pendingTargets.delete(target);
-      this.#promptIfComplete();
+      this.#promptIfAllKeysCollected();
     });
   }
 
@@ -87,7 +87,7 @@ export class HostKeyPrompt {
     this.#unconfirmedKeys.clear();
   }
 
-  #promptIfComplete(): void {
+  #promptIfAllKeysCollected(): void {
     if (this.#pendingTargets.size > 0 || this.#unconfirmedKeys.size === 0) return;
     const batch = new Map(this.#unconfirmedKeys);
     this.#unconfirmedKeys.clear();

@@ -4,7 +4,7 @@
 import type { JoinProgress } from "../../contract/nodes.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { sanitize } from "../render/sanitize.ts";
-import { type Paint, paintFor } from "../render/color.ts";
+import { type Colorize, createColorizer } from "../render/color.ts";
 import { LiveLines } from "../render/live.ts";
 import { formatDuration } from "../render/units.ts";
 
@@ -13,13 +13,12 @@ const MIN_SHOWN_DURATION_MS = 100;
 /** Without a terminal, the interval between progress lines for a slow step. */
 const PROGRESS_INTERVAL_MS = 10_000;
 
-/** `lastPrintedMs` is the step's elapsed time when its last progress line was printed. */
-type RunningStep = { readonly line: string; readonly lastPrintedMs: number };
+type RunningStep = { readonly line: string; readonly elapsedAtLastPrintMs: number };
 
 export class JoinProgressPrinter {
   readonly #context: CliContext;
   readonly #liveLines: LiveLines;
-  readonly #paint: Paint;
+  readonly #paint: Colorize;
   /** The running steps, by host and step name. A host can run several at once. */
   readonly #runningSteps = new Map<string, Map<string, RunningStep>>();
   /** Lines buffered while a prompt is on the terminal. Undefined if there is no prompt. */
@@ -27,7 +26,7 @@ export class JoinProgressPrinter {
 
   constructor(context: CliContext) {
     this.#context = context;
-    this.#paint = paintFor(context.hasColor.stderr);
+    this.#paint = createColorizer(context.hasColor.stderr);
     this.#liveLines = new LiveLines({
       write: (text) => context.terminal.write("stderr", new TextEncoder().encode(text)),
       size: () => context.terminal.size(),
@@ -38,15 +37,15 @@ export class JoinProgressPrinter {
    * Records and prints the progress of a step. With `skipResultLine`, the step's result is not printed, because it is
    * reported later or elsewhere.
    */
-  step(target: string, progress: JoinProgress, skipResultLine = false): void {
+  printStep(target: string, progress: JoinProgress, skipResultLine = false): void {
     const { state, step, message, elapsedMs } = progress;
     const hostSteps = this.#runningSteps.get(target) ?? new Map<string, RunningStep>();
     this.#runningSteps.set(target, hostSteps);
     if (state === "started") {
       const line = `${target}  ${step}: ${sanitize(message)} …`;
-      const lastPrintedMs = hostSteps.get(step)?.lastPrintedMs ?? 0;
+      const lastPrintedMs = hostSteps.get(step)?.elapsedAtLastPrintMs ?? 0;
       const isProgressLineDue = !this.#context.isTerminal && elapsedMs - lastPrintedMs >= PROGRESS_INTERVAL_MS;
-      hostSteps.set(step, { line, lastPrintedMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
+      hostSteps.set(step, { line, elapsedAtLastPrintMs: isProgressLineDue ? elapsedMs : lastPrintedMs });
       if (isProgressLineDue) this.printLine(line);
       return this.#draw();
     }
@@ -64,8 +63,8 @@ export class JoinProgressPrinter {
     this.#draw();
   }
 
-  /** Clears the live lines. */
-  close(): void {
+  /** Removes all running steps from the terminal. */
+  clearLiveLines(): void {
     if (this.#context.isTerminal) this.#liveLines.clear();
   }
 
@@ -86,7 +85,7 @@ export class JoinProgressPrinter {
 
   /** Pauses output while `prompt` runs. Lines from that time are printed afterwards. */
   async withOutputPaused<Answer>(prompt: () => Promise<Answer>): Promise<Answer> {
-    this.close();
+    this.clearLiveLines();
     const bufferedLines: string[] = [];
     this.#bufferedLines = bufferedLines;
     try {

@@ -56,7 +56,7 @@ export class JoinPrompts {
   async #askSudoPassword(request: JoinRequest, wasWrong: boolean): Promise<JoinRequest | undefined> {
     const retryPrefix = wasWrong ? "wrong password; " : "";
     const question = `${retryPrefix}sudo password of ${request.user} on ${request.host}: `;
-    const sudoPassword = await this.#context.ask(question, { hidden: true });
+    const sudoPassword = await this.#context.prompt(question, { hidden: true });
     return sudoPassword === undefined || sudoPassword === "" ? undefined : { ...request, sudoPassword };
   }
 
@@ -65,8 +65,8 @@ export class JoinPrompts {
     const newKeys: string[] = [];
     for (const key of lockedKeys) {
       if (!this.#unlockedKeys.has(key.path)) this.#unlockedKeys.set(key.path, await this.#unlockWithPrompt(key));
-      const text = this.#unlockedKeys.get(key.path);
-      if (text !== undefined && !request.identities.includes(text)) newKeys.push(text);
+      const privateKey = this.#unlockedKeys.get(key.path);
+      if (privateKey !== undefined && !request.identities.includes(privateKey)) newKeys.push(privateKey);
     }
     return newKeys.length === 0 ? undefined : { ...request, identities: [...newKeys, ...request.identities] };
   }
@@ -74,7 +74,7 @@ export class JoinPrompts {
   async #unlockWithPrompt({ path, text }: LockedKey): Promise<string | undefined> {
     const { unlockKey } = await import("../../ssh/config/unlock.ts");
     for (let attempt = 0; attempt < MAX_PASSPHRASE_ATTEMPTS; attempt++) {
-      const passphrase = await this.#context.ask(`passphrase of ${path} (leave empty to skip this key): `, {
+      const passphrase = await this.#context.prompt(`passphrase of ${path} (leave empty to skip this key): `, {
         hidden: true,
       });
       if (passphrase === undefined || passphrase === "") return undefined;

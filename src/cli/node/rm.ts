@@ -7,16 +7,16 @@ import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
-import { nodeNames, oneRef } from "../refs.ts";
+import { completeNodeNames, singleRefArgument } from "../refs.ts";
 import { unavailableDataReason } from "../volume/prune-selection.ts";
-import { findBoundVolumes, formatBoundVolumes, printOtherData } from "./bound-volumes.ts";
+import { findBoundVolumes, formatBoundVolumes, printAffectedData } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
 
 export const nodeRm = buildCommand<Flags, [string], CliContext>({
   docs: { brief: "remove a node from the cluster, and uninstall davit and its containers from the host" },
   parameters: {
-    positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
+    positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames),
     flags: {
       force: {
         kind: "boolean",
@@ -43,8 +43,8 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
-  if (options.volumes) await checkHasNoLastCopy(this, node);
-  await printOtherData(this, node);
+  if (options.volumes) await throwIfNodeHasLastCopy(this, node);
+  await printAffectedData(this, node);
   if (!yes && this.canPrompt && !(await confirmRemoval(this, node, options.volumes)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
@@ -67,7 +67,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
 }
 
 /** Throws `conflict` if the node has a second or old copy of a volume whose current data is not available. */
-async function checkHasNoLastCopy(context: CliContext, { name }: NodeView): Promise<void> {
+async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
   const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
   for (const volume of volumes) {
@@ -89,19 +89,19 @@ async function checkHasNoLastCopy(context: CliContext, { name }: NodeView): Prom
 
 /** Explains what happens to the node's data, and asks for confirmation. */
 async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: boolean): Promise<boolean> {
-  const localVolumes = await findBoundVolumes(context, node);
-  if (localVolumes.length > 0) {
+  const boundVolumes = await findBoundVolumes(context, node);
+  if (boundVolumes.length > 0) {
     printInfo(
       context,
       withVolumes
-        ? `the data of these services is deleted: ${formatBoundVolumes(localVolumes)}`
-        : `these services stop until the host is added again, because their data is there: ${formatBoundVolumes(localVolumes)}`,
+        ? `the data of these services is deleted: ${formatBoundVolumes(boundVolumes)}`
+        : `these services stop until the host is added again, because their data is there: ${formatBoundVolumes(boundVolumes)}`,
     );
     printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
   }
   if (withVolumes) {
     const client = await context.client();
-    const listedIds = new Set(localVolumes.map(({ volume }) => volume.id));
+    const listedIds = new Set(boundVolumes.map(({ volume }) => volume.id));
     for (const { id, name, nodes, oldOn, external } of await client("GET /v1/volumes")) {
       if (external || listedIds.has(id)) continue;
       if (nodes.includes(node.name)) printInfo(context, `the data of volume ${name} on ${node.name} is deleted`);

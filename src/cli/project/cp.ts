@@ -10,7 +10,7 @@ import { buildCommand } from "@stricli/core";
 import type { ExecStream } from "../../client/exec.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
+import { findSystemdService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
 type OpenArchive = (direction: "download" | "upload", path: string) => Promise<ExecStream>;
@@ -41,15 +41,15 @@ export const cp = buildCommand<ProjectFlags & { readonly index?: number }, [stri
       throw new DavitError("invalid_input", "exactly one of the two paths must be in a container", {
         hint: "write davit cp web:/app/log.txt . or davit cp ./file web:/app/",
       });
-    const tasks = await findRunningTasks(this, await findService(this, flags, remote.service), flags.index);
+    const tasks = await findRunningTasks(this, await findSystemdService(this, flags, remote.service), flags.index);
     if (source === "-" && tasks.length > 1)
       throw new DavitError("invalid_input", "standard input can be copied into only one task", {
         hint: "choose one with --index",
       });
     const client = await this.client();
     for (const task of from === undefined ? tasks : [tasks[0]]) {
-      const inTask = `${task.name}:${remote.path}`;
-      const description = from === undefined ? `${source} to ${inTask}` : `${inTask} to ${target}`;
+      const remoteLabel = `${task.name}:${remote.path}`;
+      const description = from === undefined ? `${source} to ${remoteLabel}` : `${remoteLabel} to ${target}`;
       const open: OpenArchive = (direction, path) =>
         client.copyFiles(task.id, { direction, path }, `cannot copy ${description}`);
       await (from === undefined ? upload(this, open, source, remote.path) : download(this, open, remote.path, target));
@@ -70,9 +70,10 @@ function parseContainerPath(text: string): { readonly service: string; readonly 
 /** Extracts into a temporary directory first, so that a broken download leaves the target as it was. */
 async function download(context: CliContext, open: OpenArchive, path: string, targetText: string): Promise<void> {
   if (targetText === "-") {
-    const { pipeOut } = context;
-    if (pipeOut === undefined) throw new DavitError("invalid_input", "cannot write a tar archive to a terminal");
-    return await readArchive(await open("download", path), pipeOut);
+    const { writeStdoutBytes } = context;
+    if (writeStdoutBytes === undefined)
+      throw new DavitError("invalid_input", "cannot write a tar archive to a terminal");
+    return await readArchive(await open("download", path), writeStdoutBytes);
   }
   const target = resolve(context.cwd, targetText);
   const isIntoDirectory = isDirectory(target);
@@ -112,9 +113,9 @@ async function readArchive(stream: ExecStream, write: (bytes: Uint8Array) => Pro
 
 async function upload(context: CliContext, open: OpenArchive, sourceText: string, path: string): Promise<void> {
   if (sourceText === "-") {
-    if (context.pipeIn === undefined)
+    if (context.readStdinBytes === undefined)
       throw new DavitError("invalid_input", "cannot read a tar archive from a terminal");
-    return await writeArchive(await open("upload", path), context.pipeIn());
+    return await writeArchive(await open("upload", path), context.readStdinBytes());
   }
   const source = resolve(context.cwd, sourceText);
   if (!existsSync(source)) throw new DavitError("not_found", `there is no file or directory ${sourceText}`);

@@ -7,9 +7,15 @@ import { DavitError } from "../../core/model/errors.ts";
 import { COMPOSE_FLAGS } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { parseVariables } from "../labels.ts";
-import { manyRefs } from "../refs.ts";
+import { variadicRefArgument } from "../refs.ts";
 import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "../service/exec.ts";
-import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, projectServiceNames } from "./project.ts";
+import {
+  findSystemdService,
+  PROJECT_ALIASES,
+  PROJECT_FLAGS,
+  type ProjectFlags,
+  completeProjectServiceNames,
+} from "./project.ts";
 import { findRunSource, type RunSourceFlags } from "./run-source.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
@@ -55,12 +61,15 @@ export const exec = buildCommand<CommonFlags & { readonly index?: number }, stri
   },
   parameters: {
     aliases: { ...ALIASES, ...PROJECT_ALIASES },
-    positional: { ...manyRefs("SERVICE COMMAND", "service, then the command", projectServiceNames), minimum: 2 },
+    positional: {
+      ...variadicRefArgument("SERVICE COMMAND", "service, then the command", completeProjectServiceNames),
+      minimum: 2,
+    },
     flags: { ...COMMON_FLAGS, index: INDEX_FLAG },
   },
   async func(flags, name = "", ...argv) {
-    const query = toQuery(this, flags, name);
-    const [task] = await findRunningTasks(this, await findService(this, flags, name), flags.index);
+    const query = toExecQuery(this, flags, name);
+    const [task] = await findRunningTasks(this, await findSystemdService(this, flags, name), flags.index);
     const client = await this.client();
     await attachUntilExit(this, await client.exec(task.id, { ...query, argv }), { ...flags, tty: query.tty });
   },
@@ -81,7 +90,11 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
   },
   parameters: {
     aliases: ALIASES,
-    positional: manyRefs("SERVICE COMMAND", "service, then the command (default: the service's)", projectServiceNames),
+    positional: variadicRefArgument(
+      "SERVICE COMMAND",
+      "service, then the command (default: the service's)",
+      completeProjectServiceNames,
+    ),
     flags: {
       ...COMMON_FLAGS,
       entrypoint: {
@@ -100,7 +113,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
     },
   },
   async func(flags, name = "", ...argv) {
-    const query = { ...toQuery(this, flags, name), ...(await commandOf(flags.entrypoint, argv)) };
+    const query = { ...toExecQuery(this, flags, name), ...(await parseCommandAndEntrypoint(flags.entrypoint, argv)) };
     const { name: service, ...source } = await findRunSource(this, flags, name);
     const client = await this.client();
     const stream = await client.runOneOff(service, { ...query, ...source }, `cannot run a container of ${service}`);
@@ -111,7 +124,7 @@ export const run = buildCommand<RunFlags, string[], CliContext>({
   },
 });
 
-async function commandOf(entrypointText: string | undefined, argv: readonly string[]) {
+async function parseCommandAndEntrypoint(entrypointText: string | undefined, argv: readonly string[]) {
   const command = argv.length === 0 ? {} : { argv };
   if (entrypointText === undefined) return command;
   const { splitWords } = await import("../../compose/spec/values.ts");
@@ -121,7 +134,7 @@ async function commandOf(entrypointText: string | undefined, argv: readonly stri
   return { ...command, entrypoint: entrypoint.length === 0 ? [""] : entrypoint };
 }
 
-function toQuery(context: CliContext, flags: CommonFlags, name: string): Omit<ExecQuery, "argv"> {
+function toExecQuery(context: CliContext, flags: CommonFlags, name: string): Omit<ExecQuery, "argv"> {
   const { user, workdir, env = [] } = flags;
   if (flags.tty === true && flags.noTty) throw new DavitError("invalid_input", "-t and -T contradict each other");
   if (flags.tty === true) requireTerminal(context, name);

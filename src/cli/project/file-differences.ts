@@ -2,7 +2,7 @@
 
 import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { mountedConfigs } from "../../core/assignments/assignments.ts";
+import { usedConfigIds } from "../../core/assignments/assignments.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { createVolumeFinder, hasComposeFile, loadCompose } from "../compose-files.ts";
@@ -28,15 +28,15 @@ export async function findUndeclaredVolumes(
     });
   const isDeclared = ({ name, folder, replica }: VolumeView): boolean => {
     const declaredName = replica === undefined ? name : name.replace(/\.\d+$/, "");
-    return stack.volumes.some((one) =>
-      folder === undefined ? one.name === declaredName : one.folder?.path === folder,
+    return stack.volumes.some((declared) =>
+      folder === undefined ? declared.name === declaredName : declared.folder?.path === folder,
     );
   };
   return volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name);
 }
 
 /** Returns the names of the services whose mounted files differ from those on this machine. */
-export async function findChangedConfigs(
+export async function findServicesWithChangedConfigs(
   context: CliContext,
   flags: ProjectFlags,
   services: readonly ServiceView[],
@@ -45,9 +45,9 @@ export async function findChangedConfigs(
   const client = await context.client();
   const changed: string[] = [];
   for (const { name, template } of stack?.services ?? []) {
-    const localIds = mountedConfigs([template]);
+    const localIds = usedConfigIds([template]);
     if (localIds.size === 0 || !services.some((service) => service.name === name)) continue;
-    const deployedIds = mountedConfigs([(await client("GET /v1/services/{ref}", { ref: name })).spec.template]);
+    const deployedIds = usedConfigIds([(await client("GET /v1/services/{ref}", { ref: name })).spec.template]);
     // A token that may only read the service cannot compare its files.
     if ([...deployedIds].some((id) => id.startsWith(KEYED_ID_PREFIX))) continue;
     if ([...localIds].some((id) => !deployedIds.has(id))) changed.push(name);

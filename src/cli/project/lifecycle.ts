@@ -8,11 +8,11 @@ import { type CliContext, printInfo, printResult } from "../context.ts";
 import { isDetached } from "../poll.ts";
 import { hasAttemptFailed } from "../render/tasks.ts";
 import { confirmRemoval, removeStack, STACK_RM_FLAGS, type StackRmFlags } from "../stack/commands.ts";
-import { acceptVersion, expectVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
-import { findChangedConfigs, findUndeclaredVolumes } from "./file-differences.ts";
+import { withAcceptedVersion, withExpectedVersion, WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { findServicesWithChangedConfigs, findUndeclaredVolumes } from "./file-differences.ts";
 import {
   findServices,
-  OPTIONAL_SERVICES,
+  OPTIONAL_SERVICES_ARGUMENT,
   PROJECT_ALIASES,
   PROJECT_FLAGS,
   type ProjectFlags,
@@ -23,7 +23,7 @@ type Flags = ProjectFlags & Omit<WaitFlags, "waitMonitor">;
 
 const PARAMETERS = {
   aliases: { ...PROJECT_ALIASES, d: "detach" },
-  positional: OPTIONAL_SERVICES,
+  positional: OPTIONAL_SERVICES_ARGUMENT,
   flags: { ...PROJECT_FLAGS, detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
 } as const;
 
@@ -35,7 +35,7 @@ export const stop = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    const groups = await inDependencyOrder(this, await findServices(this, flags, names));
+    const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await changeInGroups(this, groups.toReversed(), flags, async ({ id, name, stopped }) => {
       const service = await client("POST /v1/services/{ref}/stop", { ref: id });
@@ -49,7 +49,7 @@ export const start = buildCommand<Flags, string[], CliContext>({
   docs: { brief: "start stopped, sleeping or exited services of this folder's stack" },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    const groups = await inDependencyOrder(this, await findServices(this, flags, names));
+    const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
     await changeInGroups(this, groups, flags, async (before) => {
       const hasExited = await hasExitedTasksOnly(this, before);
@@ -86,9 +86,9 @@ export const restart = buildCommand<Flags, string[], CliContext>({
   },
   parameters: PARAMETERS,
   async func(flags, ...names) {
-    const found = await findServices(this, flags, names);
+    const services = await findServices(this, flags, names);
     const client = await this.client();
-    const jobs = found.filter(({ mode }) => isJobMode(mode));
+    const jobs = services.filter(({ mode }) => isJobMode(mode));
     const [firstJob] = jobs;
     if (firstJob !== undefined && names.length > 0)
       throw new DavitError("conflict", `cannot restart ${firstJob.name}: it is a job`, {
@@ -99,21 +99,21 @@ export const restart = buildCommand<Flags, string[], CliContext>({
       printInfo(this, `${name} is a job and is not run; to run it now: davit job run ${name}`);
     }
     const restarted: ServiceView[] = [];
-    for (const { id, name } of found.filter((service) => !jobs.includes(service))) {
+    for (const { id, name } of services.filter((service) => !jobs.includes(service))) {
       restarted.push(await client("POST /v1/services/{ref}/restart", { ref: id }));
       printResult(this, `restarting ${name}`);
     }
-    for (const name of await findChangedConfigs(this, flags, restarted))
+    for (const name of await findServicesWithChangedConfigs(this, flags, restarted))
       printInfo(
         this,
         `warning: ${name} keeps the old content of files that you have changed; davit deploy sends the new content`,
       );
-    await waitUnlessDetached(this, restarted.map(expectVersion), { ...flags, waitMonitor: false });
+    await waitUnlessDetached(this, restarted.map(withExpectedVersion), { ...flags, waitMonitor: false });
   },
 });
 
 /** Groups services so that each depends only on services of earlier groups. */
-async function inDependencyOrder(context: CliContext, services: readonly ServiceView[]): Promise<ServiceView[][]> {
+async function groupInDependencyOrder(context: CliContext, services: readonly ServiceView[]): Promise<ServiceView[][]> {
   const client = await context.client();
   const dependencies = new Map<string, readonly string[]>();
   for (const { id, name } of services) {
@@ -150,7 +150,7 @@ async function changeInGroups(
         changed.push(...[await change(service)].filter((view) => view !== undefined));
         pending.shift();
       }
-      await waitUnlessDetached(context, changed.map(acceptVersion), { ...flags, waitMonitor: false });
+      await waitUnlessDetached(context, changed.map(withAcceptedVersion), { ...flags, waitMonitor: false });
       if (isDetached(context)) return;
     }
   } finally {
@@ -173,8 +173,8 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
   parameters: {
     aliases: { ...PROJECT_ALIASES, v: "volumes", y: "yes" },
     positional: {
-      ...OPTIONAL_SERVICES,
-      parameter: { ...OPTIONAL_SERVICES.parameter, brief: "remove only these services" },
+      ...OPTIONAL_SERVICES_ARGUMENT,
+      parameter: { ...OPTIONAL_SERVICES_ARGUMENT.parameter, brief: "remove only these services" },
     },
     flags: {
       ...PROJECT_FLAGS,
@@ -192,18 +192,23 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
     const stack = await requireProject(this, flags);
     const client = await this.client();
     const stackVolumes = flags.volumes
-      ? (await client("GET /v1/volumes")).filter((one) => one.stack === stack && !one.external)
+      ? (await client("GET /v1/volumes")).filter((volume) => volume.stack === stack && !volume.external)
       : [];
-    const kept = await findUndeclaredVolumes(this, flags, stackVolumes);
-    const volumes = stackVolumes.filter(({ name }) => !kept.includes(name));
+    const undeclaredVolumeNames = await findUndeclaredVolumes(this, flags, stackVolumes);
+    const volumes = stackVolumes.filter(({ name }) => !undeclaredVolumeNames.includes(name));
     // After an earlier `down`, only the volumes are left.
     const services =
       stackVolumes.length > 0 ? await client("GET /v1/services", { stack }) : await findServices(this, flags, []);
-    const data = volumes.length === 0 ? "" : `, and delete the data of ${volumes.map(({ name }) => name).join(", ")}`;
-    const count = `${services.length} ${services.length === 1 ? "service" : "services"}`;
-    if (!flags.dryRun && !(await confirmRemoval(this, flags, `Remove stack ${stack} (${count})${data}?`))) return;
-    await removeStack(this, stack, flags, kept);
-    if (kept.length > 0)
+    const deleteDataClause =
+      volumes.length === 0 ? "" : `, and delete the data of ${volumes.map(({ name }) => name).join(", ")}`;
+    const serviceCountText = `${services.length} ${services.length === 1 ? "service" : "services"}`;
+    if (
+      !flags.dryRun &&
+      !(await confirmRemoval(this, flags, `Remove stack ${stack} (${serviceCountText})${deleteDataClause}?`))
+    )
+      return;
+    await removeStack(this, stack, flags, undeclaredVolumeNames);
+    if (undeclaredVolumeNames.length > 0)
       printInfo(this, `to delete the volumes that the Compose file does not have: davit stack rm --volumes ${stack}`);
   },
 });

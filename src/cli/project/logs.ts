@@ -4,12 +4,12 @@ import { buildCommand } from "@stricli/core";
 import type { CliContext } from "../context.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "../logs/flags.ts";
 import { printLogs } from "../logs/print.ts";
-import { findRemoved, type LogTarget } from "../logs/removed.ts";
+import { findRemovedLogTarget, type LogTarget } from "../logs/removed.ts";
 import {
   findProject,
-  findService,
+  findSystemdService,
   findServices,
-  OPTIONAL_SERVICES,
+  OPTIONAL_SERVICES_ARGUMENT,
   PROJECT_FLAGS,
   type ProjectFlags,
 } from "./project.ts";
@@ -21,12 +21,12 @@ export const logs = buildCommand<LogFlags & ProjectFlags, string[], CliContext>(
   },
   parameters: {
     aliases: { ...LOG_ALIASES, p: "projectName" },
-    positional: OPTIONAL_SERVICES,
+    positional: OPTIONAL_SERVICES_ARGUMENT,
     flags: { ...LOG_FLAGS, ...PROJECT_FLAGS },
   },
   async func(flags, ...names) {
     await printLogs(this, flags, async (client, query, signal) => {
-      const target = await (names.length === 0 ? findStack(this, flags) : findNamed(this, flags, names));
+      const target = await (names.length === 0 ? findStack(this, flags) : findNamedServices(this, flags, names));
       return client.logs({ ...query, ...target }, signal);
     });
   },
@@ -39,21 +39,27 @@ async function findStack(context: CliContext, flags: ProjectFlags): Promise<LogT
     return { stack: service?.stack ?? "" };
   } catch (error) {
     const stack = await findProject(context, flags);
-    return await findRemoved(await context.client(), error, stack === undefined ? [] : [{ stack }]);
+    return await findRemovedLogTarget(await context.client(), error, stack === undefined ? [] : [{ stack }]);
   }
 }
 
-/** Returns the services with these short or full names, including removed ones of which a node still has logs. */
-async function findNamed(context: CliContext, flags: ProjectFlags, names: readonly string[]): Promise<LogTarget> {
+/** Returns the services with these short or full names, including removed ones whose logs are still on a node. */
+async function findNamedServices(
+  context: CliContext,
+  flags: ProjectFlags,
+  names: readonly string[],
+): Promise<LogTarget> {
   const fullNames: string[] = [];
   for (const name of names) {
     try {
-      fullNames.push((await findService(context, flags, name)).name);
+      fullNames.push((await findSystemdService(context, flags, name)).name);
     } catch (error) {
       const stack = await findProject(context, flags);
       const inStack = stack === undefined ? [] : [{ stack, services: `${stack}_${name}` }];
       const byFullName = { ...(flags.projectName !== undefined && { stack: flags.projectName }), services: name };
-      fullNames.push((await findRemoved(await context.client(), error, [...inStack, byFullName])).services ?? name);
+      fullNames.push(
+        (await findRemovedLogTarget(await context.client(), error, [...inStack, byFullName])).services ?? name,
+      );
     }
   }
   return { services: fullNames.join(",") };

@@ -7,8 +7,14 @@ import { buildCommand } from "@stricli/core";
 import type { ExecStream } from "../../client/exec.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
-import { manyRefs } from "../refs.ts";
-import { findService, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags, projectServiceNames } from "./project.ts";
+import { variadicRefArgument } from "../refs.ts";
+import {
+  findSystemdService,
+  PROJECT_ALIASES,
+  PROJECT_FLAGS,
+  type ProjectFlags,
+  completeProjectServiceNames,
+} from "./project.ts";
 import { findRunningTasks, INDEX_FLAG } from "./tasks.ts";
 
 type Flags = ProjectFlags & { readonly index?: number; readonly address: string };
@@ -23,7 +29,11 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
   parameters: {
     aliases: PROJECT_ALIASES,
     positional: {
-      ...manyRefs("SERVICE [LOCAL:]PORT", "service, then ports of its container", projectServiceNames),
+      ...variadicRefArgument(
+        "SERVICE [LOCAL:]PORT",
+        "service, then ports of its container",
+        completeProjectServiceNames,
+      ),
       minimum: 2,
     },
     flags: {
@@ -40,7 +50,7 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
   },
   async func(flags, name = "", ...portTexts) {
     const pairs = portTexts.map(parsePortPair);
-    const service = await findService(this, flags, name);
+    const service = await findSystemdService(this, flags, name);
     const client = await this.client();
     // Each connection looks for a task again, so that forwarding continues after an update.
     const connect = async (port: number): Promise<ExecStream> => {
@@ -92,10 +102,10 @@ async function listen(
 }
 
 /** Never rejects: a failed connection is reported, and the others continue. */
-async function forward(context: CliContext, socket: Socket, opening: Promise<ExecStream>): Promise<void> {
+async function forward(context: CliContext, socket: Socket, streamPromise: Promise<ExecStream>): Promise<void> {
   socket.on("error", () => socket.destroy());
   try {
-    const stream = await opening;
+    const stream = await streamPromise;
     if (socket.destroyed) return stream.close();
     socket.on("close", () => stream.close());
     socket.on("drain", () => stream.setOutputPaused(false));

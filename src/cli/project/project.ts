@@ -7,7 +7,7 @@ import { closestMatch } from "../../core/model/closest-match.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { COMPOSE_FLAGS, type ComposeFlags, findStackName } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
-import { createCompleter, manyRefs } from "../refs.ts";
+import { createCompleter, variadicRefArgument } from "../refs.ts";
 
 /** The flags that select the stack. */
 export const PROJECT_FLAGS = {
@@ -31,17 +31,17 @@ export type ProjectFlags = Pick<ComposeFlags, "file" | "envFile" | "projectDirec
  * Shell completion for service names. It offers the short names of the services in this folder's stack. Without a
  * stack, it offers the full names of all services.
  */
-export const projectServiceNames = createCompleter(async (client, context) => {
+export const completeProjectServiceNames = createCompleter(async (client, context) => {
   const stack = await findProject(context, {});
   const services = await client("GET /v1/services", stack === undefined ? {} : { stack });
   return services.map((service) => (stack === undefined ? service.name : shortName(service)));
 });
 
-export const OPTIONAL_SERVICES = {
-  ...manyRefs(
+export const OPTIONAL_SERVICES_ARGUMENT = {
+  ...variadicRefArgument(
     "SERVICE",
     "names as in the Compose file, or full names (default: all services of the stack)",
-    projectServiceNames,
+    completeProjectServiceNames,
   ),
   minimum: 0,
 } as const;
@@ -73,21 +73,21 @@ export async function findServices(
   const stack = await (names.length === 0 ? requireProject(context, flags) : findProject(context, flags));
   const client = await context.client();
   const allServices = await client("GET /v1/services");
-  const members = allServices.filter((service) => stack !== undefined && service.stack === stack);
+  const stackServices = allServices.filter((service) => stack !== undefined && service.stack === stack);
   if (names.length === 0) {
-    if (members.length === 0) throw notDeployedError(stack ?? "");
-    return members;
+    if (stackServices.length === 0) throw notDeployedError(stack ?? "");
+    return stackServices;
   }
-  const candidates = flags.projectName === undefined ? allServices : members;
+  const candidates = flags.projectName === undefined ? allServices : stackServices;
   const services = names.map((name) => {
-    const found = members.find((one) => shortName(one) === name) ?? candidates.find((one) => one.name === name);
-    if (found === undefined) throw unknownServiceError(name, stack, members);
+    const found = stackServices.find((one) => shortName(one) === name) ?? candidates.find((one) => one.name === name);
+    if (found === undefined) throw unknownServiceError(name, stack, stackServices);
     return found;
   });
   return [...new Set(services)];
 }
 
-export async function findService(context: CliContext, flags: ProjectFlags, name: string): Promise<ServiceView> {
+export async function findSystemdService(context: CliContext, flags: ProjectFlags, name: string): Promise<ServiceView> {
   const [service] = await findServices(context, flags, [name]);
   if (service === undefined) throw unknownServiceError(name, undefined, []);
   return service;
@@ -103,13 +103,17 @@ function notDeployedError(stack: string): DavitError {
   });
 }
 
-function unknownServiceError(name: string, stack: string | undefined, members: readonly ServiceView[]): DavitError {
+function unknownServiceError(
+  name: string,
+  stack: string | undefined,
+  stackServices: readonly ServiceView[],
+): DavitError {
   if (stack === undefined)
     return new DavitError("not_found", `there is no service '${name}'`, {
       hint: "short names work in the project's directory, or with --project-name; davit service ls lists the full names",
     });
-  if (members.length === 0) return notDeployedError(stack);
-  const names = members.map(shortName);
+  if (stackServices.length === 0) return notDeployedError(stack);
+  const names = stackServices.map(shortName);
   const closest = closestMatch(name, names);
   return new DavitError(
     "not_found",

@@ -4,7 +4,7 @@ import { buildCommand } from "@stricli/core";
 import type { TaskView } from "../../contract/tasks.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printJson } from "../context.ts";
-import { manyRefs, stackNames } from "../refs.ts";
+import { variadicRefArgument, completeStackNames } from "../refs.ts";
 import { printTasks } from "../render/tasks.ts";
 import { findProject, findServices, PROJECT_ALIASES, PROJECT_FLAGS, type ProjectFlags } from "./project.ts";
 
@@ -15,10 +15,10 @@ export const ps = buildCommand<Flags, string[], CliContext>({
   parameters: {
     aliases: { ...PROJECT_ALIASES, a: "all" },
     positional: {
-      ...manyRefs(
+      ...variadicRefArgument(
         "STACK|SERVICE",
         "stacks, or services of this folder's stack (default: the whole cluster)",
-        stackNames,
+        completeStackNames,
       ),
       minimum: 0,
     },
@@ -36,8 +36,8 @@ export const ps = buildCommand<Flags, string[], CliContext>({
       projectName: { ...PROJECT_FLAGS.projectName, brief: "show only this stack" },
     },
   },
-  async func({ all, node, json, ...project }, ...names) {
-    const isSelected = await taskFilter(this, project, names);
+  async func({ all, node, json, ...projectFlags }, ...names) {
+    const isSelected = await taskFilter(this, projectFlags, names);
     const client = await this.client();
     const tasks = (await client("GET /v1/tasks", { all, ...(node === undefined ? {} : { node }) })).filter(isSelected);
     if (json) return printJson(this, tasks);
@@ -66,7 +66,7 @@ async function taskFilter(
   const client = await context.client();
   const stacks = hasProjectFlag ? [] : (await client("GET /v1/stacks")).filter(({ name }) => names.includes(name));
   const serviceNames = names.filter((name) => !stacks.some((stack) => stack.name === name));
-  const services = serviceNames.length === 0 ? [] : await findServicesOrExplain(context, flags, serviceNames);
+  const services = serviceNames.length === 0 ? [] : await findServicesWithStackHint(context, flags, serviceNames);
   return (task) => stacks.some(({ name }) => name === task.stack) || services.some(({ id }) => id === task.serviceId);
 }
 
@@ -74,7 +74,7 @@ async function taskFilter(
  * Finds the services. Outside a Compose project, an unknown name is more likely meant as a stack, so the error then
  * says "no stack or service".
  */
-async function findServicesOrExplain(context: CliContext, flags: ProjectFlags, names: readonly string[]) {
+async function findServicesWithStackHint(context: CliContext, flags: ProjectFlags, names: readonly string[]) {
   try {
     return await findServices(context, flags, names);
   } catch (error) {

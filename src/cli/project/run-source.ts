@@ -10,7 +10,7 @@ import { buildImages } from "../stack/build.ts";
 import { withOnlyServices } from "../stack/deploy-arguments.ts";
 import { withSourceLocations } from "../../compose/error-locations.ts";
 import { readSecrets } from "../stack/secrets.ts";
-import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
+import { findProject, findSystemdService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
 
 export type RunSourceFlags = ProjectFlags & {
   readonly deployed: boolean;
@@ -27,9 +27,9 @@ type RunSource = { readonly name: string; readonly template?: string };
 export async function findRunSource(context: CliContext, flags: RunSourceFlags, name: string): Promise<RunSource> {
   const stack = await findProject(context, flags);
   const usesFile = !flags.deployed && !name.startsWith(`${stack}_`) && (await hasComposeFile(context, flags));
-  const fromFile = usesFile ? await sendFileService(context, flags, name) : undefined;
+  const fromFile = usesFile ? await uploadComposeService(context, flags, name) : undefined;
   if (fromFile !== undefined) return fromFile;
-  const service = await findService(context, flags, name);
+  const service = await findSystemdService(context, flags, name);
   if (flags.build)
     throw new DavitError("invalid_input", `--build does not apply to the deployed service ${service.name}`, {
       hint: "run the command in the project's folder, with the service's name in the Compose file and without --deployed",
@@ -38,16 +38,20 @@ export async function findRunSource(context: CliContext, flags: RunSourceFlags, 
 }
 
 /** Returns undefined if the Compose file has no such service. */
-async function sendFileService(
+async function uploadComposeService(
   context: CliContext,
   flags: RunSourceFlags,
-  key: string,
+  shortName: string,
 ): Promise<RunSource | undefined> {
-  const compose = await readCompose(context, { ...toComposeFlags(flags), targets: [key] }, createVolumeFinder(context));
-  const name = `${compose.stack.name}_${key}`;
+  const compose = await readCompose(
+    context,
+    { ...toComposeFlags(flags), requestedServices: [shortName] },
+    createVolumeFinder(context),
+  );
+  const name = `${compose.stack.name}_${shortName}`;
   if (!compose.stack.services.some((service) => service.name === name)) return undefined;
   const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
-  const selected = withOnlyServices(compose, [key]);
+  const selected = withOnlyServices(compose, [shortName]);
   const stack = await buildImages(context, selected.stack, selected.builds, { build: flags.build, dryRun: false });
   const body = { ...stack, secrets: await readSecrets(context, selected.secrets) };
   const client = await context.client();

@@ -2,7 +2,7 @@
 
 import { findStackWithService } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
-import { manyRefs, oneRef, serviceNames } from "../refs.ts";
+import { variadicRefArgument, singleRefArgument, completeServiceNames } from "../refs.ts";
 
 /**
  * Turns `web` into `shop_web`, and the task `web.2` into `shop_web.2`. Returns `ref` unchanged if this folder's Compose
@@ -30,12 +30,12 @@ function parseServiceName(this: CliContext, text: string): Promise<string> {
 /** The part of a positional argument that resolves short names. */
 export const SERVICE_PARSER = { parse: parseServiceName } as const;
 
-export function oneService(placeholder: string, brief: string, completer = serviceNames) {
-  const [parameter] = oneRef(placeholder, brief, completer).parameters;
+export function singleServiceArgument(placeholder: string, brief: string, completer = completeServiceNames) {
+  const [parameter] = singleRefArgument(placeholder, brief, completer).parameters;
   return { kind: "tuple", parameters: [{ ...parameter, ...SERVICE_PARSER }] } as const;
 }
 
-export function manyServices(placeholder: string, brief: string) {
-  const refs = manyRefs(placeholder, brief, serviceNames);
+export function variadicServiceArgument(placeholder: string, brief: string) {
+  const refs = variadicRefArgument(placeholder, brief, completeServiceNames);
   return { ...refs, parameter: { ...refs.parameter, ...SERVICE_PARSER } } as const;
 }

@@ -5,14 +5,14 @@ import type { ProgressView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { CliContext } from "../context.ts";
 import { sanitize } from "./sanitize.ts";
-import { type Paint, paintFor, plain, type Tone } from "./color.ts";
+import { type Colorize, createColorizer, noColor, type Tone } from "./color.ts";
 import { LiveLines } from "./live.ts";
 import { formatTaskState, hasAttemptFailed, toneOf } from "./tasks.ts";
 
 export class ProgressPrinter {
   readonly #context: CliContext;
   readonly #liveLines: LiveLines;
-  readonly #paint: Paint;
+  readonly #colorize: Colorize;
   readonly #lastLineByKey = new Map<string, string>();
   /** The service states that were already printed, each with its message. */
   readonly #printedStates = new Set<string>();
@@ -27,7 +27,7 @@ export class ProgressPrinter {
 
   constructor(context: CliContext) {
     this.#context = context;
-    this.#paint = paintFor(context.hasColor.stderr);
+    this.#colorize = createColorizer(context.hasColor.stderr);
     this.#liveLines = new LiveLines({
       write: (text) => context.terminal.write("stderr", new TextEncoder().encode(text)),
       size: () => context.terminal.size(),
@@ -36,7 +36,7 @@ export class ProgressPrinter {
 
   show(progress: readonly ProgressView[]): void {
     if (this.#context.isTerminal) {
-      this.#liveLines.show(progressLines(progress, this.#context.terminal.size().rows - 1, this.#paint));
+      this.#liveLines.show(progressLines(progress, this.#context.terminal.size().rows - 1, this.#colorize));
       for (const task of progress.flatMap(({ tasks }) => tasks)) this.#printLastOutput(task);
       return;
     }
@@ -55,11 +55,11 @@ export class ProgressPrinter {
    * healthy tasks has changed. The task lines already show that.
    */
   #printService(service: ProgressView): void {
-    const stateAndMessage = service.done ? "done" : `${service.state}/${withoutRepetitions(service)}`;
+    const stateAndMessage = service.done ? "done" : `${service.state}/${deduplicatedMessage(service)}`;
     const key = `${service.serviceId}/${stateAndMessage}`;
     if (!service.done && this.#printedStates.has(key)) return;
     this.#printedStates.add(key);
-    this.#printIfChanged(service.serviceId, formatServiceSummary(service, plain));
+    this.#printIfChanged(service.serviceId, formatServiceSummary(service, noColor));
   }
 
   #printTask(task: TaskView, service: ProgressView): void {
@@ -69,7 +69,7 @@ export class ProgressPrinter {
     if (task.desired === "running" && task.healthy !== true && (isRetrying || this.#printedFailures.has(failure)))
       return;
     if (hasAttemptFailed(task)) this.#printedFailures.add(failure);
-    const status = formatTaskStatus(task, plain);
+    const status = formatTaskStatus(task, noColor);
     // Print nothing for a task that was already healthy when the command began, or that is about to be assigned to a
     // node.
     const isSkipped = task.reason === "" && (task.node === undefined || (this.#isFirstUpdate && task.healthy === true));
@@ -104,24 +104,28 @@ export class ProgressPrinter {
  * Returns the most detailed view that fits in `maxLines`: all tasks, only tasks that are changing or have a problem, or
  * only services. Pure.
  */
-export function progressLines(progress: readonly ProgressView[], maxLines: number, paint: Paint): readonly string[] {
+export function progressLines(
+  progress: readonly ProgressView[],
+  maxLines: number,
+  colorize: Colorize,
+): readonly string[] {
   const allLines = progress.flatMap((service) => [
-    formatServiceSummary(service, paint),
-    ...service.tasks.map(taskLineFormatter(service, paint)),
+    formatServiceSummary(service, colorize),
+    ...service.tasks.map(taskLineFormatter(service, colorize)),
   ]);
   if (allLines.length <= maxLines) return allLines;
   const unsettledLines = progress.flatMap((service) => {
     const tasks = service.tasks.filter((task) => toneOf(task) === "busy" || toneOf(task) === "bad");
-    return [formatServiceSummary(service, paint), ...tasks.map(taskLineFormatter(service, paint))];
+    return [formatServiceSummary(service, colorize), ...tasks.map(taskLineFormatter(service, colorize))];
   });
   return unsettledLines.length <= maxLines
     ? unsettledLines
-    : progress.map((service) => formatServiceSummary(service, paint));
+    : progress.map((service) => formatServiceSummary(service, colorize));
 }
 
-function taskLineFormatter(service: ProgressView, paint: Paint): (task: TaskView) => string {
+function taskLineFormatter(service: ProgressView, colorize: Colorize): (task: TaskView) => string {
   return (task) =>
-    `  ${labelOf(task, service).padEnd(24)}  ${nodeOf(task).padEnd(12)}  ${formatTaskStatus(task, paint)}`;
+    `  ${labelOf(task, service).padEnd(24)}  ${nodeOf(task).padEnd(12)}  ${formatTaskStatus(task, colorize)}`;
 }
 
 /** Returns the task's name. Adds "(old)" if the task is being replaced, because its replacement has the same name. */
@@ -146,22 +150,22 @@ function nodeOf(task: TaskView): string {
   return task.node ?? "-";
 }
 
-function formatTaskStatus(task: TaskView, paint: Paint): string {
+function formatTaskStatus(task: TaskView, colorize: Colorize): string {
   const reason = sanitize(task.reason);
-  return `${paint(toneOf(task), formatPhase(task))}${reason === "" ? "" : `: ${reason}`}`;
+  return `${colorize(toneOf(task), formatPhase(task))}${reason === "" ? "" : `: ${reason}`}`;
 }
 
-function formatServiceSummary(service: ProgressView, paint: Paint): string {
+function formatServiceSummary(service: ProgressView, colorize: Colorize): string {
   // A stopped or completed service has no task that could be healthy, so its line has no healthy count.
   if (service.result === "stopped" || service.result === "completed")
-    return `${service.service}: ${paint(toneOfService(service), sanitize(service.message))}`;
+    return `${service.service}: ${colorize(toneOfService(service), sanitize(service.message))}`;
   const label = STATE_LABELS[service.state] ?? service.state.replaceAll("_", " ");
-  const heading = `${service.service}: ${paint(toneOfService(service), label)}`;
+  const heading = `${service.service}: ${colorize(toneOfService(service), label)}`;
   const healthyCount =
     service.state.startsWith("remov") || service.desired === 0
       ? ""
       : `${service.healthy} of ${service.desired} healthy`;
-  const message = sanitize(withoutRepetitions(service));
+  const message = sanitize(deduplicatedMessage(service));
   if (message.startsWith(label))
     return `${heading}${message.slice(label.length)}${healthyCount === "" ? "" : `; ${healthyCount}`}`;
   return `${heading}${healthyCount === "" ? "" : `, ${healthyCount}`}${message === "" ? "" : `: ${message}`}`;
@@ -170,7 +174,7 @@ function formatServiceSummary(service: ProgressView, paint: Paint): string {
 /**
  * Returns the service's message without the parts that are already shown in the healthy count or in a task's own line.
  */
-function withoutRepetitions({ message, tasks, done, healthy, desired }: ProgressView): string {
+function deduplicatedMessage({ message, tasks, done, healthy, desired }: ProgressView): string {
   if (!done && tasks.some((task) => task.node !== undefined && message === `${task.name}: ${task.reason}`)) return "";
   const counts = ["every task is healthy", `${healthy} of ${desired} tasks are healthy`];
   return message

@@ -3,20 +3,20 @@
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem, StatusView } from "../../contract/status.ts";
 import { toSingleLine } from "./sanitize.ts";
-import type { Paint } from "./color.ts";
+import type { Colorize } from "./color.ts";
 import { renderTable } from "./table.ts";
 import { formatAge } from "./units.ts";
 
-export function renderProblems({ problems, stack }: StatusView, paint: Paint): string {
+export function renderProblems({ problems, stack }: StatusView, colorize: Colorize): string {
   const scope = stack === undefined ? "" : ` in stack ${stack}`;
-  if (problems.length === 0) return paint("good", `no problems${scope}`);
+  if (problems.length === 0) return colorize("good", `no problems${scope}`);
   const heading = `${problems.length} ${problems.length === 1 ? "problem" : "problems"}${scope}`;
-  return [heading, ...problems.map((problem) => renderProblem(problem, paint))].join("\n\n");
+  return [heading, ...problems.map((problem) => renderProblem(problem, colorize))].join("\n\n");
 }
 
-function renderProblem(problem: ClusterProblem, paint: Paint): string {
+function renderProblem(problem: ClusterProblem, colorize: Colorize): string {
   const { severity, subject, summary, reason, remedy, causedByNode } = problem;
-  const label = paint(severity === "error" ? "bad" : "busy", `${severity}:`);
+  const label = colorize(severity === "error" ? "bad" : "busy", `${severity}:`);
   return [
     `${label} ${toSingleLine(`${subject.kind} ${subject.name} ${summary}`)}`,
     ...(reason === "" ? [] : [`  reason: ${toSingleLine(reason)}`]),
@@ -25,19 +25,19 @@ function renderProblem(problem: ClusterProblem, paint: Paint): string {
   ].join("\n");
 }
 
-export function renderControllers(controllers: readonly ControllerStatus[], nowMs: number, paint: Paint): string {
+export function renderControllers(controllers: readonly ControllerStatus[], nowMs: number, colorize: Colorize): string {
   const rows = controllers.map((controller) => [
     controller.name,
     controller.state,
     controller.lastRun === undefined ? "-" : formatAge(controller.lastRun.at, nowMs),
-    formatLastResult(controller, paint),
+    formatLastResult(controller, colorize),
   ]);
   return renderTable(["CONTROLLER", "STATE", "LAST RUN", "RESULT"], rows);
 }
 
-function formatLastResult({ lastRun, failures }: ControllerStatus, paint: Paint): string {
+function formatLastResult({ lastRun, failures }: ControllerStatus, colorize: Colorize): string {
   if (lastRun === undefined) return "-";
-  if (lastRun.ok) return paint("good", "ok");
-  const failed = paint("bad", failures > 1 ? `failed ${failures} times` : "failed");
+  if (lastRun.ok) return colorize("good", "ok");
+  const failed = colorize("bad", failures > 1 ? `failed ${failures} times` : "failed");
   return lastRun.error === undefined ? failed : `${failed}: ${toSingleLine(lastRun.error)}`;
 }

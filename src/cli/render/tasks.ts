@@ -3,12 +3,12 @@
 import type { TaskView } from "../../contract/tasks.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { sanitize } from "./sanitize.ts";
-import { type Paint, paintFor, plain, type Tone } from "./color.ts";
+import { type Colorize, createColorizer, noColor, type Tone } from "./color.ts";
 import { truncate, renderTable } from "./table.ts";
 import { formatAge, shortId, shortImage } from "./units.ts";
 
 /** Maximum width of the REASON column. `--json` shows longer reasons in full. */
-const MAX_REASON_COLUMNS = 100;
+const MAX_REASON_WIDTH = 100;
 
 /**
  * Prints the table of tasks. A task that should run is listed with its own host ports and with its service's published
@@ -22,10 +22,10 @@ export async function printTasks(context: CliContext, tasks: readonly TaskView[]
     const publishedPorts = task.desired === "running" ? (portsById.get(task.serviceId) ?? []) : [];
     return { ...task, hostPorts: [...task.hostPorts, ...publishedPorts] };
   });
-  printResult(context, renderTasks(rows, context.nowMs(), paintFor(context.hasColor.stdout)));
+  printResult(context, renderTasks(rows, context.nowMs(), createColorizer(context.hasColor.stdout)));
 }
 
-export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Paint = plain): string {
+export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Colorize = noColor): string {
   const rows = tasks.map((task) => [
     shortId(task.id),
     task.name,
@@ -34,7 +34,7 @@ export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Pa
     paint(toneOf(task), formatTaskState(task)),
     formatAge(task.stateAt, nowMs),
     task.hostPorts.map(formatHostPort).join(" "),
-    truncate(sanitize(task.reason), MAX_REASON_COLUMNS),
+    truncate(sanitize(task.reason), MAX_REASON_WIDTH),
   ]);
   return renderTable(["ID", "NAME", "IMAGE", "NODE", "STATE", "SINCE", "HOST PORTS", "REASON"], rows);
 }
@@ -45,7 +45,7 @@ export function formatHostPort({ hostIp, published, target, protocol }: TaskView
 
 /**
  * Formats a task's state, such as "running (healthy)" or "failed, attempt 3". The state reads "unknown (was running)"
- * while the task's node is lost (`unseenSince` is set) or is not responding (`nodeSilent`).
+ * while the task's node is lost or is not responding.
  */
 export function formatTaskState(task: TaskView): string {
   if (task.unseenSince !== undefined || task.nodeSilent === true) return `unknown (was ${task.state})`;

@@ -4,8 +4,8 @@ import type { UsageMetrics, UsageView } from "../../contract/usage.ts";
 import { renderTable } from "./table.ts";
 import { formatBytes } from "./units.ts";
 
-export const USAGE_ORDERS = ["cpu", "memory", "network", "name"] as const;
-export type UsageLayout = { readonly sort: (typeof USAGE_ORDERS)[number]; readonly tasks: boolean };
+export const USAGE_SORT_ORDERS = ["cpu", "memory", "network", "name"] as const;
+export type UsageLayout = { readonly sort: (typeof USAGE_SORT_ORDERS)[number]; readonly tasks: boolean };
 
 /** The value to sort by for each --sort order. Rows are sorted in descending order, and ties stay sorted by name. */
 const SORT_KEYS: Readonly<Record<UsageLayout["sort"], (metrics: UsageMetrics) => number>> = {

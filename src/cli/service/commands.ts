@@ -11,22 +11,22 @@ import {
   type CliContext,
   type Commands,
   JSON_FLAG,
-  printCluster,
+  printTargetCluster,
   printInfo,
   printResult,
   printJson,
 } from "../context.ts";
 import { parseVariables } from "../labels.ts";
-import { manyServices, oneService, SERVICE_PARSER, toFullName } from "../project/short-names.ts";
-import { manyRefs, serviceNames, serviceScalePrefixes } from "../refs.ts";
+import { variadicServiceArgument, singleServiceArgument, SERVICE_PARSER, toFullName } from "../project/short-names.ts";
+import { variadicRefArgument, completeServiceNames, completeScaleArguments } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { printEmptyList, STACK_FLAG } from "../stack-filter.ts";
 import { shortId, shortImage } from "../render/units.ts";
 import {
-  acceptVersion,
+  withAcceptedVersion,
   type AwaitedService,
-  expectVersion,
+  withExpectedVersion,
   WAIT_FLAGS,
   type WaitFlags,
   waitUnlessDetached,
@@ -101,7 +101,7 @@ function formatPort({ hostIp, published: { from, to }, target, protocol }: Servi
 const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }, string[], CliContext>({
   docs: { brief: "list the tasks of services" },
   parameters: {
-    positional: manyServices("SERVICE", "names or IDs"),
+    positional: variadicServiceArgument("SERVICE", "names or IDs"),
     flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
   },
   async func({ all, json }, ...refs) {
@@ -116,7 +116,7 @@ const servicePs = buildCommand<{ readonly all: boolean; readonly json: boolean }
 const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "show a service as JSON, with its specification, versions and tasks" },
   parameters: {
-    positional: oneService("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
     flags: { json: ALWAYS_JSON_FLAG },
   },
   async func(_flags, ref) {
@@ -129,7 +129,11 @@ const serviceInspect = buildCommand<{ readonly json: boolean }, [string], CliCon
 export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
   docs: { brief: "change the number of replicas" },
   parameters: {
-    positional: manyRefs("SERVICE=N", "service and number of replicas, such as web=6", serviceScalePrefixes),
+    positional: variadicRefArgument(
+      "SERVICE=N",
+      "service and number of replicas, such as web=6",
+      completeScaleArguments,
+    ),
     flags: WAIT_FLAGS,
   },
   async func(flags, ...scaleArgs) {
@@ -140,7 +144,7 @@ export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
     if (duplicate !== undefined)
       throw new DavitError("invalid_input", `${duplicate.ref} is given twice: write one number of replicas for it`);
     const client = await this.client();
-    printCluster(this);
+    printTargetCluster(this);
     const services: AwaitedService[] = [];
     for (const { ref, replicas } of targets) {
       const service = await client("POST /v1/services/{ref}/scale", { ref, body: { replicas } });
@@ -150,7 +154,7 @@ export const serviceScale = buildCommand<WaitFlags, string[], CliContext>({
       for (const text of [warning ?? [], service.warnings ?? []].flat()) printInfo(this, `warning: ${text}`);
       const keptDataMessage = retainedDataNote(spec, await client("GET /v1/volumes"));
       if (keptDataMessage !== undefined) printInfo(this, keptDataMessage);
-      services.push(acceptVersion(service));
+      services.push(withAcceptedVersion(service));
     }
     await waitUnlessDetached(this, services, flags);
   },
@@ -180,7 +184,7 @@ type UpdateFlags = WaitFlags & {
 const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   docs: { brief: "change a service's image or environment, or replace its tasks" },
   parameters: {
-    positional: oneService("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
       force: { kind: "boolean", brief: "replace the tasks even if nothing has changed", default: false },
@@ -213,7 +217,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     if (Object.keys(patch).length === 0)
       throw new DavitError("invalid_input", "nothing to change: give --image, --env-add, --env-rm or --force");
     const client = await this.client();
-    printCluster(this);
+    printTargetCluster(this);
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
     if (service.index === serviceBeforeUpdate.index)
@@ -221,7 +225,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     else if (flags.force && Object.keys(patch).length === 1)
       printResult(this, `replacing the tasks of ${service.name}`);
     else printResult(this, `${service.name} is updating to version ${service.version}`);
-    await waitUnlessDetached(this, [{ ...acceptVersion(service), ...expectVersion(service) }], flags);
+    await waitUnlessDetached(this, [{ ...withAcceptedVersion(service), ...withExpectedVersion(service) }], flags);
   },
 });
 
@@ -231,7 +235,7 @@ type RollbackFlags = WaitFlags & { readonly to?: number };
 const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
   docs: { brief: "return to the previous version, or to an earlier one" },
   parameters: {
-    positional: oneService("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
     flags: {
       ...WAIT_FLAGS,
       to: {
@@ -245,7 +249,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
   },
   async func(flags, ref) {
     const client = await this.client();
-    printCluster(this);
+    printTargetCluster(this);
     const service = await client("POST /v1/services/{ref}/rollback", {
       ref,
       body: flags.to === undefined ? {} : { to: flags.to },
@@ -257,7 +261,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
         this,
         `warning: services that wait for this job keep their new version, and start when it succeeds; davit stack rollback ${service.stack} rolls them back too`,
       );
-    await waitUnlessDetached(this, [expectVersion(service)], flags);
+    await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
   },
 });
 
@@ -269,13 +273,13 @@ function parseVersion(text: string): number {
 /** davit service restart SERVICE: replaces all tasks with new ones of the same version, following the update policy. */
 const serviceRestart = buildCommand<WaitFlags, [string], CliContext>({
   docs: { brief: "replace a service's tasks one after the other, following its update_config" },
-  parameters: { positional: oneService("SERVICE", "name, ID or start of the ID"), flags: WAIT_FLAGS },
+  parameters: { positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"), flags: WAIT_FLAGS },
   async func(flags, ref) {
     const client = await this.client();
-    printCluster(this);
+    printTargetCluster(this);
     const service = await client("POST /v1/services/{ref}/restart", { ref });
     printResult(this, `restarting ${service.name}`);
-    await waitUnlessDetached(this, [expectVersion(service)], flags);
+    await waitUnlessDetached(this, [withExpectedVersion(service)], flags);
   },
 });
 
@@ -289,7 +293,7 @@ const serviceExplain = buildCommand<{ readonly json: boolean }, [string], CliCon
       "Shows where the scheduler would place the service's waiting task, or one more task if none is waiting. Eligible nodes are listed first, with the best node at the top. Each node has several scores, in order of importance. Lower is better.",
   },
   parameters: {
-    positional: oneService("SERVICE", "name, ID or start of the ID"),
+    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {
@@ -345,7 +349,7 @@ const serviceMaintenance = buildCommand<Record<never, never>, ["on" | "off", str
           ...SERVICE_PARSER,
           placeholder: "SERVICE",
           brief: "name, ID or start of the ID",
-          proposeCompletions: serviceNames,
+          proposeCompletions: completeServiceNames,
         },
       ],
     },
@@ -372,12 +376,12 @@ type RmFlags = Omit<WaitFlags, "waitMonitor">;
 const serviceRm = buildCommand<RmFlags, string[], CliContext>({
   docs: { brief: "remove services; their volumes stay" },
   parameters: {
-    positional: manyServices("SERVICE", "names or IDs"),
+    positional: variadicServiceArgument("SERVICE", "names or IDs"),
     flags: { detach: WAIT_FLAGS.detach, timeout: WAIT_FLAGS.timeout },
   },
   async func(flags, ...refs) {
     const client = await this.client();
-    printCluster(this);
+    printTargetCluster(this);
     const services: AwaitedService[] = [];
     for (const ref of refs) {
       const service = await client("DELETE /v1/services/{ref}", { ref });

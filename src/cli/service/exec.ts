@@ -8,7 +8,7 @@ import type { TaskView } from "../../contract/tasks.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { CliContext } from "../context.ts";
 import { toFullName } from "../project/short-names.ts";
-import { manyRefs, serviceNames } from "../refs.ts";
+import { variadicRefArgument, completeServiceNames } from "../refs.ts";
 
 type Flags = {
   readonly interactive: boolean;
@@ -32,7 +32,10 @@ export const serviceExec = buildCommand<Flags, string[], CliContext>({
   },
   parameters: {
     aliases: { i: "interactive", t: "tty", u: "user", w: "workdir" },
-    positional: { ...manyRefs("SERVICE|TASK COMMAND", "service or task, then the command", serviceNames), minimum: 2 },
+    positional: {
+      ...variadicRefArgument("SERVICE|TASK COMMAND", "service or task, then the command", completeServiceNames),
+      minimum: 2,
+    },
     flags: EXEC_FLAGS,
   },
   func: exec,
@@ -85,19 +88,19 @@ export async function attachUntilExit(
 
 /** Attaches the terminal to the command's streams. Returns a function that detaches it. */
 function attachTerminal(
-  { terminal, pipeIn }: CliContext,
+  { terminal, readStdinBytes }: CliContext,
   stream: ExecStream,
   { tty, interactive }: { readonly tty: boolean; readonly interactive: boolean },
 ): () => void {
   const cleanups: (() => void)[] = [];
   stream.onOutput((name, bytes) => terminal.write(name, bytes));
   if (tty) {
-    cleanups.push(terminal.setRaw());
+    cleanups.push(terminal.enableRawMode());
     cleanups.push(terminal.onResize(() => stream.resize(terminal.size().columns, terminal.size().rows)));
   }
-  if (interactive && pipeIn !== undefined) {
+  if (interactive && readStdinBytes !== undefined) {
     // If reading the input fails, close the connection, so that the command does not treat partial input as complete.
-    stream.writeAll(pipeIn()).catch(() => stream.close());
+    stream.writeAll(readStdinBytes()).catch(() => stream.close());
   } else if (interactive) {
     cleanups.push(
       terminal.onInput(

@@ -7,8 +7,8 @@ import type { DavitClient, LogQuery } from "../../client/types.ts";
 import type { CliContext } from "../context.ts";
 import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags } from "../logs/flags.ts";
 import { printLogs } from "../logs/print.ts";
-import { findRemoved } from "../logs/removed.ts";
-import { oneService } from "../project/short-names.ts";
+import { findRemovedLogTarget } from "../logs/removed.ts";
+import { singleServiceArgument } from "../project/short-names.ts";
 
 export const serviceLogs = buildCommand<LogFlags, [string], CliContext>({
   docs: {
@@ -17,7 +17,7 @@ export const serviceLogs = buildCommand<LogFlags, [string], CliContext>({
   },
   parameters: {
     aliases: LOG_ALIASES,
-    positional: oneService("SERVICE|TASK", "name, ID or start of the ID"),
+    positional: singleServiceArgument("SERVICE|TASK", "name, ID or start of the ID"),
     flags: LOG_FLAGS,
   },
   func: showLogs,
@@ -41,7 +41,7 @@ async function openLogStream(
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
     const task = await client("GET /v1/tasks/{ref}", { ref }).catch(() => undefined);
     const isTask =
-      task !== undefined || "task" in (await findRemoved(client, error, [{ services: ref }, { task: ref }]));
+      task !== undefined || "task" in (await findRemovedLogTarget(client, error, [{ services: ref }, { task: ref }]));
     return isTask ? client.taskLogs(ref, query, signal) : client.serviceLogs(ref, query, signal);
   }
 }

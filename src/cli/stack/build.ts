@@ -9,7 +9,13 @@ import type { ImageView } from "../../contract/images.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import { parseImageName } from "../../core/commands/images.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { isClusterImage, isReferenceOf, normalizeImageName, shortDigest, splitDigest } from "../../core/model/image.ts";
+import {
+  isClusterImage,
+  referenceHasName,
+  normalizeImageName,
+  withShortDigest,
+  splitDigest,
+} from "../../core/model/image.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { deployedDigest, parsePushedDigest } from "./pushed-digests.ts";
@@ -18,7 +24,7 @@ type BuildFlags = { readonly build: boolean; readonly dryRun: boolean };
 
 type BuildResults = {
   /** Maps each image name in the Compose file to the reference that the service's specification should use. */
-  readonly images: ReadonlyMap<string, string>;
+  readonly referencesByName: ReadonlyMap<string, string>;
   /**
    * The digests of the images pushed to registries, by normalized name. A digest is undefined if docker printed none.
    */
@@ -54,7 +60,7 @@ export async function buildImages(
   for (const spec of builds) {
     const currentDigest = deployedDigest(deployedServices, `${stack.name}_${spec.service}`, spec.image);
     if (flags.build) checkBuild(spec, isStored(spec.image));
-    else if (undoesRollback(deployedServices, storedImages, `${stack.name}_${spec.service}`, spec))
+    else if (wouldUndoRollback(deployedServices, storedImages, `${stack.name}_${spec.service}`, spec))
       printInfo(
         context,
         `warning: ${spec.service} was rolled back, but this uses the image that was last uploaded to the cluster; use --build to build it again`,
@@ -67,11 +73,11 @@ export async function buildImages(
         currentDigest,
       );
   }
-  const noBuilds: BuildResults = { images: new Map(), pushedDigests: new Map() };
-  const { images, pushedDigests } = !flags.build
+  const noBuilds: BuildResults = { referencesByName: new Map(), pushedDigests: new Map() };
+  const { referencesByName, pushedDigests } = !flags.build
     ? noBuilds
     : flags.dryRun
-      ? describeBuilds(context, builds)
+      ? dryRunBuilds(context, builds)
       : await buildAndSend(context, stack.name, builds);
   // Images stored in the cluster need no digest here, because the coordinator resolves their names.
   const registryImages = new Set(
@@ -82,7 +88,8 @@ export async function buildImages(
   );
   const resolveImage = (service: string, image: string): string => {
     const name = normalizeImageName(image);
-    if (!registryImages.has(name) || splitDigest(image).digest !== undefined) return images.get(image) ?? image;
+    if (!registryImages.has(name) || splitDigest(image).digest !== undefined)
+      return referencesByName.get(image) ?? image;
     const digest = pushedDigests.has(name) ? pushedDigests.get(name) : deployedDigest(deployedServices, service, image);
     return digest === undefined ? image : `${image}@${digest}`;
   };
@@ -112,14 +119,14 @@ function isRegistryImage(image: string): boolean {
  * coordinator is restored from a backup, that image may exist only on the nodes.
  */
 function runsStoredImage(services: readonly { readonly image: string }[], { image }: BuildSpec): boolean {
-  return services.some((service) => isReferenceOf(service.image, normalizeImageName(image)));
+  return services.some((service) => referenceHasName(service.image, normalizeImageName(image)));
 }
 
 /**
  * Whether deploying without --build would undo a rollback of the service. A rollback does not change which stored image
  * a name refers to. So the name may still refer to the image that the service was rolled back from.
  */
-function undoesRollback(
+function wouldUndoRollback(
   services: readonly ServiceView[],
   storedImages: readonly ImageView[],
   serviceName: string,
@@ -152,7 +159,7 @@ function reportExistingImage(
   else if (currentDigest !== undefined && isRegistryImage(image) && splitDigest(image).digest === undefined)
     printInfo(
       context,
-      `${service}: keeps the image that is deployed, ${shortDigest(`${image}@${currentDigest}`)}; use --build to build it again`,
+      `${service}: keeps the image that is deployed, ${withShortDigest(`${image}@${currentDigest}`)}; use --build to build it again`,
     );
   else
     printInfo(
@@ -183,7 +190,7 @@ function localNameOf({ image }: BuildSpec): string {
   return isRegistryImage(image) ? image : normalizeImageName(image);
 }
 
-function describeBuilds(context: CliContext, builds: readonly BuildSpec[]): BuildResults {
+function dryRunBuilds(context: CliContext, builds: readonly BuildSpec[]): BuildResults {
   for (const spec of builds) {
     const action = isRegistryImage(spec.image) ? "push it" : "send it to the cluster";
     printInfo(
@@ -192,7 +199,7 @@ function describeBuilds(context: CliContext, builds: readonly BuildSpec[]): Buil
     );
   }
   return {
-    images: new Map(builds.map((spec) => [spec.image, `${localNameOf(spec)}@${UNBUILT_DIGEST}`])),
+    referencesByName: new Map(builds.map((spec) => [spec.image, `${localNameOf(spec)}@${UNBUILT_DIGEST}`])),
     pushedDigests: new Map(builds.flatMap(registryNames).map((name) => [normalizeImageName(name), UNBUILT_DIGEST])),
   };
 }
@@ -207,10 +214,11 @@ export function describeUnbuiltImages(description: string): string {
  * succeeded, so that a failure leaves no mix of old and new images.
  */
 async function buildAndSend(context: CliContext, stack: string, builds: readonly BuildSpec[]): Promise<BuildResults> {
-  const { clusterPlatforms, describePushedImage, nodePlatforms, uploadLocalImage } = await import("../image/push.ts");
-  const { nameImages } = await import("../image/upload.ts");
+  const { nodesByPlatformForPush, describePushedImage, nodesByPlatform, uploadLocalImage } =
+    await import("../image/push.ts");
+  const { tagImages } = await import("../image/upload.ts");
   const clusterBuilds = builds.filter(({ image }) => !isRegistryImage(image));
-  const platforms = [...(await (clusterBuilds.length > 0 ? clusterPlatforms : nodePlatforms)(context)).keys()];
+  const platforms = [...(await (clusterBuilds.length > 0 ? nodesByPlatformForPush : nodesByPlatform)(context)).keys()];
   const client = await context.client();
   // Check permissions before building: this empty upload fails if the token may not deploy this stack.
   await listIfSupported(client("POST /v1/image-uploads", { body: { digests: [], stack } }));
@@ -221,15 +229,15 @@ async function buildAndSend(context: CliContext, stack: string, builds: readonly
   for (const spec of builds)
     for (const name of registryNames(spec))
       pushedDigests.set(normalizeImageName(name), await pushToRegistry(context, spec.service, name));
-  const uploadedImages = await nameImages(context, uploads);
-  const images = new Map<string, string>();
+  const uploadedImages = await tagImages(context, uploads);
+  const referencesByName = new Map<string, string>();
   for (const spec of clusterBuilds) {
     const uploadedImage = uploadedImages.findLast(({ name }) => name === localNameOf(spec));
     if (uploadedImage === undefined) continue;
     printInfo(context, `${spec.service}: ${describePushedImage(uploadedImage)}`);
-    images.set(spec.image, uploadedImage.reference);
+    referencesByName.set(spec.image, uploadedImage.reference);
   }
-  return { images, pushedDigests };
+  return { referencesByName, pushedDigests };
 }
 
 async function build(context: CliContext, spec: BuildSpec, nodePlatforms: readonly string[]): Promise<void> {
@@ -247,9 +255,9 @@ async function build(context: CliContext, spec: BuildSpec, nodePlatforms: readon
   const argv = renderBuildArguments({ ...spec, image, ...(platform === undefined ? {} : { platform }) });
   // A non-default builder may leave the result only in its build cache. Without --load, an older local image would be
   // uploaded.
-  const load = (context.env["BUILDX_BUILDER"] ?? "") === "" ? [] : ["--load"];
+  const loadFlag = (context.env["BUILDX_BUILDER"] ?? "") === "" ? [] : ["--load"];
   const env = { ...context.env, ...buildEnvironment(spec) };
-  await runDocker({ ...context, env }, "build", service, argv.toSpliced(1, 0, ...load), spec.dockerfileInline);
+  await runDocker({ ...context, env }, "build", service, argv.toSpliced(1, 0, ...loadFlag), spec.dockerfileInline);
 }
 
 /**

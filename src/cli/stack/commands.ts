@@ -19,7 +19,7 @@ import {
   type CliContext,
   type Commands,
   JSON_FLAG,
-  printCluster,
+  printTargetCluster,
   printInfo,
   printResult,
   printJson,
@@ -30,18 +30,18 @@ import {
   PROJECT_ALIASES,
   PROJECT_FLAGS,
   type ProjectFlags,
-  projectServiceNames,
+  completeProjectServiceNames,
   requireProject,
 } from "../project/project.ts";
-import { manyRefs, oneRef, stackNames } from "../refs.ts";
+import { variadicRefArgument, singleRefArgument, completeStackNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatHostPort, printTasks } from "../render/tasks.ts";
 import { isDetached } from "../poll.ts";
 import { waitForDeletions } from "../volume/commands.ts";
 import {
-  acceptVersion,
+  withAcceptedVersion,
   type AwaitedService,
-  expectVersion,
+  withExpectedVersion,
   WAIT_FLAGS,
   type WaitFlags,
   waitUnlessDetached,
@@ -76,7 +76,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   parameters: {
     aliases: { f: "file", p: "name", d: "detach" },
     positional: {
-      ...manyRefs("SERVICE", "deploy only these services of the Compose file", projectServiceNames),
+      ...variadicRefArgument("SERVICE", "deploy only these services of the Compose file", completeProjectServiceNames),
       minimum: 0,
     },
     flags: {
@@ -101,13 +101,13 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
   },
   async func(flags, ...names) {
     checkDeployArguments(flags, names);
-    const compose = await readCompose(this, { ...flags, targets: names }, createVolumeFinder(this));
+    const compose = await readCompose(this, { ...flags, requestedServices: names }, createVolumeFinder(this));
     if (names.length === 0 && !(await confirmRemovals(this, compose, flags))) return;
     const { stack: loadedStack, merged, builds, secrets } = withOnlyServices(compose, names);
     const secretValues = await readSecrets(this, secrets);
     const buildAndDeploy = async (context: CliContext, dryRun: boolean): Promise<void> => {
-      const built = await buildImages(context, loadedStack, builds, { ...flags, dryRun });
-      const stack = secretValues.length === 0 ? built : { ...built, secrets: secretValues };
+      const builtStack = await buildImages(context, loadedStack, builds, { ...flags, dryRun });
+      const stack = secretValues.length === 0 ? builtStack : { ...builtStack, secrets: secretValues };
       await deployStack(
         context,
         { stack, merged, directory: compose.directory, isPartial: names.length > 0 },
@@ -147,7 +147,7 @@ export async function deployStack(
   const source = await readGitSource(context, directory);
   const body = await withoutUnsupportedFields(client, { ...stack, ...(source && { source }) });
   const lifetime = await lifetimeQuery(client, flags.expires);
-  printCluster(context);
+  printTargetCluster(context);
   const warnAboutVolumes = createVolumeWarner(context, stack);
   await warnAboutVolumes();
   const plan = await client("PUT /v1/stacks/{name}", {
@@ -166,20 +166,25 @@ export async function deployStack(
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
   const withExpectedVersions = servicesAfter.map((service) => {
     // For an unchanged service, a rollback to its version from before the deployment does not fail the wait
-    // (`acceptVersion`). Use the plan to decide whether a service was unchanged. Its current version cannot show that,
+    // (`withAcceptedVersion`). Use the plan to decide whether a service was unchanged. Its current version cannot show that,
     // because a failed update may already have been rolled back.
     const isUnchanged = plan.steps.some(
       ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
     );
     const before = isUnchanged ? servicesBefore.find(({ id }) => id === service.id) : undefined;
-    return { ...(before === undefined ? {} : acceptVersion(before)), ...expectVersion(service) };
+    return { ...(before === undefined ? {} : withAcceptedVersion(before)), ...withExpectedVersion(service) };
   });
   const services = new Map([...servicesBefore, ...withExpectedVersions].map((service) => [service.id, service]));
-  const awaited = [...services.values()].filter(
-    ({ name }) => !isPartial || stack.services.some((one) => one.name === name),
+  const awaitedServices = [...services.values()].filter(
+    ({ name }) => !isPartial || stack.services.some((spec) => spec.name === name),
   );
-  if (flags.forceRecreate === true) awaited.push(...(await restartUnchanged(context, plan, awaited)));
-  await waitForDeployment(context, plan, [...new Map(awaited.map((one) => [one.id, one])).values()], flags);
+  if (flags.forceRecreate === true) awaitedServices.push(...(await restartUnchanged(context, plan, awaitedServices)));
+  await waitForDeployment(
+    context,
+    plan,
+    [...new Map(awaitedServices.map((service) => [service.id, service])).values()],
+    flags,
+  );
   if (flags.detach || isDetached(context)) return;
   await warnAboutVolumes();
   for (const line of servicesAfter.flatMap((service) => describePorts(service, plan))) printInfo(context, line);
@@ -199,7 +204,7 @@ async function restartUnchanged(
     const step = steps.find(({ subject }) => subject.kind === "service" && subject.name === name);
     if (expected === undefined || isJobMode(expected.mode) || step?.kind === "create" || step?.replacesTasks !== false)
       continue;
-    restarted.push(expectVersion(await client("POST /v1/services/{ref}/restart", { ref: id })));
+    restarted.push(withExpectedVersion(await client("POST /v1/services/{ref}/restart", { ref: id })));
     printInfo(context, `restarting ${name}`);
   }
   return restarted;
@@ -238,8 +243,8 @@ async function reportNoActiveServices(
   merged: MapNode,
   hasServices: boolean,
 ): Promise<void> {
-  const { neededProfiles } = await import("../../compose/profiles.ts");
-  const reason = `no service is active: ${neededProfiles(merged)}`;
+  const { describeNeededProfiles } = await import("../../compose/profiles.ts");
+  const reason = `no service is active: ${describeNeededProfiles(merged)}`;
   if (!hasServices) throw new DavitError("invalid_input", `cannot deploy ${name}: ${reason}`);
   printInfo(context, `warning: ${reason}. This removes the stack's services`);
 }
@@ -289,7 +294,7 @@ const stackLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
 const stackPs = buildCommand<{ readonly all: boolean; readonly json: boolean }, [string], CliContext>({
   docs: { brief: "list a stack's tasks" },
   parameters: {
-    positional: oneRef("STACK", "name of the stack", stackNames),
+    positional: singleRefArgument("STACK", "name of the stack", completeStackNames),
     flags: { all: { kind: "boolean", brief: "include stopped tasks", default: false }, json: JSON_FLAG },
   },
   async func({ all, json }, stack) {
@@ -322,7 +327,7 @@ const stackRm = buildCommand<StackRmFlags, string[], CliContext>({
   },
   parameters: {
     aliases: { y: "yes" },
-    positional: manyRefs("STACK", "names of stacks", stackNames),
+    positional: variadicRefArgument("STACK", "names of stacks", completeStackNames),
     flags: STACK_RM_FLAGS,
   },
   async func(flags, ...stacks) {
@@ -354,7 +359,7 @@ export async function removeStack(
 ): Promise<void> {
   const client = await context.client();
   const services = await client("GET /v1/services", { stack });
-  printCluster(context);
+  printTargetCluster(context);
   const plan = await client("DELETE /v1/stacks/{name}", {
     name: stack,
     volumes: flags.volumes,
@@ -383,7 +388,10 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
     positional: {
       kind: "tuple",
       parameters: [
-        { ...oneRef("STACK", "name of the stack (default: this folder's)", stackNames).parameters[0], optional: true },
+        {
+          ...singleRefArgument("STACK", "name of the stack (default: this folder's)", completeStackNames).parameters[0],
+          optional: true,
+        },
       ],
     },
     flags: {
@@ -397,14 +405,14 @@ const stackRollback = buildCommand<RollbackFlags, [string?], CliContext>({
       throw new DavitError("invalid_input", `two different stacks were given: ${stack} and ${flags.projectName}`);
     const name = stack ?? (await requireProject(this, flags));
     const client = await this.client();
-    printCluster(this);
+    printTargetCluster(this);
     const plan = await client("POST /v1/stacks/{name}/rollback", { name, dryRun: flags.dryRun });
     printResult(this, renderPlan(plan));
     for (const warning of plan.warnings) printInfo(this, `warning: ${warning}`);
     if (flags.dryRun) return;
     const services = await client("GET /v1/services", { stack: name });
     const changed = services.filter((service) => plan.steps.some(({ subject }) => subject.name === service.name));
-    await waitUnlessDetached(this, changed.map(expectVersion), flags);
+    await waitUnlessDetached(this, changed.map(withExpectedVersion), flags);
     printInfo(this, "correct the Compose file too: the next davit deploy applies it again");
   },
 });
@@ -440,8 +448,8 @@ const stackConfig = buildCommand<ConfigFlags, [], CliContext>({
     if (flags.quiet) return;
     if (flags.services)
       return stack.services.forEach(({ name }) => printResult(this, name.slice(stack.name.length + 1)));
-    const { renderCompose, renderExplained } = await import("../../compose/render.ts");
-    const render = flags.explain ? renderExplained : renderCompose;
+    const { renderCompose, renderComposeWithOrigins } = await import("../../compose/render.ts");
+    const render = flags.explain ? renderComposeWithOrigins : renderCompose;
     this.process.stdout.write(render(merged, stack.name));
   },
 });

@@ -55,7 +55,7 @@ function fullNameOf({ stack }: ComposeResult, name: string): string {
   const fullNames = stack.services.map((service) => service.name);
   const fullName = [`${stack.name}_${name}`, name].find((candidate) => fullNames.includes(candidate));
   if (fullName !== undefined) return fullName;
-  const shortNames = fullNames.map((one) => one.slice(stack.name.length + 1));
+  const shortNames = fullNames.map((candidate) => candidate.slice(stack.name.length + 1));
   const closest = closestMatch(name, shortNames);
   throw new DavitError(
     "not_found",

@@ -5,19 +5,19 @@ import type { DavitClient } from "../../client/types.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 
 /** The first protocol version in which tasks wait for the ports listed in `expose`. */
-const EXPOSED_PORTS_PROTOCOL = 4;
+const FIRST_PROTOCOL_WITH_EXPOSED_PORTS = 4;
 
 /**
  * The first protocol version that supports previews (stacks that expire) and records the Git commit of each service
  * version.
  */
-export const PREVIEWS_PROTOCOL = 5;
+export const FIRST_PROTOCOL_WITH_PREVIEWS = 5;
 
 export async function withoutUnsupportedFields(client: DavitClient, stack: StackSpec): Promise<StackSpec> {
   if (stack.source === undefined && stack.services.every(({ exposed }) => exposed === undefined)) return stack;
   const { protocol } = await client("GET /v1/version");
-  if (protocol >= PREVIEWS_PROTOCOL) return stack;
+  if (protocol >= FIRST_PROTOCOL_WITH_PREVIEWS) return stack;
   const { source: _source, ...withoutSource } = stack;
-  if (protocol >= EXPOSED_PORTS_PROTOCOL) return withoutSource;
+  if (protocol >= FIRST_PROTOCOL_WITH_EXPOSED_PORTS) return withoutSource;
   return { ...withoutSource, services: stack.services.map(({ exposed: _exposed, ...service }) => service) };
 }

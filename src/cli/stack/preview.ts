@@ -2,8 +2,8 @@
 
 import type { DavitClient } from "../../client/types.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { durationMs } from "../../core/model/duration.ts";
-import { PREVIEWS_PROTOCOL } from "./older-coordinator.ts";
+import { parseDurationMs } from "../../core/model/duration.ts";
+import { FIRST_PROTOCOL_WITH_PREVIEWS } from "./older-coordinator.ts";
 
 const MAX_LIFETIME_MS = 365 * 86_400_000;
 
@@ -19,7 +19,7 @@ export const EXPIRES_FLAG = {
 /** Returns the value for the API: a number of seconds, or "never". Throws `invalid_input`. */
 function parseLifetime(text: string): string {
   if (text === "never") return text;
-  const ms = durationMs(text);
+  const ms = parseDurationMs(text);
   if (ms === undefined || ms < 1_000 || ms > MAX_LIFETIME_MS)
     throw new DavitError("invalid_input", `'${text}' is not a time between 1s and 365d: write 12h, 3d or 'never'`);
   return String(Math.floor(ms / 1_000));
@@ -31,7 +31,7 @@ export async function lifetimeQuery(
   expiresIn: string | undefined,
 ): Promise<{ readonly expiresIn?: string }> {
   if (expiresIn === undefined) return {};
-  if ((await client("GET /v1/version")).protocol >= PREVIEWS_PROTOCOL) return { expiresIn };
+  if ((await client("GET /v1/version")).protocol >= FIRST_PROTOCOL_WITH_PREVIEWS) return { expiresIn };
   throw new DavitError("not_supported", "cannot use --expires: the coordinator is too old for previews", {
     hint: "run davit upgrade",
   });

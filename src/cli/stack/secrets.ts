@@ -34,17 +34,16 @@ export async function readSecrets(
   return secrets;
 }
 
-/** For an encrypted file, `by` names the tool that encrypted it. */
 async function readSecretValue(context: CliContext, source: SecretSource): Promise<Uint8Array> {
-  const { from } = source;
-  switch (from.kind) {
+  const { origin } = source;
+  switch (origin.kind) {
     case "value":
-      return from.bytes;
+      return origin.bytes;
     case "command":
-      return trimTrailingNewlines(await runProgram(context, source, from));
+      return trimTrailingNewlines(await runProgram(context, source, origin));
     case "encrypted":
       return await runProgram(context, source, {
-        ...decryptCommand(from.by, from.file, context.env),
+        ...decryptCommand(origin.tool, origin.file, context.env),
         directory: context.cwd,
       });
   }

@@ -7,7 +7,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { isUnavoidable } from "../../core/pair/status.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
-import { nodeNames, oneRef } from "../refs.ts";
+import { completeNodeNames, singleRefArgument } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { notCompleteError, progressPrinter, waitForPair } from "./wait.ts";
 
@@ -18,7 +18,7 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
       "Installs davit.service on the node, with the primary's options, copies the state and the pushed images, and waits until the cluster is protected. The node gets all keys of the cluster, so root there controls the cluster. The primary must run as a service (davit install) on a machine that is a node. Run it again to repair the standby, to copy changed options, or to choose another witness.",
   },
   parameters: {
-    positional: oneRef("NODE", "name, ID or start of the ID", nodeNames),
+    positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames),
     flags: {
       witness: {
         kind: "parsed",
@@ -26,7 +26,7 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
         optional: true,
         brief: "the third node, which breaks ties (default: davit chooses one)",
         placeholder: "NODE",
-        proposeCompletions: nodeNames,
+        proposeCompletions: completeNodeNames,
       },
     },
   },
@@ -35,9 +35,9 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
     const request = { node, ...(witness === undefined ? {} : { witness }) };
     const { name } = await client.addStandby(request, progressPrinter(this, node)).catch(explainCut);
     const witnessName = witness && (await client("GET /v1/nodes/{ref}", { ref: witness })).name;
-    const hasRoles = (view: StandbyView): boolean =>
+    const hasExpectedRoles = (view: StandbyView): boolean =>
       view.standby === name && (witnessName === undefined || view.witness === witnessName);
-    await showWhenSettled(this, "the copy", hasRoles);
+    await showWhenSettled(this, "the copy", hasExpectedRoles);
   },
 });
 
@@ -72,23 +72,23 @@ const standbyRm = buildCommand<Record<never, never>, [string], CliContext>({
     fullDescription:
       "Continues without the standby, then disables davit.service on the node and deletes its data. It also works if the node is gone. The cluster's keys do not change, so whoever has copied them from that node still controls the cluster.",
   },
-  parameters: { positional: oneRef("NODE", "name, ID or start of the ID", nodeNames) },
+  parameters: { positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames) },
   async func(_flags, node) {
     const { name } = await (await this.client()).removeStandby(node, progressPrinter(this, node)).catch(explainCut);
     printResult(this, `${name} is no longer the standby`);
   },
 });
 
-/** Waits until the pair has these roles and is as safe as its machines allow, then prints it. */
+/** Waits until the pair has the expected roles and is protected (with only two nodes: paired), then prints it. */
 async function showWhenSettled(
   context: CliContext,
   operation: string,
-  hasRoles: (view: StandbyView) => boolean,
+  hasExpectedRoles: (view: StandbyView) => boolean,
 ): Promise<void> {
   const client = await context.client();
   const nodeCount = (await client("GET /v1/nodes").catch(() => undefined))?.length ?? Infinity;
   const isSettled = (view: StandbyView): boolean =>
-    hasRoles(view) && (view.state === "protected" || isUnavoidable(view.problem, nodeCount));
+    hasExpectedRoles(view) && (view.state === "protected" || isUnavoidable(view.problem, nodeCount));
   const view = await waitForPair(context, operation, () => client("GET /v1/standby"), isSettled);
   if (view === undefined) return;
   printResult(context, renderStandby(view));

@@ -1,5 +1,5 @@
-// Defines `davit takeover`, the last resort when a member of a pair waits: this machine continues alone, without the
-// witness's vote. It is a restore on the present data, so it asks the nodes what they run.
+// Defines `davit takeover`, the last resort when automatic failover is blocked: this machine's coordinator becomes the
+// primary without the witness's vote. Like a restore, it asks the nodes what they run, but it uses the local database.
 
 import { join } from "node:path";
 import { buildCommand } from "@stricli/core";
@@ -8,7 +8,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { connectTo } from "../connect.ts";
 import { askConfirmation, type CliContext, printInfo, printResult } from "../context.ts";
 import { restoreData } from "../system/restore.ts";
-import { findService, isServiceActive, startService, systemctl, waitUntilReady } from "../system/service.ts";
+import { findSystemdService, isServiceActive, startService, systemctl, waitUntilReady } from "../system/service.ts";
 import { UNIT_NAME } from "../system/unit.ts";
 
 type Flags = { readonly force: boolean; readonly yes: boolean };
@@ -30,7 +30,7 @@ export const takeover = buildCommand<Flags, [], CliContext>({
 });
 
 async function runTakeover(this: CliContext, { force, yes }: Flags): Promise<void> {
-  const dataDir = findService()?.dataDir;
+  const dataDir = findSystemdService()?.dataDir;
   if (dataDir === undefined)
     throw new DavitError("not_found", "cannot take over: davit.service is not installed here, or you are not root", {
       hint: "run sudo davit takeover on the machine of the primary or of the standby",
@@ -66,9 +66,9 @@ export function checkTakeover(view: StandbyView | undefined, force: boolean): vo
 
 export function describeRisk(view: StandbyView | undefined): string {
   const other = (view?.answeredBy === view?.primary ? view?.standby : view?.primary) ?? "the other coordinator";
-  const isComplete = view?.problem?.kind === "vote_on_primary" || view?.problem?.kind === "vote_unreachable";
+  const hasAllChanges = view?.problem?.kind === "vote_on_primary" || view?.problem?.kind === "vote_unreachable";
   return [
-    isComplete
+    hasAllChanges
       ? `This machine has every change up to its last contact with ${other}. Nothing is lost, unless ${other} has worked alone since then.`
       : `${other} may have worked alone. The changes that it accepted in that time are lost.`,
     `Go on only if ${other} is off. Otherwise there are two coordinators until they reach each other, and a task that must never run twice may run twice.`,

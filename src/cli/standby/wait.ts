@@ -4,7 +4,7 @@ import type { JoinProgress } from "../../contract/nodes.ts";
 import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
-import { waitForChange } from "../poll.ts";
+import { waitForOperation } from "../poll.ts";
 
 /** How long a command waits while nothing is being copied. A pair that has not formed by then needs a person. */
 const SETTLE_TIMEOUT_MS = 60_000;
@@ -26,7 +26,7 @@ export async function waitForPair(
   isDone: (view: StandbyView) => boolean,
 ): Promise<StandbyView | undefined> {
   let lastCopyingMs = context.nowMs();
-  return await waitForChange(context, {
+  return await waitForOperation(context, {
     operation,
     progressCommand: "davit standby ls",
     read,

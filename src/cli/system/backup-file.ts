@@ -7,7 +7,7 @@ import { dirname } from "node:path";
 import { Readable } from "node:stream";
 import { type BackupManifest, checkBackup, MANIFEST_NAME } from "../../core/model/backup.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import { type Bytes, decompressed, limited } from "../../images/streams.ts";
+import { type ByteStream, decompressed, limited } from "../../images/streams.ts";
 import { tarEntries } from "../../images/tar-entries.ts";
 import type { UnpackedBackup } from "../../ports/restorer.ts";
 import { formatBytes } from "../render/units.ts";
@@ -24,13 +24,13 @@ const MAX_ENTRIES = 100;
  * Verifies a backup that the coordinator has just sent, and returns its manifest. Throws `invalid_input` if it is
  * incomplete. It has no size limit, because every cluster must be able to make a backup.
  */
-export async function readBackup(bytes: Uint8Array): Promise<BackupManifest> {
+export async function verifyBackup(bytes: Uint8Array): Promise<BackupManifest> {
   return (await unpackBackup([bytes], Infinity)).manifest;
 }
 
-/** Unpacks a backup in memory. Throws like `readBackup`, or `too_large` before it reads more than `maxBytes`. */
+/** Unpacks a backup in memory. Throws like `verifyBackup`, or `too_large` before it reads more than `maxBytes`. */
 export async function unpackBackup(
-  archive: Bytes | Iterable<Uint8Array>,
+  archive: ByteStream | Iterable<Uint8Array>,
   maxBytes: number = DEFAULT_MAX_BACKUP_BYTES,
 ): Promise<UnpackedBackup> {
   const files = await readFiles(Readable.from(archive), maxBytes).catch((cause: unknown) => {
@@ -49,7 +49,7 @@ export async function unpackBackup(
   return { manifest, files };
 }
 
-async function readFiles(archive: Bytes, maxBytes: number): Promise<ReadonlyMap<string, Buffer>> {
+async function readFiles(archive: ByteStream, maxBytes: number): Promise<ReadonlyMap<string, Buffer>> {
   const tooLarge = (): DavitError =>
     new DavitError("too_large", `cannot read the backup: it unpacks to more than ${formatBytes(maxBytes)}`, {
       hint: "if this is the right file and the machine has enough memory, raise the limit: davit restore --max-size SIZE",

@@ -7,7 +7,7 @@ import { buildCommand } from "@stricli/core";
 import type { BackupManifest } from "../../core/model/backup.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
-import { throwIfExists, readBackup, saveFile } from "./backup-file.ts";
+import { throwIfExists, verifyBackup, saveFile } from "./backup-file.ts";
 
 type Flags = { readonly force: boolean; readonly json: boolean };
 
@@ -35,7 +35,7 @@ async function runBackup(this: CliContext, { force, json }: Flags, file: string)
   const path = resolve(this.cwd, file);
   if (!force) throwIfExists(path);
   const bytes = await (await this.client()).backup();
-  const manifest = await readBackup(bytes);
+  const manifest = await verifyBackup(bytes);
   saveFile(path, bytes, force);
   if ((statSync(path).mode & 0o077) !== 0)
     printInfo(this, `warning: other users can read ${file}, because its file system does not support permissions`);
@@ -44,13 +44,13 @@ async function runBackup(this: CliContext, { force, json }: Flags, file: string)
 }
 
 async function writeBackupToStdout(context: CliContext): Promise<void> {
-  if (context.pipeOut === undefined)
+  if (context.writeStdoutBytes === undefined)
     throw new DavitError("invalid_input", "cannot write the backup to a terminal", {
       hint: "name a file, or redirect the output",
     });
   const bytes = await (await context.client()).backup();
-  const manifest = await readBackup(bytes);
-  await context.pipeOut(bytes);
+  const manifest = await verifyBackup(bytes);
+  await context.writeStdoutBytes(bytes);
   printInfo(context, `wrote ${describeBackup(manifest, bytes.length)}`);
 }
 

@@ -4,13 +4,13 @@ import { buildCommand } from "@stricli/core";
 import packageJson from "../../../package.json" with { type: "json" };
 import type { EventView, VersionView } from "../../contract/system.ts";
 import type { RebalanceView } from "../../contract/tasks.ts";
-import { durationMs } from "../../core/model/duration.ts";
+import { parseDurationMs } from "../../core/model/duration.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import {
   type CliContext,
   askConfirmation,
   JSON_FLAG,
-  printCluster,
+  printTargetCluster,
   printInfo,
   printResult,
   printJson,
@@ -19,7 +19,7 @@ import { toSafeJson, toSingleLine } from "../render/sanitize.ts";
 import { renderTable } from "../render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { parseTime } from "../logs/flags.ts";
-import { localTimeMs } from "../times.ts";
+import { parseLocalTimeMs } from "../times.ts";
 
 /**
  * `davit up` is defined here only for the help text. For this command, the binary starts the coordinator before the
@@ -67,7 +67,7 @@ export const rebalance = buildCommand<RebalanceFlags, [], CliContext>({
 async function runRebalance(this: CliContext, flags: RebalanceFlags): Promise<void> {
   const client = await this.client();
   const plan = await client("POST /v1/rebalance", { dryRun: true, body: {} });
-  printCluster(this);
+  printTargetCluster(this);
   if (flags.dryRun && flags.json) return printJson(this, plan);
   if (!flags.json) printResult(this, renderPlan(plan));
   if (flags.dryRun || plan.moves.length === 0) return flags.json ? printJson(this, plan) : undefined;
@@ -172,14 +172,14 @@ function logsHint({ type, subject, data = {} }: EventView): string {
 }
 
 /**
- * Parses an event number, a duration or a time. A duration stays as it is, so that it counts by the coordinator's
+ * Parses an event number, a duration or a time. A duration stays as it is, so that the coordinator applies its own
  * clock. A time without a zone is local time.
  */
 function parseEventStart(this: CliContext, text: string): string {
   // A time of day depends on this machine's time zone. The coordinator reads all other forms.
-  const localMs = localTimeMs(text, this.nowMs());
+  const localMs = parseLocalTimeMs(text, this.nowMs());
   if (localMs !== undefined) return new Date(localMs).toISOString();
-  if (/^\d{1,15}$/.test(text) || durationMs(text) !== undefined) return text;
+  if (/^\d{1,15}$/.test(text) || parseDurationMs(text) !== undefined) return text;
   // Date.parse reads a date alone as UTC, and guesses a date for almost any other text.
   const atMs = /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text.length === 10 ? `${text}T00:00` : text) : Number.NaN;
   if (!Number.isNaN(atMs)) return new Date(atMs).toISOString();
@@ -205,18 +205,18 @@ export const version = buildCommand<{ readonly json: boolean }, [], CliContext>(
   docs: { brief: "show the versions of this program and of the coordinator" },
   parameters: { flags: { json: JSON_FLAG } },
   async func({ json }) {
-    const coordinator = await this.client()
+    const versionOrError = await this.client()
       .then((client) => client("GET /v1/version"))
       .catch(reasonOf);
     if (json) {
       return printJson(this, {
         client: packageJson.version,
-        ...(typeof coordinator === "string" ? { problem: coordinator } : { coordinator }),
+        ...(typeof versionOrError === "string" ? { problem: versionOrError } : { coordinator: versionOrError }),
       });
     }
     printResult(this, `davit ${packageJson.version}`);
-    if (typeof coordinator === "string") printInfo(this, `coordinator: ${coordinator}`);
-    else printResult(this, renderCoordinator(coordinator));
+    if (typeof versionOrError === "string") printInfo(this, `coordinator: ${versionOrError}`);
+    else printResult(this, renderCoordinator(versionOrError));
   },
 });
 

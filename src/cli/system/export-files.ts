@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join, resolve } from "node:path";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Manifest, Note } from "../../kubernetes/manifest.ts";
-import { HEADER_LINE, printManifest, printNotes } from "../../kubernetes/print.ts";
+import { HEADER_LINE, formatManifest, formatNotes } from "../../kubernetes/print.ts";
 
 const NOTES_FILE = "notes.txt";
 
@@ -23,10 +23,10 @@ export function writeManifests(
   const files = new Map(
     manifests.map((manifest) => [
       `${manifest.kind.toLowerCase()}-${manifest.metadata.name}.yaml`,
-      `${HEADER_LINE}\n${printManifest(manifest)}`,
+      `${HEADER_LINE}\n${formatManifest(manifest)}`,
     ]),
   );
-  files.set(NOTES_FILE, `${printNotes(notes).join("\n")}\n`);
+  files.set(NOTES_FILE, `${formatNotes(notes).join("\n")}\n`);
   try {
     const existingFiles = existsSync(directory) ? readdirSync(directory) : [];
     const exportedFiles = existingFiles.filter(

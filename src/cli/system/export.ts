@@ -122,10 +122,10 @@ export const exportStack = buildCommand<Flags, [], CliContext>({
 });
 
 async function outputManifests(context: CliContext, flags: Flags, { manifests, notes }: ExportResult): Promise<void> {
-  const { printManifests, printNote } = await import("../../kubernetes/print.ts");
+  const { formatManifests, formatNote } = await import("../../kubernetes/print.ts");
   if (flags.json) return printJson(context, { manifests, notes: notes.map(withLegacyHint) });
-  for (const conversionNote of notes) printInfo(context, `not converted: ${printNote(conversionNote)}`);
-  if (flags.output === undefined) context.process.stdout.write(printManifests(manifests, notes));
+  for (const conversionNote of notes) printInfo(context, `not converted: ${formatNote(conversionNote)}`);
+  if (flags.output === undefined) context.process.stdout.write(formatManifests(manifests, notes));
   else {
     const { writeManifests } = await import("./export-files.ts");
     const { staleFiles: stale } = writeManifests(context.cwd, flags.output, manifests, notes);
@@ -148,7 +148,15 @@ function throwIfIncomplete(stack: StackSpec, { notes }: ExportResult): void {
 }
 
 function toExportOptions(flags: Flags, stack: StackSpec, merged: MapNode): ExportOptions {
-  const { namespace, publish, ingressClass, ingressTls, volumeSize, storageClass, networkPolicies } = flags;
+  const {
+    namespace,
+    publish,
+    ingressClass,
+    ingressTls: ingressTlsSecret,
+    volumeSize,
+    storageClass,
+    networkPolicies,
+  } = flags;
   return {
     publish,
     ingress: flags.ingressHost ?? [],
@@ -156,10 +164,10 @@ function toExportOptions(flags: Flags, stack: StackSpec, merged: MapNode): Expor
     volumeSize,
     networkPolicies,
     imagePullSecrets: flags.imagePullSecret ?? [],
-    exposed: mapServiceDefinitions(stack, merged, (service) => readExposedPorts(get(service, "expose"))),
+    exposedPorts: mapServiceDefinitions(stack, merged, (service) => readExposedPorts(get(service, "expose"))),
     ...(namespace === undefined ? {} : { namespace }),
     ...(ingressClass === undefined ? {} : { ingressClass }),
-    ...(ingressTls === undefined ? {} : { ingressTls }),
+    ...(ingressTlsSecret === undefined ? {} : { ingressTlsSecret }),
     ...(storageClass === undefined ? {} : { storageClass }),
   };
 }

@@ -16,7 +16,7 @@ import { basename, dirname, join } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { renameDurably } from "./durable-rename.ts";
-import { PACKAGED_BINARY } from "./unit.ts";
+import { DEBIAN_BINARY_PATH } from "./unit.ts";
 
 const DEFAULT_PATH = "/usr/local/bin/davit";
 /**
@@ -29,8 +29,8 @@ const AGENT_BINARY_PATTERN = /^davit-linux-(x64|arm64)$/;
 /** Installs the running binary, and returns the path that the service must start. */
 export function installBinary(context: CliContext): string {
   const runningBinary = process.execPath;
-  if (runningBinary === PACKAGED_BINARY) return runningBinary;
-  if (existsSync(PACKAGED_BINARY))
+  if (runningBinary === DEBIAN_BINARY_PATH) return runningBinary;
+  if (existsSync(DEBIAN_BINARY_PATH))
     throw new DavitError(
       "in_use",
       "cannot install this binary: the coordinator on this machine belongs to the Debian package davit",
@@ -70,8 +70,8 @@ function hasSameContent(path: string, otherPath: string): boolean {
  * Removes the binaries of an earlier `davit install`, because they would shadow the Debian package's binary in `PATH`.
  * `unit` is the text of the systemd unit that started them.
  */
-export function removeInstalledBinaries(context: CliContext, unit: string): void {
-  const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unit.includes(`ExecStart=${candidate} `));
+export function removeInstalledBinaries(context: CliContext, unitText: string): void {
+  const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unitText.includes(`ExecStart=${candidate} `));
   if (path === undefined) return;
   const names = readdirSync(dirname(path)).filter((name) => /^davit(-linux-(x64|arm64))?(\.previous)?$/.test(name));
   for (const name of names) rmSync(join(dirname(path), name));

@@ -7,7 +7,7 @@ import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { describeRecoveryKey } from "../../core/model/state-backup.ts";
-import { MEMBER_FILE } from "../../core/pair/row.ts";
+import { MEMBER_FILE } from "../../core/pair/pair-record.ts";
 import { readFileOrEmpty } from "../../ssh/local-file.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
@@ -16,8 +16,8 @@ import { enableService, systemctl, UNIT_PATH, waitUntilReady, writeFileIfChanged
 import {
   DATA_DIR,
   OPTIONS_FILE,
-  PACKAGED_BINARY,
-  readOptions,
+  DEBIAN_BINARY_PATH,
+  parseServiceOptions,
   renderOptions,
   renderUnit,
   UNIT_NAME,
@@ -84,17 +84,17 @@ function flagDefinition(name: keyof typeof UP_OPTIONS) {
 async function installUnit(this: CliContext, installFlags: InstallFlags): Promise<void> {
   checkPrerequisites();
   const previousUnit = readFileOrEmpty(UNIT_PATH);
-  const flags = mergeFlags(readOptions(previousUnit, readFileOrEmpty(OPTIONS_FILE)), installFlags, this.cwd);
-  const options = renderOptions(flags);
+  const flags = mergeFlags(parseServiceOptions(previousUnit, readFileOrEmpty(OPTIONS_FILE)), installFlags, this.cwd);
+  const optionsFileText = renderOptions(flags);
   checkFlags(flags);
   const binary = installBinary(this);
   const dataDir = flags["--data-dir"] ?? DATA_DIR;
-  const isNew = !["davit.db", MEMBER_FILE].some((name) => existsSync(`${dataDir}/${name}`));
+  const isNewCluster = !["davit.db", MEMBER_FILE].some((name) => existsSync(`${dataDir}/${name}`));
   mkdirSync(dataDir, { recursive: true, mode: 0o700 });
-  writeFileIfChanged(this, OPTIONS_FILE, options);
+  writeFileIfChanged(this, OPTIONS_FILE, optionsFileText);
   // The options file is written before the systemd unit. A unit from version 0.1.0 contains its own options, so it
   // stays valid until it is replaced.
-  if (binary !== PACKAGED_BINARY) writeFileIfChanged(this, UNIT_PATH, renderUnit(binary));
+  if (binary !== DEBIAN_BINARY_PATH) writeFileIfChanged(this, UNIT_PATH, renderUnit(binary));
   else if (previousUnit !== "") rmSync(UNIT_PATH);
   const socket = `${dataDir}/davit.sock`;
   try {
@@ -104,14 +104,14 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
     if (problem !== undefined)
       printInfo(this, `warning: there is no primary: ${problem.message}. See davit standby ls`);
   } catch (error) {
-    if (binary === PACKAGED_BINARY && previousUnit !== "") restorePreviousUnit(this, previousUnit);
+    if (binary === DEBIAN_BINARY_PATH && previousUnit !== "") restorePreviousUnit(this, previousUnit);
     throw error;
   }
-  if (binary === PACKAGED_BINARY) removeInstalledBinaries(this, previousUnit);
+  if (binary === DEBIAN_BINARY_PATH) removeInstalledBinaries(this, previousUnit);
   printResult(this, "the coordinator is running and starts at boot; its log: journalctl -u davit");
   printResult(this, `its socket in ${dataDir} belongs to root, so use sudo: sudo davit node add user@host`);
   printResult(this, `from another machine, set DAVIT_HOST=ssh://root@HOST${socket}`);
-  if (!isNew) return;
+  if (!isNewCluster) return;
   const client = await connectTo({ kind: "socket", path: socket }, this.env);
   printResult(this, describeRecoveryKey((await client("GET /v1/recovery")).key));
 }

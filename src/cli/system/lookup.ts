@@ -3,8 +3,8 @@
 import { buildCommand } from "@stricli/core";
 import type { EndpointsView } from "../../contract/services.ts";
 import { type CliContext, JSON_FLAG, printResult, printJson } from "../context.ts";
-import { oneRef, serviceNames } from "../refs.ts";
-import { type Paint, paintFor, plain } from "../render/color.ts";
+import { singleRefArgument, completeServiceNames } from "../refs.ts";
+import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 
 export const lookup = buildCommand<{ readonly json: boolean }, [string], CliContext>({
@@ -14,21 +14,24 @@ export const lookup = buildCommand<{ readonly json: boolean }, [string], CliCont
       "Shows the address of a service, and which of its tasks get new connections. The column TRAFFIC says yes if the task gets new connections, waiting if it is not ready or its node is lost, and no if it is stopping. If no task is ready, connections go to the tasks that were ready when their node was lost.",
   },
   parameters: {
-    positional: oneRef("SERVICE", "name, ID or start of the ID", serviceNames),
+    positional: singleRefArgument("SERVICE", "name, ID or start of the ID", completeServiceNames),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {
     const client = await this.client();
     const view = await client("GET /v1/services/{ref}/endpoints", { ref });
     if (json) printJson(this, view);
-    else printResult(this, renderEndpoints(view, paintFor(this.hasColor.stdout)));
+    else printResult(this, renderEndpoints(view, createColorizer(this.hasColor.stdout)));
   },
 });
 
 /** Labels for an endpoint's load-balancing state: "in" rotation, "waiting" until it is ready, or "out" of rotation. */
 const TRAFFIC_LABELS = { in: "yes", waiting: "waiting", out: "no" } as const;
 
-export function renderEndpoints({ service, address, ports, endpoints }: EndpointsView, paint: Paint = plain): string {
+export function renderEndpoints(
+  { service, address, ports, endpoints }: EndpointsView,
+  paint: Colorize = noColor,
+): string {
   const addressText =
     address === undefined ? "has no address of its own: its name resolves to its tasks" : `has the address ${address}`;
   const published = ports.map((port) => `${port.published}:${port.target}/${port.protocol}`).join(", ");

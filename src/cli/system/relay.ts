@@ -25,8 +25,12 @@ export const relay = buildCommand<{ readonly to: string }, [], CliContext>({
     },
   },
   async func({ to }) {
-    const { pipeIn, pipeOut, env } = this;
-    if (pipeIn === undefined || pipeOut === undefined || (env["SSH_ORIGINAL_COMMAND"] ?? "") !== RELAY_COMMAND)
+    const { readStdinBytes, writeStdoutBytes, env } = this;
+    if (
+      readStdinBytes === undefined ||
+      writeStdoutBytes === undefined ||
+      (env["SSH_ORIGINAL_COMMAND"] ?? "") !== RELAY_COMMAND
+    )
       throw new DavitError("forbidden", "this SSH key opens only the API of davit", {
         hint: "set DAVIT_HOST=ssh+token://USER@HOST, and DAVIT_TOKEN to your token",
       });
@@ -40,11 +44,11 @@ export const relay = buildCommand<{ readonly to: string }, [], CliContext>({
     });
     printInfo(this, RELAY_GREETING);
     const send = async (): Promise<void> => {
-      for await (const bytes of pipeIn()) if (!socket.write(bytes)) await once(socket, "drain");
+      for await (const bytes of readStdinBytes()) if (!socket.write(bytes)) await once(socket, "drain");
       socket.end();
     };
     // If a write fails, the coordinator has closed the connection, and its answer may still be on the way.
     send().catch(() => undefined);
-    for await (const bytes of socket) await pipeOut(bytes as Uint8Array);
+    for await (const bytes of socket) await writeStdoutBytes(bytes as Uint8Array);
   },
 });

@@ -12,7 +12,7 @@ import { type CliContext, askConfirmation, printInfo, printResult } from "../con
 import { renderTable } from "../render/table.ts";
 import { unpackBackup } from "./backup-file.ts";
 import {
-  findService,
+  findSystemdService,
   type InstalledService,
   isServiceActive,
   startService,
@@ -105,30 +105,29 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   if (flags.dismiss) return await dismissWarnings(this, flags, file);
   if (file !== undefined && flags.from !== undefined)
     throw new DavitError("invalid_input", "name either a file or --from, not both");
-  const archive = flags.from === undefined ? readInput(this, file) : [await readBackupFromNode(this, flags.from)];
+  const archive = flags.from === undefined ? readBackupFile(this, file) : [await readBackupFromNode(this, flags.from)];
   const backup = archive === undefined ? undefined : await unpackBackup(archive, flags.maxSize);
-  // `service` is the coordinator's systemd service, if one is installed.
-  const service = flags.dataDir === undefined ? findService() : undefined;
-  const dataDir = service?.dataDir ?? resolve(this.cwd, flags.dataDir ?? defaultDataDir(this));
+  const systemdService = flags.dataDir === undefined ? findSystemdService() : undefined;
+  const dataDir = systemdService?.dataDir ?? resolve(this.cwd, flags.dataDir ?? defaultDataDir(this));
   const request = { dataDir, force: flags.force, ...(backup === undefined ? {} : { backup }) };
-  if (service === undefined) {
+  if (systemdService === undefined) {
     // Without a terminal, such as in a container, `davit up` restores without asking. This is safe because it does not
     // replace newer data.
     const skipConfirmation = flags.yes || (flags.isForUp && !this.canPrompt);
     const isRestored = await restoreData(this, request, skipConfirmation).catch(
-      ignoreErrors(this, flags.isForUp ? IGNORED_CODES_FOR_UP : []),
+      treatErrorsAsSuccess(this, flags.isForUp ? IGNORED_CODES_FOR_UP : []),
     );
     if (isRestored && !flags.isForUp) printStartCommand(this, dataDir, backup);
     if (!isRestored && flags.isForUp) throw new DavitError("conflict", "the coordinator was not started");
     return;
   }
   const wasActive = isServiceActive();
-  if (wasActive && !flags.force) await throwIfNodesConnected(this, service);
+  if (wasActive && !flags.force) await throwIfNodesConnected(this, systemdService);
   if (wasActive) systemctl("stop", UNIT_NAME);
   let isRestored = false;
   try {
-    isRestored = await restoreData(this, request, flags.yes).catch(ignoreErrors(this, ALREADY_RESTORED_CODES));
-    if (isRestored && backup !== undefined) restoreServiceOptions(this, service, backup);
+    isRestored = await restoreData(this, request, flags.yes).catch(treatErrorsAsSuccess(this, ALREADY_RESTORED_CODES));
+    if (isRestored && backup !== undefined) restoreServiceOptions(this, systemdService, backup);
   } finally {
     if (wasActive || isRestored) startService();
   }
@@ -178,7 +177,7 @@ export async function restoreData(
  * Returns an error handler that treats the given codes as success. An earlier restore may have been interrupted after
  * it wrote the data, but before it started the service.
  */
-function ignoreErrors(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => boolean {
+function treatErrorsAsSuccess(context: CliContext, codes: readonly ErrorCode[]): (error: unknown) => boolean {
   return (error) => {
     if (!(error instanceof DavitError) || !codes.includes(error.code)) throw error;
     printInfo(context, error.message);
@@ -195,13 +194,13 @@ function renderPreview(
   backup: UnpackedBackup | undefined,
 ): string {
   const source = backup === undefined ? "present state" : `state of ${backup.manifest.createdAt}`;
-  const rows = nodes.map(({ name, host, tasks, problem }) => [
+  const rows = nodes.map(({ name, host, taskCount, problem }) => [
     name,
     host,
-    tasks === undefined ? `no answer: ${problem}` : tasks === 1 ? "1 task" : `${tasks} tasks`,
+    taskCount === undefined ? `no answer: ${problem}` : taskCount === 1 ? "1 task" : `${taskCount} tasks`,
   ]);
   const nodesWithNewerBackup = nodes
-    .filter(({ newerCopy: newerBackup }) => newerBackup !== undefined)
+    .filter(({ newerBackupName: newerBackup }) => newerBackup !== undefined)
     .map(({ name }) => name);
   return [
     `${source}, revision ${revision}, cluster ${clusterId}`,
@@ -226,7 +225,7 @@ async function readBackupFromNode(context: CliContext, node: string): Promise<Ui
   );
   try {
     const encryptedBackup = await readStateBackup(shell);
-    const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.ask("Recovery key: "));
+    const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.prompt("Recovery key: "));
     if (key === undefined)
       throw new DavitError("invalid_input", "cannot ask for the recovery key: there is no terminal", {
         hint: "set DAVIT_RECOVERY_KEY",
@@ -237,14 +236,14 @@ async function readBackupFromNode(context: CliContext, node: string): Promise<Ui
   }
 }
 
-function readInput(context: CliContext, file: string | undefined): AsyncIterable<Uint8Array> | undefined {
+function readBackupFile(context: CliContext, file: string | undefined): AsyncIterable<Uint8Array> | undefined {
   if (file === undefined) return undefined;
   if (file === "-") {
-    if (context.pipeIn === undefined)
+    if (context.readStdinBytes === undefined)
       throw new DavitError("invalid_input", "cannot read the backup: standard input is a terminal", {
         hint: "name a file, or redirect the input",
       });
-    return context.pipeIn();
+    return context.readStdinBytes();
   }
   return readFile(context, file);
 }

@@ -12,7 +12,7 @@ import { connectTo } from "../connect.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { poll } from "../poll.ts";
 import { renameDurably, syncPath } from "./durable-rename.ts";
-import { DATA_DIR, type Machine, OPTIONS_FILE, readOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
+import { DATA_DIR, type Machine, OPTIONS_FILE, parseServiceOptions, UNIT_NAME, type UpFlags } from "./unit.ts";
 
 export const UNIT_PATH = `/etc/systemd/system/${UNIT_NAME}`;
 const ENABLED_UNITS_DIR = "/etc/systemd/system/multi-user.target.wants";
@@ -23,8 +23,8 @@ const PACKAGED_UNIT_PATH = `/usr/lib/systemd/system/${UNIT_NAME}`;
  */
 const READY_TIMEOUT_MS = 15_000;
 /**
- * The longer timeout that applies while the coordinator's first process is still running. The host may just be slow or
- * busy.
+ * The longer timeout that applies as long as the coordinator's process has not exited or restarted. The host may just
+ * be slow or busy.
  */
 const SLOW_START_TIMEOUT_MS = 120_000;
 
@@ -37,11 +37,11 @@ export type InstalledService = { readonly dataDir: string; readonly flags: UpFla
  * Returns the installed service. Returns undefined if there is none, or if this process is not root and so cannot
  * change it.
  */
-export function findService(): InstalledService | undefined {
+export function findSystemdService(): InstalledService | undefined {
   if (process.getuid?.() !== 0) return undefined;
   const unit = [UNIT_PATH, PACKAGED_UNIT_PATH].map(readFileOrEmpty).find((text) => text !== "");
   if (unit === undefined) return undefined;
-  const flags = readOptions(unit, readFileOrEmpty(OPTIONS_FILE));
+  const flags = parseServiceOptions(unit, readFileOrEmpty(OPTIONS_FILE));
   return { flags, dataDir: flags["--data-dir"] ?? DATA_DIR };
 }
 

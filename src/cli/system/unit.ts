@@ -4,7 +4,7 @@
 import { DavitError } from "../../core/model/errors.ts";
 import { INSTALLED_DATA_DIR } from "../../ssh/paths.ts";
 
-export { PACKAGED_BINARY } from "../../ssh/paths.ts";
+export { DEBIAN_BINARY_PATH } from "../../ssh/paths.ts";
 
 /** Options of `davit up`, keyed by flag. A flag without a value maps to "". */
 export type UpFlags = Readonly<Record<string, string>>;
@@ -72,9 +72,9 @@ ${OPTIONS_VARIABLE}="${args.join(" ")}"
  * Parses the service's current options from the options file. If the unit contains options, as in version 0.1.0, those
  * are used instead.
  */
-export function readOptions(unit: string, file: string): UpFlags {
-  const inlineOptions = /^ExecStart=\S+ up (--.*)$/m.exec(unit)?.[1];
-  const line = inlineOptions ?? new RegExp(`^${OPTIONS_VARIABLE}=(.*)$`, "m").exec(file)?.[1] ?? "";
+export function parseServiceOptions(unitText: string, optionsFileText: string): UpFlags {
+  const inlineOptions = /^ExecStart=\S+ up (--.*)$/m.exec(unitText)?.[1];
+  const line = inlineOptions ?? new RegExp(`^${OPTIONS_VARIABLE}=(.*)$`, "m").exec(optionsFileText)?.[1] ?? "";
   const flags = line.matchAll(/(--[\w-]+)(?:[ =]+(?!--)([^\s"']+))?/g);
   return Object.fromEntries([...flags].map(([, flag = "", value = ""]) => [flag, value]));
 }
@@ -115,19 +115,21 @@ export function restoredOptions(
   };
 }
 
-/** Options that describe one machine, so that a standby keeps its own. */
-const LOCAL_OPTIONS: readonly string[] = ["--data-dir", "--listen", "--log-level"];
+/** A standby keeps its own values for these options instead of copying the primary's. */
+const MACHINE_SPECIFIC_OPTIONS: readonly string[] = ["--data-dir", "--listen", "--log-level"];
 
 /**
- * Returns the options for a standby, and notes for the user. Throws if a file that the primary's options name is
- * missing here, because the standby could not renew certificates.
+ * Returns the options for a standby, and notes for the user. Throws if the primary's options refer to a file that
+ * is missing here, because the standby could not renew certificates.
  */
 export function standbyOptions(
   currentFlags: UpFlags,
   primaryFlags: UpFlags,
   machine: Machine,
 ): { readonly flags: UpFlags; readonly notes: readonly string[] } {
-  const ownFlags = Object.fromEntries(Object.entries(currentFlags).filter(([flag]) => LOCAL_OPTIONS.includes(flag)));
+  const ownFlags = Object.fromEntries(
+    Object.entries(currentFlags).filter(([flag]) => MACHINE_SPECIFIC_OPTIONS.includes(flag)),
+  );
   const { flags, skipped } = restoredOptions(ownFlags, primaryFlags, machine);
   const missing = Object.entries(skipped).find(([flag]) => FILE_OPTIONS.includes(flag));
   if (missing !== undefined)

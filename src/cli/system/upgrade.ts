@@ -10,11 +10,11 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
 import { findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
-import { type CliContext, askConfirmation, printCluster, printInfo, printResult } from "../context.ts";
+import { type CliContext, askConfirmation, printTargetCluster, printInfo, printResult } from "../context.ts";
 import { isDetached, poll } from "../poll.ts";
 import { findBinary } from "../upgrade/binaries.ts";
 import {
-  type CoordinatorFacts,
+  type CoordinatorInstallation,
   type CoordinatorHost,
   readSupportedFormats,
   readVersion,
@@ -45,7 +45,7 @@ const NODE_RECONNECT_TIMEOUT_MS = 60_000;
  * How long to wait for "silent" (unresponsive) nodes to become ready or to be declared lost. If it takes longer,
  * several nodes are probably disconnected at once.
  */
-const SILENT_NODE_TIMEOUT_MS = 15_000;
+const UNRESPONSIVE_NODE_TIMEOUT_MS = 15_000;
 const RESUME_HINT = "then run the same command again to continue. davit upgrade --back returns to the previous version";
 
 type Flags = LoginFlags & {
@@ -91,7 +91,7 @@ export const upgrade = buildCommand<Flags, [], CliContext>({
 
 async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
   const sudoPassword = flags.sudoPasswordStdin ? (await this.readStdin()).replace(/\r?\n$/, "") : undefined;
-  const host = await this.coordinatorHost(sudoPassword);
+  const host = await this.openCoordinatorHost(sudoPassword);
   const upgrader = new NodeUpgrader(this, flags, sudoPassword);
   // Without access to the coordinator's machine, only the nodes can be upgraded.
   if (host === undefined) {
@@ -102,44 +102,49 @@ async function runUpgrade(this: CliContext, flags: Flags): Promise<void> {
       await upgradeNodes(this, upgrader, steps, false);
     return;
   }
-  const facts = await inspectCoordinator(host);
+  const installation = await inspectCoordinator(host);
   // An interrupted upgrade may have left the coordinator stopped. It then has a systemd unit, but no running binary.
-  if (facts.unit !== "" && facts.runningHash === "") await startCoordinator(host.shell, facts);
-  if (flags.back) return await downgradeCluster(this, flags, host, facts, upgrader);
-  await upgradeCluster(this, flags, host, facts, upgrader);
+  if (installation.systemdUnit !== "" && installation.runningHash === "")
+    await startCoordinator(host.shell, installation);
+  if (flags.back) return await downgradeCluster(this, flags, host, installation, upgrader);
+  await upgradeCluster(this, flags, host, installation, upgrader);
 }
 
 async function upgradeCluster(
   context: CliContext,
   flags: Flags,
   host: CoordinatorHost,
-  facts: CoordinatorFacts,
+  installation: CoordinatorInstallation,
   upgrader: NodeUpgrader,
 ): Promise<void> {
-  const nodes = await listNodesIfReachable(context, facts);
+  const nodes = await listNodesIfReachable(context, installation);
   const steps = planNodes(nodes);
-  const coordinatorArch = architectureOf(facts.machine);
-  const targets = await findTargets(context, flags.binary, [
+  const coordinatorArch = architectureOf(installation.machineArch);
+  const targets = await findTargetBinaries(context, flags.binary, [
     coordinatorArch,
     ...steps.map(({ node }) => architectureOf(node.platform.arch)),
   ]);
   const target = targets.get(coordinatorArch);
   if (target === undefined)
-    throw new DavitError("invalid_input", `cannot upgrade: this machine has no davit binary for ${facts.machine}`, {
-      hint: `put davit-linux-${coordinatorArch ?? facts.machine} next to this program, or name it with --binary`,
-    });
-  const step = planCoordinator(facts, target, await readSupportedFormats(target.path));
+    throw new DavitError(
+      "invalid_input",
+      `cannot upgrade: this machine has no davit binary for ${installation.machineArch}`,
+      {
+        hint: `put davit-linux-${coordinatorArch ?? installation.machineArch} next to this program, or name it with --binary`,
+      },
+    );
+  const stepOrProblem = planCoordinator(installation, target, await readSupportedFormats(target.path));
   const problems = [...findNodeProblems(steps, targets), ...(await upgrader.findLoginProblems(steps))];
-  // An object is not a step. It describes why the coordinator cannot be upgraded.
-  if (typeof step === "object") return throwIfProblems([step, ...problems]);
+  if (typeof stepOrProblem === "object") return throwIfProblems([stepOrProblem, ...problems]);
   throwIfProblems(problems);
-  const pair = new PairUpgrade(context, facts, targets, (await readVersion(target.path)) ?? packageJson.version);
-  const pairPlan = await pair.check(nodes, step);
-  const isUpToDate = step === "none" && pairPlan?.otherStep !== "replace" && (await areNodesUpToDate(context, steps));
-  if (!(await confirmPlan(context, flags, renderPlan(step, steps, pairPlan), isUpToDate))) return;
-  await uploadOtherArchitectures(host, facts, targets, coordinatorArch);
-  await upgradeCoordinator(context, host, facts, step, target);
-  if (step !== "none") await waitForReconnect(context, nodes);
+  const pair = new PairUpgrade(context, installation, targets, (await readVersion(target.path)) ?? packageJson.version);
+  const pairPlan = await pair.check(nodes, stepOrProblem);
+  const isUpToDate =
+    stepOrProblem === "none" && pairPlan?.otherStep !== "replace" && (await areNodesUpToDate(context, steps));
+  if (!(await confirmPlan(context, flags, renderPlan(stepOrProblem, steps, pairPlan), isUpToDate))) return;
+  await uploadOtherArchitectures(host, installation, targets, coordinatorArch);
+  await upgradeCoordinator(context, host, installation, stepOrProblem, target);
+  if (stepOrProblem !== "none") await waitForReconnect(context, nodes);
   await pair.upgradeOther(async () => {
     await waitForReconnect(context, nodes);
     return await waitForSettledNodes(context);
@@ -152,37 +157,37 @@ async function upgradeCluster(
 async function upgradeCoordinator(
   context: CliContext,
   { shell }: CoordinatorHost,
-  facts: CoordinatorFacts,
+  installation: CoordinatorInstallation,
   step: CoordinatorStep,
   { path }: TargetBinary,
 ): Promise<void> {
   if (step === "replace") {
     printInfo(context, `coordinator  upload: copying the new davit to ${shell.target} …`);
-    const { packBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
-    await uploadBinary(shell, facts.binary, await packBinary(path));
+    const { compressBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
+    await uploadBinary(shell, installation.binaryPath, await compressBinary(path));
   }
-  await removeStartLimit(shell, facts);
+  await removeStartLimit(shell, installation);
   if (step === "none") return printInfo(context, "coordinator  nothing to do: it has this version");
   printInfo(context, "coordinator  restart: containers and nodes keep running …");
-  await restartCoordinator(shell, facts);
+  await restartCoordinator(shell, installation);
 }
 
 /** Uploads the binaries for nodes with other CPU architectures, next to the coordinator's binary. */
 async function uploadOtherArchitectures(
   { shell }: CoordinatorHost,
-  { binary, package: packageName }: CoordinatorFacts,
+  { binaryPath, debianPackage: packageName }: CoordinatorInstallation,
   targets: ReadonlyMap<Architecture | undefined, TargetBinary>,
   coordinatorArch: Architecture | undefined,
 ): Promise<void> {
   // If davit was installed from a Debian package, that package already contains these binaries.
-  if (binary === "" || packageName !== "") return;
+  if (binaryPath === "" || packageName !== "") return;
   for (const [architecture, { path, sha256 }] of targets) {
     if (architecture === coordinatorArch || architecture === undefined) continue;
-    const remotePath = `${binary.slice(0, binary.lastIndexOf("/"))}/davit-linux-${architecture}`;
+    const remotePath = `${binaryPath.slice(0, binaryPath.lastIndexOf("/"))}/davit-linux-${architecture}`;
     const { stdout } = await shell.exec(["sha256sum", remotePath], { root: true });
     if (stdout.startsWith(sha256)) continue;
-    const { packBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
-    await uploadBinary(shell, remotePath, await packBinary(path), { isForHost: false });
+    const { compressBinary, uploadBinary } = await import("../../ssh/bootstrap/binary.ts");
+    await uploadBinary(shell, remotePath, await compressBinary(path), { shouldTestRun: false });
   }
 }
 
@@ -190,41 +195,45 @@ async function downgradeCluster(
   context: CliContext,
   flags: Flags,
   host: CoordinatorHost,
-  facts: CoordinatorFacts,
+  installation: CoordinatorInstallation,
   upgrader: NodeUpgrader,
 ): Promise<void> {
-  if (facts.unit === "" || !facts.hasPreviousBinary) {
-    if (facts.unit !== "" && (await hasDifferentBinary(context, flags, facts)))
+  if (installation.systemdUnit === "" || !installation.hasPreviousBinary) {
+    if (installation.systemdUnit !== "" && (await hasDifferentBinary(context, flags, installation)))
       return printResult(context, "nothing to do: the coordinator does not run this version of davit");
     throw new DavitError("not_found", "cannot return to the previous version: it is not on the coordinator's machine", {
       hint:
-        facts.unit === ""
+        installation.systemdUnit === ""
           ? "the coordinator is not a systemd service: stop it and start the older davit. It works with the agents of this version"
-          : `davit upgrade and davit install keep it as ${facts.binary}.previous`,
+          : `davit upgrade and davit install keep it as ${installation.binaryPath}.previous`,
     });
   }
-  if (facts.isPreviousBinaryBroken)
-    throw new DavitError("conflict", `cannot return to the previous version: ${facts.binary}.previous does not run`, {
-      hint: "nothing was changed. Put the binary of the previous release at that path, then run the same command again",
-    });
-  await refuseIfPair(context);
-  const formats = facts.previousFormats;
-  const nodes = await listNodesIfReachable(context, facts);
+  if (installation.isPreviousBinaryBroken)
+    throw new DavitError(
+      "conflict",
+      `cannot return to the previous version: ${installation.binaryPath}.previous does not run`,
+      {
+        hint: "nothing was changed. Put the binary of the previous release at that path, then run the same command again",
+      },
+    );
+  await throwIfStandbyExists(context);
+  const formats = installation.previousFormats;
+  const nodes = await listNodesIfReachable(context, installation);
   await checkServicesSupported(context, nodes, formats.protocol);
   // Skip disconnected agents that report no protocol: they already have the previous version.
   const steps = planNodes(nodes).filter(
     ({ method, node }) => method === "agent" || (method === "skip" && node.protocol !== undefined),
   );
-  const isPackaged = facts.package !== "";
+  const isPackaged = installation.debianPackage !== "";
   if (!(await confirmPlan(context, flags, renderPlan(isPackaged ? "package" : "replace", steps)))) return;
   await upgradeNodes(context, upgrader, steps, true);
   if (isPackaged)
     return printResult(
       context,
-      `the nodes have the previous version. Now install that version of the package ${facts.package} with apt`,
+      `the nodes have the previous version. Now install that version of the package ${installation.debianPackage} with apt`,
     );
   printInfo(context, "coordinator  restart: returning to the previous version with the current data …");
-  await downgradeCoordinator(host.shell, facts, formats.schema);
+  await downgradeCoordinator(host.shell, installation, formats.schema);
   await waitForReconnect(context, nodes);
   printResult(context, "the previous version is running again");
 }
@@ -233,7 +242,7 @@ async function downgradeCluster(
  * A standby must never be older than its primary. A coordinator that does not answer passes this
  * check, but a member's database is never converted back.
  */
-async function refuseIfPair(context: CliContext): Promise<void> {
+async function throwIfStandbyExists(context: CliContext): Promise<void> {
   const view = await (await context.client())("GET /v1/standby").catch(() => undefined);
   if (view === undefined || view.state === "none") return;
   throw new DavitError("conflict", "cannot return to the previous version: the cluster has a standby", {
@@ -248,10 +257,10 @@ async function refuseIfPair(context: CliContext): Promise<void> {
 async function hasDifferentBinary(
   context: CliContext,
   { binary }: Flags,
-  { machine, installedHash }: CoordinatorFacts,
+  { machineArch, installedHash }: CoordinatorInstallation,
 ): Promise<boolean> {
-  const coordinatorArch = architectureOf(machine);
-  const target = (await findTargets(context, binary, [coordinatorArch])).get(coordinatorArch);
+  const coordinatorArch = architectureOf(machineArch);
+  const target = (await findTargetBinaries(context, binary, [coordinatorArch])).get(coordinatorArch);
   return target !== undefined && target.sha256 !== installedHash;
 }
 
@@ -320,7 +329,7 @@ async function requireSameVersion(context: CliContext): Promise<void> {
   );
 }
 
-async function findTargets(
+async function findTargetBinaries(
   context: CliContext,
   binaryFlag: string | undefined,
   architectures: readonly (Architecture | undefined)[],
@@ -344,7 +353,7 @@ async function waitForSettledNodes(context: CliContext): Promise<readonly NodeVi
   return await poll(context, {
     read: () => client("GET /v1/nodes"),
     isDone: (nodes) => nodes.every(({ presence }) => presence !== "silent"),
-    timeoutMs: SILENT_NODE_TIMEOUT_MS,
+    timeoutMs: UNRESPONSIVE_NODE_TIMEOUT_MS,
   });
 }
 
@@ -352,8 +361,11 @@ async function waitForSettledNodes(context: CliContext): Promise<readonly NodeVi
  * Lists the nodes. If the coordinator is a systemd service and does not respond, it returns an empty list instead of
  * failing. The command then continues, because another version may fix the coordinator.
  */
-async function listNodesIfReachable(context: CliContext, { unit }: CoordinatorFacts): Promise<readonly NodeView[]> {
-  if (unit === "") return await waitForSettledNodes(context);
+async function listNodesIfReachable(
+  context: CliContext,
+  { systemdUnit }: CoordinatorInstallation,
+): Promise<readonly NodeView[]> {
+  if (systemdUnit === "") return await waitForSettledNodes(context);
   const nodesOrReason = await poll(context, {
     read: () => waitForSettledNodes(context).catch(reasonOf),
     isDone: (result) => typeof result !== "string",
@@ -402,7 +414,7 @@ async function areNodesUpToDate(context: CliContext, steps: readonly NodeStep[])
  * Prints the plan and returns whether to proceed. Does not ask with --dry-run or --yes, or if everything is up to date.
  */
 async function confirmPlan(context: CliContext, flags: Flags, plan: string, isUpToDate = false): Promise<boolean> {
-  printCluster(context);
+  printTargetCluster(context);
   printResult(context, plan);
   if (flags.dryRun) return false;
   if (flags.yes || isUpToDate) return true;

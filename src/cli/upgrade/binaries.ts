@@ -15,9 +15,9 @@ export function findBinary(
   const mainBinary = resolve(cwd, binaryFlag ?? process.execPath);
   if (binaryFlag !== undefined && !existsSync(mainBinary))
     throw new DavitError("invalid_input", `cannot upgrade: there is no file ${mainBinary}`);
-  const hasArchitecture = readElfArchitecture(mainBinary) === architecture;
+  const matchesArchitecture = readElfArchitecture(mainBinary) === architecture;
   const siblingBinary = join(dirname(mainBinary), `davit-linux-${architecture}`);
-  return hasArchitecture ? mainBinary : existsSync(siblingBinary) ? siblingBinary : undefined;
+  return matchesArchitecture ? mainBinary : existsSync(siblingBinary) ? siblingBinary : undefined;
 }
 
 /** Reads the architecture from the ELF header of a Linux program (see elf(5)). Returns undefined for other files. */

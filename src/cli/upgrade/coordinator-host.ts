@@ -72,12 +72,12 @@ const execLocally: HostCommands["exec"] = ([program = "", ...args], { stdin = ""
   });
 
 /** Versions of the database schema and of the protocol with agents. */
-export type Formats = { readonly schema: number; readonly protocol: number };
+export type FormatVersions = { readonly schema: number; readonly protocol: number };
 
 /** Describes the coordinator's installation. Hashes are hex SHA-256, and empty if the file does not exist. */
-export type CoordinatorFacts = {
+export type CoordinatorInstallation = {
   /** The coordinator's systemd unit. Empty if it was started in another way, such as in a terminal. */
-  readonly unit: string;
+  readonly systemdUnit: string;
   /** True if systemd gives up on the unit after several failed starts. */
   readonly hasStartLimit: boolean;
   /** The coordinator's command line, for messages. */
@@ -86,7 +86,7 @@ export type CoordinatorFacts = {
   /** The hash of the running binary. */
   readonly runningHash: string;
   /** The path of the binary that the unit starts. */
-  readonly binary: string;
+  readonly binaryPath: string;
   /** The hash of the file at `binary`. */
   readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */
@@ -94,15 +94,15 @@ export type CoordinatorFacts = {
   /** True if the previous binary cannot run: it fails even to print its version. */
   readonly isPreviousBinaryBroken: boolean;
   /** The formats that the installed and the previous binary support. */
-  readonly installedFormats: Formats;
-  readonly previousFormats: Formats;
+  readonly installedFormats: FormatVersions;
+  readonly previousFormats: FormatVersions;
   /** The Debian package that the binary belongs to, if any. */
-  readonly package: string;
+  readonly debianPackage: string;
   readonly freeBytes: number;
   /** The ID of this machine's node, if its coordinator is a primary or a standby. */
   readonly memberNode: string;
   /** The output of `uname -m`. */
-  readonly machine: string;
+  readonly machineArch: string;
 };
 
 /** Timeout of the inspection script. It hashes binaries of 120 MB, which is slow on a busy host. */
@@ -110,33 +110,33 @@ const INSPECT_TIMEOUT_MS = 180_000;
 
 const INSPECT_SCRIPT = withVariables(inspectScript, { DATA_DIR, OPTIONS_FILE });
 
-export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost): Promise<CoordinatorFacts> {
+export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost): Promise<CoordinatorInstallation> {
   const argv = scriptArgv("davit-look", INSPECT_SCRIPT, socketPath);
   const result = await shell.exec(argv, { root: true, timeoutMs: INSPECT_TIMEOUT_MS });
   const lines = result.stdout.split("\n").map((line) => {
     const [name = "", ...rest] = line.split(" ");
     return [name, rest.join(" ").trim()] as const;
   });
-  const facts = new Map(lines);
-  const fact = (name: string): string => facts.get(name) ?? "";
-  if (fact("machine") === "")
+  const fields = new Map(lines);
+  const field = (name: string): string => fields.get(name) ?? "";
+  if (field("machine") === "")
     throw new DavitError("unavailable", `cannot inspect the coordinator on ${shell.target}: ${result.stderr.trim()}`);
   return {
-    unit: fact("unit"),
-    hasStartLimit: !["", "0"].includes(fact("startLimitInterval")),
-    command: fact("command"),
-    dataDir: fact("dataDir"),
-    runningHash: fact("running"),
-    binary: fact("binary"),
-    installedHash: fact("installed"),
-    hasPreviousBinary: fact("previous") !== "",
-    isPreviousBinaryBroken: fact("previousIsBroken") !== "",
-    installedFormats: parseFormats(fact("installedFormats")),
-    previousFormats: parseFormats(fact("previousFormats")),
-    package: fact("package"),
-    freeBytes: Number(fact("free")) * 1024,
-    memberNode: fact("memberNode"),
-    machine: fact("machine"),
+    systemdUnit: field("unit"),
+    hasStartLimit: !["", "0"].includes(field("startLimitInterval")),
+    command: field("command"),
+    dataDir: field("dataDir"),
+    runningHash: field("running"),
+    binaryPath: field("binary"),
+    installedHash: field("installed"),
+    hasPreviousBinary: field("previous") !== "",
+    isPreviousBinaryBroken: field("previousIsBroken") !== "",
+    installedFormats: parseFormats(field("installedFormats")),
+    previousFormats: parseFormats(field("previousFormats")),
+    debianPackage: field("package"),
+    freeBytes: Number(field("free")) * 1024,
+    memberNode: field("memberNode"),
+    machineArch: field("machine"),
   };
 }
 
@@ -144,8 +144,9 @@ export async function inspectCoordinator({ shell, socketPath }: CoordinatorHost)
  * Removes the unit's start limit, so that systemd never gives up restarting the coordinator. Does nothing if the unit
  * comes from a Debian package or was written by the user.
  */
-export async function removeStartLimit(shell: HostCommands, facts: CoordinatorFacts): Promise<void> {
-  if (!facts.hasStartLimit || facts.unit !== UNIT_NAME || facts.package !== "") return;
+export async function removeStartLimit(shell: HostCommands, installation: CoordinatorInstallation): Promise<void> {
+  if (!installation.hasStartLimit || installation.systemdUnit !== UNIT_NAME || installation.debianPackage !== "")
+    return;
   const { toScriptInput } = await import("../../ssh/bootstrap/agent.ts");
   const stdin = toScriptInput([RESTART_DROP_IN]);
   await execOrThrow(shell, `write ${RESTART_DROP_IN.path}`, scriptArgv("davit-files", writeFilesScript), { stdin });
@@ -153,23 +154,23 @@ export async function removeStartLimit(shell: HostCommands, facts: CoordinatorFa
 }
 
 /** Starts or restarts the unit, so that it runs the new binary. */
-export async function restartCoordinator(shell: HostCommands, { unit }: CoordinatorFacts): Promise<void> {
-  await execOrThrow(shell, `start ${unit}`, ["systemctl", "restart", unit]);
+export async function restartCoordinator(shell: HostCommands, { systemdUnit }: CoordinatorInstallation): Promise<void> {
+  await execOrThrow(shell, `start ${systemdUnit}`, ["systemctl", "restart", systemdUnit]);
 }
 
 /** Starts the unit if it is not running. */
-export async function startCoordinator(shell: HostCommands, { unit }: CoordinatorFacts): Promise<void> {
-  await execOrThrow(shell, `start ${unit}`, ["systemctl", "start", unit]);
+export async function startCoordinator(shell: HostCommands, { systemdUnit }: CoordinatorInstallation): Promise<void> {
+  await execOrThrow(shell, `start ${systemdUnit}`, ["systemctl", "start", systemdUnit]);
 }
 
 /** Parses the output of `davit up --print-formats`. Version 0.1.0 does not have that option and prints nothing. */
-function parseFormats(text: string): Formats {
+function parseFormats(text: string): FormatVersions {
   const match = /^schema=(\d+) protocol=(\d+)$/.exec(text);
   return match === null ? { schema: 7, protocol: 1 } : { schema: Number(match[1]), protocol: Number(match[2]) };
 }
 
 /** Returns the formats that a davit binary supports, or undefined if it cannot run on this machine. */
-export async function readSupportedFormats(path: string): Promise<Formats | undefined> {
+export async function readSupportedFormats(path: string): Promise<FormatVersions | undefined> {
   const { exitCode, stdout } = await execLocally([path, "up", "--print-formats"]);
   return exitCode === 126 || exitCode === 127 ? undefined : parseFormats(stdout.trim());
 }
@@ -182,10 +183,10 @@ export async function readVersion(path: string): Promise<string | undefined> {
 /** Restores the previous binary and starts it with the current data. */
 export async function downgradeCoordinator(
   shell: HostCommands,
-  { binary, unit, dataDir }: CoordinatorFacts,
+  { binaryPath, systemdUnit, dataDir }: CoordinatorInstallation,
   schema: number,
 ): Promise<void> {
-  const argv = scriptArgv("davit-back", downgradeScript, binary, unit, dataDir, String(schema));
+  const argv = scriptArgv("davit-back", downgradeScript, binaryPath, systemdUnit, dataDir, String(schema));
   await execOrThrow(shell, "return to the previous version", argv, { timeoutMs: 120_000 });
 }
 

@@ -38,7 +38,7 @@ export class NodeUpgrader {
   async findLoginProblems(steps: readonly NodeStep[]): Promise<readonly ErrorDetail[]> {
     const problems: ErrorDetail[] = [];
     for (const { node, method } of steps) {
-      if (method !== "login") continue;
+      if (method !== "ssh") continue;
       const { request, lockedKeys } = await this.#resolveLogin(await this.#context.client(), node);
       if (request.identities.length + lockedKeys.length > 0 || request.agentSocket !== undefined) continue;
       problems.push({
@@ -57,8 +57,8 @@ export class NodeUpgrader {
   async upgrade({ node, method }: NodeStep, isDowngrade: boolean): Promise<void> {
     const client = await this.#context.client();
     const versionOption = isDowngrade ? { previous: isDowngrade } : {};
-    const onProgress = (progress: Parameters<JoinProgressPrinter["step"]>[1]): void =>
-      this.#printer.step(node.name, progress);
+    const onProgress = (progress: Parameters<JoinProgressPrinter["printStep"]>[1]): void =>
+      this.#printer.printStep(node.name, progress);
     try {
       if (method === "agent") return void (await client.upgradeNode(node.name, versionOption, onProgress));
       let { request, lockedKeys } = await this.#resolveLogin(client, node);
@@ -73,7 +73,7 @@ export class NodeUpgrader {
       }
     } finally {
       this.#printer.endHost(node.name);
-      this.#printer.close();
+      this.#printer.clearLiveLines();
     }
   }
 
@@ -87,7 +87,7 @@ export class NodeUpgrader {
     this.#joinUsers ??= readJoinUsers(client);
     const user = userFlag ?? (await this.#joinUsers).get(name);
     const {
-      skippedKeys: _skipped,
+      skippedKeyMessages: _skipped,
       lockedKeys,
       agentSocket,
       ...access
@@ -99,7 +99,7 @@ export class NodeUpgrader {
     const request: JoinRequest = {
       ...access,
       acceptNewHostKey: false,
-      ...(agentSocket === undefined || !this.#context.isLocal() ? {} : { agentSocket }),
+      ...(agentSocket === undefined || !this.#context.isCoordinatorLocal() ? {} : { agentSocket }),
       ...(this.#sudoPassword === undefined ? {} : { sudoPassword: this.#sudoPassword }),
     };
     return { request, lockedKeys };

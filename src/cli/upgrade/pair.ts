@@ -11,7 +11,7 @@ import { type Architecture, architectureOf } from "../../ssh/bootstrap/architect
 import { type CliContext, printInfo } from "../context.ts";
 import { poll } from "../poll.ts";
 import { notCompleteError, progressPrinter, waitForPair } from "../standby/wait.ts";
-import type { CoordinatorFacts } from "./coordinator-host.ts";
+import type { CoordinatorInstallation } from "./coordinator-host.ts";
 import type { NodeUpgrader } from "./nodes.ts";
 import { canSwitch, findOtherProblem, needsSwitch, type Pair, planPair } from "./pair-plan.ts";
 import { type CoordinatorStep, type TargetBinary, throwIfProblems } from "./plan.ts";
@@ -30,7 +30,7 @@ export class PairUpgrade {
   /** `version` is that of the new binaries. */
   constructor(
     context: CliContext,
-    { memberNode }: CoordinatorFacts,
+    { memberNode }: CoordinatorInstallation,
     targets: ReadonlyMap<Architecture | undefined, TargetBinary>,
     version: string,
   ) {

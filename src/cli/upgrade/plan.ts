@@ -3,7 +3,7 @@
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
-import type { CoordinatorFacts, Formats } from "./coordinator-host.ts";
+import type { CoordinatorInstallation, FormatVersions } from "./coordinator-host.ts";
 
 /** Free disk space that must remain after the binary is copied. */
 const RESERVED_DISK_BYTES = 64 * 1024 * 1024;
@@ -21,40 +21,40 @@ export type CoordinatorStep = "none" | "restart" | "replace";
  * How a node is upgraded. `agent`: through the agent, with the cluster's key. `login`: over SSH as a user, because the
  * agent is too old. `skip`: not at all, because the node is disconnected.
  */
-export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "login" | "skip" };
+export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "ssh" | "skip" };
 
 /**
  * Decides what to do with the coordinator, or returns why it cannot be upgraded. `formats` holds the versions of the
  * database schema and of the agent protocol in the new binary.
  */
 export function planCoordinator(
-  facts: CoordinatorFacts,
+  installation: CoordinatorInstallation,
   target: TargetBinary,
-  formats: Formats | undefined,
+  formats: FormatVersions | undefined,
 ): CoordinatorStep | ErrorDetail {
-  if (facts.runningHash === target.sha256) return "none";
-  if (facts.unit === "")
+  if (installation.runningHash === target.sha256) return "none";
+  if (installation.systemdUnit === "")
     return {
       where: "coordinator",
-      message: `it is not a systemd service, but was started with \`${facts.command}\``,
+      message: `it is not a systemd service, but was started with \`${installation.command}\``,
       hint: `stop it, and start the new davit with the same options (${target.path} up …). Then run davit upgrade again for the nodes. \`davit install\` makes the coordinator a service`,
     };
-  if (facts.installedHash === target.sha256) return "restart";
-  const { schema, protocol } = facts.installedFormats;
+  if (installation.installedHash === target.sha256) return "restart";
+  const { schema, protocol } = installation.installedFormats;
   if (formats !== undefined && (formats.schema < schema || formats.protocol < protocol))
     return {
       where: "coordinator",
       message: `${target.path} is older than the installed davit`,
       hint: "run the command with the newest davit. To return to the previous version, run davit upgrade --back",
     };
-  if (facts.package !== "")
+  if (installation.debianPackage !== "")
     return {
       where: "coordinator",
-      message: `${facts.binary} belongs to the Debian package ${facts.package}`,
+      message: `${installation.binaryPath} belongs to the Debian package ${installation.debianPackage}`,
       hint: "install the package of the new version with apt. Then run davit upgrade again for the nodes",
     };
-  if (facts.freeBytes < target.bytes + RESERVED_DISK_BYTES)
-    return { where: "coordinator", ...diskSpaceProblem(facts.binary, facts.freeBytes, target.bytes) };
+  if (installation.freeBytes < target.bytes + RESERVED_DISK_BYTES)
+    return { where: "coordinator", ...diskSpaceProblem(installation.binaryPath, installation.freeBytes, target.bytes) };
   return "replace";
 }
 
@@ -62,8 +62,8 @@ export function planCoordinator(
 export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
   const steps = nodes.map((node): NodeStep => {
     // An agent that is incompatible with the coordinator can still be replaced over SSH.
-    if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "login" : "skip" };
-    return { node, method: (node.protocol ?? 1) > 1 ? "agent" : "login" };
+    if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "ssh" : "skip" };
+    return { node, method: (node.protocol ?? 1) > 1 ? "agent" : "ssh" };
   });
   return steps.toSorted((a, b) => rank(a) - rank(b) || (a.node.name < b.node.name ? -1 : 1));
 }

@@ -19,7 +19,7 @@ const OTHER_STEP_LABELS: Readonly<Record<OtherStep, string>> = {
 
 const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
   agent: "replace and restart the agent, unless it already has this version",
-  login: "replace and restart the agent over SSH, with your keys",
+  ssh: "replace and restart the agent over SSH, with your keys",
   skip: "not connected: skip",
 };
 

@@ -4,21 +4,21 @@
 import { buildCommand } from "@stricli/core";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import { restoreDataWarnings, restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
-import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage } from "../../core/facts/volume-backups.ts";
+import { DAMAGE_ADVICE, isUnresolvedFailure, indicatesRepositoryDamage } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, askConfirmation, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseDuration } from "../durations.ts";
-import { waitForChange } from "../poll.ts";
-import { nodeNames, oneRef, volumeNames } from "../refs.ts";
+import { waitForOperation } from "../poll.ts";
+import { completeNodeNames, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { truncate, renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
-import { DELETE_PREVIOUS_FLAG, printOutcome, waitForTransfer } from "./data.ts";
+import { DELETE_PREVIOUS_FLAG, printTransferOutcome, waitForTransfer } from "./data.ts";
 import { WAIT_FLAGS } from "../wait.ts";
 
 /** The maximum width of a failure message in a table. */
 const MAX_MESSAGE_COLUMNS = 60;
 
-const VOLUME_ARGUMENT = oneRef("VOLUME", "name, ID or start of the ID", volumeNames);
+const VOLUME_ARGUMENT = singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames);
 const BACKUP_WAIT_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: { kind: "parsed", parse: parseDuration, brief: "how long to wait", default: "1h", placeholder: "TIME" },
@@ -28,7 +28,7 @@ const NODE_FLAG = {
   parse: String,
   optional: true,
   placeholder: "NODE",
-  proposeCompletions: nodeNames,
+  proposeCompletions: completeNodeNames,
 } as const;
 
 const TEXT_FLAG = { kind: "parsed", parse: String, optional: true } as const;
@@ -83,7 +83,7 @@ function sourceOf({
  * Returns an error handler that adds a hint to `not_found` errors: with --from, the command also works for a volume
  * that has been removed.
  */
-function suggestFrom(command: string): (error: unknown) => never {
+function rethrowWithFromFlagHint(command: string): (error: unknown) => never {
   return (error) => {
     if (!(error instanceof DavitError) || error.code !== "not_found") throw error;
     const hints = [error.hint, `for the backups of a removed volume: davit volume ${command} --from PLACE`];
@@ -135,7 +135,7 @@ export const volumeBackup = buildCommand<BackupFlags, [string], CliContext>({
       ? await client("POST /v1/volumes/{ref}/backup/verify", { ref })
       : await client("POST /v1/volumes/{ref}/backup", { ref, body });
     if (await waitForRun(this, ref, requested, flags))
-      await printOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id, [
+      await printTransferOutcome(this, (await client("GET /v1/volumes/{ref}", { ref })).id, [
         verify ? "volume.backup_verified" : "volume.backed_up",
       ]);
   },
@@ -194,7 +194,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       ...(deletePrevious ? { deletePrevious } : {}),
     };
     const request = client("POST /v1/volumes/{ref}/restore", { ref, body });
-    const requested = await (from === undefined ? request.catch(suggestFrom(`restore ${ref}`)) : request);
+    const requested = await (from === undefined ? request.catch(rethrowWithFromFlagHint(`restore ${ref}`)) : request);
     if (!(await waitForRun(this, ref, requested, flags))) return;
     const volume = await client("GET /v1/volumes/{ref}", { ref });
     await printRestoredSnapshot(this, volume.id);
@@ -202,7 +202,10 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
   },
 });
 
-/** A volume that does not exist has no services. The restore itself then creates it, or reports the wrong name. */
+/**
+ * Warns if the target node does not suit the volume's services. An unknown volume is ignored here, because the restore
+ * either creates it or reports the error.
+ */
 async function warnOfTarget(context: CliContext, ref: string, node: string): Promise<void> {
   const client = await context.client();
   const volume = await client("GET /v1/volumes/{ref}", { ref }).catch((error: unknown) => {
@@ -262,7 +265,7 @@ export const volumeSnapshots = buildCommand<
     const volumes =
       ref === undefined
         ? (await client("GET /v1/volumes")).filter(({ backup }) => backup?.lastAt !== undefined)
-        : [await client("GET /v1/volumes/{ref}", { ref }).catch(suggestFrom(`snapshots ${ref}`))];
+        : [await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`snapshots ${ref}`))];
     const snapshots: NamedSnapshot[] = [];
     const errors: DavitError[] = [];
     for (const { id, name } of volumes) {
@@ -327,7 +330,7 @@ async function waitForRun(
   }
   const client = await context.client();
   const hasRunEnded = ({ run }: VolumeBackupView): boolean => run === undefined || run.id !== requested.run?.id;
-  const backup = await waitForChange<VolumeBackupView>(context, {
+  const backup = await waitForOperation<VolumeBackupView>(context, {
     read: async () => (await client("GET /v1/volumes/{ref}", { ref })).backup ?? {},
     isDone: hasRunEnded,
     describe: ({ run }) => (run?.message === undefined ? undefined : `${ref}: waiting: ${run.message}`),
@@ -342,7 +345,9 @@ async function waitForRun(
     });
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
   if (failure === undefined) return true;
-  const advice = isRepositoryDamage(failure.message) ? { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` } : {};
+  const advice = indicatesRepositoryDamage(failure.message)
+    ? { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` }
+    : {};
   throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`, advice);
 }
 
@@ -352,7 +357,7 @@ async function waitForRun(
  */
 export function renderBackup(backup: VolumeBackupView, nowMs: number): string {
   const { lastAt, failures = [], obstacles: [obstacle] = [], warnings: [warning] = [], run } = backup;
-  const failure = failures.find((candidate) => isCurrentFailure(candidate, backup));
+  const failure = failures.find((candidate) => isUnresolvedFailure(candidate, backup));
   const age = lastAt === undefined ? "never" : `${formatAge(lastAt, nowMs)} ago`;
   if (run?.isOverdue === true) return `${age}, overdue: ${run.message ?? "the next backup is waiting"}`;
   if (obstacle !== undefined) return `${age}, cannot work: ${truncate(obstacle, MAX_MESSAGE_COLUMNS)}`;

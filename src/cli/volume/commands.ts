@@ -16,16 +16,16 @@ import {
   printResult,
   printJson,
 } from "../context.ts";
-import { waitForChange } from "../poll.ts";
-import { manyRefs, oneRef, volumeNames } from "../refs.ts";
+import { waitForOperation } from "../poll.ts";
+import { variadicRefArgument, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
 import { renderBackup, volumeBackup, volumeRestore, volumeSnapshots } from "./backup.ts";
 import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.ts";
 import {
-  isReady,
+  isNodeReady,
   isSameSelection,
-  type PruneFacts,
+  type PruneInput,
   type PruneSelection,
   selectForPrune,
   sizeWarning,
@@ -88,7 +88,7 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
       const replicaNodes = copy === undefined ? [] : [copy.node];
       const locations = [
         ...nodes.map((node) =>
-          withNote(
+          withNotes(
             node,
             isMissing === true ? "gone" : renderLastUse(lastUsed, node, nowMs),
             tiedTo?.includes(node) === true ? "tied" : undefined,
@@ -96,7 +96,7 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
         ),
         ...removedNodes.map((node) => `${node} (removed)`),
         ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
-        ...staleDataNodes.map((node) => withNote(node, "old copy", renderLastUse(lastUsed, node, nowMs))),
+        ...staleDataNodes.map((node) => withNotes(node, "old copy", renderLastUse(lastUsed, node, nowMs))),
         ...(transfer === undefined ? [] : [renderTransferTarget(transfer)]),
       ];
       const sizeCells = [...nodes, ...replicaNodes, ...staleDataNodes].map((node) => renderSize(sizes, name, node));
@@ -113,9 +113,9 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
   return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
 }
 
-function withNote(node: string, ...notes: readonly (string | undefined)[]): string {
+function withNotes(label: string, ...notes: readonly (string | undefined)[]): string {
   const text = notes.filter((note) => note !== undefined).join(", ");
-  return text === "" ? node : `${node} (${text})`;
+  return text === "" ? label : `${label} (${text})`;
 }
 
 function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: number): string | undefined {
@@ -157,7 +157,7 @@ function withSizes(volume: VolumeView, sizes: readonly VolumeSizeView[]): Volume
 const volumeInspect = buildCommand<{ readonly json: boolean }, [string], CliContext>({
   docs: { brief: "show one volume as JSON" },
   parameters: {
-    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: { json: ALWAYS_JSON_FLAG },
   },
   async func(_flags, ref) {
@@ -177,7 +177,7 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
       "Deletes the data on all nodes. If a node is down, its data is deleted when it is back. The data of external volumes always stays.",
   },
   parameters: {
-    positional: manyRefs("VOLUME", "names or IDs", volumeNames),
+    positional: variadicRefArgument("VOLUME", "names or IDs", completeVolumeNames),
     flags: {
       keepData: {
         kind: "boolean",
@@ -228,19 +228,19 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   },
   async func({ all, force, yes, detach, timeout }) {
     const client = await this.client();
-    const facts = await readPruneFacts(this);
-    const selection = selectForPrune(facts, { all, force });
+    const pruneInput = await readPruneInput(this);
+    const selection = selectForPrune(pruneInput, { all, force });
     const { unused, withStaleData, notes } = selection;
     for (const note of notes) printInfo(this, note);
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
-    printPruneList(this, facts, { unused, withStaleData });
+    printPruneList(this, pruneInput, { unused, withStaleData });
     if (
       !yes &&
       !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
     )
       return printInfo(this, "nothing was changed");
     // While the question was open, a node may have failed, or a promotion may have left a new old copy.
-    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneFacts(this), { all, force })))
+    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneInput(this), { all, force })))
       throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
         hint: "run the command again",
       });
@@ -251,7 +251,7 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   },
 });
 
-async function readPruneFacts(context: CliContext): Promise<PruneFacts> {
+async function readPruneInput(context: CliContext): Promise<PruneInput> {
   const client = await context.client();
   const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
   const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
@@ -260,15 +260,20 @@ async function readPruneFacts(context: CliContext): Promise<PruneFacts> {
 
 function printPruneList(
   context: CliContext,
-  facts: PruneFacts,
+  pruneInput: PruneInput,
   { unused, withStaleData }: Omit<PruneSelection, "notes">,
 ): void {
-  const { sizes, nowMs } = facts;
+  const { sizes, nowMs } = pruneInput;
   for (const { name, oldOn = [], lastUsed } of withStaleData)
     for (const node of oldOn) {
-      const note = isReady(facts, node) ? "" : " (the node is down; the copy may have writes that no other node has)";
-      const size = withNote(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
-      printResult(context, `old copy of ${name} on ${node}: ${size}${note}${sizeWarning(facts, name, name, node)}`);
+      const note = isNodeReady(pruneInput, node)
+        ? ""
+        : " (the node is down; the copy may have writes that no other node has)";
+      const size = withNotes(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
+      printResult(
+        context,
+        `old copy of ${name} on ${node}: ${size}${note}${sizeWarning(pruneInput, name, name, node)}`,
+      );
     }
   if (withStaleData.some(({ oldOn }) => oldOn !== undefined))
     printInfo(context, "an old copy can have writes that the current data lacks, unless a move has left it");
@@ -276,11 +281,11 @@ function printPruneList(
     const locations = [...nodes, ...removedNodes, ...(copy?.at === undefined ? [] : [copy.node]), ...oldOn].map(
       (node) => `${renderSize(sizes, name, node)} on ${node}`,
     );
-    const size = withNote(
+    const size = withNotes(
       locations.join(", ") || "no data",
       replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,
     );
-    const warning = replaced === undefined ? "" : sizeWarning(facts, replaced.volume, name, nodes[0]);
+    const warning = replaced === undefined ? "" : sizeWarning(pruneInput, replaced.volume, name, nodes[0]);
     printResult(context, `volume ${name}: ${size}${warning}`);
   }
 }
@@ -296,7 +301,7 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
       "Use it if the node with the data does not come back. The services of the volume start on another node, with an EMPTY volume. With --node, they start on that node, with any data that it already has under the volume's name. The old data and the second copy stay on their hosts: davit volume use brings them back.",
   },
   parameters: {
-    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: {
       node: {
         kind: "parsed",
@@ -313,16 +318,16 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
     const deletions = await listIfSupported(client("GET /v1/volume-deletions"));
     const volume = await client("POST /v1/volumes/{ref}/forget", { ref, body: node === undefined ? {} : { node } });
     const { name } = volume;
-    const replacedOn = node === undefined ? volume.transfer?.to : undefined;
-    if (before.copy?.at !== undefined && before.copy.node !== (node ?? replacedOn))
+    const replacedCopyNode = node === undefined ? volume.transfer?.to : undefined;
+    if (before.copy?.at !== undefined && before.copy.node !== (node ?? replacedCopyNode))
       printInfo(
         this,
         `${name} has a second copy on ${before.copy.node}, ${formatAge(before.copy.at, this.nowMs())} old, which davit keeps. To use it instead: davit volume use ${name} --node ${before.copy.node}`,
       );
-    if (replacedOn !== undefined) {
+    if (replacedCopyNode !== undefined) {
       printInfo(
         this,
-        `every suitable node has a copy of ${name}, so an empty volume takes the place of the copy on ${replacedOn}. davit keeps that copy, and davit volume use brings it back`,
+        `every suitable node has a copy of ${name}, so an empty volume takes the place of the copy on ${replacedCopyNode}. davit keeps that copy, and davit volume use brings it back`,
       );
       return void (await waitForTransfer(this, volume, { detach: false }));
     }
@@ -347,8 +352,8 @@ function warnIfNoKnownData(
   deletions: readonly VolumeDeletionView[],
   target: string,
 ): void {
-  const pending = deletions.find(({ volume }) => volume === name)?.nodes.map(({ node }) => node) ?? [];
-  if ([...nodes, ...oldOn, ...pending, copy?.node].includes(target)) return;
+  const pendingDeletionNodes = deletions.find(({ volume }) => volume === name)?.nodes.map(({ node }) => node) ?? [];
+  if ([...nodes, ...oldOn, ...pendingDeletionNodes, copy?.node].includes(target)) return;
   const [previous] = nodes;
   const undoHint = previous === undefined ? "" : `\n  to go back: davit volume use ${name} --node ${previous}`;
   printInfo(
@@ -382,7 +387,7 @@ export async function waitForDeletions(
   timeoutMs: number = DEFAULT_TIMEOUT_MS,
 ): Promise<void> {
   const client = await context.client();
-  const remainingDeletions = await waitForChange<readonly VolumeDeletionView[]>(context, {
+  const remainingDeletions = await waitForOperation<readonly VolumeDeletionView[]>(context, {
     read: async () => (await listIfSupported(client("GET /v1/volume-deletions"))).filter(matches),
     isDone: (deletions) => deletions.every(({ nodes }) => nodes.every(({ message }) => message !== "")),
     timeoutMs,
@@ -400,7 +405,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
       "For volumes with x-davit.copies: 2. Shows the age of the copy, and on a terminal asks for confirmation. Data written later stays on the lost node as an old copy, which is not used again unless you name that node in davit volume use. The command also works if the data was deleted from its node.",
   },
   parameters: {
-    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: { yes: { kind: "boolean", brief: "do not ask", default: false } },
     aliases: { y: "yes" },
   },
@@ -424,11 +429,13 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
       if (!yes && !this.canPrompt) printInfo(this, "there is no terminal, so davit promotes the copy without asking");
       else if (!yes && !(await askYesNo(this, "Use the copy?"))) return printInfo(this, "nothing was changed");
     }
-    const withCopy = (await client("GET /v1/volumes")).filter((other) => other.copy !== undefined && other.id !== id);
+    const otherReplicatedVolumes = (await client("GET /v1/volumes")).filter(
+      (other) => other.copy !== undefined && other.id !== id,
+    );
     const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
     // If a service mounts several volumes, they are all promoted together.
     const promotedTogether = (await client("GET /v1/volumes")).filter((other) =>
-      withCopy.some((before) => before.id === other.id && before.nodes.join() !== other.nodes.join()),
+      otherReplicatedVolumes.some((before) => before.id === other.id && before.nodes.join() !== other.nodes.join()),
     );
     for (const volume of [promoted, ...promotedTogether])
       printResult(this, `${volume.name} is used on ${volume.nodes.join()} from now on`);

@@ -6,10 +6,16 @@ import type { VolumeView } from "../../contract/volumes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { validateTarStream } from "../../core/protocol/tar-validation.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
-import { isDetached, waitForChange } from "../poll.ts";
-import { nodeNames, oneRef, volumeNames } from "../refs.ts";
+import { isDetached, waitForOperation } from "../poll.ts";
+import { completeNodeNames, singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { formatDuration } from "../render/units.ts";
-import { acceptVersion, DEFAULT_TIMEOUT_MS, TRANSFER_TIMEOUT_FLAG, WAIT_FLAGS, waitUnlessDetached } from "../wait.ts";
+import {
+  withAcceptedVersion,
+  DEFAULT_TIMEOUT_MS,
+  TRANSFER_TIMEOUT_FLAG,
+  WAIT_FLAGS,
+  waitUnlessDetached,
+} from "../wait.ts";
 
 const NODE_FLAG = { kind: "parsed", parse: String, optional: true, placeholder: "NODE" } as const;
 const SOURCE_NODE_FLAG = { ...NODE_FLAG, brief: "node to read the data from; needed if several nodes have data" };
@@ -25,7 +31,7 @@ export const DELETE_PREVIOUS_FLAG = {
     "if the node has no space for both the new and the previous data, delete the previous data permanently; scale the volume's services to 0 first",
 } as const;
 
-const TRANSFER_OUTCOMES = ["volume.moved", "volume.imported", "volume.transfer_ended"];
+const TRANSFER_END_EVENT_TYPES = ["volume.moved", "volume.imported", "volume.transfer_ended"];
 
 type NodeFlags = { readonly node?: string };
 
@@ -37,19 +43,19 @@ export const volumeExport = buildCommand<NodeFlags, [string], CliContext>({
       "Example: davit volume export shop_data > data.tar. Services keep running. If all files must be from the same moment, stop the services that write to the volume, or use the database's own dump.",
   },
   parameters: {
-    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: { node: SOURCE_NODE_FLAG },
   },
   async func(flags, ref) {
-    const { pipeOut } = this;
-    if (pipeOut === undefined)
+    const { writeStdoutBytes } = this;
+    if (writeStdoutBytes === undefined)
       throw new DavitError("invalid_input", `cannot export ${ref}: standard output is a terminal`, {
         hint: `write to a file: davit volume export ${ref} > data.tar`,
       });
     const client = await this.client();
     const startedMs = this.nowMs();
     try {
-      for await (const chunk of client.exportVolume(ref, flags)) await pipeOut(chunk);
+      for await (const chunk of client.exportVolume(ref, flags)) await writeStdoutBytes(chunk);
     } catch (error) {
       throw (await findExportFailure(this, ref, startedMs).catch(() => undefined)) ?? error;
     }
@@ -93,7 +99,7 @@ export const volumeImport = buildCommand<
       "Example: davit volume import shop_data < data.tar. The archive can be compressed with gzip. When it has arrived completely, the services of the volume stop, and start again with the new data. The previous data stays as a volume of its own until davit volume prune. If the transfer is interrupted, or the archive has no files, nothing changes.",
   },
   parameters: {
-    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: {
       node: TARGET_NODE_FLAG,
       allowEmpty: {
@@ -106,8 +112,8 @@ export const volumeImport = buildCommand<
     },
   },
   async func({ node, allowEmpty, deletePrevious, ...waitFlags }, ref) {
-    const { pipeIn } = this;
-    if (pipeIn === undefined)
+    const { readStdinBytes } = this;
+    if (readStdinBytes === undefined)
       throw new DavitError("invalid_input", `cannot import ${ref}: standard input is a terminal`, {
         hint: `read from a file: davit volume import ${ref} < data.tar`,
       });
@@ -118,7 +124,7 @@ export const volumeImport = buildCommand<
       ...(deletePrevious ? { deletePrevious, size: await checkArchiveFile(this, ref) } : {}),
       ...(node === undefined ? {} : { node }),
     };
-    const volume = await client.importVolume(ref, query, decompressed(pipeIn()));
+    const volume = await client.importVolume(ref, query, decompressed(readStdinBytes()));
     printImportSummary(this, volume);
     await waitForTransfer(this, volume, waitFlags);
   },
@@ -181,9 +187,10 @@ export const volumeMove = buildCommand<
     positional: {
       kind: "tuple",
       parameters: [
-        ...oneRef("VOLUME", "name, ID or start of the ID", volumeNames).parameters,
+        ...singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames).parameters,
         {
-          ...oneRef("NODE", "the new node; default: chosen by the scheduler", nodeNames).parameters[0],
+          ...singleRefArgument("NODE", "the new node; default: chosen by the scheduler", completeNodeNames)
+            .parameters[0],
           optional: true,
         },
       ],
@@ -199,29 +206,38 @@ export const volumeMove = buildCommand<
   async func({ deletePrevious, ...waitFlags }, ref, node) {
     const client = await this.client();
     const body = { ...(node === undefined ? {} : { node }), ...(deletePrevious ? { deletePrevious } : {}) };
-    const before = node === undefined ? [] : await client("GET /v1/volumes");
+    const volumesBefore = node === undefined ? [] : await client("GET /v1/volumes");
     const volume = await client("POST /v1/volumes/{ref}/move", { ref, body });
     if (volume.transfer === undefined) return printResult(this, `${volume.name} is on ${volume.nodes.join(", ")}`);
-    await printOldCopies(this, before, volume.transfer.to);
+    await printOldCopies(this, volumesBefore, volume.transfer.to);
     await waitForTransfer(this, volume, waitFlags);
   },
 });
 
 /**
- * Prints whether davit keeps or deletes the old copies on the target node of a move. `before` lists the volumes as they
- * were before the move started. `oldOn` lists the nodes that have an old copy of a volume.
+ * Prints whether davit keeps or deletes the old copies on the target node of a move. `volumesBefore` is the list from
+ * before the move started. `oldOn` lists the nodes that have an old copy of a volume.
  */
-async function printOldCopies(context: CliContext, before: readonly VolumeView[], to: string): Promise<void> {
-  const ids = before.filter(({ oldOn, transfer }) => oldOn?.includes(to) && transfer === undefined).map(({ id }) => id);
+async function printOldCopies(
+  context: CliContext,
+  volumesBefore: readonly VolumeView[],
+  targetNode: string,
+): Promise<void> {
+  const ids = volumesBefore
+    .filter(({ oldOn, transfer }) => oldOn?.includes(targetNode) && transfer === undefined)
+    .map(({ id }) => id);
   if (ids.length === 0) return;
   const client = await context.client();
   for (const { id, name, oldOn, transfer } of await client("GET /v1/volumes")) {
-    if (!ids.includes(id) || transfer?.to !== to) continue;
+    if (!ids.includes(id) || transfer?.to !== targetNode) continue;
     const outcome =
-      oldOn?.includes(to) === true
+      oldOn?.includes(targetNode) === true
         ? `davit keeps it as a volume ${name}.replaced-ID until davit volume prune`
         : "davit deletes it to make space";
-    printInfo(context, `${to} has an old copy of ${name}, which may have writes that no other node has: ${outcome}`);
+    printInfo(
+      context,
+      `${targetNode} has an old copy of ${name}, which may have writes that no other node has: ${outcome}`,
+    );
   }
 }
 
@@ -244,7 +260,7 @@ export async function waitForTransfer(
   const inactiveServices = (await client("GET /v1/services"))
     .filter(({ asleep, stopped }) => asleep === true || stopped === true)
     .map((service) => service.name);
-  const transferred = await waitForChange(context, {
+  const transferred = await waitForOperation(context, {
     read: () => client("GET /v1/volumes/{ref}", { ref: id }),
     isDone: ({ transfer }) => transfer === undefined,
     describe: (volume) => describeTransfer(volume, inactiveServices),
@@ -255,10 +271,10 @@ export async function waitForTransfer(
   if (transferred === undefined) return false;
   const { transfer } = transferred;
   if (transfer !== undefined) throw timeoutError(name, transfer, flags.timeout ?? Infinity);
-  await printOutcome(context, id);
+  await printTransferOutcome(context, id);
   const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
   const usingServices = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
-  await waitUnlessDetached(context, usingServices.map(acceptVersion), {
+  await waitUnlessDetached(context, usingServices.map(withAcceptedVersion), {
     detach: false,
     timeout: flags.timeout ?? DEFAULT_TIMEOUT_MS,
     waitMonitor: false,
@@ -291,10 +307,10 @@ function describeTransfer({ name, services = [], transfer }: VolumeView, inactiv
 }
 
 /** Prints the volume's last event of these types. Throws `conflict` if it says that a transfer ended without completing. */
-export async function printOutcome(
+export async function printTransferOutcome(
   context: CliContext,
   id: string,
-  types: readonly string[] = TRANSFER_OUTCOMES,
+  types: readonly string[] = TRANSFER_END_EVENT_TYPES,
 ): Promise<void> {
   const client = await context.client();
   let lastEvent: { readonly type: string; readonly message: string } | undefined;

@@ -6,7 +6,7 @@ import type { VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import { KEPT_COPY_WARNING_MS } from "../../core/problems/volumes.ts";
 import { formatBytes } from "../render/units.ts";
 
-export type PruneFacts = {
+export type PruneInput = {
   readonly volumes: readonly VolumeView[];
   readonly sizes: readonly VolumeSizeView[];
   readonly nodes: readonly NodeView[];
@@ -24,26 +24,28 @@ export type PruneSelection = {
 
 type PruneOptions = { readonly all: boolean; readonly force: boolean };
 
-export function selectForPrune(facts: PruneFacts, { all, force }: PruneOptions): PruneSelection {
-  const candidates = facts.volumes.filter(
+export function selectForPrune(input: PruneInput, { all, force }: PruneOptions): PruneSelection {
+  const candidates = input.volumes.filter(
     ({ services = [], external, replaced, hold }) =>
       (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
   );
-  const withOldData = facts.volumes.filter(
+  const withOldData = input.volumes.filter(
     (volume) =>
       !candidates.includes(volume) &&
       (volume.oldOn !== undefined || candidates.some(({ replaced }) => replaced?.volume === volume.name)),
   );
-  const reasons = new Map<string, string>();
+  const keepReasons = new Map<string, string>();
   for (const volume of withOldData) {
-    const reason = unavailableDataReason(facts, volume) ?? (force ? undefined : emptiedDataReason(facts, volume));
-    if (reason !== undefined) reasons.set(volume.name, reason);
+    const reason = unavailableDataReason(input, volume) ?? (force ? undefined : emptiedDataReason(input, volume));
+    if (reason !== undefined) keepReasons.set(volume.name, reason);
   }
   return {
-    unused: candidates.filter(({ replaced }) => !reasons.has(replaced?.volume ?? "")),
+    unused: candidates.filter(({ replaced }) => !keepReasons.has(replaced?.volume ?? "")),
     // `isForgotten` is set by `davit volume forget`. Deleting the outdated copies clears it, even if there are none.
-    withStaleData: withOldData.filter(({ name, oldOn, isForgotten }) => (oldOn ?? isForgotten) && !reasons.has(name)),
-    notes: [...reasons].map(([name, reason]) => `keeping the old data of ${name}: ${reason}`),
+    withStaleData: withOldData.filter(
+      ({ name, oldOn, isForgotten }) => (oldOn ?? isForgotten) && !keepReasons.has(name),
+    ),
+    notes: [...keepReasons].map(([name, reason]) => `keeping the old data of ${name}: ${reason}`),
   };
 }
 
@@ -55,20 +57,20 @@ export function isSameSelection(listed: PruneSelection, selection: PruneSelectio
 }
 
 /** Returns a reason if the volume's current data is in doubt, in transfer, missing or unreachable. */
-export function unavailableDataReason(facts: PruneFacts, volume: VolumeView): string | undefined {
+export function unavailableDataReason(input: PruneInput, volume: VolumeView): string | undefined {
   const { name, nodes, removedNodes = [], hold } = volume;
   if (hold !== undefined) return `${hold.reason}\n  ${hold.hint}`;
   if (volume.transfer !== undefined) return "a transfer of its data is in progress";
   const location = [...nodes, ...removedNodes].join(", ");
   // The sizes were measured just now, so they show a deletion that the coordinator has not noticed yet.
-  const isMissing = volume.isMissing ?? nodes.some((node) => sizeOf(facts, name, node)?.isMissing);
-  if (!isMissing && (location === "" || nodes.some((node) => isReady(facts, node)))) return undefined;
+  const isMissing = volume.isMissing ?? nodes.some((node) => sizeOf(input, name, node)?.isMissing);
+  if (!isMissing && (location === "" || nodes.some((node) => isNodeReady(input, node)))) return undefined;
   const cause = isMissing ? `is gone from ${location}` : `is on ${location}, which does not answer`;
   return `its current data ${cause}, so the old data may be all that is left\n  to use an old copy: davit volume use ${name} --node NODE`;
 }
 
 /** Returns a reason if the volume's current data lacks its earlier contents. */
-function emptiedDataReason(facts: PruneFacts, volume: VolumeView): string | undefined {
+function emptiedDataReason(facts: PruneInput, volume: VolumeView): string | undefined {
   const { volumes, nowMs } = facts;
   const oldSizes = [
     ...(volume.oldOn ?? []).map((node) => sizeOf(facts, volume.name, node)),
@@ -93,24 +95,24 @@ function emptiedDataReason(facts: PruneFacts, volume: VolumeView): string | unde
   );
 }
 
-/** Returns a warning to append if the old data `name` on a node is much larger than the volume's current data. */
-export function sizeWarning(facts: PruneFacts, volume: string, name: string, node: string | undefined): string {
-  const shrinkage = describeShrinkage(facts, volume, sizeOf(facts, name, node)?.bytes);
+/** Returns a warning to append if the old data on a node is much larger than the volume's current data. */
+export function sizeWarning(input: PruneInput, volume: string, oldDataName: string, node: string | undefined): string {
+  const shrinkage = describeShrinkage(input, volume, sizeOf(input, oldDataName, node)?.bytes);
   return shrinkage === undefined ? "" : `\n  warning: ${shrinkage}, so this may be the last copy of the rest`;
 }
 
 /** Returns undefined unless the volume's current data has less than half of `oldBytes`. */
-function describeShrinkage(facts: PruneFacts, volume: string, oldBytes = 0): string | undefined {
+function describeShrinkage(facts: PruneInput, volume: string, oldBytes = 0): string | undefined {
   const { nodes = [], tiedTo = nodes } = facts.volumes.find((other) => other.name === volume) ?? {};
   const currentBytes = sizeOf(facts, volume, tiedTo[0])?.bytes;
   if (currentBytes === undefined || currentBytes >= oldBytes / 2) return undefined;
   return `the current data of ${volume} has only ${formatBytes(currentBytes)} instead of ${formatBytes(oldBytes)}`;
 }
 
-export function isReady({ nodes }: PruneFacts, node: string): boolean {
+export function isNodeReady({ nodes }: PruneInput, node: string): boolean {
   return nodes.some(({ name, presence }) => name === node && presence === "ready");
 }
 
-function sizeOf({ sizes }: PruneFacts, volume: string, node: string | undefined): VolumeSizeView | undefined {
+function sizeOf({ sizes }: PruneInput, volume: string, node: string | undefined): VolumeSizeView | undefined {
   return sizes.find((size) => size.volume === volume && size.node === node);
 }

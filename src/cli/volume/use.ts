@@ -3,8 +3,8 @@
 
 import { buildCommand } from "@stricli/core";
 import { type CliContext, printResult } from "../context.ts";
-import { oneRef, volumeNames } from "../refs.ts";
-import { printOutcome, waitForTransfer } from "./data.ts";
+import { singleRefArgument, completeVolumeNames } from "../refs.ts";
+import { printTransferOutcome, waitForTransfer } from "./data.ts";
 
 /** davit volume use VOLUME [--node NODE] */
 export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliContext>({
@@ -14,21 +14,21 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
       "With --node, the services of the volume restart on that node, with the copy that is stored there. The other volumes of these services switch to that node too. To undo an import or a restore, name the replaced data, such as shop_data.replaced-1a2b3c4d. Nothing is deleted: the data that was in use stays until davit volume prune.",
   },
   parameters: {
-    positional: oneRef("VOLUME", "name, ID or start of the ID", volumeNames),
+    positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: {
       node: { kind: "parsed", parse: String, optional: true, brief: "the node whose copy to use", placeholder: "NODE" },
     },
   },
   async func(body, ref) {
     const client = await this.client();
-    const before = await client("GET /v1/volumes");
+    const volumesBefore = await client("GET /v1/volumes");
     const volume = await client("POST /v1/volumes/{ref}/use", { ref, body });
     if (body.node === undefined || volume.transfer !== undefined) {
-      if (await waitForTransfer(this, volume, { detach: false })) await printOutcome(this, volume.id);
+      if (await waitForTransfer(this, volume, { detach: false })) await printTransferOutcome(this, volume.id);
       return;
     }
     for (const { id, name, nodes, tiedTo = nodes, oldOn: nodesWithOldCopy = [] } of await client("GET /v1/volumes")) {
-      const previous = before.find((other) => other.id === id);
+      const previous = volumesBefore.find((other) => other.id === id);
       if (id !== volume.id && (previous?.tiedTo ?? previous?.nodes ?? tiedTo).join() === tiedTo.join()) continue;
       const note =
         nodesWithOldCopy.length === 0

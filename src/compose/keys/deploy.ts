@@ -1,8 +1,8 @@
 // Defines how davit supports each key in the `deploy` section of a service. Pure data.
 
-import { type KeyTable, rowsUnder, keyRow } from "./row.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "./row.ts";
 
-const davit = keyRow("davit");
+const handledByDavit = keyRow("davit");
 const DEPLOY = "services.*.deploy";
 const UPDATE_POLICY_KEYS = "parallelism delay order failure_action monitor max_failure_ratio";
 
@@ -17,37 +17,41 @@ export const DEPLOY_KEYS: KeyTable = {
   ),
   [`${DEPLOY}.labels`]: keyRow("davit", "labels of the service", { merge: "named" }),
   [`${DEPLOY}.mode`]: keyRow("davit", "replicated, global, replicated-job, global-job"),
-  [`${DEPLOY}.placement`]: davit,
+  [`${DEPLOY}.placement`]: handledByDavit,
   [`${DEPLOY}.placement.constraints`]: keyRow(
     "davit",
     "the operators == != in notin exists !exists < <= > >= apply to node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.…, engine.labels.…; values may contain the wildcards * and ?",
     { merge: "texts" },
   ),
   [`${DEPLOY}.placement.preferences`]: keyRow("davit", "", { merge: "unique" }),
-  [`${DEPLOY}.placement.preferences.spread`]: davit,
-  [`${DEPLOY}.placement.max_replicas_per_node`]: davit,
+  [`${DEPLOY}.placement.preferences.spread`]: handledByDavit,
+  [`${DEPLOY}.placement.max_replicas_per_node`]: handledByDavit,
   [`${DEPLOY}.replicas`]: keyRow("davit", "default: 1"),
-  [`${DEPLOY}.resources`]: davit,
-  [`${DEPLOY}.resources.limits`]: davit,
-  ...rowsUnder(`${DEPLOY}.resources.limits`, keyRow("engine"), "cpus memory pids"),
+  [`${DEPLOY}.resources`]: handledByDavit,
+  [`${DEPLOY}.resources.limits`]: handledByDavit,
+  ...rowsForChildKeys(`${DEPLOY}.resources.limits`, keyRow("engine"), "cpus memory pids"),
   [`${DEPLOY}.resources.reservations`]: keyRow("davit", "resources that the scheduler reserves on the node"),
-  ...rowsUnder(`${DEPLOY}.resources.reservations`, davit, "cpus memory"),
+  ...rowsForChildKeys(`${DEPLOY}.resources.reservations`, handledByDavit, "cpus memory"),
   [`${DEPLOY}.resources.reservations.generic_resources`]: keyRow("davit", "", { merge: "unique" }),
-  [`${DEPLOY}.resources.reservations.generic_resources.discrete_resource_spec`]: davit,
-  ...rowsUnder(`${DEPLOY}.resources.reservations.generic_resources.discrete_resource_spec`, davit, "kind value"),
+  [`${DEPLOY}.resources.reservations.generic_resources.discrete_resource_spec`]: handledByDavit,
+  ...rowsForChildKeys(
+    `${DEPLOY}.resources.reservations.generic_resources.discrete_resource_spec`,
+    handledByDavit,
+    "kind value",
+  ),
   [`${DEPLOY}.resources.reservations.devices`]: keyRow(
     "engine",
     "a device request; add generic_resources so that the scheduler counts the devices",
   ),
-  ...rowsUnder(
+  ...rowsForChildKeys(
     `${DEPLOY}.resources.reservations.devices`,
     keyRow("engine"),
     "capabilities count device_ids driver options",
   ),
-  [`${DEPLOY}.restart_policy`]: davit,
-  ...rowsUnder(`${DEPLOY}.restart_policy`, davit, "condition delay max_attempts window"),
-  [`${DEPLOY}.rollback_config`]: davit,
-  ...rowsUnder(`${DEPLOY}.rollback_config`, davit, UPDATE_POLICY_KEYS),
-  [`${DEPLOY}.update_config`]: davit,
-  ...rowsUnder(`${DEPLOY}.update_config`, davit, UPDATE_POLICY_KEYS),
+  [`${DEPLOY}.restart_policy`]: handledByDavit,
+  ...rowsForChildKeys(`${DEPLOY}.restart_policy`, handledByDavit, "condition delay max_attempts window"),
+  [`${DEPLOY}.rollback_config`]: handledByDavit,
+  ...rowsForChildKeys(`${DEPLOY}.rollback_config`, handledByDavit, UPDATE_POLICY_KEYS),
+  [`${DEPLOY}.update_config`]: handledByDavit,
+  ...rowsForChildKeys(`${DEPLOY}.update_config`, handledByDavit, UPDATE_POLICY_KEYS),
 };

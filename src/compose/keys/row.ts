@@ -9,13 +9,13 @@ import type {
   ServiceSpec,
   TaskTemplate,
 } from "../../core/model/service-spec.ts";
-import type { Reader } from "../spec/reader.ts";
+import type { ComposeReader } from "../spec/reader.ts";
 import type { MergeRule } from "../tree/merge.ts";
 import type { ComposeNode } from "../tree/node.ts";
-import type { KeySupport, Rows, Support } from "./support.ts";
+import type { KeySupport, RowsByPath, SupportLevel } from "./support.ts";
 
 /** Reads the value of a key. If it returns undefined, the field is omitted. */
-export type FieldReader<Value> = (reader: Reader, node: ComposeNode, path: string) => Value | undefined;
+export type FieldReader<Value> = (reader: ComposeReader, node: ComposeNode, path: string) => Value | undefined;
 
 /** The name of a spec field and the function that reads its value. */
 type FieldOf<Spec> = { readonly [Name in keyof Spec]-?: readonly [Name, FieldReader<Spec[Name]>] }[keyof Spec];
@@ -36,14 +36,14 @@ export type SpecPart = keyof FieldMappings;
 type RowOptions = FieldMappings & { readonly merge?: MergeRule };
 
 export type KeyRow = KeySupport & RowOptions;
-export type KeyTable = Rows<KeyRow>;
+export type KeyTable = RowsByPath<KeyRow>;
 
 /** Builds a row of the key table. */
-export function keyRow(support: Support, note = "", options: RowOptions = {}): KeyRow {
+export function keyRow(support: SupportLevel, note = "", options: RowOptions = {}): KeyRow {
   return { support, note, ...options };
 }
 
-/** Gives several keys of one parent the same row: `rowsUnder("services.*.healthcheck", row, "interval timeout")`. */
-export function rowsUnder(parent: string, row: KeyRow, names: string): KeyTable {
+/** Gives several keys of one parent the same row: `rowsForChildKeys("services.*.healthcheck", row, "interval timeout")`. */
+export function rowsForChildKeys(parent: string, row: KeyRow, names: string): KeyTable {
   return Object.fromEntries(names.split(" ").map((name) => [`${parent}.${name}`, row]));
 }

@@ -1,6 +1,6 @@
 // Defines the support levels of Compose keys, and looks up which keys are allowed in which mapping. Pure.
 
-export type Support =
+export type SupportLevel =
   /** Passed to the container engine unchanged. */
   | "engine"
   /** Implemented by davit. */
@@ -16,27 +16,27 @@ export type Support =
  * `note` is a remark or an alternative for the user. A support level also applies to nested keys that have no row of
  * their own.
  */
-export type KeySupport = { readonly support: Support; readonly note: string };
+export type KeySupport = { readonly support: SupportLevel; readonly note: string };
 
 /**
  * Rows by path, such as `services.*.image`. A star matches a user-defined name. List indexes are not part of the path.
  */
-export type Rows<Row> = Readonly<Record<string, Row>>;
+export type RowsByPath<Row> = Readonly<Record<string, Row>>;
 
 /** Maximum depth when searching for a misplaced key. A match further down is a coincidence. */
-const MAX_LEVELS = 4;
+const MAX_SEARCH_DEPTH = 4;
 
 /**
  * An index over the key table. The table's rows refer to the functions that read Compose values, and those functions
  * need this index. To avoid an import cycle, load.ts passes the index to them as an argument.
  */
 export class KnownKeys<Row extends KeySupport = KeySupport> {
-  readonly #rows: Rows<Row>;
+  readonly #rows: RowsByPath<Row>;
   readonly #children = new Map<string, Map<string, Row>>();
   /** Paths of the mappings whose keys are user-defined names. */
   readonly #userNamedPaths = new Set<string>();
 
-  constructor(rows: Rows<Row>) {
+  constructor(rows: RowsByPath<Row>) {
     this.#rows = rows;
     for (const [path, row] of Object.entries(rows)) {
       const lastDot = path.lastIndexOf(".");
@@ -49,7 +49,7 @@ export class KnownKeys<Row extends KeySupport = KeySupport> {
   }
 
   /** Returns the row for exactly this path, if there is one. */
-  row(path: string): Row | undefined {
+  definitionOf(path: string): Row | undefined {
     return Object.hasOwn(this.#rows, path) ? this.#rows[path] : undefined;
   }
 
@@ -73,7 +73,7 @@ export class KnownKeys<Row extends KeySupport = KeySupport> {
     return Object.entries(this.#rows).flatMap(([path, { support }]) => {
       const isMatch =
         path.startsWith(prefix) && path.endsWith(`.${key}`) && (support === "davit" || support === "engine");
-      const isShallow = path.slice(prefix.length).split(".").length <= MAX_LEVELS;
+      const isShallow = path.slice(prefix.length).split(".").length <= MAX_SEARCH_DEPTH;
       return isMatch && isShallow ? [path.slice(prefix.length).replaceAll("*", "NAME")] : [];
     });
   }

@@ -2,9 +2,9 @@
 // configs, secrets and include. Pure data.
 
 import { BACKUP_KEYS } from "../x-davit/backup.ts";
-import { type KeyTable, rowsUnder, keyRow } from "./row.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "./row.ts";
 
-const davit = keyRow("davit");
+const handledByDavit = keyRow("davit");
 const mergedByName = keyRow("davit", "", { merge: "named" });
 const legacyExternal = keyRow("davit", "the older way to write 'external' together with 'name'");
 
@@ -15,30 +15,30 @@ const legacyExternal = keyRow("davit", "the older way to write 'external' togeth
 export const TOP_LEVEL_KEYS: KeyTable = {
   version: keyRow("davit", "davit follows the current Compose specification, whatever the version"),
   name: keyRow("davit", "the stack's name, unless --name is given"),
-  services: davit,
+  services: handledByDavit,
   networks: keyRow("davit", "services without a common network cannot reach each other"),
-  volumes: davit,
-  configs: davit,
+  volumes: handledByDavit,
+  configs: handledByDavit,
   secrets: keyRow("davit", "a secret is read only if a service uses it; see docs/secrets.md"),
   include: keyRow("davit", "an included file has its own project directory and env files; remote files are refused"),
   models: keyRow("refused", "run the model as a separate service"),
-  ...rowsUnder("include", davit, "path project_directory env_file"),
+  ...rowsForChildKeys("include", handledByDavit, "path project_directory env_file"),
   "networks.*.driver": keyRow("davit", "overlay and bridge both mean davit's network; other drivers are refused"),
   "networks.*.driver_opts": keyRow("ignored", "davit's network has no options", { merge: "named" }),
   "networks.*.attachable": keyRow("ignored", "containers outside davit cannot join davit's networks"),
   "networks.*.enable_ipv4": keyRow("ignored", "davit's networks are IPv4 only"),
   "networks.*.enable_ipv6": keyRow("ignored", "davit's networks are IPv4 only"),
-  "networks.*.external": davit,
+  "networks.*.external": handledByDavit,
   "networks.*.external.name": legacyExternal,
   "networks.*.internal": keyRow("davit", "a service whose networks are all internal cannot reach anything outside"),
   "networks.*.ipam": keyRow("ignored", "davit assigns addresses from the pool set with --address-pool of davit up"),
   "networks.*.labels": mergedByName,
-  "networks.*.name": davit,
-  "volumes.*.driver": davit,
+  "networks.*.name": handledByDavit,
+  "volumes.*.driver": handledByDavit,
   "volumes.*.driver_opts": mergedByName,
-  "volumes.*.external": davit,
+  "volumes.*.external": handledByDavit,
   "volumes.*.labels": mergedByName,
-  "volumes.*.name": davit,
+  "volumes.*.name": handledByDavit,
   "volumes.*.external.name": legacyExternal,
   "volumes.*.x-davit.per_replica": keyRow(
     "davit",
@@ -51,16 +51,16 @@ export const TOP_LEVEL_KEYS: KeyTable = {
     "davit",
     "if the node is lost for 5m, its services start from the copy, unless the copy is further behind than this duration; default: never",
   ),
-  ...rowsUnder("configs.*", davit, "file content environment"),
+  ...rowsForChildKeys("configs.*", handledByDavit, "file content environment"),
   "configs.*.external": keyRow("not yet", "give the file, its content or an environment variable"),
   "configs.*.external.name": keyRow("not yet", "give the file, its content or an environment variable"),
   "configs.*.name": keyRow("ignored", "a config belongs to its stack"),
   "configs.*.labels": keyRow("ignored", "a config belongs to its stack", { merge: "named" }),
   "configs.*.template_driver": keyRow("refused", "use variables in the Compose file instead"),
   "secrets.*.file": keyRow("davit", "decrypted on the machine where davit deploy runs, if age or SOPS encrypted it"),
-  "secrets.*.environment": davit,
+  "secrets.*.environment": handledByDavit,
   "secrets.*.external": keyRow("davit", "made with davit secret create, or by another stack"),
-  "secrets.*.name": davit,
+  "secrets.*.name": handledByDavit,
   "secrets.*.x-davit.command": keyRow(
     "davit",
     "its output is the value; it runs on the machine where davit deploy runs",
@@ -70,5 +70,9 @@ export const TOP_LEVEL_KEYS: KeyTable = {
   ),
   "secrets.*.labels": mergedByName,
   "secrets.*.external.name": legacyExternal,
-  ...rowsUnder("secrets.*", keyRow("refused", "davit stores secrets itself"), "driver driver_opts template_driver"),
+  ...rowsForChildKeys(
+    "secrets.*",
+    keyRow("refused", "davit stores secrets itself"),
+    "driver driver_opts template_driver",
+  ),
 };

@@ -2,19 +2,23 @@
 
 import type { BlockIoLimits, DeviceRate } from "../../contract/container.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
-const PATTERN = "services.*.blkio_config";
-const WEIGHT = { min: 10, max: 1_000, whole: true } as const;
-const RATE = { min: 0, max: Number.MAX_SAFE_INTEGER, whole: true } as const;
+const BLKIO_KEY_PATTERN = "services.*.blkio_config";
+const WEIGHT_LIMITS = { min: 10, max: 1_000, integerOnly: true } as const;
+const RATE_LIMITS = { min: 0, max: Number.MAX_SAFE_INTEGER, integerOnly: true } as const;
 
-export function readBlockIo(reader: Reader, node: ComposeNode | undefined, path: string): BlockIoLimits | undefined {
-  const map = reader.section(node, path, PATTERN);
+export function readBlockIo(
+  reader: ComposeReader,
+  node: ComposeNode | undefined,
+  path: string,
+): BlockIoLimits | undefined {
+  const map = reader.section(node, path, BLKIO_KEY_PATTERN);
   if (map === undefined) return undefined;
   const rates = (key: string, inBytes: boolean): readonly DeviceRate[] | undefined =>
     readRates(reader, map, key, `${path}.${key}`, inBytes);
   const limits: { readonly [Key in keyof BlockIoLimits]: BlockIoLimits[Key] | undefined } = {
-    weight: reader.number(get(map, "weight"), `${path}.weight`, WEIGHT),
+    weight: reader.number(get(map, "weight"), `${path}.weight`, WEIGHT_LIMITS),
     weightDevices: readWeights(reader, map, path),
     readBytes: rates("device_read_bps", true),
     writeBytes: rates("device_write_bps", true),
@@ -24,21 +28,22 @@ export function readBlockIo(reader: Reader, node: ComposeNode | undefined, path:
   return Object.fromEntries(Object.entries(limits).filter(([, value]) => value !== undefined));
 }
 
-function readWeights(reader: Reader, map: MapNode, path: string): BlockIoLimits["weightDevices"] | undefined {
+function readWeights(reader: ComposeReader, map: MapNode, path: string): BlockIoLimits["weightDevices"] | undefined {
   const node = get(map, "weight_device");
   if (nonNull(node) === undefined) return undefined;
   return reader.list(node, `${path}.weight_device`).flatMap((item, index) => {
     const keyPath = `${path}.weight_device[${index}]`;
-    const entry = reader.section(item, keyPath, `${PATTERN}.weight_device`);
+    const entry = reader.section(item, keyPath, `${BLKIO_KEY_PATTERN}.weight_device`);
     const device = readDevicePath(reader, item, entry, keyPath);
-    const weight = reader.number(get(entry, "weight"), `${keyPath}.weight`, WEIGHT);
-    if (weight === undefined && get(entry, "weight") === undefined) reader.problem(item.at, keyPath, "needs weight");
+    const weight = reader.number(get(entry, "weight"), `${keyPath}.weight`, WEIGHT_LIMITS);
+    if (weight === undefined && get(entry, "weight") === undefined)
+      reader.reportProblem(item.at, keyPath, "needs weight");
     return device === undefined || weight === undefined ? [] : [{ path: device, weight }];
   });
 }
 
 function readRates(
-  reader: Reader,
+  reader: ComposeReader,
   map: MapNode,
   key: string,
   path: string,
@@ -48,22 +53,24 @@ function readRates(
   if (nonNull(node) === undefined) return undefined;
   return reader.list(node, path).flatMap((item, index) => {
     const keyPath = `${path}[${index}]`;
-    const entry = reader.section(item, keyPath, `${PATTERN}.${key}`);
+    const entry = reader.section(item, keyPath, `${BLKIO_KEY_PATTERN}.${key}`);
     const device = readDevicePath(reader, item, entry, keyPath);
     const value = get(entry, "rate");
-    const rate = inBytes ? reader.bytes(value, `${keyPath}.rate`) : reader.number(value, `${keyPath}.rate`, RATE);
-    if (rate === undefined && value === undefined) reader.problem(item.at, keyPath, "needs rate");
+    const rate = inBytes
+      ? reader.bytes(value, `${keyPath}.rate`)
+      : reader.number(value, `${keyPath}.rate`, RATE_LIMITS);
+    if (rate === undefined && value === undefined) reader.reportProblem(item.at, keyPath, "needs rate");
     return device === undefined || rate === undefined ? [] : [{ path: device, rate }];
   });
 }
 
 function readDevicePath(
-  reader: Reader,
+  reader: ComposeReader,
   item: ComposeNode,
   entry: MapNode | undefined,
   keyPath: string,
 ): string | undefined {
   const device = reader.text(get(entry, "path"), `${keyPath}.path`);
   if (device?.startsWith("/") === true) return device;
-  return reader.problem(item.at, keyPath, "needs 'path', the device's absolute path on the node");
+  return reader.reportProblem(item.at, keyPath, "needs 'path', the device's absolute path on the node");
 }

@@ -5,7 +5,7 @@ import { builtImageName } from "../../core/model/image.ts";
 import { type ComposeNode, get, type MapNode, textNode, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 /** A secret for `RUN --mount=type=secret`. It is checked only when the image is built, so `value` may be missing. */
 type BuildSecret =
@@ -39,11 +39,10 @@ export type BuildSpec = {
   readonly pull: boolean;
 };
 
-const PATTERN = "services.*.build";
+const BUILD_KEY_PATTERN = "services.*.build";
 
-/** The inputs for reading `build`. This is not Docker's build context, which is `BuildSpec.context`. */
-export type BuildContext = {
-  readonly reader: Reader;
+export type BuildReaderInput = {
+  readonly reader: ComposeReader;
   readonly directory: string;
   readonly environment: Environment;
   /** The top-level `secrets`. */
@@ -51,53 +50,58 @@ export type BuildContext = {
 };
 
 /** Returns undefined if the service has no `build` key or its value is invalid. */
-export function readBuild(context: BuildContext, stack: string, name: string, service: MapNode): BuildSpec | undefined {
-  const { reader } = context;
+export function readBuild(
+  input: BuildReaderInput,
+  stack: string,
+  name: string,
+  service: MapNode,
+): BuildSpec | undefined {
+  const { reader } = input;
   const path = `services.${name}.build`;
   const node = nonNull(get(service, "build"));
   if (node === undefined) return undefined;
   const image = reader.text(get(service, "image"), `services.${name}.image`) ?? builtImageName(`${stack}_${name}`);
-  const map = node.kind === "scalar" ? expandShortSyntax(node) : reader.section(node, path, PATTERN);
+  const map = node.kind === "scalar" ? expandShortSyntax(node) : reader.section(node, path, BUILD_KEY_PATTERN);
   if (map === undefined) return undefined;
   const platform = reader.text(get(service, "platform"), `services.${name}.platform`) ?? "";
   return {
     service: name,
     image,
-    context: readDockerContext(context, map, path, node),
-    args: readArgs(context, get(map, "args"), `${path}.args`),
+    context: readDockerContext(input, map, path, node),
+    args: readArgs(input, get(map, "args"), `${path}.args`),
     labels: reader.textMap(get(map, "labels"), `${path}.labels`),
     extraHosts: [...reader.pairs(get(map, "extra_hosts"), `${path}.extra_hosts`)].map(
       ([host, address]) => `${host}:${address ?? ""}`,
     ),
-    cacheFrom: reader.texts(get(map, "cache_from"), `${path}.cache_from`),
-    tags: reader.texts(get(map, "tags"), `${path}.tags`),
+    cacheFrom: reader.textList(get(map, "cache_from"), `${path}.cache_from`),
+    tags: reader.textList(get(map, "tags"), `${path}.tags`),
     noCache: reader.bool(get(map, "no_cache"), `${path}.no_cache`) ?? false,
     pull: reader.bool(get(map, "pull"), `${path}.pull`) ?? false,
     secrets: reader
       .list(get(map, "secrets"), `${path}.secrets`)
-      .flatMap((item, index) => readSecret(context, item, `${path}.secrets[${index}]`) ?? []),
+      .flatMap((item, index) => readSecret(input, item, `${path}.secrets[${index}]`) ?? []),
     ssh: [...reader.pairs(get(map, "ssh"), `${path}.ssh`)].map(([id, key]) =>
-      key === null || key === "" ? id : `${id}=${absolutePath(key, context.directory, context.environment["HOME"])}`,
+      key === null || key === "" ? id : `${id}=${absolutePath(key, input.directory, input.environment["HOME"])}`,
     ),
     ...(platform === "" ? {} : { platform }),
     ...readOptionalFields(reader, map, path),
   };
 }
 
-function readSecret(context: BuildContext, item: ComposeNode, path: string): BuildSecret | undefined {
-  const { reader, directory, environment, declaredSecrets } = context;
-  const map = item.kind === "map" ? reader.section(item, path, `${PATTERN}.secrets`) : undefined;
+function readSecret(input: BuildReaderInput, item: ComposeNode, path: string): BuildSecret | undefined {
+  const { reader, directory, environment, declaredSecrets } = input;
+  const map = item.kind === "map" ? reader.section(item, path, `${BUILD_KEY_PATTERN}.secrets`) : undefined;
   const source = reader.text(map === undefined ? item : get(map, "source"), path);
-  if (source === undefined) return reader.problem(item.at, path, "needs source, the name of a secret");
+  if (source === undefined) return reader.reportProblem(item.at, path, "needs source, the name of a secret");
   const declared = declaredSecrets?.kind === "map" ? get(declaredSecrets, source) : undefined;
   if (declared?.kind !== "map")
-    return reader.problem(item.at, path, `secret '${source}' is not declared under secrets: at the top level`);
+    return reader.reportProblem(item.at, path, `secret '${source}' is not declared under secrets: at the top level`);
   const id = reader.text(get(map, "target"), `${path}.target`) ?? source;
   const file = reader.text(get(declared, "file"), `secrets.${source}.file`);
   if (file !== undefined) return { id, file: absolutePath(file, directory, environment["HOME"]) };
   const variable = reader.text(get(declared, "environment"), `secrets.${source}.environment`);
   if (variable !== undefined) return { id, variable, value: environment[variable] };
-  return reader.problem(
+  return reader.reportProblem(
     item.at,
     path,
     `a build can use secret '${source}' only if the secret sets 'file' or 'environment'`,
@@ -109,7 +113,7 @@ function expandShortSyntax(node: ComposeNode): MapNode {
 }
 
 function readDockerContext(
-  { reader, directory, environment }: BuildContext,
+  { reader, directory, environment }: BuildReaderInput,
   map: MapNode,
   path: string,
   buildNode: ComposeNode,
@@ -120,7 +124,7 @@ function readDockerContext(
 
 /** An argument without a value takes its value from the environment of the command. */
 function readArgs(
-  { reader, environment }: BuildContext,
+  { reader, environment }: BuildReaderInput,
   node: ComposeNode | undefined,
   path: string,
 ): Readonly<Record<string, string>> {
@@ -137,17 +141,17 @@ type OptionalFields = Pick<
   "dockerfile" | "dockerfileInline" | "target" | "network" | "platform" | "shmSizeBytes"
 >;
 
-function readOptionalFields(reader: Reader, map: MapNode, path: string): OptionalFields {
+function readOptionalFields(reader: ComposeReader, map: MapNode, path: string): OptionalFields {
   const text = (key: string): string | undefined => reader.text(get(map, key), `${path}.${key}`);
-  const platforms = reader.texts(get(map, "platforms"), `${path}.platforms`);
+  const platforms = reader.textList(get(map, "platforms"), `${path}.platforms`);
   if (platforms.length > 1)
-    reader.problem(
+    reader.reportProblem(
       map.at,
       `${path}.platforms`,
       "lists several platforms: build and push a multi-platform image with docker buildx",
     );
   if (text("dockerfile") !== undefined && text("dockerfile_inline") !== undefined)
-    reader.problem(map.at, path, "needs either dockerfile or dockerfile_inline, not both");
+    reader.reportProblem(map.at, path, "needs either dockerfile or dockerfile_inline, not both");
   const options: { readonly [Key in keyof OptionalFields]: OptionalFields[Key] | undefined } = {
     dockerfile: text("dockerfile"),
     dockerfileInline: text("dockerfile_inline"),

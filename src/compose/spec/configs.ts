@@ -13,17 +13,17 @@ import type { ReadFile } from "../tree/disk.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import { namedEntries, type Reader } from "./reader.ts";
+import { nonExtensionEntries, type ComposeReader } from "./reader.ts";
 
 /** Message fragment for a file that is too large to send to the nodes. */
-export const TOO_LARGE = `larger than ${MAX_CONFIG_BYTES / 1024} KiB`;
+export const TOO_LARGE_TEXT = `larger than ${MAX_CONFIG_BYTES / 1024} KiB`;
 const READ_ONLY_MODE = 0o444;
 const EXECUTABLE_MODE = 0o555;
-export const OWNER_ID_RANGE = { min: 0, max: 4_294_967_294, whole: true } as const;
+export const OWNER_ID_RANGE = { min: 0, max: 4_294_967_294, integerOnly: true } as const;
 
 export type ConfigInput = {
-  readonly reader: Reader;
-  readonly read: ReadFile;
+  readonly reader: ComposeReader;
+  readonly readFile: ReadFile;
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
   /** The absolute project directory. */
@@ -35,22 +35,26 @@ type Contents = { readonly bytes: Uint8Array; readonly isExecutable: boolean };
 
 /** Reads a local file that the Compose file refers to. If that fails, reports a problem and returns undefined. */
 export function readLocalFile(
-  { reader, read, directory, environment }: Omit<ConfigInput, "hash">,
+  { reader, readFile, directory, environment }: Omit<ConfigInput, "hash">,
   at: SourceLocation,
-  path: string,
-  name: string,
+  keyPath: string,
+  filePath: string,
 ): Contents | undefined {
-  if (isRemote(name))
-    return reader.problem(at, path, `'${name}' is remote: download it and use the path of the local file`);
-  const content = read(absolutePath(name, directory, environment["HOME"]));
+  if (isRemote(filePath))
+    return reader.reportProblem(at, keyPath, `'${filePath}' is remote: download it and use the path of the local file`);
+  const content = readFile(absolutePath(filePath, directory, environment["HOME"]));
   if (content.kind === "file") return content;
   const reason = {
     directory: "is a directory",
     missing: "does not exist",
-    large: `is ${TOO_LARGE}`,
+    tooLarge: `is ${TOO_LARGE_TEXT}`,
     failed: "cannot be read",
   }[content.kind];
-  return reader.problem(at, path, `'${name}' ${reason}${content.kind === "failed" ? `: ${content.reason}` : ""}`);
+  return reader.reportProblem(
+    at,
+    keyPath,
+    `'${filePath}' ${reason}${content.kind === "failed" ? `: ${content.reason}` : ""}`,
+  );
 }
 
 /** Holds the contents of a stack's configs and tracks which of them the services use. */
@@ -64,8 +68,8 @@ export class Configs {
   constructor(input: ConfigInput, root: MapNode) {
     this.#input = input;
     const { reader } = input;
-    for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "configs"), "configs")))
-      this.#contentsByKey.set(key, this.#readDeclared(keyAt, node, `configs.${key}`));
+    for (const [key, { keyAt, node }] of nonExtensionEntries(reader.map(get(root, "configs"), "configs")))
+      this.#contentsByKey.set(key, this.#readDeclaredConfig(keyAt, node, `configs.${key}`));
   }
 
   /** The contents of all mounted configs, sorted by ID. */
@@ -109,20 +113,20 @@ export class Configs {
     return parts;
   }
 
-  #readDeclared(keyAt: SourceLocation, node: ComposeNode, path: string): Contents | undefined {
+  #readDeclaredConfig(keyAt: SourceLocation, node: ComposeNode, path: string): Contents | undefined {
     const { reader, environment } = this.#input;
     const map = reader.section(node, path, "configs.*");
     if (map?.entries.has("external") === true) return undefined;
     const sourceKeys = ["file", "content", "environment"].filter((key) => nonNull(get(map, key)) !== undefined);
     if (sourceKeys.length !== 1)
-      return reader.problem(keyAt, path, "needs exactly one of 'file', 'content' and 'environment'");
+      return reader.reportProblem(keyAt, path, "needs exactly one of 'file', 'content' and 'environment'");
     const [key = ""] = sourceKeys;
     const text = reader.text(get(map, key), `${path}.${key}`);
     const at = get(map, key)?.at ?? keyAt;
     if (text === undefined) return undefined;
     if (key === "file") return readLocalFile(this.#input, at, `${path}.file`, text);
     const value = key === "content" ? text : environment[text];
-    if (value === undefined) return reader.problem(at, `${path}.environment`, `variable ${text} is not set`);
+    if (value === undefined) return reader.reportProblem(at, `${path}.environment`, `variable ${text} is not set`);
     return { bytes: new TextEncoder().encode(value), isExecutable: false };
   }
 
@@ -130,9 +134,9 @@ export class Configs {
     const { reader } = this.#input;
     const map = item.kind === "map" ? reader.section(item, path, "services.*.configs") : undefined;
     const source = reader.text(map === undefined ? item : get(map, "source"), path);
-    if (source === undefined) return reader.problem(item.at, path, "needs 'source', the name of a config");
+    if (source === undefined) return reader.reportProblem(item.at, path, "needs 'source', the name of a config");
     if (!this.#contentsByKey.has(source))
-      return reader.problem(
+      return reader.reportProblem(
         item.at,
         path,
         `config '${source}' is not declared under configs: at the top level${reader.didYouMean(source, this.#contentsByKey.keys())}`,
@@ -140,7 +144,7 @@ export class Configs {
     const contents = this.#contentsByKey.get(source);
     const targetPath = reader.text(get(map, "target"), `${path}.target`) ?? source;
     const target = targetPath.startsWith("/") ? targetPath : `/${targetPath}`;
-    const mode = reader.mode(get(map, "mode"), `${path}.mode`);
+    const mode = reader.fileMode(get(map, "mode"), `${path}.mode`);
     const uid = reader.number(get(map, "uid"), `${path}.uid`, OWNER_ID_RANGE);
     const gid = reader.number(get(map, "gid"), `${path}.gid`, OWNER_ID_RANGE);
     if (contents === undefined) return undefined;
@@ -177,12 +181,12 @@ export class Configs {
   #store(at: SourceLocation, path: string, name: string, bytes: Uint8Array): string | undefined {
     const { reader, hash } = this.#input;
     if (bytes.length > MAX_CONFIG_BYTES)
-      return reader.problem(at, path, `'${name}' is ${TOO_LARGE}: put it into the image`);
+      return reader.reportProblem(at, path, `'${name}' is ${TOO_LARGE_TEXT}: put it into the image`);
     const id = hash(bytes);
     if (this.#usedConfigs.has(id)) return id;
     this.#totalBytes += bytes.length;
     if (this.#totalBytes > MAX_STACK_CONFIG_BYTES)
-      return reader.problem(
+      return reader.reportProblem(
         at,
         path,
         `the stack's configs are larger than ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,

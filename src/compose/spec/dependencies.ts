@@ -8,14 +8,14 @@ import {
 } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { type Links, linkDependencies, isInCycle } from "./links.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 /**
  * Returns the dependencies of each service, by service key. `activeServices` are enabled by the selected profiles;
  * `allServices` are all services in the file.
  */
 export function readDependencies(
-  reader: Reader,
+  reader: ComposeReader,
   activeServices: readonly (readonly [string, MapNode])[],
   allServices: ReadonlySet<string>,
   links: Links,
@@ -28,7 +28,7 @@ export function readDependencies(
   for (const [key, service] of activeServices)
     if (isInCycle(edges, key)) {
       const at = service.entries.get("depends_on")?.keyAt ?? service.at;
-      reader.problem(
+      reader.reportProblem(
         at,
         `services.${key}.depends_on`,
         "is circular: the service depends on itself, directly or through others",
@@ -45,11 +45,11 @@ export function readDependencies(
 }
 
 /** Reports cycles in `x-davit.after`. */
-function checkJobCycles(reader: Reader, activeServices: readonly (readonly [string, MapNode])[]): void {
+function checkJobCycles(reader: ComposeReader, activeServices: readonly (readonly [string, MapNode])[]): void {
   const edges = new Map(activeServices.map(([key, service]) => [key, predecessorJobs(service)]));
   for (const [key, service] of activeServices)
     if (isInCycle(edges, key))
-      reader.problem(
+      reader.reportProblem(
         get(mapAt(service, "x-davit"), "after")?.at ?? service.at,
         `services.${key}.x-davit.after`,
         "is circular: the job would wait for itself, directly or through others, and never run",
@@ -77,22 +77,22 @@ export function withDependencies(
   dependencies: ReadonlyMap<string, readonly Dependency[]>,
   links: Links,
 ): readonly ServiceSpec[] {
-  const nameOf = new Map(activeServices.map(([key], index) => [key, services[index]?.name ?? key]));
-  const mustComplete = new Set(
+  const fullNameByKey = new Map(activeServices.map(([key], index) => [key, services[index]?.name ?? key]));
+  const servicesThatMustComplete = new Set(
     [...dependencies.values()]
       .flat()
       .flatMap(({ service, condition }) => (condition === "service_completed_successfully" ? [service] : [])),
   );
   return services.map((spec, index): ServiceSpec => {
-    const [key, map] = activeServices[index] ?? ["", undefined];
-    const list = (dependencies.get(key) ?? []).filter(({ service }) => nameOf.has(service));
-    const dependsOn = list.map((dependency): Dependency => ({
+    const [key, serviceNode] = activeServices[index] ?? ["", undefined];
+    const activeDependencies = (dependencies.get(key) ?? []).filter(({ service }) => fullNameByKey.has(service));
+    const dependsOn = activeDependencies.map((dependency): Dependency => ({
       ...dependency,
-      service: nameOf.get(dependency.service) ?? dependency.service,
+      service: fullNameByKey.get(dependency.service) ?? dependency.service,
     }));
-    const hasNoRestartPolicy = get(map, "restart") === undefined && restartPolicyOf(map) === undefined;
+    const hasNoRestartPolicy = get(serviceNode, "restart") === undefined && restartPolicyOf(serviceNode) === undefined;
     const { template } = spec;
-    const runsOnce = mustComplete.has(key) && hasNoRestartPolicy && spec.job === undefined;
+    const runsOnce = servicesThatMustComplete.has(key) && hasNoRestartPolicy && spec.job === undefined;
     return {
       ...spec,
       ...(dependsOn.length === 0 ? {} : { dependsOn }),
@@ -111,7 +111,7 @@ function linksOf({ stack = "" }: ServiceSpec, links: readonly ServiceLink[]): Pi
 }
 
 function readDependsOn(
-  reader: Reader,
+  reader: ComposeReader,
   service: MapNode,
   path: string,
   activeServices: ReadonlySet<string>,
@@ -131,8 +131,8 @@ function readDependsOn(
     if (activeServices.has(name)) continue;
     const reason = allServices.has(name) ? `'${name}' is not in an active profile` : `there is no service '${name}'`;
     const hint = allServices.has(name) ? ": activate one with --profile" : reader.didYouMean(name, allServices);
-    if (required) reader.problem(at, path, `${reason}${hint}`);
-    else reader.warning(at, path, `${reason}: davit does not wait for it`);
+    if (required) reader.reportProblem(at, path, `${reason}${hint}`);
+    else reader.reportWarning(at, path, `${reason}: davit does not wait for it`);
   }
   return entries.map(({ dependency }) => dependency);
 }
@@ -144,7 +144,13 @@ function defaultDependency(service: string): Dependency {
   return { ...DEFAULT_DEPENDENCY, service };
 }
 
-function readEntry(reader: Reader, name: string, at: SourceLocation, node: ComposeNode, path: string): DependencyEntry {
+function readEntry(
+  reader: ComposeReader,
+  name: string,
+  at: SourceLocation,
+  node: ComposeNode,
+  path: string,
+): DependencyEntry {
   const map = reader.section(node, path, "services.*.depends_on.*");
   const dependency: Dependency = {
     service: name,

@@ -2,14 +2,14 @@
 
 import type { DeviceRequest } from "../../contract/container.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 const ALL_DEVICES = -1;
-const COUNT = { min: -1, max: 1_024, whole: true } as const;
+const COUNT_LIMITS = { min: -1, max: 1_024, integerOnly: true } as const;
 
 /** Returns undefined when neither key is used. */
 export function readDeviceRequests(
-  reader: Reader,
+  reader: ComposeReader,
   service: MapNode,
   path: string,
 ): readonly DeviceRequest[] | undefined {
@@ -31,42 +31,42 @@ function asMap(node: ComposeNode | undefined): MapNode | undefined {
   return node?.kind === "map" ? node : undefined;
 }
 
-function readGpus(reader: Reader, node: ComposeNode | undefined, path: string): readonly DeviceRequest[] {
+function readGpus(reader: ComposeReader, node: ComposeNode | undefined, path: string): readonly DeviceRequest[] {
   if (node === undefined || nonNull(node) === undefined) return [];
   if (node.kind === "scalar") {
     if (node.text === "all") return [{ count: ALL_DEVICES, capabilities: [["gpu"]], options: {} }];
-    reader.problem(node.at, path, `'${node.text}' is neither 'all' nor a list of device requests`);
+    reader.reportProblem(node.at, path, `'${node.text}' is neither 'all' nor a list of device requests`);
     return [];
   }
   return reader.list(node, path).flatMap((item, index) => {
     const keyPath = `${path}[${index}]`;
     const map = reader.section(item, keyPath, "services.*.gpus");
-    const capabilities = new Set(["gpu", ...reader.texts(get(map, "capabilities"), `${keyPath}.capabilities`)]);
+    const capabilities = new Set(["gpu", ...reader.textList(get(map, "capabilities"), `${keyPath}.capabilities`)]);
     return map === undefined ? [] : (readRequest(reader, map, keyPath, [...capabilities]) ?? []);
   });
 }
 
-function readReservedDevice(reader: Reader, item: ComposeNode, keyPath: string): readonly DeviceRequest[] {
+function readReservedDevice(reader: ComposeReader, item: ComposeNode, keyPath: string): readonly DeviceRequest[] {
   const map = reader.section(item, keyPath, "services.*.deploy.resources.reservations.devices");
-  const capabilities = reader.texts(get(map, "capabilities"), `${keyPath}.capabilities`);
+  const capabilities = reader.textList(get(map, "capabilities"), `${keyPath}.capabilities`);
   if (map === undefined) return [];
   if (capabilities.length > 0) return readRequest(reader, map, keyPath, capabilities) ?? [];
-  return reader.problem(map.at, keyPath, "needs capabilities, such as [gpu]") ?? [];
+  return reader.reportProblem(map.at, keyPath, "needs capabilities, such as [gpu]") ?? [];
 }
 
 function readRequest(
-  reader: Reader,
+  reader: ComposeReader,
   map: MapNode,
   keyPath: string,
   capabilities: readonly string[],
 ): readonly DeviceRequest[] | undefined {
-  const ids = reader.texts(get(map, "device_ids"), `${keyPath}.device_ids`);
+  const ids = reader.textList(get(map, "device_ids"), `${keyPath}.device_ids`);
   const countNode = get(map, "count");
   const isAll = reader.text(countNode, `${keyPath}.count`) === "all";
-  const count = isAll ? ALL_DEVICES : reader.number(countNode, `${keyPath}.count`, COUNT);
+  const count = isAll ? ALL_DEVICES : reader.number(countNode, `${keyPath}.count`, COUNT_LIMITS);
   const driver = reader.text(get(map, "driver"), `${keyPath}.driver`);
   if (ids.length > 0 && count !== undefined)
-    return reader.problem(map.at, keyPath, "needs either count or device_ids, not both");
+    return reader.reportProblem(map.at, keyPath, "needs either count or device_ids, not both");
   const options = reader.textMap(get(map, "options"), `${keyPath}.options`);
   return [
     {

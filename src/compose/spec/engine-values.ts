@@ -4,8 +4,8 @@
 
 import { isIP } from "node:net";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import { sortedTexts, textOf } from "./fields.ts";
-import type { Reader } from "./reader.ts";
+import { readSortedUniqueList, readNonEmptyText } from "./fields.ts";
+import type { ComposeReader } from "./reader.ts";
 
 const SIGNALS =
   "HUP INT QUIT ILL TRAP ABRT IOT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO POLL PWR SYS RTMIN RTMAX"
@@ -22,21 +22,21 @@ const MIN_MEMORY_BYTES = 6 * 1024 * 1024;
 const MAX_HOSTNAME_BYTES = 64;
 
 /** Accepts a signal name, with or without SIG, or a number. */
-export function readStopSignal(reader: Reader, node: ComposeNode, path: string): string | undefined {
-  const text = textOf(reader, node, path);
+export function readStopSignal(reader: ComposeReader, node: ComposeNode, path: string): string | undefined {
+  const text = readNonEmptyText(reader, node, path);
   if (text === undefined || (/^[+-]?\d+$/.test(text) && Number(text) !== 0)) return text;
   const name = `SIG${text.toUpperCase().replace(/^SIG/, "")}`;
   const baseName = name.replace(/(?<=RTMIN)\+([1-9]|1[0-5])$|(?<=RTMAX)-([1-9]|1[0-4])$/, "");
   if (SIGNALS.includes(baseName)) return text;
-  return reader.problem(node.at, path, `'${text}' is not a signal, such as SIGTERM or 15`);
+  return reader.reportProblem(node.at, path, `'${text}' is not a signal, such as SIGTERM or 15`);
 }
 
-export function readCapabilities(reader: Reader, node: ComposeNode, path: string): readonly string[] {
-  const names = sortedTexts(reader, node, path);
+export function readCapabilities(reader: ComposeReader, node: ComposeNode, path: string): readonly string[] {
+  const names = readSortedUniqueList(reader, node, path);
   for (const text of names) {
     const name = text.toUpperCase().replace(/^CAP_/, "");
     if (!CAPABILITIES.includes(name))
-      reader.warning(
+      reader.reportWarning(
         node.at,
         path,
         `'${text}' is not a known capability, and nodes may refuse it${reader.didYouMean(name, CAPABILITIES)}`,
@@ -45,11 +45,11 @@ export function readCapabilities(reader: Reader, node: ComposeNode, path: string
   return names;
 }
 
-export function readDnsServers(reader: Reader, node: ComposeNode, path: string): readonly string[] {
-  const servers = reader.texts(node, path);
+export function readDnsServers(reader: ComposeReader, node: ComposeNode, path: string): readonly string[] {
+  const servers = reader.textList(node, path);
   for (const server of servers)
     if (isIP(server) === 0)
-      reader.warning(node.at, path, `'${server}' is not an IP address, so containers cannot use this DNS server`);
+      reader.reportWarning(node.at, path, `'${server}' is not an IP address, so containers cannot use this DNS server`);
   return servers;
 }
 
@@ -57,14 +57,14 @@ export function readDnsServers(reader: Reader, node: ComposeNode, path: string):
  * Reads and validates a hostname. Swarm template placeholders such as {{.Task.Slot}} are expanded later, so the checks
  * skip them.
  */
-export function readHostname(reader: Reader, node: ComposeNode, path: string): string | undefined {
-  const text = textOf(reader, node, path);
+export function readHostname(reader: ComposeReader, node: ComposeNode, path: string): string | undefined {
+  const text = readNonEmptyText(reader, node, path);
   if (text === undefined) return undefined;
   const literalPart = text.replaceAll(/\{\{.*?\}\}/g, "");
   if (Buffer.byteLength(literalPart) > MAX_HOSTNAME_BYTES)
-    return reader.problem(node.at, path, `has more than ${MAX_HOSTNAME_BYTES} characters, which Linux refuses`);
+    return reader.reportProblem(node.at, path, `has more than ${MAX_HOSTNAME_BYTES} characters, which Linux refuses`);
   if (/[^\w.-]/.test(literalPart))
-    reader.warning(
+    reader.reportWarning(
       node.at,
       path,
       `'${text}' is not a host name: use only letters, digits and '-'; otherwise other services cannot use the name`,
@@ -72,17 +72,17 @@ export function readHostname(reader: Reader, node: ComposeNode, path: string): s
   return text;
 }
 
-export function readUser(reader: Reader, node: ComposeNode, path: string): string | undefined {
-  const text = textOf(reader, node, path);
+export function readUser(reader: ComposeReader, node: ComposeNode, path: string): string | undefined {
+  const text = readNonEmptyText(reader, node, path);
   if (text !== undefined && /\s/.test(text))
-    reader.warning(node.at, path, `'${text}' has a space in it: write a name or number, or USER:GROUP`);
+    reader.reportWarning(node.at, path, `'${text}' has a space in it: write a name or number, or USER:GROUP`);
   return text;
 }
 
-export function readWorkingDir(reader: Reader, node: ComposeNode, path: string): string | undefined {
-  const text = textOf(reader, node, path);
+export function readWorkingDir(reader: ComposeReader, node: ComposeNode, path: string): string | undefined {
+  const text = readNonEmptyText(reader, node, path);
   if (text === undefined || text.startsWith("/")) return text;
-  return reader.problem(node.at, path, `'${text}' is not an absolute path`);
+  return reader.reportProblem(node.at, path, `'${text}' is not an absolute path`);
 }
 
 type Memory = { readonly limitBytes: number; readonly reservedBytes: number };
@@ -90,7 +90,7 @@ type MemorySetting = { readonly node: ComposeNode; readonly path: string; readon
 
 /** Reads the memory limit and reservation. `deploy.resources` takes precedence over the older keys. 0 means not set. */
 export function readMemory(
-  reader: Reader,
+  reader: ComposeReader,
   service: MapNode,
   { limits, reservations }: { readonly limits: MapNode | undefined; readonly reservations: MapNode | undefined },
   path: string,
@@ -100,23 +100,31 @@ export function readMemory(
     const bytes = reader.bytes(node, keyPath);
     return node === undefined || bytes === undefined ? undefined : { node, path: keyPath, bytes };
   };
-  const resources = `${path}.deploy.resources`;
+  const resourcesPath = `${path}.deploy.resources`;
   const limit =
-    readSetting(limits, "memory", `${resources}.limits.memory`) ??
+    readSetting(limits, "memory", `${resourcesPath}.limits.memory`) ??
     readSetting(service, "mem_limit", `${path}.mem_limit`);
   const reservation =
-    readSetting(reservations, "memory", `${resources}.reservations.memory`) ??
+    readSetting(reservations, "memory", `${resourcesPath}.reservations.memory`) ??
     readSetting(service, "mem_reservation", `${path}.mem_reservation`);
   if (limit !== undefined && isTooSmall(limit))
-    reader.problem(limit.node.at, limit.path, `${describeSmallSize(limit)}, and the engine refuses limits below 6m`);
+    reader.reportProblem(
+      limit.node.at,
+      limit.path,
+      `${describeSmallSize(limit)}, and the engine refuses limits below 6m`,
+    );
   if (reservation !== undefined && isTooSmall(reservation))
-    reader.warning(
+    reader.reportWarning(
       reservation.node.at,
       reservation.path,
       `${describeSmallSize(reservation)}, and nodes may refuse less than 6m`,
     );
   else if (reservation !== undefined && limit !== undefined && limit.bytes > 0 && reservation.bytes > limit.bytes)
-    reader.warning(reservation.node.at, reservation.path, "is more than the memory limit, and nodes may refuse that");
+    reader.reportWarning(
+      reservation.node.at,
+      reservation.path,
+      "is more than the memory limit, and nodes may refuse that",
+    );
   return { limitBytes: limit?.bytes ?? 0, reservedBytes: reservation?.bytes ?? 0 };
 }
 

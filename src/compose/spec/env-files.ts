@@ -6,7 +6,7 @@ import { type ReadFile, textOfFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 /**
  * Limit on the total size of a stack's env and label files. A file is counted again each time it is referenced. A stack
@@ -15,13 +15,13 @@ import type { Reader } from "./reader.ts";
 export const MAX_ENV_CHARS = 16 * 1024 * 1024;
 
 export type EnvFileContext = {
-  readonly reader: Reader;
-  readonly read: ReadFile;
+  readonly reader: ComposeReader;
+  readonly readFile: ReadFile;
   readonly directory: string;
   /** Used for interpolation in values, and for names without a value. */
   readonly environment: Environment;
   /** The remaining part of MAX_ENV_CHARS, shared by all services. */
-  readonly envChars: { left: number };
+  readonly envCharBudget: { remaining: number };
 };
 
 /** Returns the variables of all env files. Later files override earlier ones. */
@@ -36,7 +36,7 @@ export function readEnvFiles(context: EnvFileContext, node: ComposeNode | undefi
     const file = reader.text(map === undefined ? item : get(map, "path"), keyPath);
     const parse = (text: string): EnvFile =>
       format === "raw" ? parseRawEnvFile(text, environment) : parseEnvFile(text, environment, values);
-    if (file === undefined) reader.problem(item.at, keyPath, "needs 'path', the file to read");
+    if (file === undefined) reader.reportProblem(item.at, keyPath, "needs 'path', the file to read");
     else Object.assign(values, readValuesFile(context, item, keyPath, file, isRequired, parse));
   }
   return values;
@@ -60,7 +60,7 @@ function itemsOf(node: ComposeNode | undefined): readonly ComposeNode[] {
 }
 
 function readValuesFile(
-  { reader, read, directory, environment, envChars }: EnvFileContext,
+  { reader, readFile, directory, environment, envCharBudget }: EnvFileContext,
   item: ComposeNode | MapNode,
   keyPath: string,
   file: string,
@@ -68,31 +68,31 @@ function readValuesFile(
   parse: (text: string) => EnvFile,
 ): Environment {
   // Skip the file if the size limit is already exceeded; that problem was reported before.
-  if (envChars.left < 0) return {};
-  const content = read(absolutePath(file, directory, environment["HOME"]));
+  if (envCharBudget.remaining < 0) return {};
+  const content = readFile(absolutePath(file, directory, environment["HOME"]));
   if (content.kind === "missing" && !isRequired) return {};
   const decoded = textOfFile(content);
-  if ("fault" in decoded) {
+  if ("error" in decoded) {
     const hint =
       content.kind === "missing" && keyPath.includes(".env_file[")
         ? `: create it, or write {path: ${file}, required: false}`
         : "";
-    reader.problem(item.at, keyPath, `'${file}' ${decoded.fault}${hint}`);
+    reader.reportProblem(item.at, keyPath, `'${file}' ${decoded.error}${hint}`);
     return {};
   }
   const parsed = parse(decoded.text);
   // Variables can make the values much longer than the file.
   const valueChars = Object.values(parsed.values).reduce((sum, value) => sum + value.length, 0);
-  envChars.left -= Math.max(decoded.text.length, valueChars);
-  if (envChars.left < 0) {
-    reader.problem(
+  envCharBudget.remaining -= Math.max(decoded.text.length, valueChars);
+  if (envCharBudget.remaining < 0) {
+    reader.reportProblem(
       item.at,
       keyPath,
       `'${file}': the env files of all services are larger than ${MAX_ENV_CHARS / 1_048_576} MiB together: mount a config instead`,
     );
     return {};
   }
-  for (const { line, message } of parsed.problems) reader.problem({ file, line, column: 1 }, keyPath, message);
-  for (const { line, message } of parsed.warnings) reader.warning({ file, line, column: 1 }, keyPath, message);
+  for (const { line, message } of parsed.problems) reader.reportProblem({ file, line, column: 1 }, keyPath, message);
+  for (const { line, message } of parsed.warnings) reader.reportWarning({ file, line, column: 1 }, keyPath, message);
   return parsed.values;
 }

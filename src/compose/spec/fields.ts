@@ -4,7 +4,7 @@
 import type { ContainerSpec, RuntimeOptions } from "../../core/model/service-spec.ts";
 import type { KeyRow, SpecPart, FieldReader } from "../keys/row.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 import { parseDuration } from "./values.ts";
 
 /** The largest number of microseconds that can be passed to the engine without losing precision. */
@@ -16,7 +16,7 @@ const MAX_MICROS = 2 ** 52;
  * use only a few keys.
  */
 export function readFields(
-  reader: Reader,
+  reader: ComposeReader,
   rows: ReadonlyMap<string, KeyRow>,
   part: SpecPart,
   map: MapNode | undefined,
@@ -37,63 +37,63 @@ export function readFields(
  * Reads a string. An empty string, which an unset variable produces, counts as absent, so the default of the image or
  * the engine applies.
  */
-export function textOf(reader: Reader, node: ComposeNode, path: string): string | undefined {
+export function readNonEmptyText(reader: ComposeReader, node: ComposeNode, path: string): string | undefined {
   return reader.text(node, path) || undefined;
 }
 
-export function textsOf(reader: Reader, node: ComposeNode, path: string): readonly string[] {
-  return reader.texts(node, path);
+export function readTextList(reader: ComposeReader, node: ComposeNode, path: string): readonly string[] {
+  return reader.textList(node, path);
 }
 
-export function sortedTexts(reader: Reader, node: ComposeNode, path: string): readonly string[] {
-  return [...new Set(reader.texts(node, path))].sort();
+export function readSortedUniqueList(reader: ComposeReader, node: ComposeNode, path: string): readonly string[] {
+  return [...new Set(reader.textList(node, path))].sort();
 }
 
 /** Sorts but keeps duplicates, because removing them would change the hash of existing specs. */
-export function sortedWithDuplicates(reader: Reader, node: ComposeNode, path: string): readonly string[] {
-  return reader.texts(node, path).toSorted();
+export function readSortedList(reader: ComposeReader, node: ComposeNode, path: string): readonly string[] {
+  return reader.textList(node, path).toSorted();
 }
 
-export function boolOf(reader: Reader, node: ComposeNode, path: string): boolean | undefined {
+export function readBool(reader: ComposeReader, node: ComposeNode, path: string): boolean | undefined {
   return reader.bool(node, path);
 }
 
 /** Reads a flag that is off by default. `false` becomes undefined, so it gives the same spec as an absent key. */
-export function flagOf(reader: Reader, node: ComposeNode, path: string): boolean | undefined {
+export function trueOrUndefined(reader: ComposeReader, node: ComposeNode, path: string): boolean | undefined {
   return reader.bool(node, path) === true || undefined;
 }
 
 /** Returns milliseconds. */
-export function durationOf(reader: Reader, node: ComposeNode, path: string): number | undefined {
+export function readDurationMs(reader: ComposeReader, node: ComposeNode, path: string): number | undefined {
   return reader.duration(node, path);
 }
 
-export function bytesOf(reader: Reader, node: ComposeNode, path: string): number | undefined {
+export function readByteSize(reader: ComposeReader, node: ComposeNode, path: string): number | undefined {
   return reader.bytes(node, path);
 }
 
-export function enumOf<const Word extends string>(choices: readonly Word[]): FieldReader<Word> {
+export function enumReader<const Word extends string>(choices: readonly Word[]): FieldReader<Word> {
   return (reader, node, path) => reader.oneOf(node, path, choices);
 }
 
-export function mapOf(reader: Reader, node: ComposeNode, path: string): Readonly<Record<string, string>> {
+export function readTextMap(reader: ComposeReader, node: ComposeNode, path: string): Readonly<Record<string, string>> {
   return reader.textMap(node, path);
 }
 
-export function wholeNumber(min: number, max: number): FieldReader<number> {
-  return (reader, node, path) => reader.number(node, path, { min, max, whole: true });
+export function integerReader(min: number, max: number): FieldReader<number> {
+  return (reader, node, path) => reader.number(node, path, { min, max, integerOnly: true });
 }
 
 /**
  * Reads a namespace mode. Sharing a namespace with another container is rejected, because that container may run on
  * another node.
  */
-export function namespaceOf(choices: readonly string[]): FieldReader<string> {
+export function namespaceModeReader(choices: readonly string[]): FieldReader<string> {
   return (reader, node, path) => {
     const text = reader.text(node, path);
     if (text === undefined || text === "") return undefined;
     if (/^(service|container):/.test(text))
-      return reader.problem(
+      return reader.reportProblem(
         node.at,
         path,
         `'${text}' is not supported: tasks of two services may run on different nodes`,
@@ -103,29 +103,29 @@ export function namespaceOf(choices: readonly string[]): FieldReader<string> {
 }
 
 /** Accepts a number of microseconds, or a duration with a unit. -1 means no limit. */
-export function readMicros(reader: Reader, node: ComposeNode, path: string): number | undefined {
+export function readMicroseconds(reader: ComposeReader, node: ComposeNode, path: string): number | undefined {
   const text = reader.text(node, path);
   if (text === undefined) return undefined;
   const durationMs = /[a-z]$/.test(text) ? parseDuration(text) : undefined;
   return durationMs === undefined
-    ? reader.number(node, path, { min: -1, max: MAX_MICROS, whole: true })
+    ? reader.number(node, path, { min: -1, max: MAX_MICROS, integerOnly: true })
     : Math.round(durationMs * 1_000);
 }
 
-export function readSwap(reader: Reader, node: ComposeNode, path: string): number | undefined {
+export function readSwap(reader: ComposeReader, node: ComposeNode, path: string): number | undefined {
   return reader.text(node, path) === "-1" ? -1 : reader.bytes(node, path);
 }
 
-export function readCpuset(reader: Reader, node: ComposeNode, path: string): string | undefined {
+export function readCpuset(reader: ComposeReader, node: ComposeNode, path: string): string | undefined {
   const text = reader.text(node, path);
   if (text === undefined || /^\d+(-\d+)?(,\d+(-\d+)?)*$/.test(text)) return text;
-  return reader.problem(node.at, path, `'${text}' is not a list of CPUs: write 0-3 or 0,2`);
+  return reader.reportProblem(node.at, path, `'${text}' is not a list of CPUs: write 0-3 or 0,2`);
 }
 
-export function readUlimits(reader: Reader, node: ComposeNode, path: string): RuntimeOptions["ulimits"] {
+export function readUlimits(reader: ComposeReader, node: ComposeNode, path: string): RuntimeOptions["ulimits"] {
   const map = reader.map(node, path);
   if (map === undefined) return undefined;
-  const range = { min: -1, max: Number.MAX_SAFE_INTEGER, whole: true } as const;
+  const range = { min: -1, max: Number.MAX_SAFE_INTEGER, integerOnly: true } as const;
   const limits = [...map.entries].flatMap(([name, { node: limit }]) => {
     const keyPath = `${path}.${name}`;
     if (limit.kind === "map") {
@@ -133,7 +133,7 @@ export function readUlimits(reader: Reader, node: ComposeNode, path: string): Ru
       const soft = reader.number(get(limit, "soft"), `${keyPath}.soft`, range);
       const hard = reader.number(get(limit, "hard"), `${keyPath}.hard`, range);
       if (soft !== undefined && hard !== undefined) return [{ name, soft, hard }];
-      reader.problem(limit.at, keyPath, "needs both 'soft' and 'hard'");
+      reader.reportProblem(limit.at, keyPath, "needs both 'soft' and 'hard'");
       return [];
     }
     const value = reader.number(limit, keyPath, range);
@@ -142,7 +142,7 @@ export function readUlimits(reader: Reader, node: ComposeNode, path: string): Ru
   return limits.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-export function readDevices(reader: Reader, node: ComposeNode, path: string): RuntimeOptions["devices"] {
+export function readDevices(reader: ComposeReader, node: ComposeNode, path: string): RuntimeOptions["devices"] {
   const devices = reader.list(node, path).flatMap((item, index) => {
     const keyPath = `${path}[${index}]`;
     const map = item.kind === "map" ? item : undefined;
@@ -157,34 +157,41 @@ export function readDevices(reader: Reader, node: ComposeNode, path: string): Ru
       const reason = source.includes("=")
         ? ": devices by name (CDI) are not supported yet"
         : " is not a device's absolute path";
-      return reader.problem(item.at, keyPath, `'${source}'${reason}`) ?? [];
+      return reader.reportProblem(item.at, keyPath, `'${source}'${reason}`) ?? [];
     }
     if (permissions !== undefined && !/^[rwm]{1,3}$/.test(permissions))
       return (
-        reader.problem(item.at, keyPath, `'${permissions}' is not a device permission: use the letters r, w and m`) ??
-        []
+        reader.reportProblem(
+          item.at,
+          keyPath,
+          `'${permissions}' is not a device permission: use the letters r, w and m`,
+        ) ?? []
       );
     return [{ source, target: target ?? source, permissions: permissions ?? "rwm" }];
   });
   return devices.sort((a, b) => (a.target < b.target ? -1 : 1));
 }
 
-export function readDeviceCgroupRules(reader: Reader, node: ComposeNode, path: string): readonly string[] | undefined {
-  const texts = sortedTexts(reader, node, path);
+export function readDeviceCgroupRules(
+  reader: ComposeReader,
+  node: ComposeNode,
+  path: string,
+): readonly string[] | undefined {
+  const texts = readSortedUniqueList(reader, node, path);
   for (const text of texts)
     if (!/^[acb] ([0-9]+|\*):([0-9]+|\*) [rwm]{1,3}$/.test(text))
-      reader.problem(node.at, path, `'${text}' is not a device cgroup rule, such as c 1:3 rwm`);
+      reader.reportProblem(node.at, path, `'${text}' is not a device cgroup rule, such as c 1:3 rwm`);
   return texts;
 }
 
 /** Returns "name:address" strings for both the list and the mapping syntax. */
-export function readExtraHosts(reader: Reader, node: ComposeNode, path: string): readonly string[] | undefined {
+export function readExtraHosts(reader: ComposeReader, node: ComposeNode, path: string): readonly string[] | undefined {
   const pairs =
     node.kind === "map"
       ? [...node.entries].flatMap(([name, entry]) =>
-          reader.texts(entry.node, `${path}.${name}`).map((address) => [name, address] as const),
+          reader.textList(entry.node, `${path}.${name}`).map((address) => [name, address] as const),
         )
-      : reader.texts(node, path).map((text) => {
+      : reader.textList(node, path).map((text) => {
           const splitIndex = text.search(/[=:]/);
           return [
             splitIndex === -1 ? text : text.slice(0, splitIndex),
@@ -196,14 +203,21 @@ export function readExtraHosts(reader: Reader, node: ComposeNode, path: string):
     if (name !== "" && (bareAddress === "host-gateway" || /^[0-9a-fA-F.:]+$/.test(bareAddress)))
       return [`${name}:${bareAddress}`];
     return (
-      reader.problem(node.at, path, `'${name}:${address}' is not a host name with an address, such as name=10.0.0.1`) ??
-      []
+      reader.reportProblem(
+        node.at,
+        path,
+        `'${name}:${address}' is not a host name with an address, such as name=10.0.0.1`,
+      ) ?? []
     );
   });
   return [...new Set(hosts)].sort();
 }
 
-export function readLogging(reader: Reader, node: ComposeNode, path: string): ContainerSpec["logging"] | undefined {
+export function readLogging(
+  reader: ComposeReader,
+  node: ComposeNode,
+  path: string,
+): ContainerSpec["logging"] | undefined {
   const map = reader.section(node, path, "services.*.logging");
   if (map === undefined) return undefined;
   const options = reader.textMap(get(map, "options"), `${path}.options`);

@@ -3,15 +3,15 @@
 // rejected. Pure.
 
 import { type ComposeNode, get, type MapNode, type ScalarNode } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 const ADDRESS_KEYS = ["ipv4_address", "ipv6_address"] as const;
 /** Matches possible IP addresses inside a string: 172.20.0.2#5053, http://[fd00::2]/. */
 const ADDRESS_PATTERN = /\d+(?:\.\d+){3}|[\da-f]*:[\da-f:]+/gi;
 
 export function checkFixedAddresses(
-  reader: Reader,
-  merged: MapNode,
+  reader: ComposeReader,
+  mergedFile: MapNode,
   activeServices: readonly (readonly [string, MapNode])[],
 ): void {
   const owners = new Map<string, { readonly service: string; readonly path: string }>();
@@ -29,12 +29,12 @@ export function checkFixedAddresses(
     }
   }
   if (owners.size === 0) return;
-  for (const node of scalarsOf(merged)) {
+  for (const node of scalarsOf(mergedFile)) {
     if (declarations.has(node)) continue;
     for (const [address] of node.text.matchAll(ADDRESS_PATTERN)) {
       const owner = owners.get(address);
       if (owner !== undefined)
-        reader.problem(
+        reader.reportProblem(
           node.at,
           owner.path,
           `'${address}' is a fixed address, but davit assigns the addresses: use the service's name, ${owner.service}`,

@@ -8,14 +8,14 @@ import {
   type Probe,
 } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 import { readProbe } from "../x-davit/health.ts";
 
 /**
  * Docker's defaults, except for a shorter interval between probes while a task starts. A starting task serves no
  * traffic yet, so one probe per second costs little.
  */
-const DEFAULTS = {
+const HEALTHCHECK_DEFAULTS = {
   intervalMs: 30_000,
   timeoutMs: 30_000,
   retries: 3,
@@ -38,14 +38,14 @@ export type HealthSettings = {
 };
 
 export function readHealth(
-  reader: Reader,
+  reader: ComposeReader,
   node: ComposeNode | undefined,
   extension: ComposeNode | undefined,
   path: string,
 ): HealthSettings {
   const map = reader.section(node, `${path}.healthcheck`, "services.*.healthcheck");
   const probe = readProbe(reader, extension, `${path}.x-davit.health`);
-  const defaults = probe === undefined ? DEFAULTS : PROBE_DEFAULTS;
+  const defaults = probe === undefined ? HEALTHCHECK_DEFAULTS : PROBE_DEFAULTS;
   if (map === undefined) {
     const timings = readTimings(reader, extension, `${path}.x-davit.health`);
     return { health: { ...defaults, ...timings, probe: probe ?? { kind: "image" } } };
@@ -62,12 +62,13 @@ export function readHealth(
   };
 }
 
-function readTimings(reader: Reader, node: ComposeNode | undefined, path: string): Partial<HealthSpec> {
+function readTimings(reader: ComposeReader, node: ComposeNode | undefined, path: string): Partial<HealthSpec> {
   const map = node?.kind === "map" ? node : undefined;
   const timings = {
     intervalMs: readPositiveDuration(reader, get(map, "interval"), `${path}.interval`),
     timeoutMs: readPositiveDuration(reader, get(map, "timeout"), `${path}.timeout`),
-    retries: reader.number(get(map, "retries"), `${path}.retries`, { min: 0, max: 1_000, whole: true }) || undefined,
+    retries:
+      reader.number(get(map, "retries"), `${path}.retries`, { min: 0, max: 1_000, integerOnly: true }) || undefined,
     startPeriodMs: reader.duration(get(map, "start_period"), `${path}.start_period`),
     startIntervalMs: readPositiveDuration(reader, get(map, "start_interval"), `${path}.start_interval`),
   };
@@ -75,34 +76,34 @@ function readTimings(reader: Reader, node: ComposeNode | undefined, path: string
 }
 
 /** Reads a duration of at least 100 ms. As in Docker, 0 means the default. */
-function readPositiveDuration(reader: Reader, node: ComposeNode | undefined, path: string): number | undefined {
+function readPositiveDuration(reader: ComposeReader, node: ComposeNode | undefined, path: string): number | undefined {
   const value = reader.duration(node, path) || undefined;
   if (value === undefined || node === undefined || value >= 100) return value;
-  return reader.problem(node.at, path, "is too short: the minimum is 100ms");
+  return reader.reportProblem(node.at, path, "is too short: the minimum is 100ms");
 }
 
-function readTest(reader: Reader, node: ComposeNode | undefined, path: string): Probe | undefined {
+function readTest(reader: ComposeReader, node: ComposeNode | undefined, path: string): Probe | undefined {
   if (node === undefined) return undefined;
   if (node.kind === "scalar") return { kind: "shell", command: node.text };
-  const [kind, ...args] = reader.texts(node, path);
+  const [kind, ...args] = reader.textList(node, path);
   switch (kind) {
     case "NONE":
       return { kind: "none" };
     case "CMD":
       return args.length > 0
         ? { kind: "command", argv: args }
-        : reader.problem(node.at, path, "CMD needs a command after it");
+        : reader.reportProblem(node.at, path, "CMD needs a command after it");
     case "CMD-SHELL":
       if (args.length > 1)
-        reader.warning(
+        reader.reportWarning(
           node.at,
           path,
           `has several strings after CMD-SHELL: Docker runs only '${args[0] ?? ""}', davit runs '${args.join(" ")}'; write one string`,
         );
       return args.length > 0
         ? { kind: "shell", command: args.join(" ") }
-        : reader.problem(node.at, path, "CMD-SHELL needs a command after it");
+        : reader.reportProblem(node.at, path, "CMD-SHELL needs a command after it");
     default:
-      return reader.problem(node.at, path, "must start with NONE, CMD or CMD-SHELL, or be a string");
+      return reader.reportProblem(node.at, path, "must start with NONE, CMD or CMD-SHELL, or be a string");
   }
 }

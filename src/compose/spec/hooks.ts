@@ -3,12 +3,12 @@
 import type { Hook } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, nonNull } from "../tree/node.ts";
 import type { Environment } from "../tree/interpolate.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 import { readCommandLine } from "./command-line.ts";
 
 /** Returns undefined when there are no hooks. Variables without a value are looked up in `environment`. */
 export function readHooks(
-  reader: Reader,
+  reader: ComposeReader,
   node: ComposeNode | undefined,
   path: string,
   key: "post_start" | "pre_stop",
@@ -18,9 +18,10 @@ export function readHooks(
   const hooks = reader.list(node, path).flatMap((item, index): readonly Hook[] => {
     const keyPath = `${path}[${index}]`;
     const map = reader.section(item, keyPath, `services.*.${key}`);
-    if (map === undefined) return reader.problem(item.at, keyPath, "must be a mapping with a 'command' key") ?? [];
+    if (map === undefined)
+      return reader.reportProblem(item.at, keyPath, "must be a mapping with a 'command' key") ?? [];
     const argv = readCommandLine(reader, get(map, "command"), `${keyPath}.command`);
-    if (argv === undefined || argv.length === 0) return reader.problem(map.at, keyPath, "needs command") ?? [];
+    if (argv === undefined || argv.length === 0) return reader.reportProblem(map.at, keyPath, "needs command") ?? [];
     const user = reader.text(get(map, "user"), `${keyPath}.user`);
     const workingDir = reader.text(get(map, "working_dir"), `${keyPath}.working_dir`);
     const privileged = reader.bool(get(map, "privileged"), `${keyPath}.privileged`) === true;

@@ -3,7 +3,7 @@
 
 import type { ServiceLink } from "../../core/model/service-spec.ts";
 import { get, type MapNode } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 /** The links of each service, by service key. In a link, `service` is the key of the target and `name` is its alias. */
 export type Links = ReadonlyMap<string, readonly ServiceLink[]>;
@@ -13,19 +13,23 @@ type Services = readonly (readonly [string, MapNode])[];
  * Reads the links of each active service. `activeServices` are enabled by the selected profiles; `allServices` are all
  * services in the file.
  */
-export function readLinks(reader: Reader, activeServices: Services, allServices: ReadonlySet<string>): Links {
+export function readLinks(reader: ComposeReader, activeServices: Services, allServices: ReadonlySet<string>): Links {
   checkContainerNames(reader, activeServices, allServices);
   return new Map(
     activeServices.map(([key, service]) => {
       const path = `services.${key}.links`;
       const node = get(service, "links");
       const links = new Map<string, ServiceLink>();
-      for (const text of reader.texts(node, path)) {
+      for (const text of reader.textList(node, path)) {
         const [target = "", alias = ""] = text.split(":");
         const name = alias === "" ? target : alias;
         if (allServices.has(target)) links.set(name, { name, service: target });
         else if (node !== undefined)
-          reader.problem(node.at, path, `there is no service '${target}'${reader.didYouMean(target, allServices)}`);
+          reader.reportProblem(
+            node.at,
+            path,
+            `there is no service '${target}'${reader.didYouMean(target, allServices)}`,
+          );
       }
       return [key, [...links.values()]];
     }),
@@ -33,29 +37,29 @@ export function readLinks(reader: Reader, activeServices: Services, allServices:
 }
 
 /**
- * Returns the dependencies that links add, by service key. `edges` holds the dependencies from `depends_on`. Circular
- * links add no dependencies and only cause a warning. (Docker Compose rejects them.)
+ * Returns the dependencies that links add, by service key. Circular links add no dependencies and only cause a
+ * warning. (Docker Compose rejects them.)
  */
 export function linkDependencies(
-  reader: Reader,
+  reader: ComposeReader,
   activeServices: Services,
   links: Links,
-  edges: ReadonlyMap<string, readonly string[]>,
+  dependsOn: ReadonlyMap<string, readonly string[]>,
 ): ReadonlyMap<string, readonly string[]> {
   const newDependencies = new Map(
     activeServices.map(([key]) => {
-      const existingDependencies = new Set(edges.get(key));
+      const existingDependencies = new Set(dependsOn.get(key));
       const targets = new Set((links.get(key) ?? []).map(({ service }) => service));
-      return [key, [...targets].filter((name) => edges.has(name) && !existingDependencies.has(name))];
+      return [key, [...targets].filter((name) => dependsOn.has(name) && !existingDependencies.has(name))];
     }),
   );
-  const allEdges = new Map([...edges].map(([key, list]) => [key, [...list, ...(newDependencies.get(key) ?? [])]]));
+  const allEdges = new Map([...dependsOn].map(([key, list]) => [key, [...list, ...(newDependencies.get(key) ?? [])]]));
   const servicesInCycle = new Set(
     [...newDependencies].flatMap(([key, list]) => (list.length > 0 && isInCycle(allEdges, key) ? [key] : [])),
   );
   for (const [key, service] of activeServices)
     if (servicesInCycle.has(key))
-      reader.warning(
+      reader.reportWarning(
         service.entries.get("links")?.keyAt ?? service.at,
         `services.${key}.links`,
         "are circular, so they set no start order",
@@ -77,7 +81,7 @@ export function isInCycle(edges: ReadonlyMap<string, readonly string[]>, start: 
 }
 
 /** Warns about duplicate container names. Docker Compose rejects them, but in davit they are only DNS names. */
-function checkContainerNames(reader: Reader, activeServices: Services, allServices: ReadonlySet<string>): void {
+function checkContainerNames(reader: ComposeReader, activeServices: Services, allServices: ReadonlySet<string>): void {
   const owners = new Map<string, string>();
   for (const [key, service] of activeServices) {
     const node = get(service, "container_name");
@@ -86,9 +90,13 @@ function checkContainerNames(reader: Reader, activeServices: Services, allServic
     const owner = owners.get(name);
     const path = `services.${key}.container_name`;
     if (allServices.has(name))
-      reader.warning(node.at, path, `'${name}' is also the name of another service, and resolves to that service`);
+      reader.reportWarning(
+        node.at,
+        path,
+        `'${name}' is also the name of another service, and resolves to that service`,
+      );
     else if (owner !== undefined)
-      reader.warning(node.at, path, `'${name}' is also the name of ${owner}, and resolves to both`);
+      reader.reportWarning(node.at, path, `'${name}' is also the name of ${owner}, and resolves to both`);
     else owners.set(name, key);
   }
 }

@@ -8,8 +8,8 @@ import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import type { FolderContents, ReadFile } from "../tree/disk.ts";
 import type { SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
-import { type Configs, TOO_LARGE } from "./configs.ts";
-import type { Reader } from "./reader.ts";
+import { type Configs, TOO_LARGE_TEXT } from "./configs.ts";
+import type { ComposeReader } from "./reader.ts";
 import { nameVolume, type VolumeNamingContext } from "./volumes.ts";
 
 /** Matches targets such as `app.conf` or `init.sql`, which are unlikely to be folders. */
@@ -32,8 +32,8 @@ export type LocalMount = {
 
 type LocalFolder = Omit<LocalMount, "mustExist"> & {
   readonly at: SourceLocation;
-  /** The key path in the Compose file, for messages. It is not a file path. */
-  readonly path: string;
+  /** The key path in the Compose file, for messages. */
+  readonly keyPath: string;
   /** The normalized path of the folder, as stored in the stack. */
   readonly folder: string;
 };
@@ -45,8 +45,8 @@ type LocalFolder = Omit<LocalMount, "mustExist"> & {
 export type HasVolume = (stack: string, folder: string, volume?: string) => boolean;
 
 export type LocalMountsInput = VolumeNamingContext & {
-  readonly reader: Reader;
-  readonly read: ReadFile;
+  readonly reader: ComposeReader;
+  readonly readFile: ReadFile;
   /** The absolute project directory. */
   readonly directory: string;
   /** The home directory, used to expand ~. */
@@ -74,33 +74,38 @@ export class LocalMounts {
     return [...this.#volumes.values()];
   }
 
-  read(at: SourceLocation, path: string, mount: LocalMount): Mount | undefined {
-    const { reader, read, directory, home, configs } = this.#input;
+  read(at: SourceLocation, keyPath: string, mount: LocalMount): Mount | undefined {
+    const { reader, readFile, directory, home, configs } = this.#input;
     const { target, readOnly, mustExist, volume } = mount;
     // Make the path relative, so that the spec does not depend on where the project is checked out.
     const source = mount.source.startsWith(`${directory}/`) ? `.${mount.source.slice(directory.length)}` : mount.source;
-    const content = read(absolutePath(source, directory, home));
-    const folder = { ...mount, at, path, source, folder: this.#normalizeFolder(source) };
+    const content = readFile(absolutePath(source, directory, home));
+    const localFolder = { ...mount, at, keyPath, source, folder: this.#normalizeFolder(source) };
     switch (content.kind) {
       case "file":
         if (volume !== undefined)
-          return reader.problem(at, path, `'${source}' is a file, and the device of ${volume.name} must be a folder`);
-        if (!readOnly)
-          reader.warning(
+          return reader.reportProblem(
             at,
-            path,
+            keyPath,
+            `'${source}' is a file, and the device of ${volume.name} must be a folder`,
+          );
+        if (!readOnly)
+          reader.reportWarning(
+            at,
+            keyPath,
             `'${source}' is read-only in the container, because davit copies it to the nodes: add :ro, or use a volume for files that the container changes`,
           );
-        return configs.mountFile(at, path, { name: source, ...content }, target);
-      case "large":
-        return reader.problem(at, path, `'${source}' is ${TOO_LARGE}: put it into the image`);
+        return configs.mountFile(at, keyPath, { name: source, ...content }, target);
+      case "tooLarge":
+        return reader.reportProblem(at, keyPath, `'${source}' is ${TOO_LARGE_TEXT}: put it into the image`);
       case "failed":
-        return reader.problem(at, path, `'${source}' cannot be read: ${content.reason}`);
+        return reader.reportProblem(at, keyPath, `'${source}' cannot be read: ${content.reason}`);
       case "missing":
-        if (mustExist) return reader.problem(at, path, `'${source}' does not exist, and create_host_path is false`);
-        return this.#mountFolder(folder, undefined);
+        if (mustExist)
+          return reader.reportProblem(at, keyPath, `'${source}' does not exist, and create_host_path is false`);
+        return this.#mountFolder(localFolder, undefined);
       case "directory":
-        return this.#mountFolder(folder, content.contents);
+        return this.#mountFolder(localFolder, content.readContents);
     }
   }
 
@@ -117,28 +122,28 @@ export class LocalMounts {
     const entries = contents === undefined ? [] : this.#entriesOf(mount, contents(), isWritable);
     if (entries === undefined) return undefined;
     if (isWritable) return this.#mountVolume(mount, entries, contents === undefined ? "does not exist" : "is empty");
-    return this.#mountFiles(mount, entries);
+    return this.#mountReadOnlyFolder(mount, entries);
   }
 
   /**
    * Warns if a folder is inside a writable folder, which becomes a volume. On the user's machine the two folders share
    * files; on the nodes they do not.
    */
-  #warnIfNested({ at, path, source, folder }: LocalFolder): void {
+  #warnIfNested({ at, keyPath, source, folder }: LocalFolder): void {
     const outerFolder = [...this.#writableFolders].find(
       (candidate) => candidate !== folder && folder.startsWith(candidate.endsWith("/") ? candidate : `${candidate}/`),
     );
     if (outerFolder !== undefined)
-      this.#input.reader.warning(
+      this.#input.reader.reportWarning(
         at,
-        path,
+        keyPath,
         `'${source}' is inside '${outerFolder}', but davit mounts them separately: files written to one do not appear in the other`,
       );
   }
 
   /**
    * Returns the folder's entries, which are sent to the nodes. If the folder is too large or unreadable, reports a
-   * problem and returns undefined. The kind `small` means that the folder is within the size limits.
+   * problem and returns undefined.
    */
   #entriesOf(
     mount: LocalFolder,
@@ -146,49 +151,56 @@ export class LocalMounts {
     isWritable: boolean,
   ): readonly FolderEntry[] | undefined {
     const { reader } = this.#input;
-    const { at, path, source, folder } = mount;
-    if (folderContents.kind === "small") {
-      const { leftOut: skippedPaths, from: symlinkTarget } = folderContents;
+    const { at, keyPath, source, folder: writableFolder } = mount;
+    if (folderContents.kind === "ok") {
+      const { skippedPaths: skippedPaths, symlinkTarget: symlinkTarget } = folderContents;
       if (symlinkTarget !== undefined)
-        reader.warning(at, path, `'${source}' is a symbolic link: davit copies the files of '${symlinkTarget}'`);
+        reader.reportWarning(
+          at,
+          keyPath,
+          `'${source}' is a symbolic link: davit copies the files of '${symlinkTarget}'`,
+        );
       if (skippedPaths.length > 0)
-        reader.warning(at, path, `davit copies '${source}' without ${formatPathList(skippedPaths)}`);
+        reader.reportWarning(at, keyPath, `davit copies '${source}' without ${formatPathList(skippedPaths)}`);
       return folderContents.entries;
     }
     const reason =
-      folderContents.kind === "large"
+      folderContents.kind === "tooLarge"
         ? `has ${folderContents.reason}, too many to copy to the nodes`
         : `cannot be copied to the nodes (${folderContents.path === "" ? "" : `${folderContents.path}: `}${folderContents.reason})`;
     const message = `'${source}' ${reason}: add it to the image, or copy it into a named volume`;
-    reader.problems.push({ at, path, message, ...(isWritable ? { folder } : {}) });
+    reader.problems.push({ at, path: keyPath, message, ...(isWritable ? { writableFolder } : {}) });
     return undefined;
   }
 
-  #mountFiles({ at, path, source, target, folder }: LocalFolder, entries: readonly FolderEntry[]): Mount | undefined {
+  #mountReadOnlyFolder(
+    { at, keyPath, source, target, folder }: LocalFolder,
+    entries: readonly FolderEntry[],
+  ): Mount | undefined {
     const { configs, reader } = this.#input;
     if (entries.length === 0)
-      reader.warning(at, path, `'${source}' is empty: the container gets an empty folder${fileHint(target)}`);
+      reader.reportWarning(at, keyPath, `'${source}' is empty: the container gets an empty folder${fileHint(target)}`);
     const readableEntries = entries.length === 0 ? [EMPTY_FOLDER] : entries.map(toWorldReadable);
-    const parts = configs.storeFolder(at, path, source, readableEntries);
+    const parts = configs.storeFolder(at, keyPath, source, readableEntries);
     return parts === undefined ? undefined : { kind: "folder", name: folder, target, parts };
   }
 
   #mountVolume(mount: LocalFolder, entries: readonly FolderEntry[], emptyReason = ""): Mount | undefined {
     const { configs, reader } = this.#input;
-    const { at, path, source, target, readOnly } = mount;
-    const parts = entries.length === 0 ? [] : configs.storeFolder(at, path, source, entries);
+    const { at, keyPath, source, target, readOnly } = mount;
+    const parts = entries.length === 0 ? [] : configs.storeFolder(at, keyPath, source, entries);
     if (parts === undefined) return undefined;
-    const { name } = this.#volumeOf(mount, parts);
+    const { name } = this.#ensureVolume(mount, parts);
     if (entries.length > 0)
-      reader.warning(
+      reader.reportWarning(
         at,
-        path,
+        keyPath,
         `davit copies '${source}' into volume ${name} at the first deploy only${readOnly || mount.volume !== undefined ? "" : "; with :ro, each deploy copies later changes too"}`,
       );
     else if (emptyReason !== "")
-      reader.warning(
+      reader.reportWarning(
         at,
-        path,
+        keyPath,
         `'${source}' ${emptyReason}, so the container starts with an empty volume, ${name}${fileHint(target)}`,
       );
     return { kind: "volume", volume: name, target, readOnly };
@@ -198,13 +210,13 @@ export class LocalMounts {
   #normalizeFolder(source: string): string {
     const { directory, home } = this.#input;
     const path = absolutePath(source, directory, home);
-    const fromHome = home === undefined ? ".." : posix.relative(home, path);
-    if (/^[~/]/.test(source) && !leavesDirectory(fromHome)) return posix.join("~", fromHome);
+    const relativeToHome = home === undefined ? ".." : posix.relative(home, path);
+    if (/^[~/]/.test(source) && !leavesDirectory(relativeToHome)) return posix.join("~", relativeToHome);
     const relative = posix.relative(directory, path);
     return leavesDirectory(relative) ? relative : `./${relative}`;
   }
 
-  #volumeOf({ folder, volume: declaredVolume }: LocalFolder, parts: readonly string[]): VolumeSpec {
+  #ensureVolume({ folder, volume: declaredVolume }: LocalFolder, parts: readonly string[]): VolumeSpec {
     const existing = this.#volumes.get(folder);
     if (existing !== undefined) return existing;
     const { stack } = this.#input;

@@ -4,22 +4,22 @@
 import { posix } from "node:path";
 import type { BindMount, Mount, TmpfsMount } from "../../core/model/mounts.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import { startsWithLocalVariable } from "../tree/paths.ts";
+import { startsWithPwdOrHome } from "../tree/paths.ts";
 import type { LocalMounts } from "./local-mounts.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 import type { DeclaredVolumes } from "./volumes.ts";
-import type { UnnamedVolumes } from "./unnamed-volumes.ts";
+import type { AnonymousVolumes } from "./anonymous-volumes.ts";
 import { parseBytes } from "./values.ts";
 
-const PATTERN = "services.*.volumes";
+const VOLUMES_KEY_PATH = "services.*.volumes";
 const CONSISTENCIES: ReadonlySet<string> = new Set(["cached", "consistent", "delegated"]);
 const PROPAGATIONS = ["private", "rprivate", "shared", "rshared", "slave", "rslave"] as const;
 
 export type MountContext = {
-  readonly reader: Reader;
+  readonly reader: ComposeReader;
   readonly volumes: DeclaredVolumes;
   readonly localMounts: LocalMounts;
-  readonly unnamedVolumes: UnnamedVolumes;
+  readonly unnamedVolumes: AnonymousVolumes;
   /** The key of the service in the Compose file. */
   readonly service: string;
 };
@@ -68,7 +68,7 @@ export function writableSources(root: MapNode): readonly string[] {
 }
 
 function isLocal(source: string, node: ComposeNode): boolean {
-  return !source.startsWith("/") || startsWithLocalVariable(node);
+  return !source.startsWith("/") || startsWithPwdOrHome(node);
 }
 
 /** In the long syntax, the source of a bind mount is a relative path even without a leading "./". */
@@ -81,7 +81,7 @@ function readShortSyntax(context: MountContext, node: ComposeNode, path: string)
   const text = reader.text(node, path) ?? "";
   const [source = "", target, mode = "", ...extraParts] = text.split(":");
   if (extraParts.length > 0)
-    return reader.problem(
+    return reader.reportProblem(
       node.at,
       path,
       `'${text}' is not a mount: write name:/path or /host/path:/path, with :ro for read-only`,
@@ -89,11 +89,11 @@ function readShortSyntax(context: MountContext, node: ComposeNode, path: string)
   const options = mode.split(",").filter((option) => option !== "");
   for (const option of options) {
     if (option === "z" || option === "Z")
-      reader.warning(node.at, path, `'${option}' has no effect: label the directory on the nodes`);
+      reader.reportWarning(node.at, path, `'${option}' has no effect: label the directory on the nodes`);
     else if (CONSISTENCIES.has(option))
-      reader.warning(node.at, path, `'${option}' has no effect: it is for Docker Desktop`);
+      reader.reportWarning(node.at, path, `'${option}' has no effect: it is for Docker Desktop`);
     else if (!["ro", "rw", "nocopy", ...PROPAGATIONS].includes(option))
-      reader.warning(
+      reader.reportWarning(
         node.at,
         path,
         `'${option}' is not a mount option and is ignored, as in Docker Compose: use ro, rw, nocopy, rslave, rshared, … separated by commas`,
@@ -102,13 +102,13 @@ function readShortSyntax(context: MountContext, node: ComposeNode, path: string)
   if (target === undefined)
     return source.startsWith("/")
       ? unnamedVolume(context, node, path, source, false)
-      : reader.problem(node.at, path, `'${text}' is not a mount: write name:/path or /host/path:/path`);
+      : reader.reportProblem(node.at, path, `'${text}' is not a mount: write name:/path or /host/path:/path`);
   if (source === "")
-    return reader.problem(node.at, path, `'${text}' needs the name of a volume or a path before the colon`);
+    return reader.reportProblem(node.at, path, `'${text}' needs the name of a volume or a path before the colon`);
   const propagation = PROPAGATIONS.find((candidate) => options.includes(candidate));
   return mountOf(context, node, path, {
     source,
-    usesLocalVariable: startsWithLocalVariable(node),
+    usesLocalVariable: startsWithPwdOrHome(node),
     target,
     readOnly: options.includes("ro"),
     createSource: true,
@@ -124,7 +124,7 @@ function unnamedVolume(
   target: string,
   readOnly: boolean,
 ): Mount {
-  return unnamedVolumes.read(at, path, service, { target: normalizeTarget(target), readOnly });
+  return unnamedVolumes.toNamedMount(at, path, service, { target: normalizeTarget(target), readOnly });
 }
 
 function mountOf(context: MountContext, node: ComposeNode, path: string, mount: ParsedMount): Mount | undefined {
@@ -132,17 +132,21 @@ function mountOf(context: MountContext, node: ComposeNode, path: string, mount: 
   const { source, readOnly } = mount;
   const target = normalizeTarget(mount.target);
   if (!target.startsWith("/"))
-    return reader.problem(node.at, path, `'${target}' is not an absolute path inside the container`);
+    return reader.reportProblem(node.at, path, `'${target}' is not an absolute path inside the container`);
   if (source.startsWith("/") && !mount.usesLocalVariable) return bindOf({ ...mount, target });
   if (/^[./~]/.test(source)) {
     if (mount.propagation !== undefined)
-      reader.warning(node.at, path, `'${mount.propagation}' has no effect: '${source}' is not a path on the nodes`);
+      reader.reportWarning(
+        node.at,
+        path,
+        `'${mount.propagation}' has no effect: '${source}' is not a path on the nodes`,
+      );
     const mustExist = mount.createSource === false;
     return localMounts.read(node.at, path, { source, target, readOnly, mustExist });
   }
   const declaredVolume = volumes.get(source);
   if (declaredVolume === undefined)
-    return reader.problem(
+    return reader.reportProblem(
       node.at,
       path,
       `volume '${source}' is not declared under volumes: at the top level${reader.didYouMean(source, volumes.keys())}`,
@@ -177,35 +181,35 @@ function bindOf({ source, target, readOnly, createSource, propagation }: ParsedM
 
 function readLongSyntax(context: MountContext, map: MapNode, path: string): Mount | undefined {
   const { reader } = context;
-  reader.checkKeys(map, path, PATTERN);
+  reader.checkKeys(map, path, VOLUMES_KEY_PATH);
   const type = reader.oneOf(get(map, "type"), `${path}.type`, ["volume", "bind", "tmpfs", "image", "cluster", "npipe"]);
   const target = reader.text(get(map, "target"), `${path}.target`);
   if (type === undefined)
     return get(map, "type") === undefined
-      ? reader.problem(map.at, path, "needs type: volume, bind or tmpfs")
+      ? reader.reportProblem(map.at, path, "needs type: volume, bind or tmpfs")
       : undefined;
   if (type === "image" || type === "cluster" || type === "npipe")
-    return reader.problem(map.at, `${path}.type`, `'${type}' is not supported: use volume, bind or tmpfs`);
+    return reader.reportProblem(map.at, `${path}.type`, `'${type}' is not supported: use volume, bind or tmpfs`);
   if (target === undefined || !target.startsWith("/"))
-    return reader.problem(map.at, path, "needs 'target', an absolute path inside the container");
+    return reader.reportProblem(map.at, path, "needs 'target', an absolute path inside the container");
   for (const otherType of ["bind", "volume", "tmpfs"])
     if (otherType !== type && map.entries.has(otherType))
-      reader.warning(
+      reader.reportWarning(
         map.entries.get(otherType)?.keyAt ?? map.at,
         `${path}.${otherType}`,
         `has no effect on a mount of type ${type}`,
       );
-  const options = reader.section(get(map, type), `${path}.${type}`, `${PATTERN}.${type}`);
+  const options = reader.section(get(map, type), `${path}.${type}`, `${VOLUMES_KEY_PATH}.${type}`);
   if (type === "tmpfs") return readLongTmpfs(reader, options, path, normalizeTarget(target));
   const source = reader.text(get(map, "source"), `${path}.source`) ?? "";
   const readOnly = reader.bool(get(map, "read_only"), `${path}.read_only`) ?? false;
   if (source === "")
     return type === "bind"
-      ? reader.problem(map.at, path, "needs 'source', the path to mount")
+      ? reader.reportProblem(map.at, path, "needs 'source', the path to mount")
       : unnamedVolume(context, map, path, target, readOnly);
   if (type === "volume") {
     if (/^[./~]/.test(source))
-      return reader.problem(map.at, `${path}.source`, `'${source}' is a path: write 'type: bind'`);
+      return reader.reportProblem(map.at, `${path}.source`, `'${source}' is a path: write 'type: bind'`);
     const noCopy = reader.bool(get(options, "nocopy"), `${path}.volume.nocopy`);
     const subpath = reader.text(get(options, "subpath"), `${path}.volume.subpath`);
     return mountOf(context, map, path, {
@@ -220,7 +224,7 @@ function readLongSyntax(context: MountContext, map: MapNode, path: string): Moun
   const propagation = reader.oneOf(get(options, "propagation"), `${path}.bind.propagation`, PROPAGATIONS);
   return mountOf(context, map, path, {
     source: bindSource(source),
-    usesLocalVariable: startsWithLocalVariable(get(map, "source")),
+    usesLocalVariable: startsWithPwdOrHome(get(map, "source")),
     target,
     readOnly,
     createSource: reader.bool(get(options, "create_host_path"), `${path}.bind.create_host_path`) ?? true,
@@ -228,9 +232,9 @@ function readLongSyntax(context: MountContext, map: MapNode, path: string): Moun
   });
 }
 
-function readLongTmpfs(reader: Reader, options: MapNode | undefined, path: string, target: string): TmpfsMount {
+function readLongTmpfs(reader: ComposeReader, options: MapNode | undefined, path: string, target: string): TmpfsMount {
   const sizeBytes = reader.bytes(get(options, "size"), `${path}.tmpfs.size`);
-  const mode = reader.mode(get(options, "mode"), `${path}.tmpfs.mode`);
+  const mode = reader.fileMode(get(options, "mode"), `${path}.tmpfs.mode`);
   return tmpfsOf(target, sizeBytes, mode);
 }
 
@@ -256,14 +260,14 @@ const TMPFS_FLAGS: ReadonlySet<string> = new Set(
   `ro suid dev exec sync async dirsync remount mand nomand atime noatime diratime nodiratime relatime norelatime strictatime
   nostrictatime bind rbind unbindable runbindable private rprivate shared rshared slave rslave`.split(/\s+/),
 );
-const TMPFS_VALUES = /^([ug]id=\d+|nr_(inodes|blocks)=\d+[kmg]?|mpol=[\w:=-]+|size=\d+%)$/i;
+const TMPFS_OPTION_WITH_VALUE = /^([ug]id=\d+|nr_(inodes|blocks)=\d+[kmg]?|mpol=[\w:=-]+|size=\d+%)$/i;
 
 /** Reads entries such as "/run" or "/tmp:size=64m,mode=1777,exec". */
-export function readTmpfs(reader: Reader, node: ComposeNode | undefined, path: string): readonly TmpfsMount[] {
-  return reader.texts(node, path).flatMap((text) => {
+export function readTmpfs(reader: ComposeReader, node: ComposeNode | undefined, path: string): readonly TmpfsMount[] {
+  return reader.textList(node, path).flatMap((text) => {
     const mount = parseTmpfs(text);
     if (typeof mount !== "string") return [mount];
-    return node === undefined ? [] : (reader.problem(node.at, path, mount) ?? []);
+    return node === undefined ? [] : (reader.reportProblem(node.at, path, mount) ?? []);
   });
 }
 
@@ -276,7 +280,7 @@ function parseTmpfs(text: string): TmpfsMount | string {
   const options: string[] = [];
   for (const option of optionsText.split(",").filter((part) => part !== "")) {
     const [name = "", value = ""] = option.split("=");
-    if (TMPFS_DEFAULTS.has(option) || TMPFS_FLAGS.has(option) || TMPFS_VALUES.test(option)) {
+    if (TMPFS_DEFAULTS.has(option) || TMPFS_FLAGS.has(option) || TMPFS_OPTION_WITH_VALUE.test(option)) {
       options.push(option);
       continue;
     }

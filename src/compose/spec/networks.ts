@@ -4,7 +4,7 @@ import type { ContainerSpec, NetworkAttachment, NetworkSpec } from "../../core/m
 import { get, type MapNode, type SourceLocation, nonNull } from "../tree/node.ts";
 import { readExternal } from "./external.ts";
 import { checkFixedAddresses } from "./fixed-addresses.ts";
-import { namedEntries, type Reader } from "./reader.ts";
+import { nonExtensionEntries, type ComposeReader } from "./reader.ts";
 
 const MODES = ["host", "none", "bridge", "default"] as const;
 
@@ -13,7 +13,7 @@ const MODES = ["host", "none", "bridge", "default"] as const;
  * service.
  */
 export function readNetworks(
-  reader: Reader,
+  reader: ComposeReader,
   root: MapNode,
   stack: string,
   activeServices: readonly (readonly [string, MapNode])[],
@@ -21,13 +21,13 @@ export function readNetworks(
   const networks = new Map<string, NetworkSpec>([
     ["default", { name: `${stack}_default`, stack, driver: "davit", internal: false, labels: {}, external: false }],
   ]);
-  for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "networks"), "networks"))) {
+  for (const [key, { keyAt, node }] of nonExtensionEntries(reader.map(get(root, "networks"), "networks"))) {
     const path = `networks.${key}`;
     const map = reader.section(node, path, "networks.*");
     const { external, name } = readExternal(reader, map, path);
     const driver = reader.text(get(map, "driver"), `${path}.driver`) ?? "davit";
     if (!["davit", "overlay", "bridge", "default", ""].includes(driver))
-      reader.problem(keyAt, `${path}.driver`, `'${driver}' is not supported: remove it to use davit's network`);
+      reader.reportProblem(keyAt, `${path}.driver`, `'${driver}' is not supported: remove it to use davit's network`);
     networks.set(key, {
       name: name ?? (external ? key : `${stack}_${key}`),
       stack,
@@ -42,7 +42,7 @@ export function readNetworks(
     if (network === undefined || networks.has(network)) continue;
     const declaredNetwork = [...networks.values()].find(({ name }) => name === network);
     if (declaredNetwork === undefined)
-      reader.warning(
+      reader.reportWarning(
         get(map, "network_mode")?.at ?? map.at,
         `services.${key}.network_mode`,
         `'${network}' is not a mode, so davit treats it as a network of another stack; the modes are ${MODES.join(", ")}`,
@@ -61,37 +61,37 @@ export function readNetworks(
  * full name of a declared network.
  */
 export function readAttachments(
-  reader: Reader,
+  reader: ComposeReader,
   service: MapNode,
   path: string,
   nameOf: (key: string) => string | undefined,
   declaredKeys: () => Iterable<string>,
 ): readonly NetworkAttachment[] {
   const modeNetwork = networkNamedByMode(service);
-  if (modeNetwork !== undefined) return attachment(nameOf(modeNetwork), []);
+  if (modeNetwork !== undefined) return toAttachments(nameOf(modeNetwork), []);
   const node = get(service, "networks");
-  if (node === undefined || nonNull(node) === undefined) return attachment(nameOf("default"), []);
-  const keys =
+  if (node === undefined || nonNull(node) === undefined) return toAttachments(nameOf("default"), []);
+  const entries =
     node.kind === "map"
       ? [...node.entries].map(([key, entry]) => ({ key, at: entry.keyAt, value: entry.node }))
       : reader.list(node, path).map((item) => ({ key: reader.text(item, path) ?? "", at: item.at, value: undefined }));
-  const attachments = keys.flatMap(({ key, at, value }) => {
+  const attachments = entries.flatMap(({ key, at, value }) => {
     const name = nameOf(key);
     if (name === undefined)
       return (
-        reader.problem(
+        reader.reportProblem(
           at,
           path,
           `network '${key}' is not declared under networks: at the top level${reader.didYouMean(key, declaredKeys())}`,
         ) ?? []
       );
     const map = reader.section(value, `${path}.${key}`, "services.*.networks.*");
-    return attachment(name, reader.texts(get(map, "aliases"), `${path}.${key}.aliases`));
+    return toAttachments(name, reader.textList(get(map, "aliases"), `${path}.${key}.aliases`));
   });
   return attachments.sort((a, b) => (a.network < b.network ? -1 : 1));
 }
 
-function attachment(network: string | undefined, aliases: readonly string[]): NetworkAttachment[] {
+function toAttachments(network: string | undefined, aliases: readonly string[]): NetworkAttachment[] {
   return network === undefined ? [] : [{ network, aliases: [...new Set(aliases)].sort() }];
 }
 
@@ -103,12 +103,12 @@ function networkNamedByMode(service: MapNode): string | undefined {
 }
 
 /** Reads `network_mode`. Undefined means the default: the container gets its own address on the node's bridge. */
-export function readNetworkMode(reader: Reader, service: MapNode, path: string): ContainerSpec["networkMode"] {
+export function readNetworkMode(reader: ComposeReader, service: MapNode, path: string): ContainerSpec["networkMode"] {
   const node = get(service, "network_mode");
   const text = reader.text(node, `${path}.network_mode`);
   if (node === undefined || text === undefined) return undefined;
   if (/^(service|container):/.test(text))
-    return reader.problem(
+    return reader.reportProblem(
       node.at,
       `${path}.network_mode`,
       `'${text}' is not supported: tasks of two services may run on different nodes`,
@@ -117,10 +117,10 @@ export function readNetworkMode(reader: Reader, service: MapNode, path: string):
   if (mode === undefined || mode === "bridge" || mode === "default") return undefined;
   const locationOf = (key: string): SourceLocation => service.entries.get(key)?.keyAt ?? node.at;
   if (nonNull(get(service, "networks")) !== undefined)
-    reader.problem(locationOf("networks"), `${path}.networks`, `cannot be combined with network_mode: ${mode}`);
+    reader.reportProblem(locationOf("networks"), `${path}.networks`, `cannot be combined with network_mode: ${mode}`);
   if (mode !== "host" && mode !== "none") return undefined;
   if (nonNull(get(service, "ports")) !== undefined)
-    reader.warning(
+    reader.reportWarning(
       locationOf("ports"),
       `${path}.ports`,
       `has no effect with network_mode: ${mode}${mode === "host" ? ", where the container listens on the node's own ports" : ""}`,

@@ -4,7 +4,7 @@
 
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 /** Keys that indicate a long-running service. */
 const SERVER_KEYS = ["restart", "ports", "expose", "healthcheck", "scale", "x-davit"] as const;
@@ -12,7 +12,7 @@ const SERVER_DEPLOY_KEYS = ["mode", "replicas", "restart_policy", "update_config
 
 /** `services` holds the specs of `activeServices`, in the same order. */
 export function warnAboutOneShots(
-  reader: Reader,
+  reader: ComposeReader,
   activeServices: readonly (readonly [string, MapNode])[],
   services: readonly ServiceSpec[],
 ): void {
@@ -28,7 +28,7 @@ export function warnAboutOneShots(
       SERVER_KEYS.some((name) => hasKey(map, name)) ||
       SERVER_DEPLOY_KEYS.some((name) => hasKey(get(map, "deploy"), name));
     if (isLikelyOneShot && !isServer)
-      reader.warning(
+      reader.reportWarning(
         map.at,
         `services.${key}`,
         "has no restart policy: davit restarts the container whenever it exits, Docker Compose does not. Set 'restart: on-failure' if it should run once, otherwise 'restart: always'",

@@ -4,7 +4,7 @@
 import { hostIpProblem } from "../../core/model/published-port.ts";
 import type { PortSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 import { parsePortText } from "../tree/port-text.ts";
 import { parsePortRange, type PortRange } from "./values.ts";
 
@@ -29,18 +29,18 @@ type ParsedPort = {
 /** Matches port names that are valid in a DNS name: `_web-api._tcp.shop`. */
 const PORT_NAME = /^[a-z0-9]([a-z0-9-]{0,60}[a-z0-9])?$/;
 
-export function readPorts(reader: Reader, node: ComposeNode | undefined, path: string): readonly PortSpec[] {
+export function readPorts(reader: ComposeReader, node: ComposeNode | undefined, path: string): readonly PortSpec[] {
   let remainingPortCount = MAX_PORTS;
   const ports = reader.list(node, path).flatMap((item, index) => {
     const keyPath = `${path}[${index}]`;
     const parsed = item.kind === "map" ? readLongSyntax(reader, item, keyPath) : readShortSyntax(reader, item, keyPath);
     if (parsed === undefined) return [];
     const problem = hostIpProblem(parsed.hostIp);
-    if (problem !== undefined) return reader.problem(item.at, keyPath, problem) ?? [];
+    if (problem !== undefined) return reader.reportProblem(item.at, keyPath, problem) ?? [];
     remainingPortCount -= parsed.target.to - parsed.target.from + 1;
     if (remainingPortCount < 0)
       return (
-        reader.problem(
+        reader.reportProblem(
           item.at,
           keyPath,
           `exceeds the limit of ${MAX_PORTS} ports for one service: use network_mode: host instead`,
@@ -52,44 +52,45 @@ export function readPorts(reader: Reader, node: ComposeNode | undefined, path: s
   return [...new Map(ports.map((port) => [JSON.stringify(port), port])).values()];
 }
 
-function readShortSyntax(reader: Reader, node: ComposeNode, path: string): ParsedPort | undefined {
+function readShortSyntax(reader: ComposeReader, node: ComposeNode, path: string): ParsedPort | undefined {
   const text = reader.text(node, path) ?? "";
   const parts = parsePortText(text);
   if (parts === undefined)
-    return reader.problem(
+    return reader.reportProblem(
       node.at,
       path,
       `'${text}' is not a port: write 8080:80, 127.0.0.1:8080:80/udp or a range like 8080-8089:80`,
     );
   const { hostIp, published, target, protocol } = parts;
-  if (protocol !== "tcp" && protocol !== "udp") return reader.problem(node.at, path, `'${protocol}' is not tcp or udp`);
+  if (protocol !== "tcp" && protocol !== "udp")
+    return reader.reportProblem(node.at, path, `'${protocol}' is not tcp or udp`);
   const targets = parsePortRange(target);
   const hostPorts = published === "" ? DYNAMIC_PORTS : parsePortRange(published);
   if (targets === undefined || hostPorts === undefined)
-    return reader.problem(node.at, path, `'${text}' is not a port range (1–65535)`);
+    return reader.reportProblem(node.at, path, `'${text}' is not a port range (1–65535)`);
   return { target: targets, published: hostPorts, protocol, hostIp, mode: "ingress", names: [] };
 }
 
-function readLongSyntax(reader: Reader, map: MapNode, path: string): ParsedPort | undefined {
+function readLongSyntax(reader: ComposeReader, map: MapNode, path: string): ParsedPort | undefined {
   reader.checkKeys(map, path, "services.*.ports");
-  const target = reader.number(get(map, "target"), `${path}.target`, { min: 1, max: 65_535, whole: true });
+  const target = reader.number(get(map, "target"), `${path}.target`, { min: 1, max: 65_535, integerOnly: true });
   const text = reader.text(get(map, "published"), `${path}.published`);
   const published = text === undefined ? DYNAMIC_PORTS : parsePortRange(text);
   const protocol = reader.oneOf(get(map, "protocol"), `${path}.protocol`, ["tcp", "udp"]) ?? "tcp";
   const mode = reader.oneOf(get(map, "mode"), `${path}.mode`, ["ingress", "host"]) ?? "ingress";
   if (target === undefined)
     return get(map, "target") === undefined
-      ? reader.problem(map.at, path, "needs 'target', the port inside the container")
+      ? reader.reportProblem(map.at, path, "needs 'target', the port inside the container")
       : undefined;
   if (published === undefined)
-    return reader.problem(map.at, `${path}.published`, `'${text}' is not a port range (1–65535)`);
+    return reader.reportProblem(map.at, `${path}.published`, `'${text}' is not a port range (1–65535)`);
   return {
     target: { from: target, to: target },
     published,
     protocol,
     hostIp: reader.text(get(map, "host_ip"), `${path}.host_ip`)?.replace(/^\[(.*)\]$/, "$1"),
     mode,
-    names: readNames(reader, map, path),
+    names: readPortNames(reader, map, path),
   };
 }
 
@@ -97,7 +98,7 @@ function readLongSyntax(reader: Reader, map: MapNode, path: string): ParsedPort 
  * Returns `name` and `app_protocol` as names for SRV records. A value that is not a valid DNS label is treated as a
  * mere description and dropped.
  */
-function readNames(reader: Reader, map: MapNode, path: string): readonly string[] {
+function readPortNames(reader: ComposeReader, map: MapNode, path: string): readonly string[] {
   const values = [
     reader.text(get(map, "name"), `${path}.name`),
     reader.text(get(map, "app_protocol"), `${path}.app_protocol`),
@@ -106,7 +107,7 @@ function readNames(reader: Reader, map: MapNode, path: string): readonly string[
   return [...new Set(names)].filter((name) => PORT_NAME.test(name));
 }
 
-function expandRanges(reader: Reader, node: ComposeNode, path: string, parsed: ParsedPort): readonly PortSpec[] {
+function expandRanges(reader: ComposeReader, node: ComposeNode, path: string, parsed: ParsedPort): readonly PortSpec[] {
   const { target, published, protocol, hostIp, mode, names } = parsed;
   const base = {
     protocol,
@@ -118,7 +119,7 @@ function expandRanges(reader: Reader, node: ComposeNode, path: string, parsed: P
   if (count === 1) return [{ ...base, target: target.from, published }];
   const isDynamic = published === DYNAMIC_PORTS;
   if (!isDynamic && published.to - published.from + 1 !== count) {
-    reader.problem(
+    reader.reportProblem(
       node.at,
       path,
       `${published.from}-${published.to} and ${target.from}-${target.to} are ranges of different lengths`,

@@ -27,24 +27,24 @@ const TRUNCATED_KEY_COUNT = 12;
 /** Maximum number of nested paths to suggest for a misplaced key. With more matches, a suggestion is useless. */
 const MAX_SUGGESTED_PATHS = 3;
 
-export class Reader {
+export class ComposeReader {
   readonly problems: Problem[] = [];
   readonly warnings: Problem[] = [];
-  readonly #knownKeys: KnownKeys;
+  readonly #trustedKeyIds: KnownKeys;
 
   constructor(known: KnownKeys) {
-    this.#knownKeys = known;
+    this.#trustedKeyIds = known;
   }
 
   /**
-   * Records a problem. Returns undefined, so that a caller can write `return reader.problem(…)` for an invalid value.
+   * Records a problem. Returns undefined, so that a caller can write `return reader.reportProblem(…)`.
    */
-  problem(at: SourceLocation, path: string, message: string): undefined {
+  reportProblem(at: SourceLocation, path: string, message: string): undefined {
     this.problems.push({ at, path, message });
     return undefined;
   }
 
-  warning(at: SourceLocation, path: string, message: string): void {
+  reportWarning(at: SourceLocation, path: string, message: string): void {
     this.warnings.push({ at, path, message });
   }
 
@@ -53,13 +53,13 @@ export class Reader {
     if (node === undefined || nonNull(node) === undefined) return undefined;
     return node.kind === "map"
       ? node
-      : this.problem(node.at, path, `must be a mapping (key: value), not ${describeNode(node)}`);
+      : this.reportProblem(node.at, path, `must be a mapping (key: value), not ${describeNode(node)}`);
   }
 
   list(node: ComposeNode | undefined, path: string): readonly ComposeNode[] {
     if (node === undefined || nonNull(node) === undefined) return [];
     if (node.kind === "list") return node.items;
-    this.problem(node.at, path, `must be a list (- item), not ${describeNode(node)}`);
+    this.reportProblem(node.at, path, `must be a list (- item), not ${describeNode(node)}`);
     return [];
   }
 
@@ -68,7 +68,7 @@ export class Reader {
     if (node === undefined || nonNull(node) === undefined) return undefined;
     return node.kind === "scalar"
       ? node.text
-      : this.problem(node.at, path, `must be a string, not ${describeNode(node)}`);
+      : this.reportProblem(node.at, path, `must be a string, not ${describeNode(node)}`);
   }
 
   bool(node: ComposeNode | undefined, path: string): boolean | undefined {
@@ -76,41 +76,46 @@ export class Reader {
     if (text === undefined || node === undefined) return undefined;
     if (/^(true|yes|on|1)$/i.test(text)) return true;
     if (/^(false|no|off|0)$/i.test(text)) return false;
-    return this.problem(node.at, path, `'${text}' is not true or false`);
+    return this.reportProblem(node.at, path, `'${text}' is not true or false`);
   }
 
   number(
     node: ComposeNode | undefined,
     path: string,
-    range: { readonly min: number; readonly max: number; readonly whole: boolean },
+    range: { readonly min: number; readonly max: number; readonly integerOnly: boolean },
   ): number | undefined {
     const text = this.text(node, path);
     if (text === undefined || node === undefined) return undefined;
     if (/^-?0\d/.test(text))
-      return this.problem(
+      return this.reportProblem(
         node.at,
         path,
         `'${text}' is octal for some YAML parsers and decimal for others: remove the leading 0`,
       );
     const value = /^-?(\d+(\.\d*)?|\.\d+)$/.test(text) ? Number(text) : Number.NaN;
-    if (Number.isNaN(value) || (range.whole && !Number.isInteger(value)) || value < range.min || value > range.max) {
-      return this.problem(
+    if (
+      Number.isNaN(value) ||
+      (range.integerOnly && !Number.isInteger(value)) ||
+      value < range.min ||
+      value > range.max
+    ) {
+      return this.reportProblem(
         node.at,
         path,
-        `'${text}' is not a ${range.whole ? "whole number" : "number"} from ${range.min} to ${range.max}`,
+        `'${text}' is not a ${range.integerOnly ? "whole number" : "number"} from ${range.min} to ${range.max}`,
       );
     }
     return value;
   }
 
   /** Reads permission bits in octal: 0444, 0o444. */
-  mode(node: ComposeNode | undefined, path: string): number | undefined {
+  fileMode(node: ComposeNode | undefined, path: string): number | undefined {
     const text = this.text(node, path);
     if (text === undefined || node === undefined) return undefined;
     const digits = /^0o?([0-7]{1,4})$/.exec(text)?.[1];
     if (digits !== undefined) return Number.parseInt(digits, 8);
     const hint = /^[0-7]{3,4}$/.test(text) ? `: write 0${text}` : "";
-    return this.problem(node.at, path, `'${text}' is not a mode in octal, such as 0444${hint}`);
+    return this.reportProblem(node.at, path, `'${text}' is not a mode in octal, such as 0444${hint}`);
   }
 
   /** Returns milliseconds. */
@@ -118,7 +123,8 @@ export class Reader {
     const text = this.text(node, path);
     if (text === undefined || node === undefined) return undefined;
     return (
-      parseDuration(text) ?? this.problem(node.at, path, `'${text}' is not a duration: write 500ms, 10s, 1m30s or 720h`)
+      parseDuration(text) ??
+      this.reportProblem(node.at, path, `'${text}' is not a duration: write 500ms, 10s, 1m30s or 720h`)
     );
   }
 
@@ -126,7 +132,8 @@ export class Reader {
     const text = this.text(node, path);
     if (text === undefined || node === undefined) return undefined;
     return (
-      parseBytes(text) ?? this.problem(node.at, path, `'${text}' is not a size: write 512m, 1g or a number of bytes`)
+      parseBytes(text) ??
+      this.reportProblem(node.at, path, `'${text}' is not a size: write 512m, 1g or a number of bytes`)
     );
   }
 
@@ -137,12 +144,12 @@ export class Reader {
     if (text === undefined || text === "" || node === undefined) return undefined;
     return (
       choices.find((choice) => choice === text) ??
-      this.problem(node.at, path, `'${text}' is not one of ${choices.join(", ")}`)
+      this.reportProblem(node.at, path, `'${text}' is not one of ${choices.join(", ")}`)
     );
   }
 
   /** Reads a list of strings. A single string counts as a list of one. */
-  texts(node: ComposeNode | undefined, path: string): readonly string[] {
+  textList(node: ComposeNode | undefined, path: string): readonly string[] {
     const items = node?.kind === "scalar" && node.value !== null ? [node] : this.list(node, path);
     return items.flatMap((item, index) => this.text(item, `${path}[${index}]`) ?? []);
   }
@@ -156,7 +163,7 @@ export class Reader {
       return pairs;
     }
     if (node.kind === "scalar") {
-      this.problem(
+      this.reportProblem(
         node.at,
         path,
         `must be a mapping (name: value) or a list (- name${separator}value), not ${describeNode(node)}`,
@@ -188,7 +195,7 @@ export class Reader {
 
   /** Reports keys that are unknown, unsupported or ignored. Keys that start with x- are extension fields. */
   checkKeys(map: MapNode, path: string, pattern: string): void {
-    const rowsByKey = this.#knownKeys.childrenOf(pattern);
+    const rowsByKey = this.#trustedKeyIds.childrenOf(pattern);
     for (const [key, { keyAt }] of map.entries) {
       if (key.startsWith("x-")) {
         this.#checkExtensionKey(keyAt, path, key, EXTENSION_PARENTS.has(pattern));
@@ -197,10 +204,10 @@ export class Reader {
       const keyPath = path === "" ? key : `${path}.${key}`;
       const row = rowsByKey.get(key);
       const note = row === undefined || row.note === "" ? "" : `: ${row.note}`;
-      if (row === undefined) this.unknownKey(keyAt, keyPath, key, [...rowsByKey.keys()], pattern);
-      else if (row.support === "not yet") this.problem(keyAt, keyPath, `is not supported yet${note}`);
-      else if (row.support === "refused") this.problem(keyAt, keyPath, `is not supported${note}`);
-      else if (row.support === "ignored") this.warning(keyAt, keyPath, `has no effect${note}`);
+      if (row === undefined) this.reportUnknownKey(keyAt, keyPath, key, [...rowsByKey.keys()], pattern);
+      else if (row.support === "not yet") this.reportProblem(keyAt, keyPath, `is not supported yet${note}`);
+      else if (row.support === "refused") this.reportProblem(keyAt, keyPath, `is not supported${note}`);
+      else if (row.support === "ignored") this.reportWarning(keyAt, keyPath, `has no effect${note}`);
     }
   }
 
@@ -218,13 +225,13 @@ export class Reader {
     const keyPath = path === "" ? key : `${path}.${key}`;
     if (key === EXTENSION) {
       if (!isAllowedHere)
-        this.problem(
+        this.reportProblem(
           at,
           keyPath,
           "is not allowed here: use it in a service, a volume or a secret, or at the top level of the file",
         );
     } else if (closestMatch(key, [EXTENSION]) !== undefined) {
-      this.warning(at, keyPath, `is an extension field that davit ignores; did you mean ${EXTENSION}?`);
+      this.reportWarning(at, keyPath, `is an extension field that davit ignores; did you mean ${EXTENSION}?`);
     }
   }
 
@@ -236,13 +243,21 @@ export class Reader {
    * Reports an unknown key. `pattern` is the mapping's path in the key table; with it, keys at the wrong nesting level
    * are detected too.
    */
-  unknownKey(at: SourceLocation, path: string, key: string, validKeys: readonly string[], pattern?: string): undefined {
-    const suggestion = this.#shouldSuggest ? suggestKey(key, validKeys, pattern, this.#knownKeys) : undefined;
+  reportUnknownKey(
+    at: SourceLocation,
+    path: string,
+    key: string,
+    validKeys: readonly string[],
+    pattern?: string,
+  ): undefined {
+    const suggestion = this.#shouldSuggest ? suggestKey(key, validKeys, pattern, this.#trustedKeyIds) : undefined;
     const correctPath =
-      suggestion === undefined && pattern !== undefined ? pathInParent(path, key, pattern, this.#knownKeys) : undefined;
-    if (correctPath !== undefined) return this.problem(at, path, `unknown key; write it as ${correctPath}`);
+      suggestion === undefined && pattern !== undefined
+        ? pathInParent(path, key, pattern, this.#trustedKeyIds)
+        : undefined;
+    if (correctPath !== undefined) return this.reportProblem(at, path, `unknown key; write it as ${correctPath}`);
     const hint = suggestion === undefined ? `known: ${formatKeyList(validKeys)}` : `did you mean ${suggestion}?`;
-    this.problem(at, path, `unknown key; ${hint}`);
+    this.reportProblem(at, path, `unknown key; ${hint}`);
   }
 }
 
@@ -254,11 +269,11 @@ function suggestKey(
   key: string,
   validKeys: readonly string[],
   pattern: string | undefined,
-  knownKeys: KnownKeys,
+  trustedKeyIds: KnownKeys,
 ): string | undefined {
   const typoMatch = closestMatch(key, validKeys, 1);
   if (typoMatch !== undefined) return typoMatch;
-  const nestedPaths = pattern === undefined ? [] : knownKeys.findNested(pattern, key);
+  const nestedPaths = pattern === undefined ? [] : trustedKeyIds.findNested(pattern, key);
   return nestedPaths.length > 0 && nestedPaths.length <= MAX_SUGGESTED_PATHS
     ? joinWithOr(nestedPaths)
     : closestMatch(key, validKeys);
@@ -268,11 +283,11 @@ function suggestKey(
  * Returns the correct path for a key that is nested one level too deep: `services.web.ports` for
  * `services.web.deploy.ports`.
  */
-function pathInParent(path: string, key: string, pattern: string, knownKeys: KnownKeys): string | undefined {
+function pathInParent(path: string, key: string, pattern: string, trustedKeyIds: KnownKeys): string | undefined {
   const splitIndex = pattern.lastIndexOf(".");
   const suffix = `${pattern.slice(Math.max(0, splitIndex))}.${key}`;
   const isValidInParent =
-    splitIndex !== -1 && path.endsWith(suffix) && knownKeys.childrenOf(pattern.slice(0, splitIndex)).has(key);
+    splitIndex !== -1 && path.endsWith(suffix) && trustedKeyIds.childrenOf(pattern.slice(0, splitIndex)).has(key);
   return isValidInParent ? `${path.slice(0, -suffix.length)}.${key}` : undefined;
 }
 
@@ -287,7 +302,7 @@ function formatKeyList(names: readonly string[]): string {
 }
 
 /** Returns the entries of a mapping without the extension fields (x-…). */
-export function namedEntries(map: MapNode | undefined): readonly (readonly [string, MapEntry])[] {
+export function nonExtensionEntries(map: MapNode | undefined): readonly (readonly [string, MapEntry])[] {
   return [...(map?.entries ?? [])].filter(([key]) => !key.startsWith("x-"));
 }
 

@@ -7,11 +7,11 @@ import type { KeyRow } from "../keys/row.ts";
 import { get, type MapNode } from "../tree/node.ts";
 import { readDeviceRequests } from "./device-requests.ts";
 import { readFields } from "./fields.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 
 /** Reads the engine options of one service. `rows` are the table rows for the keys of a service. */
 export function readRuntime(
-  reader: Reader,
+  reader: ComposeReader,
   rows: ReadonlyMap<string, KeyRow>,
   service: MapNode,
   path: string,
@@ -23,7 +23,7 @@ export function readRuntime(
 }
 
 /** Warns about host-gateway, because davit's firewall rules block containers from reaching programs on their node. */
-function warnAboutHostGateway(reader: Reader, service: MapNode, path: string): void {
+function warnAboutHostGateway(reader: ComposeReader, service: MapNode, path: string): void {
   const hosts = service.entries.get("extra_hosts");
   const mode = get(service, "network_mode");
   if (hosts === undefined || (mode?.kind === "scalar" && mode.text === "host")) return;
@@ -35,7 +35,7 @@ function warnAboutHostGateway(reader: Reader, service: MapNode, path: string): v
         ? node.items
         : [node];
   if (items.some((item) => item.kind === "scalar" && item.text.endsWith("host-gateway")))
-    reader.warning(
+    reader.reportWarning(
       node.at,
       `${path}.extra_hosts`,
       "host-gateway is the task's node: containers can reach its published ports and ports 80 and 443, but no other programs on it",

@@ -9,14 +9,14 @@ import { type ComposeNode, get, type MapNode, type SourceLocation, nonNull } fro
 import { absolutePath } from "../tree/paths.ts";
 import { type ConfigInput, OWNER_ID_RANGE, readLocalFile } from "./configs.ts";
 import { readExternal } from "./external.ts";
-import { namedEntries } from "./reader.ts";
+import { nonExtensionEntries } from "./reader.ts";
 import { readCommandLine } from "./command-line.ts";
 
 const SECRETS_FOLDER = "/run/secrets/";
 const READ_ONLY_MODE = 0o444;
 /** The write permission bits. They are always cleared, as the Compose specification requires. */
 const WRITE_BITS = 0o222;
-const SOURCES = ["file", "environment", "x-davit"] as const;
+const SOURCE_KEYS = ["file", "environment", "x-davit"] as const;
 
 /** A program that decrypts a file. */
 export type Decrypter = "age" | "sops";
@@ -29,9 +29,9 @@ export type SecretSource = {
   readonly at: SourceLocation;
   /** The path in the Compose file, such as `secrets.db`. */
   readonly path: string;
-  readonly from:
+  readonly origin:
     | { readonly kind: "value"; readonly bytes: Uint8Array }
-    | { readonly kind: "encrypted"; readonly by: Decrypter; readonly file: string }
+    | { readonly kind: "encrypted"; readonly tool: Decrypter; readonly file: string }
     | { readonly kind: "command"; readonly argv: readonly string[]; readonly directory: string };
 };
 
@@ -42,15 +42,15 @@ export class Secrets {
   readonly #input: Omit<ConfigInput, "hash">;
   readonly #stack: string;
   readonly #declaredSecrets = new Map<string, DeclaredSecret>();
-  /** Full names by key. Undefined means that the secret is invalid and the problem was already reported. */
-  readonly #names = new Map<string, string | undefined>();
+  /** Undefined means that the secret is invalid and the problem was already reported. */
+  readonly #fullNamesByKey = new Map<string, string | undefined>();
   readonly #sources = new Map<string, SecretSource>();
 
   constructor(input: Omit<ConfigInput, "hash">, root: MapNode, stack: string) {
     this.#input = input;
     this.#stack = stack;
     const { reader } = input;
-    for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "secrets"), "secrets"))) {
+    for (const [key, { keyAt, node }] of nonExtensionEntries(reader.map(get(root, "secrets"), "secrets"))) {
       const map = reader.section(node, `secrets.${key}`, "secrets.*");
       reader.section(get(map, "x-davit"), `secrets.${key}.x-davit`, "secrets.*.x-davit");
       this.#declaredSecrets.set(key, { keyAt, map });
@@ -75,14 +75,15 @@ export class Secrets {
     env: ContainerSpec["env"],
   ): Pick<ContainerSpec, "secretEnv"> {
     const { reader } = this.#input;
-    const variables = [...reader.pairs(node, path)].flatMap(([variable, key]) => {
+    const variables = [...reader.pairs(node, path)].flatMap(([variable, secretKey]) => {
       const at = node?.kind === "map" ? (node.entries.get(variable)?.keyAt ?? node.at) : node?.at;
       if (at === undefined) return [];
       const keyPath = `${path}.${variable}`;
-      if (key === null || key === "") return reader.problem(at, keyPath, "needs the name of a secret") ?? [];
+      if (secretKey === null || secretKey === "")
+        return reader.reportProblem(at, keyPath, "needs the name of a secret") ?? [];
       if (Object.hasOwn(env, variable))
-        return reader.problem(at, keyPath, "is also in environment: remove it in one of the two places") ?? [];
-      const secret = this.#use(at, keyPath, key);
+        return reader.reportProblem(at, keyPath, "is also in environment: remove it in one of the two places") ?? [];
+      const secret = this.#useSecret(at, keyPath, secretKey);
       return secret === undefined ? [] : [{ variable, secret }];
     });
     return variables.length === 0
@@ -94,10 +95,10 @@ export class Secrets {
     const { reader } = this.#input;
     const map = item.kind === "map" ? reader.section(item, path, "services.*.secrets") : undefined;
     const source = reader.text(map === undefined ? item : get(map, "source"), path);
-    if (source === undefined) return reader.problem(item.at, path, "needs source, the name of a secret");
-    const secret = this.#use(item.at, path, source);
+    if (source === undefined) return reader.reportProblem(item.at, path, "needs source, the name of a secret");
+    const secret = this.#useSecret(item.at, path, source);
     const target = reader.text(get(map, "target"), `${path}.target`) ?? source;
-    const mode = reader.mode(get(map, "mode"), `${path}.mode`) ?? READ_ONLY_MODE;
+    const mode = reader.fileMode(get(map, "mode"), `${path}.mode`) ?? READ_ONLY_MODE;
     const uid = reader.number(get(map, "uid"), `${path}.uid`, OWNER_ID_RANGE);
     const gid = reader.number(get(map, "gid"), `${path}.gid`, OWNER_ID_RANGE);
     if (secret === undefined) return undefined;
@@ -112,25 +113,25 @@ export class Secrets {
   }
 
   /** Marks a secret as used and returns its full name. If it is invalid, reports a problem and returns undefined. */
-  #use(at: SourceLocation, path: string, key: string): string | undefined {
+  #useSecret(at: SourceLocation, path: string, key: string): string | undefined {
     const declaredSecret = this.#declaredSecrets.get(key);
     if (declaredSecret === undefined) {
       const suggestion = this.#input.reader.didYouMean(key, this.#declaredSecrets.keys());
       const message = `secret '${key}' is not declared under secrets: at the top level${suggestion}`;
-      return this.#input.reader.problem(at, path, message);
+      return this.#input.reader.reportProblem(at, path, message);
     }
-    if (!this.#names.has(key)) this.#names.set(key, this.#read(key, declaredSecret));
-    return this.#names.get(key);
+    if (!this.#fullNamesByKey.has(key)) this.#fullNamesByKey.set(key, this.#readDeclaredSecret(key, declaredSecret));
+    return this.#fullNamesByKey.get(key);
   }
 
-  #read(key: string, { keyAt, map }: DeclaredSecret): string | undefined {
+  #readDeclaredSecret(key: string, { keyAt, map }: DeclaredSecret): string | undefined {
     const { reader } = this.#input;
     const path = `secrets.${key}`;
     const { external, name: declaredName } = readExternal(reader, map, path);
-    const sources = SOURCES.filter((source) => nonNull(get(map, source)) !== undefined);
+    const sources = SOURCE_KEYS.filter((source) => nonNull(get(map, source)) !== undefined);
     if (external) {
       if (sources.length === 0) return declaredName ?? key;
-      return reader.problem(
+      return reader.reportProblem(
         keyAt,
         path,
         `is external, so it cannot have ${sources.join(" or ")}: remove that key or 'external'`,
@@ -139,23 +140,27 @@ export class Secrets {
     const name = declaredName ?? `${this.#stack}_${key}`;
     const conflictingSecret = this.#sources.get(name);
     if (conflictingSecret !== undefined)
-      return reader.problem(keyAt, path, `has the same name as ${conflictingSecret.path}, ${name}: rename one of them`);
+      return reader.reportProblem(
+        keyAt,
+        path,
+        `has the same name as ${conflictingSecret.path}, ${name}: rename one of them`,
+      );
     const [source] = sources;
     if (source === undefined || sources.length > 1)
-      return reader.problem(keyAt, path, "needs exactly one of file, environment, external and x-davit.command");
-    const from = this.#readSource(source, map, path, keyAt);
-    if (from === undefined) return undefined;
+      return reader.reportProblem(keyAt, path, "needs exactly one of file, environment, external and x-davit.command");
+    const origin = this.#readSource(source, map, path, keyAt);
+    if (origin === undefined) return undefined;
     const labels = reader.textMap(get(map, "labels"), `${path}.labels`);
-    this.#sources.set(name, { name, labels, at: keyAt, path, from });
+    this.#sources.set(name, { name, labels, at: keyAt, path, origin });
     return name;
   }
 
   #readSource(
-    source: (typeof SOURCES)[number],
+    source: (typeof SOURCE_KEYS)[number],
     map: MapNode | undefined,
     path: string,
     keyAt: SourceLocation,
-  ): SecretSource["from"] | undefined {
+  ): SecretSource["origin"] | undefined {
     const { reader, environment, directory } = this.#input;
     const node = get(map, source);
     const at = node?.at ?? keyAt;
@@ -163,34 +168,34 @@ export class Secrets {
       const extension = reader.map(node, `${path}.x-davit`);
       const argv = readCommandLine(reader, get(extension, "command"), `${path}.x-davit.command`);
       if (argv === undefined || argv.length === 0)
-        return reader.problem(at, `${path}.x-davit`, "needs 'command', whose output is the secret's value");
+        return reader.reportProblem(at, `${path}.x-davit`, "needs 'command', whose output is the secret's value");
       return { kind: "command", argv, directory };
     }
     const text = reader.text(node, `${path}.${source}`);
     if (text === undefined) return undefined;
     if (source === "environment") {
       const value = environment[text];
-      if (value === undefined) return reader.problem(at, `${path}.environment`, `variable ${text} is not set`);
+      if (value === undefined) return reader.reportProblem(at, `${path}.environment`, `variable ${text} is not set`);
       return this.#validatedValue(at, `${path}.environment`, `variable ${text}`, new TextEncoder().encode(value));
     }
     const file = readLocalFile(this.#input, at, `${path}.file`, text);
     if (file === undefined) return undefined;
     const decrypter = detectDecrypter(file.bytes);
     if (decrypter !== undefined)
-      return { kind: "encrypted", by: decrypter, file: absolutePath(text, directory, environment["HOME"]) };
+      return { kind: "encrypted", tool: decrypter, file: absolutePath(text, directory, environment["HOME"]) };
     return this.#validatedValue(at, `${path}.file`, `'${text}'`, file.bytes);
   }
 
   #validatedValue(
     at: SourceLocation,
     path: string,
-    subject: string,
+    sourceDescription: string,
     bytes: Uint8Array,
-  ): SecretSource["from"] | undefined {
+  ): SecretSource["origin"] | undefined {
     const problem = secretValueProblem(bytes);
     return problem === undefined
       ? { kind: "value", bytes }
-      : this.#input.reader.problem(at, path, `${subject} ${problem}`);
+      : this.#input.reader.reportProblem(at, path, `${sourceDescription} ${problem}`);
   }
 }
 

@@ -18,15 +18,15 @@ import {
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../core/model/update-policy.ts";
-import { withExposed } from "../../core/assignments/awaited-ports.ts";
+import { withExposedPorts } from "../../core/assignments/readiness-ports.ts";
 import type { KeyRow, SpecPart } from "../keys/row.ts";
 import type { KnownKeys } from "../keys/support.ts";
 import type { ReadFile } from "../tree/disk.ts";
 import type { Environment } from "../tree/interpolate.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
-import { JOB_RESTART, readJobKeys, readJob } from "../x-davit/job.ts";
-import { readPolicy } from "../x-davit/policy.ts";
+import { DEFAULT_JOB_RESTART_POLICY, readJobKeys, readJob } from "../x-davit/job.ts";
+import { readAccessPolicy } from "../x-davit/policy.ts";
 import { readOnLeaseLost, readScale, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
 import type { Configs } from "./configs.ts";
@@ -39,31 +39,31 @@ import type { LocalMounts } from "./local-mounts.ts";
 import { readMounts, readTmpfs } from "./mounts.ts";
 import { readAttachments, readNetworkMode } from "./networks.ts";
 import { readPorts } from "./ports.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 import type { Secrets } from "./secrets.ts";
 import { readRuntime } from "./runtime.ts";
-import type { UnnamedVolumes } from "./unnamed-volumes.ts";
+import type { AnonymousVolumes } from "./anonymous-volumes.ts";
 import { parsePortRange } from "./values.ts";
 import type { DeclaredVolumes } from "./volumes.ts";
 
 const DEFAULT_STOP_GRACE_MS = 10_000;
-const PATTERN = "services.*";
+const SERVICE_KEY_PATTERN = "services.*";
 
 export type ServiceContext = {
-  readonly reader: Reader;
+  readonly reader: ComposeReader;
   readonly keys: KnownKeys<KeyRow>;
   readonly stack: string;
   /** Supplies values for `environment` entries that have only a name. */
   readonly environment: Environment;
-  readonly read: ReadFile;
+  readonly readFile: ReadFile;
   /** The absolute project directory. */
   readonly directory: string;
   readonly configs: Configs;
   readonly secrets: Secrets;
   readonly localMounts: LocalMounts;
-  readonly unnamedVolumes: UnnamedVolumes;
+  readonly unnamedVolumes: AnonymousVolumes;
   /** The number of characters that may still be read from env files. */
-  readonly envChars: { left: number };
+  readonly envCharBudget: { remaining: number };
   readonly nextRunTime: NextRunTime;
   readonly volumes: DeclaredVolumes;
   /** Returns the full name of a network, or undefined if it is not declared. */
@@ -71,17 +71,17 @@ export type ServiceContext = {
   /** Returns the keys of all declared networks, for "did you mean" suggestions. */
   readonly networkKeys: () => Iterable<string>;
   /** Returns the full name of a service in this file. Other names are returned unchanged. */
-  readonly serviceName: (key: string) => string;
+  readonly fullServiceNameOf: (key: string) => string;
 };
 
 export function readService(context: ServiceContext, name: string, map: MapNode): ServiceSpec {
   const { reader, stack } = context;
   const path = `services.${name}`;
-  reader.checkKeys(map, path, PATTERN);
-  const deploy = reader.section(get(map, "deploy"), `${path}.deploy`, `${PATTERN}.deploy`);
-  const extension = reader.section(get(map, "x-davit"), `${path}.x-davit`, `${PATTERN}.x-davit`);
-  const jobs = readJobKeys(reader, extension, path);
-  const mode = readMode(reader, map, deploy, jobs, path);
+  reader.checkKeys(map, path, SERVICE_KEY_PATTERN);
+  const deploy = reader.section(get(map, "deploy"), `${path}.deploy`, `${SERVICE_KEY_PATTERN}.deploy`);
+  const extension = reader.section(get(map, "x-davit"), `${path}.x-davit`, `${SERVICE_KEY_PATTERN}.x-davit`);
+  const jobKeys = readJobKeys(reader, extension, path);
+  const mode = readMode(reader, map, deploy, jobKeys, path);
   const fullName = `${stack}_${name}`;
   const { health, imageCheck } = readHealth(reader, get(map, "healthcheck"), get(extension, "health"), path);
   const template = readTemplate(context, { map, deploy, extension, path, fullName, isJob: isJobMode(mode) }, health);
@@ -97,7 +97,7 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     stack,
     labels: reader.textMap(get(deploy, "labels"), `${path}.deploy.labels`),
     mode,
-    ...(isJobMode(mode) ? { job: readJob(context, jobs, path) } : {}),
+    ...(isJobMode(mode) ? { job: readJob(context, jobKeys, path) } : {}),
     template,
     ...(imageCheck === undefined ? {} : { imageCheck }),
     ...readEndpoint(context, { map, deploy, extension, path, fullName, hasDnsNames: hasDnsNames(mode, template) }),
@@ -107,7 +107,7 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     ...(scale === undefined ? {} : { scale }),
     ...readExtensionFields(context, "spec", extension, path),
   };
-  return withExposed(spec, exposed);
+  return withExposedPorts(spec, exposed);
 }
 
 /** Reads the simple x-davit keys that map to a field of the given spec part. */
@@ -117,7 +117,7 @@ function readExtensionFields(
   extension: MapNode | undefined,
   path: string,
 ) {
-  return readFields(reader, keys.childrenOf(`${PATTERN}.x-davit`), part, extension, `${path}.x-davit`);
+  return readFields(reader, keys.childrenOf(`${SERVICE_KEY_PATTERN}.x-davit`), part, extension, `${path}.x-davit`);
 }
 
 /** Returns the exposed, published and ingress TCP ports, in ascending order. */
@@ -142,7 +142,7 @@ function readEndpoint(
   context: ServiceContext,
   parts: Omit<ServiceParts, "isJob"> & { readonly hasDnsNames: boolean },
 ): { readonly reach?: EndpointSpec } {
-  const { reader, stack, serviceName } = context;
+  const { reader, stack, fullServiceNameOf } = context;
   const { map, deploy, extension, path, fullName } = parts;
   const name = reader.text(get(map, "container_name"), `${path}.container_name`) ?? "";
   const isExtraName = !["", fullName, fullName.slice(stack.length + 1)].includes(name);
@@ -151,13 +151,13 @@ function readEndpoint(
     ...(isExtraName && parts.hasDnsNames ? { names: [name] } : {}),
     ...(mode === "dnsrr" ? { endpointMode: mode } : {}),
     ...readExtensionFields(context, "reach", extension, path),
-    ...readPolicy(reader, get(extension, "policy"), `${path}.x-davit.policy`, serviceName),
+    ...readAccessPolicy(reader, get(extension, "policy"), `${path}.x-davit.policy`, fullServiceNameOf),
   };
   return Object.keys(endpoint).length === 0 ? {} : { reach: endpoint };
 }
 
 function readUpdatePolicy(
-  reader: Reader,
+  reader: ComposeReader,
   deploy: MapNode | undefined,
   extension: MapNode | undefined,
   key: "update" | "rollback",
@@ -185,7 +185,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
     ...context.secrets.readVariables(secretEnv, `${path}.x-davit.secret_env`, baseContainer.env),
   };
   if (container.networkMode === "none" && "port" in health.probe)
-    reader.problem(
+    reader.reportProblem(
       map.at,
       `${path}.x-davit.health`,
       "cannot be combined with 'network_mode: none', because nothing can reach the container",
@@ -195,10 +195,10 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
     resources: readResources(reader, map, deploy, path),
     placement: {
       ...readPlacement(reader, map, deploy, path),
-      ...readPlacementOptions(reader, extension, `${path}.x-davit`, fullName, context.serviceName),
+      ...readPlacementOptions(reader, extension, `${path}.x-davit`, fullName, context.fullServiceNameOf),
       ...readExtensionFields(context, "placement", extension, path),
     },
-    restart: readRestart(reader, map, deploy, path, isJob ? JOB_RESTART : undefined),
+    restart: readRestart(reader, map, deploy, path, isJob ? DEFAULT_JOB_RESTART_POLICY : undefined),
     health,
     ports: (container.networkMode === undefined ? readPorts(reader, get(map, "ports"), `${path}.ports`) : []).toSorted(
       (a, b) =>
@@ -216,7 +216,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
 
 function readContainer(context: ServiceContext, map: MapNode, path: string, fullName: string): ContainerSpec {
   const { reader, environment, keys } = context;
-  const rows = keys.childrenOf(PATTERN);
+  const rows = keys.childrenOf(SERVICE_KEY_PATTERN);
   const field = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${path}.${key}`];
   checkExpose(reader, ...field("expose"));
   const networkMode = readNetworkMode(reader, map, path);
@@ -237,12 +237,13 @@ function readContainer(context: ServiceContext, map: MapNode, path: string, full
   };
 }
 
-function readImage(reader: Reader, map: MapNode, path: string): string | undefined {
+function readImage(reader: ComposeReader, map: MapNode, path: string): string | undefined {
   const node = get(map, "image");
   const image = reader.text(node, `${path}.image`);
-  if (image === undefined && nonNull(get(map, "build")) === undefined) reader.problem(map.at, path, "needs image");
+  if (image === undefined && nonNull(get(map, "build")) === undefined)
+    reader.reportProblem(map.at, path, "needs image");
   if (image !== undefined && !isImageName(image))
-    reader.problem(
+    reader.reportProblem(
       node?.at ?? map.at,
       `${path}.image`,
       `'${image}' is not the name of an image, such as registry.example.org/team/app:1.2${image === image.toLowerCase() ? "" : ": only the tag may have capitals"}`,
@@ -255,22 +256,28 @@ function readAllMounts(context: ServiceContext, map: MapNode, path: string): rea
   const { reader, configs, secrets } = context;
   const mountContext = { ...context, service: path.slice("services.".length) };
   const mounts = [
-    ...lastPerTarget(reader, map, "volumes", path, readMounts(mountContext, get(map, "volumes"), `${path}.volumes`)),
-    ...lastPerTarget(reader, map, "tmpfs", path, readTmpfs(reader, get(map, "tmpfs"), `${path}.tmpfs`)),
+    ...dedupeMountsByTarget(
+      reader,
+      map,
+      "volumes",
+      path,
+      readMounts(mountContext, get(map, "volumes"), `${path}.volumes`),
+    ),
+    ...dedupeMountsByTarget(reader, map, "tmpfs", path, readTmpfs(reader, get(map, "tmpfs"), `${path}.tmpfs`)),
     ...configs.readMounts(get(map, "configs"), `${path}.configs`),
     ...secrets.readMounts(get(map, "secrets"), `${path}.secrets`),
   ];
   const targets = new Set<string>();
   for (const { target } of mounts) {
-    if (targets.has(target)) reader.problem(map.at, path, `has two mounts at ${target}`);
+    if (targets.has(target)) reader.reportProblem(map.at, path, `has two mounts at ${target}`);
     targets.add(target);
   }
   return mounts.sort((a, b) => (a.target < b.target ? -1 : 1));
 }
 
 /** If two mounts in one list have the same target, the later one wins, as in merged files. */
-function lastPerTarget<Kind extends Mount>(
-  reader: Reader,
+function dedupeMountsByTarget<Kind extends Mount>(
+  reader: ComposeReader,
   map: MapNode,
   key: string,
   path: string,
@@ -279,7 +286,7 @@ function lastPerTarget<Kind extends Mount>(
   const byTarget = new Map(mounts.map((mount) => [mount.target, mount]));
   for (const mount of mounts)
     if (byTarget.get(mount.target) !== mount)
-      reader.warning(
+      reader.reportWarning(
         map.entries.get(key)?.keyAt ?? map.at,
         `${path}.${key}`,
         `has two mounts at ${mount.target}: the last one is used`,
@@ -287,15 +294,15 @@ function lastPerTarget<Kind extends Mount>(
   return [...byTarget.values()];
 }
 
-function readPullPolicy(reader: Reader, node: ComposeNode | undefined, path: string): PullPolicy {
+function readPullPolicy(reader: ComposeReader, node: ComposeNode | undefined, path: string): PullPolicy {
   const text = reader.text(node, path);
   if (node !== undefined && text !== undefined && /^(daily|weekly|every_.+)$/.test(text)) {
-    reader.problem(node.at, path, `'${text}' is not supported yet: use 'always' or 'missing'`);
+    reader.reportProblem(node.at, path, `'${text}' is not supported yet: use 'always' or 'missing'`);
     return "missing";
   }
   const policy = reader.oneOf(node, path, ["missing", "if_not_present", "always", "never", "build"]);
   if (policy === "build" && node !== undefined)
-    reader.problem(
+    reader.reportProblem(
       node.at,
       path,
       "'build' is not supported, because nodes do not build images: use davit deploy --build, which builds them on this machine and pushes them",
@@ -321,9 +328,9 @@ function readEnvironment(context: ServiceContext, map: MapNode, path: string): R
  * Returns the declared TCP ports: those in `expose` plus the published ones. Without `expose`, the full set is unknown
  * and the result is empty.
  */
-function exposedPorts(reader: Reader, map: MapNode, path: string, { ports }: TaskTemplate): readonly number[] {
+function exposedPorts(reader: ComposeReader, map: MapNode, path: string, { ports }: TaskTemplate): readonly number[] {
   const ranges = reader
-    .texts(get(map, "expose"), `${path}.expose`)
+    .textList(get(map, "expose"), `${path}.expose`)
     .filter((text) => !text.endsWith("/udp"))
     .flatMap((text) => parsePortRange(text.replace(/\/tcp$/, "")) ?? []);
   if (ranges.length === 0) return [];
@@ -331,8 +338,8 @@ function exposedPorts(reader: Reader, map: MapNode, path: string, { ports }: Tas
   return [...exposed, ...ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target)];
 }
 
-function checkExpose(reader: Reader, node: ComposeNode | undefined, path: string): void {
-  for (const text of reader.texts(node, path))
+function checkExpose(reader: ComposeReader, node: ComposeNode | undefined, path: string): void {
+  for (const text of reader.textList(node, path))
     if (parsePortRange(text.replace(/\/(tcp|udp)$/, "")) === undefined && node !== undefined)
-      reader.problem(node.at, path, `'${text}' is not a port or a range of them`);
+      reader.reportProblem(node.at, path, `'${text}' is not a port or a range of them`);
 }

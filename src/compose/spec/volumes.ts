@@ -4,9 +4,9 @@ import { unusedVolumeName } from "../../core/model/folder-volume.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readExternal } from "./external.ts";
-import { bindsFolder, startsWithLocalVariable } from "../tree/paths.ts";
+import { bindsFolder, startsWithPwdOrHome } from "../tree/paths.ts";
 import { type BackupContext, readBackup } from "../x-davit/backup.ts";
-import { namedEntries, type Reader } from "./reader.ts";
+import { nonExtensionEntries, type ComposeReader } from "./reader.ts";
 
 /** `folder` is set if the `device` of the volume is a local folder. */
 type DeclaredVolume = { readonly spec: VolumeSpec; readonly folder?: string };
@@ -16,13 +16,13 @@ export type DeclaredVolumes = ReadonlyMap<string, DeclaredVolume>;
 export function readVolumes(context: BackupContext, root: MapNode, stack: string): DeclaredVolumes {
   const { reader } = context;
   const volumes = new Map<string, DeclaredVolume>();
-  for (const [key, { keyAt, node }] of namedEntries(reader.map(get(root, "volumes"), "volumes"))) {
+  for (const [key, { keyAt, node }] of nonExtensionEntries(reader.map(get(root, "volumes"), "volumes"))) {
     const path = `volumes.${key}`;
     const map = reader.section(node, path, "volumes.*");
     const { external, name } = readExternal(reader, map, path);
     for (const option of ["driver", "driver_opts", "labels"])
       if (external && nonNull(get(map, option)) !== undefined)
-        reader.problem(
+        reader.reportProblem(
           keyAt,
           `${path}.${option}`,
           "cannot be combined with 'external', because an external volume already exists",
@@ -49,12 +49,16 @@ export function readVolumes(context: BackupContext, root: MapNode, stack: string
 }
 
 /**
- * Reads the settings for keeping a standby copy of the volume on a second node, and returns them as the field `copy`.
+ * Reads the settings for keeping a standby copy of the volume on a second node.
  * Example: `{copies: 2, copy_every: 10m, auto_promote: 1h}`. To promote the copy means to start the volume's services
  * from it. `extension` is the volume's `x-davit` section.
  */
-function readReplication(reader: Reader, extension: MapNode | undefined, path: string): Pick<VolumeSpec, "copy"> {
-  const copies = reader.number(get(extension, "copies"), `${path}.copies`, { min: 1, max: 2, whole: true }) ?? 1;
+function readReplication(
+  reader: ComposeReader,
+  extension: MapNode | undefined,
+  path: string,
+): Pick<VolumeSpec, "copy"> {
+  const copies = reader.number(get(extension, "copies"), `${path}.copies`, { min: 1, max: 2, integerOnly: true }) ?? 1;
   const everyMs = reader.duration(get(extension, "copy_every"), `${path}.copy_every`);
   const promoteMs = reader.duration(get(extension, "auto_promote"), `${path}.auto_promote`);
   if (copies === 2)
@@ -66,7 +70,7 @@ function readReplication(reader: Reader, extension: MapNode | undefined, path: s
     };
   for (const key of ["copy_every", "auto_promote"]) {
     const entry = extension?.entries.get(key);
-    if (entry !== undefined) reader.problem(entry.keyAt, `${path}.${key}`, "works only with copies: 2");
+    if (entry !== undefined) reader.reportProblem(entry.keyAt, `${path}.${key}`, "works only with copies: 2");
   }
   return {};
 }
@@ -79,21 +83,21 @@ export type VolumeNamingContext = {
   /** Returns the SHA-256 hash in lower-case hex. */
   readonly hash: (bytes: Uint8Array) => string;
   /** The full volume names already used in the stack. New names are added to this set. */
-  readonly names: Set<string>;
+  readonly usedNames: Set<string>;
 };
 
 /**
  * Derives a volume name from a path: `./data/db` → `shop_data-db`. If that name is already taken, `id` is used to make
  * it unique.
  */
-export function nameVolume({ stack, hash, names }: VolumeNamingContext, path: string, id: string): string {
+export function nameVolume({ stack, hash, usedNames }: VolumeNamingContext, path: string, id: string): string {
   const part = path
     .replaceAll(/[^a-zA-Z0-9_.-]+/g, "-")
     .replace(/^[^a-zA-Z0-9]+/, "")
     .slice(0, MAX_NAME_LENGTH);
   const preferredName = `${stack}_${part === "" ? "folder" : part}`;
-  const name = unusedVolumeName(preferredName, id, names, (text) => hash(new TextEncoder().encode(text)));
-  names.add(name);
+  const name = unusedVolumeName(preferredName, id, usedNames, (text) => hash(new TextEncoder().encode(text)));
+  usedNames.add(name);
   return name;
 }
 
@@ -101,5 +105,5 @@ export function nameVolume({ stack, hash, names }: VolumeNamingContext, path: st
 function deviceFolder(options: ComposeNode | undefined): string | undefined {
   const device = bindsFolder(options) ? get(options, "device") : undefined;
   if (device?.kind !== "scalar" || device.text === "") return undefined;
-  return device.text.startsWith("/") && !startsWithLocalVariable(device) ? undefined : device.text;
+  return device.text.startsWith("/") && !startsWithPwdOrHome(device) ? undefined : device.text;
 }

@@ -46,28 +46,32 @@ export type Project = {
   readonly variables: Variables;
 };
 
-export class Assembler {
+export class ComposeTreeAssembler {
   readonly #keys: KnownKeys<KeyRow>;
   readonly #read: ReadFile;
-  readonly #nameOf: (path: string) => string;
+  readonly #displayNameOf: (path: string) => string;
   readonly #diagnostics: Diagnostics;
   readonly #extendedTrees = new Map<Project, Map<string, MapNode | undefined>>();
   readonly #parseCache = new Map<SourceFile, MapNode | undefined>();
   #nodeCount = 0;
 
-  /** `nameOf` converts an absolute path into the name shown in problems. */
-  constructor(keys: KnownKeys<KeyRow>, read: ReadFile, nameOf: (path: string) => string, diagnostics: Diagnostics) {
+  constructor(
+    keys: KnownKeys<KeyRow>,
+    read: ReadFile,
+    displayNameOf: (path: string) => string,
+    diagnostics: Diagnostics,
+  ) {
     this.#keys = keys;
     this.#read = read;
-    this.#nameOf = nameOf;
+    this.#displayNameOf = displayNameOf;
     this.#diagnostics = diagnostics;
   }
 
   /**
    * Merges the files into one tree and resolves `extends` and `include`. Returns undefined if no file could be read.
-   * `chain` holds the paths of the files that include these files, directly or indirectly.
+   * `includeStack` holds the paths of the files that include these files, directly or indirectly.
    */
-  assemble(files: readonly SourceFile[], project: Project, chain: readonly string[] = []): MapNode | undefined {
+  assemble(files: readonly SourceFile[], project: Project, includeStack: readonly string[] = []): MapNode | undefined {
     let merged: MapNode | undefined;
     for (const file of files) {
       const root = this.#interpolatedTree(file, project);
@@ -80,8 +84,11 @@ export class Assembler {
       merged = next.kind === "map" ? next : merged;
     }
     if (merged === undefined) return undefined;
-    const included = this.#resolveIncludes(merged, project, [...chain, ...files.flatMap(({ path }) => path ?? [])]);
-    if (chain.length === 0) this.#checkSize(included);
+    const included = this.#resolveIncludes(merged, project, [
+      ...includeStack,
+      ...files.flatMap(({ path }) => path ?? []),
+    ]);
+    if (includeStack.length === 0) this.#checkSize(included);
     return included;
   }
 
@@ -95,7 +102,7 @@ export class Assembler {
 
   #parse(file: SourceFile): MapNode | undefined {
     const { root, problems, nodeCount: nodes, unicodeSpaces: spaces } = parseFile(file.name, file.text);
-    if (spaces.size > 0) this.#diagnostics.trail.unicodeSpaces.set(file.name, spaces);
+    if (spaces.size > 0) this.#diagnostics.causes.unicodeSpaces.set(file.name, spaces);
     this.#diagnostics.problems.push(...problems);
     this.#nodeCount += nodes;
     if (this.#nodeCount > MAX_STACK_NODES || this.#parseCache.size > MAX_FILES) {
@@ -130,7 +137,7 @@ export class Assembler {
     const services = get(root, "services");
     const earlierServices = get(earlierRoot, "services");
     return {
-      keys: this.#keys,
+      mergeRules: this.#keys,
       id,
       services: services?.kind === "map" ? services : undefined,
       earlierServices: earlierServices?.kind === "map" ? earlierServices : undefined,
@@ -160,12 +167,12 @@ export class Assembler {
 
   #readSourceFile(path: string, at: SourceLocation, keyPath: string): SourceFile | undefined {
     const content = textOfFile(this.#read(path));
-    const name = this.#nameOf(path);
-    if ("fault" in content) return this.#report(at, keyPath, `${name} ${content.fault}`);
+    const name = this.#displayNameOf(path);
+    if ("error" in content) return this.#report(at, keyPath, `${name} ${content.error}`);
     return { name, path, text: content.text };
   }
 
-  #resolveIncludes(root: MapNode, project: Project, chain: readonly string[]): MapNode {
+  #resolveIncludes(root: MapNode, project: Project, includeStack: readonly string[]): MapNode {
     const node = nonNull(get(root, "include"));
     let merged = withoutEntry(root, "include");
     if (node === undefined) return merged;
@@ -174,26 +181,31 @@ export class Assembler {
       return merged;
     }
     for (const [index, item] of node.items.entries()) {
-      const included = this.#loadInclude(item, `include[${index}]`, project, chain);
+      const included = this.#loadInclude(item, `include[${index}]`, project, includeStack);
       if (included !== undefined) merged = this.#mergeIncluded(merged, included, item);
     }
     return merged;
   }
 
-  #loadInclude(item: ComposeNode, keyPath: string, project: Project, chain: readonly string[]): MapNode | undefined {
+  #loadInclude(
+    item: ComposeNode,
+    keyPath: string,
+    project: Project,
+    includeStack: readonly string[],
+  ): MapNode | undefined {
     const { home, names, directory: explicitDirectory, envFiles } = this.#readInclude(item, keyPath, project);
     const paths = names.map((name) => absolutePath(name, project.directory, home));
     const remote = names.find(isRemote);
     if (remote !== undefined)
       return this.#report(item.at, keyPath, `'${remote}' is remote: download it and use the path of the local file`);
-    const circularPath = paths.find((path) => chain.includes(path));
+    const circularPath = paths.find((path) => includeStack.includes(path));
     if (circularPath !== undefined)
       return this.#report(
         item.at,
         keyPath,
-        `${this.#nameOf(circularPath)} includes itself, directly or through others`,
+        `${this.#displayNameOf(circularPath)} includes itself, directly or through others`,
       );
-    if (chain.length > MAX_INCLUDE_DEPTH)
+    if (includeStack.length > MAX_INCLUDE_DEPTH)
       return this.#report(item.at, keyPath, `includes are nested more than ${MAX_INCLUDE_DEPTH} levels deep`);
     const [first] = paths;
     if (first === undefined) return this.#report(item.at, keyPath, "needs 'path', the file to include");
@@ -201,12 +213,12 @@ export class Assembler {
     const directory =
       explicitDirectory === undefined ? posix.dirname(first) : absolutePath(explicitDirectory, project.directory, home);
     const variables = this.#includeVariables(item, keyPath, project, directory, envFiles);
-    const root = this.assemble(files, { directory, variables }, chain);
+    const root = this.assemble(files, { directory, variables }, includeStack);
     return root === undefined ? undefined : rebaseFile(root, directory, project.directory);
   }
 
   #readInclude(item: ComposeNode, keyPath: string, project: Project) {
-    const texts = (node: ComposeNode | undefined): readonly string[] => {
+    const scalarsOf = (node: ComposeNode | undefined): readonly string[] => {
       const items = node?.kind === "list" ? node.items : [nonNull(node)];
       return items.flatMap((text) => (text?.kind === "scalar" ? [text.text] : []));
     };
@@ -217,9 +229,9 @@ export class Assembler {
     const envFiles = nonNull(get(map, "env_file"));
     return {
       home: project.variables.values["HOME"],
-      names: texts(map === undefined ? item : get(map, "path")),
-      directory: texts(get(map, "project_directory"))[0],
-      envFiles: envFiles === undefined ? undefined : texts(envFiles),
+      names: scalarsOf(map === undefined ? item : get(map, "path")),
+      directory: scalarsOf(get(map, "project_directory"))[0],
+      envFiles: envFiles === undefined ? undefined : scalarsOf(envFiles),
     };
   }
 
@@ -240,9 +252,9 @@ export class Assembler {
       const content = this.#read(path);
       if (content.kind === "missing" && explicitEnvFiles === undefined) continue;
       const decoded = textOfFile(content);
-      const name = this.#nameOf(path);
-      if ("fault" in decoded) {
-        this.#report(item.at, `${keyPath}.env_file`, `${name} ${decoded.fault}`);
+      const name = this.#displayNameOf(path);
+      if ("error" in decoded) {
+        this.#report(item.at, `${keyPath}.env_file`, `${name} ${decoded.error}`);
         continue;
       }
       const parsed = parseEnvFile(decoded.text, project.variables.values, values);

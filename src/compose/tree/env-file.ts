@@ -15,7 +15,8 @@ export type EnvFile = {
  * Matches a name and its separator. A name without a separator takes its value from the variables that are already set.
  * Slashes are allowed because label names use them. The last group is empty, and matches only if there is no separator.
  */
-const NAME = /(?:export[^\S\n]+)?([\p{L}\p{N}_.\-[\]][\p{L}\p{N}_.\-[\]/]*)[^\S\n]*(?:[=:][^\S\n]*|(?=\n|$)())/uy;
+const NAME_AND_SEPARATOR =
+  /(?:export[^\S\n]+)?([\p{L}\p{N}_.\-[\]][\p{L}\p{N}_.\-[\]/]*)[^\S\n]*(?:[=:][^\S\n]*|(?=\n|$)())/uy;
 /**
  * An inline comment starts after a space or a tab. Docker Compose differs here: it treats a tab as part of the value.
  */
@@ -57,16 +58,17 @@ class EnvReader implements EnvFile {
   }
 
   read(): EnvFile {
-    for (this.#skipBlank(); this.#offset < this.#text.length; this.#skipBlank()) this.#readEntry();
+    for (this.#skipWhitespaceAndComments(); this.#offset < this.#text.length; this.#skipWhitespaceAndComments())
+      this.#readEntry();
     return this;
   }
 
   #readEntry(): void {
     const start = this.#offset;
-    NAME.lastIndex = start;
-    const [matched = "", name, noSeparator] = NAME.exec(this.#text) ?? [];
+    NAME_AND_SEPARATOR.lastIndex = start;
+    const [matched = "", name, noSeparator] = NAME_AND_SEPARATOR.exec(this.#text) ?? [];
     if (name === undefined)
-      return this.#report(start, `'${this.#consumeLine().slice(0, MAX_EXCERPT_CHARS)}' is not NAME=value`);
+      return this.#addProblem(start, `'${this.#consumeLine().slice(0, MAX_EXCERPT_CHARS)}' is not NAME=value`);
     this.#offset += matched.length;
     if (noSeparator !== undefined) {
       const inherited = Object.hasOwn(this.#scope, name) ? this.#scope[name] : undefined;
@@ -76,8 +78,8 @@ class EnvReader implements EnvFile {
     const quote = this.#text[this.#offset];
     if (quote === '"' || quote === "'") return this.#readQuoted(start, name, quote);
     const line = this.#consumeLine();
-    const comment = line.search(COMMENT);
-    this.#setInterpolated(start, name, (comment === -1 ? line : line.slice(0, comment)).trimEnd());
+    const commentIndex = line.search(COMMENT);
+    this.#setInterpolated(start, name, (commentIndex === -1 ? line : line.slice(0, commentIndex)).trimEnd());
   }
 
   /** A quoted value may span several lines. */
@@ -85,7 +87,7 @@ class EnvReader implements EnvFile {
     const end = findClosingQuote(this.#text, this.#offset + 1, quote);
     if (end === undefined) {
       this.#consumeLine();
-      return this.#report(start, `the value of ${name} has no closing quote`);
+      return this.#addProblem(start, `the value of ${name} has no closing quote`);
     }
     const value = this.#text
       .slice(this.#offset + 1, end)
@@ -94,7 +96,7 @@ class EnvReader implements EnvFile {
     AFTER_QUOTE.lastIndex = this.#offset;
     if (!AFTER_QUOTE.test(this.#text)) {
       const rest = this.#consumeLine().trim().slice(0, MAX_EXCERPT_CHARS);
-      return this.#report(
+      return this.#addProblem(
         end,
         `'${rest}' follows the closing quote of ${name}: move it inside the quotes, or start it with # to make it a comment`,
       );
@@ -115,7 +117,7 @@ class EnvReader implements EnvFile {
           message: `${name} uses the variable ${variable}, which is not set: davit uses an empty string; for a literal dollar sign write $$, or put the value in single quotes`,
         });
     } catch (error) {
-      this.#report(start, error instanceof Error ? error.message : String(error));
+      this.#addProblem(start, error instanceof Error ? error.message : String(error));
     }
   }
 
@@ -124,7 +126,7 @@ class EnvReader implements EnvFile {
     if (!Object.hasOwn(this.#shellVariables, name)) this.#scope[name] = value;
   }
 
-  #skipBlank(): void {
+  #skipWhitespaceAndComments(): void {
     for (;;) {
       const blank = /\s*/y;
       blank.lastIndex = this.#offset;
@@ -142,7 +144,7 @@ class EnvReader implements EnvFile {
     return rest;
   }
 
-  #report(at: number, message: string): void {
+  #addProblem(at: number, message: string): void {
     this.problems.push({ line: this.#lineOf(at), message });
   }
 

@@ -15,11 +15,11 @@ import {
 import { absolutePath, isRemote, rebaseService } from "./paths.ts";
 
 /** Maximum length of an `extends` chain. A longer chain is assumed to be a mistake. */
-const MAX_CHAIN = 50;
+const MAX_CHAIN_LENGTH = 50;
 
 /** A file in which base services are looked up. */
 export type ExtendScope = {
-  readonly keys: MergeRuleTable;
+  readonly mergeRules: MergeRuleTable;
   /** Identifies the file for cycle detection. */
   readonly id: string;
   readonly services: MapNode | undefined;
@@ -56,14 +56,15 @@ function resolveExtends(scope: ExtendScope, name: string, service: MapNode, chai
   if (cached !== undefined) return cached;
   const node = nonNull(get(service, "extends"));
   const ownKeys = withoutEntry(service, "extends");
-  const base = node === undefined ? undefined : baseOf(scope, name, node, [...chain, `${scope.id}#${name}`]);
-  const merged = base === undefined ? ownKeys : mergeNodes(scope.keys, base, ownKeys, "services.*");
+  const base =
+    node === undefined ? undefined : resolveBaseService(scope, name, node, [...chain, `${scope.id}#${name}`]);
+  const merged = base === undefined ? ownKeys : mergeNodes(scope.mergeRules, base, ownKeys, "services.*");
   const result = merged.kind === "map" ? merged : ownKeys;
   scope.resolved.set(name, result);
   return result;
 }
 
-function baseOf(
+function resolveBaseService(
   scope: ExtendScope,
   name: string,
   node: ComposeNode,
@@ -90,7 +91,7 @@ function baseOf(
   if (baseService.kind !== "map") return report(`service '${target.service}'${inFile} is empty`);
   if (chain.includes(`${baseScope.id}#${target.service}`))
     return report(`is circular: '${target.service}'${inFile} extends this service, directly or through others`);
-  if (chain.length > MAX_CHAIN) return report(`is a chain of more than ${MAX_CHAIN} services`);
+  if (chain.length > MAX_CHAIN_LENGTH) return report(`is a chain of more than ${MAX_CHAIN_LENGTH} services`);
   return rebaseService(
     resolveExtends(baseScope, target.service, baseService, chain),
     baseScope.directory,

@@ -114,19 +114,19 @@ function valueOf(environment: Environment, name: string): string | undefined {
  * Records the likely causes of problems, so that the problems can be explained later. The causes are unset variables
  * (their names, by location), interpolation errors, and Unicode spaces that YAML does not treat as whitespace.
  */
-export type VariableTrail = {
+export type ProblemCauses = {
   readonly unsetVariables: Map<string, readonly string[]>;
   readonly interpolationErrors: Set<Problem>;
   /** Messages about Unicode spaces, by file and line. A message is shown only if its line has a problem. */
   readonly unicodeSpaces: Map<string, ReadonlyMap<number, string>>;
 };
 
-/** Collects problems and warnings. `growth` limits the total size of interpolated values. */
+/** Collects problems and warnings.  */
 export type Diagnostics = {
   readonly problems: Problem[];
   readonly warnings: Problem[];
-  readonly growth: SizeBudget;
-  readonly trail: VariableTrail;
+  readonly sizeBudget: SizeBudget;
+  readonly causes: ProblemCauses;
 };
 
 /**
@@ -177,8 +177,8 @@ function interpolateScalar(
   const { at, text: sourceText } = node;
   try {
     const { text, missing, used } = interpolateText(sourceText, values);
-    diagnostics.growth.consume(text);
-    if (missing.length > 0) diagnostics.trail.unsetVariables.set(locationKey(at), [...new Set(missing)]);
+    diagnostics.sizeBudget.consume(text);
+    if (missing.length > 0) diagnostics.causes.unsetVariables.set(locationKey(at), [...new Set(missing)]);
     for (const name of missing)
       diagnostics.warnings.push({ at, path, message: `variable ${name} is not set: davit uses an empty string` });
     const variables = Object.fromEntries(
@@ -188,7 +188,7 @@ function interpolateScalar(
   } catch (error) {
     const problem = { at, path, message: error instanceof Error ? error.message : String(error) };
     diagnostics.problems.push(problem);
-    diagnostics.trail.interpolationErrors.add(problem);
+    diagnostics.causes.interpolationErrors.add(problem);
     return { ...node, value: "", text: "" };
   }
 }

@@ -41,7 +41,7 @@ export type MergeRule = keyof typeof RULES;
 
 /** The part of the key table that merging needs. */
 export type MergeRuleTable = {
-  row(path: string): { readonly merge?: MergeRule } | undefined;
+  definitionOf(path: string): { readonly merge?: MergeRule } | undefined;
   pathOf(parent: string, key: string): string;
 };
 
@@ -49,7 +49,7 @@ export type MergeRuleTable = {
 export function mergeNodes(keys: MergeRuleTable, base: ComposeNode, override: ComposeNode, pattern = ""): ComposeNode {
   if (override.tag === "override") return stripMergeTags(override);
   if (override.kind === "scalar" && override.value === null) return base;
-  const name = keys.row(pattern)?.merge;
+  const name = keys.definitionOf(pattern)?.merge;
   const rule: Rule | undefined = name === undefined ? undefined : RULES[name];
   switch (rule?.kind) {
     case "replace":

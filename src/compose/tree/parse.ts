@@ -74,7 +74,7 @@ export function parseFile(file: string, rawText: string): ParsedFile {
   if (problems.length > 0 || document === undefined) return { root: undefined, problems, nodeCount: 0, unicodeSpaces };
   const reader = new TreeReader(locationOf, problems);
   const root = reader.read(document.contents, 0);
-  return { root: reader.isLimitExceeded ? undefined : root, problems, nodeCount: reader.count, unicodeSpaces };
+  return { root: reader.isLimitExceeded ? undefined : root, problems, nodeCount: reader.nodeCount, unicodeSpaces };
 }
 
 function describeYamlError(code: string, message: string): string {
@@ -88,7 +88,7 @@ class TreeReader {
   readonly #anchors = new Map<string, Node>();
   readonly #ancestors = new Set<Node>();
   #textChars = 0;
-  count = 0;
+  nodeCount = 0;
   isLimitExceeded = false;
 
   constructor(locationOf: (offset: number | undefined) => SourceLocation, problems: Problem[]) {
@@ -99,8 +99,8 @@ class TreeReader {
   read(node: Node | null, depth: number): ComposeNode {
     const at = this.#locationOf(node?.range?.[0]);
     if (node === null) return { kind: "scalar", at, value: null, text: "" };
-    this.count += 1;
-    if (this.count > MAX_NODES || depth > MAX_DEPTH)
+    this.nodeCount += 1;
+    if (this.nodeCount > MAX_NODES || depth > MAX_DEPTH)
       return this.#stopAtLimit(at, `${MAX_NODES} values, or nests deeper than ${MAX_DEPTH},`);
     if (isScalar(node)) this.#textChars += node.source?.length ?? 0;
     if (this.#textChars > MAX_TEXT_CHARS) return this.#stopAtLimit(at, `${MAX_TEXT_CHARS / 1_048_576} MiB`);
@@ -134,14 +134,14 @@ class TreeReader {
     if (tag === "!reset") return "reset";
     if (tag === "!override") return "override";
     if (tag !== undefined && !/^tag:yaml\.org,2002:(str|int|float|bool|null|map|seq)$/.test(tag))
-      this.#report(at, `tag ${tag.replace("tag:yaml.org,2002:", "!!")} is not supported: use !reset or !override`);
+      this.#addProblem(at, `tag ${tag.replace("tag:yaml.org,2002:", "!!")} is not supported: use !reset or !override`);
     return undefined;
   }
 
   #readAlias(name: string, at: SourceLocation, depth: number): ComposeNode {
     const target = this.#anchors.get(name);
-    if (target === undefined) return this.#report(at, `there is no anchor &${name} before this alias`);
-    if (this.#ancestors.has(target)) return this.#report(at, `alias *${name} is inside its own anchor`);
+    if (target === undefined) return this.#addProblem(at, `there is no anchor &${name} before this alias`);
+    if (this.#ancestors.has(target)) return this.#addProblem(at, `alias *${name} is inside its own anchor`);
     return this.read(target, depth + 1);
   }
 
@@ -157,12 +157,12 @@ class TreeReader {
         : undefined;
       this.#textChars += key?.length ?? 0;
       if (key === undefined) {
-        this.#report(keyAt, "a key must be a plain string");
+        this.#addProblem(keyAt, "a key must be a plain string");
       } else if (key === "<<") {
         for (const [name, entry] of this.#readMerge(pair.value, depth))
           if (!mergedEntries.has(name)) mergedEntries.set(name, entry);
       } else if (explicitEntries.has(key)) {
-        this.#report(keyAt, `key '${key}' appears twice in the same mapping`);
+        this.#addProblem(keyAt, `key '${key}' appears twice in the same mapping`);
       } else {
         explicitEntries.set(key, { keyAt, node: this.read(pair.value, depth + 1) });
       }
@@ -185,17 +185,18 @@ class TreeReader {
       return entries;
     }
     // An alias without an anchor has already been reported.
-    if (this.#problems.length === problemCount) this.#report(node.at, "<< needs a mapping, or a list of mappings");
+    if (this.#problems.length === problemCount) this.#addProblem(node.at, "<< needs a mapping, or a list of mappings");
     return new Map();
   }
 
-  #report(at: SourceLocation, message: string): ComposeNode {
+  #addProblem(at: SourceLocation, message: string): ComposeNode {
     this.#problems.push({ at, path: "", message });
     return { kind: "scalar", at, value: null, text: "" };
   }
 
   #stopAtLimit(at: SourceLocation, limit: string): ComposeNode {
-    if (!this.isLimitExceeded) this.#report(at, `the file grows to more than ${limit} after its aliases are resolved`);
+    if (!this.isLimitExceeded)
+      this.#addProblem(at, `the file grows to more than ${limit} after its aliases are resolved`);
     this.isLimitExceeded = true;
     return { kind: "scalar", at, value: null, text: "" };
   }

@@ -22,28 +22,32 @@ export function absolutePath(path: string, directory: string, home: string | und
   return posix.resolve(directory, path);
 }
 
-/** Converts a path relative to `from` into one relative to `to`. The result always starts with a dot. */
-export function rebasePath(path: string, from: string, to: string): string {
-  const relative = posix.relative(to, posix.resolve(from, path));
+/** Converts a path relative to `fromDir` into one relative to `toDir`. The result always starts with a dot. */
+export function rebasePath(path: string, fromDir: string, toDir: string): string {
+  const relative = posix.relative(toDir, posix.resolve(fromDir, path));
   return relative.startsWith("..") ? relative : `./${relative}`;
 }
 
 /**
- * Rewrites the paths in a whole Compose file. They are relative to the directory `from`, and become relative to `to`.
+ * Rewrites the paths in a whole Compose file. They are relative to `fromDir`, and become relative to `toDir`.
  */
-export function rebaseFile(root: MapNode, from: string, to: string): MapNode {
-  if (from === to) return root;
-  const rebase = createRebaser(from, to);
-  const service = (node: ComposeNode): ComposeNode => rebaseService(node, from, to);
-  const file = (node: ComposeNode): ComposeNode => updateKey(node, "file", rebase);
-  const volume = (node: ComposeNode): ComposeNode =>
+export function rebaseFile(root: MapNode, fromDir: string, toDir: string): MapNode {
+  if (fromDir === toDir) return root;
+  const rebase = createRebaser(fromDir, toDir);
+  const rebaseServiceEntry = (node: ComposeNode): ComposeNode => rebaseService(node, fromDir, toDir);
+  const rebaseFileKey = (node: ComposeNode): ComposeNode => updateKey(node, "file", rebase);
+  const rebaseVolume = (node: ComposeNode): ComposeNode =>
     updateKey(node, "driver_opts", (options) =>
       bindsFolder(options) ? updateKey(options, "device", rebase) : options,
     );
   return mapSection(
-    mapSection(mapSection(mapSection(root, "services", service), "configs", file), "secrets", file),
+    mapSection(
+      mapSection(mapSection(root, "services", rebaseServiceEntry), "configs", rebaseFileKey),
+      "secrets",
+      rebaseFileKey,
+    ),
     "volumes",
-    volume,
+    rebaseVolume,
   );
 }
 
@@ -53,10 +57,10 @@ export function bindsFolder(options: ComposeNode | undefined): options is MapNod
   return mountOptions?.kind === "scalar" && mountOptions.text.split(",").includes("bind");
 }
 
-/** Rewrites the paths in one service. They are relative to the directory `from`, and become relative to `to`. */
-export function rebaseService(node: ComposeNode, from: string, to: string): ComposeNode {
-  if (from === to || node.kind !== "map") return node;
-  const rebase = createRebaser(from, to);
+/** Rewrites the paths in one service. They are relative to `fromDir`, and become relative to `toDir`. */
+export function rebaseService(node: ComposeNode, fromDir: string, toDir: string): ComposeNode {
+  if (fromDir === toDir || node.kind !== "map") return node;
+  const rebase = createRebaser(fromDir, toDir);
   let map: MapNode = node;
   const update = (key: string, change: (value: ComposeNode) => ComposeNode): void => {
     const value = nonNull(get(map, key));
@@ -89,10 +93,10 @@ function rebaseMount(item: ComposeNode, rebase: (node: ComposeNode) => ComposeNo
   return { ...item, value: text, text };
 }
 
-function createRebaser(from: string, to: string): (node: ComposeNode) => ComposeNode {
+function createRebaser(fromDir: string, toDir: string): (node: ComposeNode) => ComposeNode {
   return (node) => {
     if (node.kind !== "scalar" || node.value === null || !isRelative(node.text)) return node;
-    const text = rebasePath(node.text, from, to);
+    const text = rebasePath(node.text, fromDir, toDir);
     return { ...node, value: text, text };
   };
 }
@@ -119,6 +123,6 @@ const LOCAL_VARIABLE = /^\$(?:PWD|HOME)\b|^\$\{(?:PWD|HOME)\}/;
  * Checks whether the value started with ${PWD} or ${HOME} before interpolation. Such a value is a path on the user's
  * machine.
  */
-export function startsWithLocalVariable(node: ComposeNode | undefined): boolean {
+export function startsWithPwdOrHome(node: ComposeNode | undefined): boolean {
   return node?.kind === "scalar" && node.origin !== undefined && LOCAL_VARIABLE.test(node.origin.sourceText);
 }

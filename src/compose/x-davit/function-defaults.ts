@@ -2,7 +2,7 @@
 // service with `x-davit.function`, which runs a source file instead of an image. Pure.
 
 import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
-import type { Reader } from "../spec/reader.ts";
+import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, nonNull } from "../tree/node.ts";
 
 /** A default value for a key. It is skipped if the file sets `path` or any of the `overridingPaths`. */
@@ -30,22 +30,22 @@ const SERVER_DEFAULTS: readonly KeyDefault[] = [
 ];
 
 /** Applies the defaults to a function. Other services are returned unchanged. */
-export function withFunctionDefaults(reader: Reader, key: string, map: MapNode): MapNode {
+export function withFunctionDefaults(reader: ComposeReader, serviceName: string, map: MapNode): MapNode {
   const extension = get(map, "x-davit");
   if (extension?.kind !== "map" || nodeAt(extension, "function") === undefined) return map;
   for (const name of FORBIDDEN_KEYS) {
     const node = nodeAt(map, name);
     if (node !== undefined)
-      reader.problem(
+      reader.reportProblem(
         node.at,
-        `services.${key}.${name}`,
+        `services.${serviceName}.${name}`,
         "cannot be combined with x-davit.function: remove one of them",
       );
   }
   const mode = nodeAt(map, "deploy.mode");
   if (mode?.kind === "scalar" && mode.text.endsWith("-job")) return COMMON_DEFAULTS.reduce(withDefault, map);
   // Remove the job keys. They apply to a separate job that is created for the function's scheduled runs.
-  const serviceExtension = ["schedule", "after", "job"].reduce(withoutEntry, withRoutePorts(extension));
+  const serviceExtension = ["schedule", "after", "job"].reduce(withoutEntry, withDefaultRoutePorts(extension));
   return [...COMMON_DEFAULTS, ...SERVER_DEFAULTS].reduce(withDefault, withEntry(map, "x-davit", serviceExtension));
 }
 
@@ -54,7 +54,7 @@ export function nodeAt(root: ComposeNode | undefined, path: string): ComposeNode
   return path.split(".").reduce((node, key) => (node?.kind === "map" ? nonNull(get(node, key)) : undefined), root);
 }
 
-function withRoutePorts(extension: MapNode): MapNode {
+function withDefaultRoutePorts(extension: MapNode): MapNode {
   const routes = get(extension, "ingress");
   if (routes?.kind !== "list") return extension;
   const items = routes.items.map((route) =>

@@ -8,26 +8,26 @@ import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
 import { BUNDLE_FOLDER, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import type { FolderMount } from "../../core/model/mounts.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
-import { DEFAULT_UPDATE } from "../../core/model/update-policy.ts";
+import { DEFAULT_UPDATE_POLICY } from "../../core/model/update-policy.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";
 import type { ServiceContext } from "../spec/service.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { nodeAt } from "./function-defaults.ts";
-import { hasJobKeys, JOB_RESTART, type JobKeys, readJobKeys, readJob, readJobMode } from "./job.ts";
+import { hasJobKeys, DEFAULT_JOB_RESTART_POLICY, type JobKeys, readJobKeys, readJob, readJobMode } from "./job.ts";
 
-const PATTERN = "services.*.x-davit.function";
+const FUNCTION_KEY_PATH = "services.*.x-davit.function";
 const TIMEOUT_RANGE_MS = { min: 100, max: 3_600_000 } as const;
 /** The default timeout of a scheduled run. Without it, one hanging run would make davit skip all later ones. */
 const RUN_TIMEOUT_MS = 900_000;
 
 export const FUNCTION_KEYS: KeyTable = {
-  [PATTERN]: keyRow(
+  [FUNCTION_KEY_PATH]: keyRow(
     "davit",
     "a TypeScript or JavaScript file that runs instead of an image: [functions.md](functions.md)",
   ),
-  [`${PATTERN}.file`]: keyRow("davit"),
-  [`${PATTERN}.timeout`]: keyRow("davit", "requests that take longer get status 504; default: 30s"),
+  [`${FUNCTION_KEY_PATH}.file`]: keyRow("davit"),
+  [`${FUNCTION_KEY_PATH}.timeout`]: keyRow("davit", "requests that take longer get status 504; default: 30s"),
 };
 
 /** An error or warning from the bundler. `at` is its location in a source file. */
@@ -43,7 +43,7 @@ export type Bundle = {
 /** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
 export type FindBundle = (path: string) => Bundle | undefined;
 
-type Context = ServiceContext & { readonly bundle: FindBundle | undefined };
+type Context = ServiceContext & { readonly findBundle: FindBundle | undefined };
 
 /** Adds bundles and scheduled jobs to the functions in `specs`. `specs` and `activeServices` have the same order. */
 export function withFunctions(
@@ -63,7 +63,7 @@ export function withFunctions(
     if (spec.job !== undefined || !hasJobKeys(keys)) return [specWithCode];
     const job = scheduledJob(context, specWithCode, keys, path);
     if (specs.some(({ name }) => name === job.name))
-      context.reader.problem(
+      context.reader.reportProblem(
         node.at,
         path,
         `needs the name ${key}${SCHEDULED_SUFFIX} for its scheduled job: rename the service that has this name`,
@@ -78,18 +78,22 @@ export function withFunctions(
 
 function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: string): ServiceSpec {
   const { reader } = context;
-  const map = node.kind === "map" ? reader.section(node, path, PATTERN) : undefined;
+  const map = node.kind === "map" ? reader.section(node, path, FUNCTION_KEY_PATH) : undefined;
   const file = reader.text(map === undefined ? node : get(map, "file"), path) ?? "";
   const timeoutMs = reader.duration(get(map, "timeout"), `${path}.timeout`);
   if (timeoutMs !== undefined && (timeoutMs < TIMEOUT_RANGE_MS.min || timeoutMs > TIMEOUT_RANGE_MS.max))
-    reader.problem(node.at, `${path}.timeout`, "must be between 100ms and 1h");
+    reader.reportProblem(node.at, `${path}.timeout`, "must be between 100ms and 1h");
   const { template } = spec;
   const { mounts } = template.container;
   if (mounts.some(({ target }) => `${target}/`.startsWith(`${BUNDLE_FOLDER}/`)))
-    reader.problem(node.at, path, `needs ${BUNDLE_FOLDER} for its code: choose another target for the mount there`);
+    reader.reportProblem(
+      node.at,
+      path,
+      `needs ${BUNDLE_FOLDER} for its code: choose another target for the mount there`,
+    );
   const codeMount =
     file === ""
-      ? reader.problem(node.at, path, "needs a file, such as ./hello.ts")
+      ? reader.reportProblem(node.at, path, "needs a file, such as ./hello.ts")
       : bundleMount(context, file, node.at, path);
   if (codeMount === undefined) return spec;
   const tmpMounts = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
@@ -102,12 +106,12 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
 
 function bundleMount(context: Context, file: string, at: SourceLocation, path: string): FolderMount | undefined {
   const { reader, configs, directory, environment } = context;
-  const bundle = context.bundle?.(absolutePath(file, directory, environment["HOME"]));
-  if (bundle === undefined) return reader.problem(at, path, `'${file}' was not bundled`);
+  const bundle = context.findBundle?.(absolutePath(file, directory, environment["HOME"]));
+  if (bundle === undefined) return reader.reportProblem(at, path, `'${file}' was not bundled`);
   for (const diagnostic of bundle.warnings)
-    reader.warning(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);
+    reader.reportWarning(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);
   for (const diagnostic of bundle.problems)
-    reader.problem(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);
+    reader.reportProblem(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);
   const name = posix.basename(file);
   const files = [...bundle.files].map(
     ([fileName, bytes]) =>
@@ -144,10 +148,10 @@ function scheduledJob(context: Context, spec: ServiceSpec, keys: JobKeys, path: 
       networks: template.networks.map(({ network }) => ({ network, aliases: [] })),
       placement: { constraints, platforms, spreadOver: [], maxPerNode: 0 },
       health: { ...template.health, probe: { kind: "none" } },
-      restart: { ...JOB_RESTART, condition: "none" },
+      restart: { ...DEFAULT_JOB_RESTART_POLICY, condition: "none" },
     },
-    update: DEFAULT_UPDATE,
-    rollback: DEFAULT_UPDATE,
+    update: DEFAULT_UPDATE_POLICY,
+    rollback: DEFAULT_UPDATE_POLICY,
   };
 }
 

@@ -3,17 +3,17 @@
 // are interval, timeout, retries, start_period and start_interval.
 
 import type { Probe } from "../../core/model/service-spec.ts";
-import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
-import type { Reader } from "../spec/reader.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
+import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 
-const PATTERN = "services.*.x-davit.health";
-const PORT = { min: 1, max: 65_535, whole: true } as const;
+const HEALTH_KEY_PATTERN = "services.*.x-davit.health";
+const PORT_LIMITS = { min: 1, max: 65_535, integerOnly: true } as const;
 
 /** One probe type: its keys (separated by spaces) and the function that reads them. */
 type ProbeReader = {
   readonly keys: string;
-  readonly read: (reader: Reader, map: MapNode, path: string) => Probe | undefined;
+  readonly read: (reader: ComposeReader, map: MapNode, path: string) => Probe | undefined;
 };
 
 const PROBE_READERS: Readonly<Record<string, ProbeReader>> = {
@@ -21,9 +21,10 @@ const PROBE_READERS: Readonly<Record<string, ProbeReader>> = {
     keys: "port path",
     read(reader, map, path) {
       const port = readPort(reader, map, path);
-      const target = reader.text(get(map, "path"), `${path}.path`) ?? "/";
-      if (!target.startsWith("/")) return reader.problem(map.at, `${path}.path`, `'${target}' must begin with /`);
-      return port === undefined ? reportMissingPort(reader, map, path) : { kind: "http", port, path: target };
+      const urlPath = reader.text(get(map, "path"), `${path}.path`) ?? "/";
+      if (!urlPath.startsWith("/"))
+        return reader.reportProblem(map.at, `${path}.path`, `'${urlPath}' must begin with /`);
+      return port === undefined ? reportMissingPort(reader, map, path) : { kind: "http", port, path: urlPath };
     },
   },
   tcp: {
@@ -47,34 +48,36 @@ const PROBE_READERS: Readonly<Record<string, ProbeReader>> = {
 const EXTENSION_ROW = keyRow("davit");
 
 export const HEALTH_KEYS: KeyTable = {
-  [PATTERN]: keyRow("davit", "a health check over HTTP, TCP or gRPC, run by the node's agent"),
-  ...rowsUnder(PATTERN, EXTENSION_ROW, Object.keys(PROBE_READERS).join(" ")),
-  ...rowsUnder(PATTERN, EXTENSION_ROW, "interval timeout retries start_period start_interval"),
+  [HEALTH_KEY_PATTERN]: keyRow("davit", "a health check over HTTP, TCP or gRPC, run by the node's agent"),
+  ...rowsForChildKeys(HEALTH_KEY_PATTERN, EXTENSION_ROW, Object.keys(PROBE_READERS).join(" ")),
+  ...rowsForChildKeys(HEALTH_KEY_PATTERN, EXTENSION_ROW, "interval timeout retries start_period start_interval"),
   ...Object.assign(
     {},
-    ...Object.entries(PROBE_READERS).map(([kind, { keys }]) => rowsUnder(`${PATTERN}.${kind}`, EXTENSION_ROW, keys)),
+    ...Object.entries(PROBE_READERS).map(([kind, { keys }]) =>
+      rowsForChildKeys(`${HEALTH_KEY_PATTERN}.${kind}`, EXTENSION_ROW, keys),
+    ),
   ),
 };
 
-export function readProbe(reader: Reader, node: ComposeNode | undefined, path: string): Probe | undefined {
-  const map = reader.section(node, path, PATTERN);
+export function readProbe(reader: ComposeReader, node: ComposeNode | undefined, path: string): Probe | undefined {
+  const map = reader.section(node, path, HEALTH_KEY_PATTERN);
   if (map === undefined) return undefined;
   const configuredProbes = Object.entries(PROBE_READERS).flatMap(([name, probeReader]) => {
-    const section = reader.section(get(map, name), `${path}.${name}`, `${PATTERN}.${name}`);
+    const section = reader.section(get(map, name), `${path}.${name}`, `${HEALTH_KEY_PATTERN}.${name}`);
     return section === undefined ? [] : [{ name, probeReader, section }];
   });
   const [first, second] = configuredProbes;
   if (first === undefined || second !== undefined) {
     const forms = Object.entries(PROBE_READERS).map(([name, { keys }]) => `${name}: {${keys.replaceAll(" ", ", ")}}`);
-    return reader.problem(map.at, path, `needs either ${forms.join(" or ")}`);
+    return reader.reportProblem(map.at, path, `needs either ${forms.join(" or ")}`);
   }
   return first.probeReader.read(reader, first.section, `${path}.${first.name}`);
 }
 
-function readPort(reader: Reader, map: MapNode, path: string): number | undefined {
-  return reader.number(get(map, "port"), `${path}.port`, PORT);
+function readPort(reader: ComposeReader, map: MapNode, path: string): number | undefined {
+  return reader.number(get(map, "port"), `${path}.port`, PORT_LIMITS);
 }
 
-function reportMissingPort(reader: Reader, map: MapNode, path: string): undefined {
-  return reader.problem(map.at, path, "needs 'port' (the port inside the container)");
+function reportMissingPort(reader: ComposeReader, map: MapNode, path: string): undefined {
+  return reader.reportProblem(map.at, path, "needs 'port' (the port inside the container)");
 }

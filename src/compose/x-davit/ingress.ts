@@ -4,7 +4,7 @@
 import {
   DEFAULT_RESPONSE_TIMEOUT_MS,
   DEFAULT_TUNNEL_TIMEOUT_MS,
-  hostProblem,
+  hostNameError,
   type IngressOptions,
   type IngressSpec,
   type IngressTls,
@@ -14,52 +14,61 @@ import {
   tcpProblems,
 } from "../../core/model/ingress.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
-import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
-import type { Reader } from "../spec/reader.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
+import type { ComposeReader } from "../spec/reader.ts";
 
 /** The path of a route in the key table. */
-const PATTERN = "services.*.x-davit.ingress";
+const INGRESS_KEY_PATTERN = "services.*.x-davit.ingress";
 
 export const INGRESS_KEYS: KeyTable = {
-  [PATTERN]: keyRow("davit", "host names and paths that every node routes to the service; see docs/ingress.md"),
-  [`${PATTERN}.host`]: keyRow("davit"),
-  [`${PATTERN}.port`]: keyRow(
+  [INGRESS_KEY_PATTERN]: keyRow(
+    "davit",
+    "host names and paths that every node routes to the service; see docs/ingress.md",
+  ),
+  [`${INGRESS_KEY_PATTERN}.host`]: keyRow("davit"),
+  [`${INGRESS_KEY_PATTERN}.port`]: keyRow(
     "davit",
     "the port inside the container; default: the only TCP port in 'expose' and 'ports'",
   ),
-  [`${PATTERN}.path`]: keyRow("davit", "default: /; matches the path and everything below it"),
-  [`${PATTERN}.tls`]: keyRow("davit", "auto (default), internal, off or {certificate: NAME}"),
-  [`${PATTERN}.tls.certificate`]: keyRow("davit", "a name given to davit certificate add"),
-  [`${PATTERN}.http`]: keyRow("davit", "redirect (default): redirect HTTP to HTTPS; serve: also serve plain HTTP"),
-  [`${PATTERN}.protocol`]: keyRow(
+  [`${INGRESS_KEY_PATTERN}.path`]: keyRow("davit", "default: /; matches the path and everything below it"),
+  [`${INGRESS_KEY_PATTERN}.tls`]: keyRow("davit", "auto (default), internal, off or {certificate: NAME}"),
+  [`${INGRESS_KEY_PATTERN}.tls.certificate`]: keyRow("davit", "a name given to davit certificate add"),
+  [`${INGRESS_KEY_PATTERN}.http`]: keyRow(
+    "davit",
+    "redirect (default): redirect HTTP to HTTPS; serve: also serve plain HTTP",
+  ),
+  [`${INGRESS_KEY_PATTERN}.protocol`]: keyRow(
     "davit",
     "protocol of the containers: http (default); h2c, for gRPC; tcp, for containers that handle TLS themselves (routed by SNI)",
   ),
-  [`${PATTERN}.sticky`]: keyRow("davit", "a cookie keeps each client on the same task"),
-  [`${PATTERN}.strip_path`]: keyRow("davit", "removes the path from requests to the container"),
-  [`${PATTERN}.timeout`]: keyRow("davit", "how long a container may send nothing; default: 60s"),
-  [`${PATTERN}.tunnel_timeout`]: keyRow("davit", "how long a WebSocket may be idle; default: 1h"),
-  [`${PATTERN}.max_body`]: keyRow("davit", "larger request bodies are refused with status 413"),
-  [`${PATTERN}.users`]: keyRow("davit", "NAME:HASH for basic authentication"),
-  ...rowsUnder(
-    PATTERN,
+  [`${INGRESS_KEY_PATTERN}.sticky`]: keyRow("davit", "a cookie keeps each client on the same task"),
+  [`${INGRESS_KEY_PATTERN}.strip_path`]: keyRow("davit", "removes the path from requests to the container"),
+  [`${INGRESS_KEY_PATTERN}.timeout`]: keyRow("davit", "how long a container may send nothing; default: 60s"),
+  [`${INGRESS_KEY_PATTERN}.tunnel_timeout`]: keyRow("davit", "how long a WebSocket may be idle; default: 1h"),
+  [`${INGRESS_KEY_PATTERN}.max_body`]: keyRow("davit", "larger request bodies are refused with status 413"),
+  [`${INGRESS_KEY_PATTERN}.users`]: keyRow("davit", "NAME:HASH for basic authentication"),
+  ...rowsForChildKeys(
+    INGRESS_KEY_PATTERN,
     keyRow("davit", "name: value; an empty value removes the header"),
     "request_headers response_headers",
   ),
-  [`${PATTERN}.rate_limit`]: keyRow(
+  [`${INGRESS_KEY_PATTERN}.rate_limit`]: keyRow(
     "davit",
     "{requests: 100, per: 10s} for each client address; more requests are refused with status 429",
   ),
-  ...rowsUnder(`${PATTERN}.rate_limit`, keyRow("davit"), "requests per"),
-  ...rowsUnder(PATTERN, keyRow("davit", "IPv4 addresses or networks"), "allow deny"),
-  [`${PATTERN}.maintenance_page`]: keyRow("davit", "HTML page that is shown after 'davit service maintenance on'"),
-  [`${PATTERN}.error_pages`]: keyRow("davit", "HTML page for each status code"),
-  [`${PATTERN}.error_pages.*`]: keyRow("davit"),
-  ...rowsUnder(PATTERN, keyRow("davit"), "request_headers.* response_headers.*"),
-  [`${PATTERN}.access_log`]: keyRow("davit", "writes a line for each request to the node's journal"),
+  ...rowsForChildKeys(`${INGRESS_KEY_PATTERN}.rate_limit`, keyRow("davit"), "requests per"),
+  ...rowsForChildKeys(INGRESS_KEY_PATTERN, keyRow("davit", "IPv4 addresses or networks"), "allow deny"),
+  [`${INGRESS_KEY_PATTERN}.maintenance_page`]: keyRow(
+    "davit",
+    "HTML page that is shown after 'davit service maintenance on'",
+  ),
+  [`${INGRESS_KEY_PATTERN}.error_pages`]: keyRow("davit", "HTML page for each status code"),
+  [`${INGRESS_KEY_PATTERN}.error_pages.*`]: keyRow("davit"),
+  ...rowsForChildKeys(INGRESS_KEY_PATTERN, keyRow("davit"), "request_headers.* response_headers.*"),
+  [`${INGRESS_KEY_PATTERN}.access_log`]: keyRow("davit", "writes a line for each request to the node's journal"),
 };
-const PORT = { min: 1, max: 65_535, whole: true } as const;
-const COUNT = { min: 1, max: 1_000_000, whole: true } as const;
+const PORT_RANGE = { min: 1, max: 65_535, integerOnly: true } as const;
+const REQUEST_COUNT_RANGE = { min: 1, max: 1_000_000, integerOnly: true } as const;
 
 type ContainerPorts = {
   /** The ports that a route may use. Empty if the service has no `expose`, which allows any port. */
@@ -72,7 +81,7 @@ type ContainerPorts = {
  * Reads `[{host: shop.example.com, path: /, port: 8080}]`. Returns undefined if there are no routes.
  */
 export function readIngress(
-  reader: Reader,
+  reader: ComposeReader,
   node: ComposeNode | undefined,
   path: string,
   ports: ContainerPorts,
@@ -80,11 +89,11 @@ export function readIngress(
   const routes = new Map<string, IngressSpec>();
   for (const [index, item] of reader.list(node, path).entries()) {
     const keyPath = `${path}[${index}]`;
-    const map = reader.section(item, keyPath, PATTERN);
+    const map = reader.section(item, keyPath, INGRESS_KEY_PATTERN);
     const route = map === undefined ? undefined : readRoute(reader, map, keyPath, ports);
     if (route === undefined) continue;
     if (routes.has(routeKey(route)))
-      reader.problem(item.at, keyPath, `routes ${route.host}${route.path} a second time`);
+      reader.reportProblem(item.at, keyPath, `routes ${route.host}${route.path} a second time`);
     routes.set(routeKey(route), route);
   }
   if (routes.size === 0) return undefined;
@@ -92,26 +101,28 @@ export function readIngress(
 }
 
 function readRoute(
-  reader: Reader,
+  reader: ComposeReader,
   map: MapNode,
   keyPath: string,
   { exposed, declared }: ContainerPorts,
 ): IngressSpec | undefined {
   const host = reader.text(get(map, "host"), `${keyPath}.host`);
-  const port = get(map, "port") === undefined ? declared[0] : reader.number(get(map, "port"), `${keyPath}.port`, PORT);
-  if (get(map, "host") === undefined) return reader.problem(map.at, keyPath, "needs 'host', such as shop.example.com");
+  const port =
+    get(map, "port") === undefined ? declared[0] : reader.number(get(map, "port"), `${keyPath}.port`, PORT_RANGE);
+  if (get(map, "host") === undefined)
+    return reader.reportProblem(map.at, keyPath, "needs 'host', such as shop.example.com");
   if (get(map, "port") === undefined && declared.length !== 1)
-    return reader.problem(
+    return reader.reportProblem(
       map.at,
       keyPath,
       "needs 'port' (the port inside the container), unless 'expose' and 'ports' list exactly one TCP port",
     );
   const routePath = (reader.text(get(map, "path"), `${keyPath}.path`) ?? "/").replace(/(?<=.)\/+$/, "");
   if (host === undefined || port === undefined) return undefined;
-  const invalidReason = hostProblem(host) ?? pathProblem(routePath);
-  if (invalidReason !== undefined) return reader.problem(get(map, "host")?.at ?? map.at, keyPath, invalidReason);
+  const invalidReason = hostNameError(host) ?? pathProblem(routePath);
+  if (invalidReason !== undefined) return reader.reportProblem(get(map, "host")?.at ?? map.at, keyPath, invalidReason);
   if (exposed.length > 0 && !exposed.includes(port))
-    return reader.problem(
+    return reader.reportProblem(
       get(map, "port")?.at ?? map.at,
       `${keyPath}.port`,
       `${port} is not a port of the containers (${exposed.join(", ")}): correct it, or add it to 'expose'`,
@@ -128,16 +139,17 @@ function readRoute(
     ...(httpMode === "serve" ? { plainHttp: true } : {}),
     ...options,
   };
-  for (const problem of [...optionsProblems(options), ...tcpProblems(spec)]) reader.problem(map.at, keyPath, problem);
+  for (const problem of [...optionsProblems(options), ...tcpProblems(spec)])
+    reader.reportProblem(map.at, keyPath, problem);
   return spec;
 }
 
-function readTls(reader: Reader, node: ComposeNode | undefined, path: string): IngressTls {
+function readTls(reader: ComposeReader, node: ComposeNode | undefined, path: string): IngressTls {
   if (node?.kind !== "map") return reader.oneOf(node, path, ["auto", "internal", "off"] as const) ?? "auto";
-  const map = reader.section(node, path, `${PATTERN}.tls`);
+  const map = reader.section(node, path, `${INGRESS_KEY_PATTERN}.tls`);
   const certificate = reader.text(get(map, "certificate"), `${path}.certificate`);
   if (certificate === undefined || certificate === "") {
-    reader.problem(
+    reader.reportProblem(
       node.at,
       path,
       "must be auto, internal, off or {certificate: NAME}, a name given to davit certificate add",
@@ -147,10 +159,10 @@ function readTls(reader: Reader, node: ComposeNode | undefined, path: string): I
   return { certificate };
 }
 
-function readOptions(reader: Reader, map: MapNode, keyPath: string): IngressOptions {
+function readOptions(reader: ComposeReader, map: MapNode, keyPath: string): IngressOptions {
   const field = (key: string): readonly [ComposeNode | undefined, string] => [get(map, key), `${keyPath}.${key}`];
   const protocol = reader.oneOf(...field("protocol"), ["http", "h2c", "tcp"]);
-  const rate = reader.section(...field("rate_limit"), `${PATTERN}.rate_limit`);
+  const rate = reader.section(...field("rate_limit"), `${INGRESS_KEY_PATTERN}.rate_limit`);
   const responseTimeoutMs = reader.duration(...field("timeout"));
   const tunnelTimeoutMs = reader.duration(...field("tunnel_timeout"));
   const options: Record<keyof IngressOptions, unknown> = {
@@ -164,8 +176,8 @@ function readOptions(reader: Reader, map: MapNode, keyPath: string): IngressOpti
     requestHeaders: nonEmptyMap(reader.textMap(...field("request_headers"))),
     responseHeaders: nonEmptyMap(reader.textMap(...field("response_headers"))),
     rateLimit: rate === undefined ? undefined : readRateLimit(reader, rate, `${keyPath}.rate_limit`),
-    allow: nonEmptyList(reader.texts(...field("allow"))),
-    deny: nonEmptyList(reader.texts(...field("deny"))),
+    allow: nonEmptyList(reader.textList(...field("allow"))),
+    deny: nonEmptyList(reader.textList(...field("deny"))),
     maintenancePage: reader.text(...field("maintenance_page")),
     errorPages: nonEmptyMap(reader.textMap(...field("error_pages"))),
     accessLog: reader.bool(...field("access_log")) === true ? true : undefined,
@@ -173,18 +185,18 @@ function readOptions(reader: Reader, map: MapNode, keyPath: string): IngressOpti
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
 
-function readUsers(reader: Reader, node: ComposeNode | undefined, path: string): IngressOptions["users"] {
-  const users = reader.texts(node, path).map((text) => {
+function readUsers(reader: ComposeReader, node: ComposeNode | undefined, path: string): IngressOptions["users"] {
+  const users = reader.textList(node, path).map((text) => {
     const splitIndex = text.indexOf(":");
     return { name: text.slice(0, Math.max(splitIndex, 0)), hash: text.slice(splitIndex + 1) };
   });
   return nonEmptyList(users);
 }
 
-function readRateLimit(reader: Reader, map: MapNode, path: string): IngressOptions["rateLimit"] {
-  const requests = reader.number(get(map, "requests"), `${path}.requests`, COUNT);
+function readRateLimit(reader: ComposeReader, map: MapNode, path: string): IngressOptions["rateLimit"] {
+  const requests = reader.number(get(map, "requests"), `${path}.requests`, REQUEST_COUNT_RANGE);
   const perMs = reader.duration(get(map, "per"), `${path}.per`) ?? 1_000;
-  if (requests === undefined) return reader.problem(map.at, path, "must be {requests: 100, per: 10s}");
+  if (requests === undefined) return reader.reportProblem(map.at, path, "must be {requests: 100, per: 10s}");
   return { requests, perMs };
 }
 

@@ -5,42 +5,47 @@ import { DavitError } from "../../core/model/errors.ts";
 import { type JobSchedule, type JobSpec, MAX_RUN_HISTORY, type NextRunTime } from "../../core/model/job.ts";
 import type { RestartPolicy, ServiceMode } from "../../core/model/service-spec.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
-import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
-import type { Reader } from "../spec/reader.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
+import type { ComposeReader } from "../spec/reader.ts";
 
 /** The path of `x-davit` in the table of Compose keys. The star stands for any service name. */
-const PATTERN = "services.*.x-davit";
+const X_DAVIT_PATH = "services.*.x-davit";
 
 export const JOB_KEYS: KeyTable = {
-  [`${PATTERN}.schedule`]: keyRow(
+  [`${X_DAVIT_PATH}.schedule`]: keyRow(
     "davit",
     "a cron expression with five fields, or six with seconds first; makes the service a job",
   ),
-  ...rowsUnder(`${PATTERN}.schedule`, keyRow("davit"), "cron"),
-  [`${PATTERN}.schedule.timezone`]: keyRow("davit", "default: UTC"),
-  [`${PATTERN}.after`]: keyRow("davit", "runs each time after these jobs have succeeded; makes the service a job"),
-  [`${PATTERN}.job`]: keyRow("davit", "options for the job's runs; makes the service a job"),
-  [`${PATTERN}.job.completions`]: keyRow(
+  ...rowsForChildKeys(`${X_DAVIT_PATH}.schedule`, keyRow("davit"), "cron"),
+  [`${X_DAVIT_PATH}.schedule.timezone`]: keyRow("davit", "default: UTC"),
+  [`${X_DAVIT_PATH}.after`]: keyRow("davit", "runs each time after these jobs have succeeded; makes the service a job"),
+  [`${X_DAVIT_PATH}.job`]: keyRow("davit", "options for the job's runs; makes the service a job"),
+  [`${X_DAVIT_PATH}.job.completions`]: keyRow(
     "davit",
     "how many tasks must succeed; deploy.replicas is how many run at once",
   ),
-  [`${PATTERN}.job.overlap`]: keyRow(
+  [`${X_DAVIT_PATH}.job.overlap`]: keyRow(
     "davit",
     "what to do if a run is due while another run is active: forbid (default), allow or replace",
   ),
-  [`${PATTERN}.job.starting_deadline`]: keyRow("davit", "how late a run may start; default: 1h"),
-  [`${PATTERN}.job.timeout`]: keyRow("davit", "a run that takes longer fails; default: no limit"),
-  [`${PATTERN}.job.history`]: keyRow("davit", "how many ended runs are kept with their logs; default: 10"),
+  [`${X_DAVIT_PATH}.job.starting_deadline`]: keyRow("davit", "how late a run may start; default: 1h"),
+  [`${X_DAVIT_PATH}.job.timeout`]: keyRow("davit", "a run that takes longer fails; default: no limit"),
+  [`${X_DAVIT_PATH}.job.history`]: keyRow("davit", "how many ended runs are kept with their logs; default: 10"),
 };
-const COMPLETIONS_RANGE = { min: 1, max: 10_000, whole: true } as const;
-const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, whole: true } as const;
+const COMPLETIONS_RANGE = { min: 1, max: 10_000, integerOnly: true } as const;
+const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, integerOnly: true } as const;
 
 /** The default limit on how late a scheduled run may start. A nightly run is still useful if it starts an hour late. */
 const DEFAULT_STARTING_DEADLINE_MS = 3_600_000;
 const DEFAULT_RUN_HISTORY_LIMIT = 10;
 const DEFAULT_TIMEZONE = "UTC";
 /** The default restart policy of jobs. A task that still fails after five restarts is unlikely to succeed. */
-export const JOB_RESTART: RestartPolicy = { condition: "on-failure", delayMs: 1_000, maxAttempts: 5, windowMs: 0 };
+export const DEFAULT_JOB_RESTART_POLICY: RestartPolicy = {
+  condition: "on-failure",
+  delayMs: 1_000,
+  maxAttempts: 5,
+  windowMs: 0,
+};
 
 export type JobKeys = {
   readonly schedule: ComposeNode | undefined;
@@ -49,11 +54,11 @@ export type JobKeys = {
 };
 
 /** Extracts the x-davit keys that make a service a job. */
-export function readJobKeys(reader: Reader, extension: MapNode | undefined, path: string): JobKeys {
+export function readJobKeys(reader: ComposeReader, extension: MapNode | undefined, path: string): JobKeys {
   return {
     schedule: get(extension, "schedule"),
     after: get(extension, "after"),
-    job: reader.section(get(extension, "job"), `${path}.x-davit.job`, `${PATTERN}.job`),
+    job: reader.section(get(extension, "job"), `${path}.x-davit.job`, `${X_DAVIT_PATH}.job`),
   };
 }
 
@@ -62,34 +67,39 @@ export function hasJobKeys({ schedule, after, job }: JobKeys): boolean {
 }
 
 /** Builds the mode of a replicated job from `deploy.replicas` and `x-davit.job.completions`. */
-export function readJobMode(reader: Reader, { job }: JobKeys, replicas: number | undefined, path: string): ServiceMode {
+export function readJobMode(
+  reader: ComposeReader,
+  { job }: JobKeys,
+  replicas: number | undefined,
+  path: string,
+): ServiceMode {
   const completions = reader.number(get(job, "completions"), `${path}.x-davit.job.completions`, COMPLETIONS_RANGE);
   if (completions === undefined) return { kind: "replicated-job", completions: replicas ?? 1, concurrency: 0 };
   return { kind: "replicated-job", completions, concurrency: Math.min(replicas ?? 1, completions) };
 }
 
 export type JobContext = {
-  readonly reader: Reader;
+  readonly reader: ComposeReader;
   readonly nextRunTime: NextRunTime;
   /** Returns the full name of a service in the same Compose file. Other names are returned unchanged. */
-  readonly serviceName: (key: string) => string;
+  readonly fullServiceNameOf: (key: string) => string;
 };
 
 /** Reads the triggers of a job and the options of its runs. */
 export function readJob(context: JobContext, keys: JobKeys, path: string): JobSpec {
-  const { reader, serviceName } = context;
+  const { reader, fullServiceNameOf } = context;
   const keyPath = `${path}.x-davit`;
   const { job } = keys;
   const schedule =
     keys.schedule === undefined ? undefined : readSchedule(context, keys.schedule, `${keyPath}.schedule`);
   if (schedule !== undefined && keys.after !== undefined)
-    reader.problem(
+    reader.reportProblem(
       keys.after.at,
       `${keyPath}.after`,
       "cannot be combined with 'schedule': a job runs either on a schedule or after other jobs",
     );
   return {
-    after: reader.texts(keys.after, `${keyPath}.after`).map(serviceName).toSorted(),
+    after: reader.textList(keys.after, `${keyPath}.after`).map(fullServiceNameOf).toSorted(),
     overlap: reader.oneOf(get(job, "overlap"), `${keyPath}.job.overlap`, ["forbid", "allow", "replace"]) ?? "forbid",
     startingDeadlineMs:
       reader.duration(get(job, "starting_deadline"), `${keyPath}.job.starting_deadline`) ??
@@ -105,12 +115,12 @@ export function readSchedule(
   context: Pick<JobContext, "reader" | "nextRunTime">,
   node: ComposeNode,
   path: string,
-  pattern = `${PATTERN}.schedule`,
+  pattern = `${X_DAVIT_PATH}.schedule`,
 ): JobSchedule | undefined {
   const { reader } = context;
   const map = node.kind === "map" ? reader.section(node, path, pattern) : undefined;
   const cronNode = map === undefined ? node : get(map, "cron");
-  if (cronNode === undefined) return reader.problem(node.at, path, 'lacks cron, such as "0 3 * * *"');
+  if (cronNode === undefined) return reader.reportProblem(node.at, path, 'lacks cron, such as "0 3 * * *"');
   const cron = reader.text(cronNode, map === undefined ? path : `${path}.cron`)?.trim();
   const timezone = reader.text(get(map, "timezone"), `${path}.timezone`) ?? DEFAULT_TIMEZONE;
   if (cron === undefined) return undefined;
@@ -126,9 +136,9 @@ function checkScheduleFires(
 ): void {
   try {
     if (nextRunTime(schedule, 0) === undefined)
-      reader.problem(at, path, `'${schedule.cron}' never fires: there is no such date`);
+      reader.reportProblem(at, path, `'${schedule.cron}' never fires: there is no such date`);
   } catch (error) {
     if (!(error instanceof DavitError)) throw error;
-    reader.problem(at, path, `${error.message}${error.hint === undefined ? "" : `; ${error.hint}`}`);
+    reader.reportProblem(at, path, `${error.message}${error.hint === undefined ? "" : `; ${error.hint}`}`);
   }
 }

@@ -2,18 +2,18 @@
 // services on a common network may connect to every port.
 
 import type { AllowedCaller, PortProtocol, EndpointSpec } from "../../core/model/service-spec.ts";
-import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
-import type { Reader } from "../spec/reader.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
+import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get } from "../tree/node.ts";
 
-const PATTERN = "services.*.x-davit.policy";
+const POLICY_PATH = "services.*.x-davit.policy";
 
 export const POLICY_KEYS: KeyTable = {
-  [PATTERN]: keyRow(
+  [POLICY_PATH]: keyRow(
     "davit",
     "which services may connect to which ports; default: all services on a common network, all ports",
   ),
-  ...rowsUnder(PATTERN, keyRow("davit"), "from ports"),
+  ...rowsForChildKeys(POLICY_PATH, keyRow("davit"), "from ports"),
 };
 type Port = AllowedCaller["ports"][number];
 
@@ -21,8 +21,8 @@ type Port = AllowedCaller["ports"][number];
  * Reads `[{from: api, ports: [8080, 53/udp]}]`. An empty list denies all callers. `toFullName` expands the name of a
  * service in the same Compose file, and leaves other names unchanged.
  */
-export function readPolicy(
-  reader: Reader,
+export function readAccessPolicy(
+  reader: ComposeReader,
   node: ComposeNode | undefined,
   path: string,
   toFullName: (name: string) => string,
@@ -31,29 +31,29 @@ export function readPolicy(
   const callers = new Map<string, AllowedCaller>();
   for (const [index, item] of reader.list(node, path).entries()) {
     const keyPath = `${path}[${index}]`;
-    const map = reader.section(item, keyPath, PATTERN);
+    const map = reader.section(item, keyPath, POLICY_PATH);
     const name = reader.text(get(map, "from"), `${keyPath}.from`);
     if (map === undefined) continue;
     const ports = readPorts(reader, get(map, "ports"), `${keyPath}.ports`);
     if (name === undefined || name === "" || ports.length === 0) {
-      reader.problem(item.at, keyPath, "must be {from: SERVICE, ports: [8080, 53/udp]}");
+      reader.reportProblem(item.at, keyPath, "must be {from: SERVICE, ports: [8080, 53/udp]}");
       continue;
     }
     const from = toFullName(name);
-    if (callers.has(from)) reader.problem(item.at, keyPath, `names ${name} twice`);
+    if (callers.has(from)) reader.reportProblem(item.at, keyPath, `names ${name} twice`);
     callers.set(from, { from, ports });
   }
   return { policy: [...callers.values()].toSorted((a, b) => (a.from < b.from ? -1 : 1)) };
 }
 
 /** Returns the ports sorted by number, TCP before UDP. */
-function readPorts(reader: Reader, node: ComposeNode | undefined, path: string): readonly Port[] {
+function readPorts(reader: ComposeReader, node: ComposeNode | undefined, path: string): readonly Port[] {
   const ports = new Map<string, Port>();
-  for (const text of reader.texts(node, path)) {
+  for (const text of reader.textList(node, path)) {
     const match = /^(\d{1,5})(?:\/(tcp|udp))?$/.exec(text);
     const port = Number(match?.[1]);
     if (node !== undefined && (match === null || port < 1 || port > 65_535)) {
-      reader.problem(node.at, path, `'${text}' is not a port inside the container: write 8080 or 53/udp`);
+      reader.reportProblem(node.at, path, `'${text}' is not a port inside the container: write 8080 or 53/udp`);
       continue;
     }
     const protocol: PortProtocol = match?.[2] === "udp" ? "udp" : "tcp";

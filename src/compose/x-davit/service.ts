@@ -14,9 +14,9 @@ import {
   type ServiceMode,
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
-import { type KeyTable, rowsUnder, keyRow } from "../keys/row.ts";
-import { durationOf } from "../spec/fields.ts";
-import type { Reader } from "../spec/reader.ts";
+import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
+import { readDurationMs } from "../spec/fields.ts";
+import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { FUNCTION_KEYS } from "./function.ts";
 import { HEALTH_KEYS } from "./health.ts";
@@ -25,40 +25,43 @@ import { JOB_KEYS } from "./job.ts";
 import { POLICY_KEYS } from "./policy.ts";
 import { UPDATE_KEYS, UPDATE_STRATEGIES } from "./update.ts";
 
-const PATTERN = "services.*.x-davit";
+const X_DAVIT_PATH = "services.*.x-davit";
 
 export const X_DAVIT_KEYS: KeyTable = {
   ...HEALTH_KEYS,
-  [`${PATTERN}.settle`]: keyRow(
+  [`${X_DAVIT_PATH}.settle`]: keyRow(
     "davit",
     "a task without a health check is ready after this time; if unset or 1s, it is ready when it listens on its ports",
     {
-      template: ["settleMs", durationOf],
+      template: ["settleMs", readDurationMs],
     },
   ),
-  [`${PATTERN}.on_lease_lost`]: keyRow(
+  [`${X_DAVIT_PATH}.on_lease_lost`]: keyRow(
     "davit",
     "keep, or stop for a task that must never run twice: [one-writer.md](one-writer.md)",
   ),
-  [`${PATTERN}.affinity`]: keyRow(
+  [`${X_DAVIT_PATH}.affinity`]: keyRow(
     "davit",
     "prefer nodes with tasks of these services; with required: true, use only such nodes",
   ),
-  [`${PATTERN}.anti_affinity`]: keyRow(
+  [`${X_DAVIT_PATH}.anti_affinity`]: keyRow(
     "davit",
     "prefer nodes without tasks of these services; with required: true, use only such nodes",
   ),
-  ...rowsUnder(`${PATTERN}.affinity`, keyRow("davit"), "service required"),
-  ...rowsUnder(`${PATTERN}.anti_affinity`, keyRow("davit"), "service required"),
-  [`${PATTERN}.with`]: keyRow("davit", "run each replica on the node of that service's replica with the same number"),
-  [`${PATTERN}.priority`]: keyRow("davit", "0–1000, default: 0; services with a higher priority are placed first"),
-  [`${PATTERN}.preempt`]: keyRow("davit", "waiting tasks may stop tasks with a lower priority"),
-  [`${PATTERN}.rebalance`]: keyRow(
+  ...rowsForChildKeys(`${X_DAVIT_PATH}.affinity`, keyRow("davit"), "service required"),
+  ...rowsForChildKeys(`${X_DAVIT_PATH}.anti_affinity`, keyRow("davit"), "service required"),
+  [`${X_DAVIT_PATH}.with`]: keyRow(
+    "davit",
+    "run each replica on the node of that service's replica with the same number",
+  ),
+  [`${X_DAVIT_PATH}.priority`]: keyRow("davit", "0–1000, default: 0; services with a higher priority are placed first"),
+  [`${X_DAVIT_PATH}.preempt`]: keyRow("davit", "waiting tasks may stop tasks with a lower priority"),
+  [`${X_DAVIT_PATH}.rebalance`]: keyRow(
     "davit",
     "true (default): if all tasks run on one node and other nodes have had room for 5m, some tasks are moved; false: running tasks stay on their node",
     { spec: ["rebalance", (reader, node, path) => (reader.bool(node, path) === false ? false : undefined)] },
   ),
-  [`${PATTERN}.strategy`]: keyRow(
+  [`${X_DAVIT_PATH}.strategy`]: keyRow(
     "davit",
     "spread (default): the emptiest node; binpack: the fullest node with enough room",
     {
@@ -68,10 +71,14 @@ export const X_DAVIT_KEYS: KeyTable = {
   ...UPDATE_KEYS,
   ...JOB_KEYS,
   ...FUNCTION_KEYS,
-  [`${PATTERN}.balance`]: keyRow("davit", "random (default); client: the same client always reaches the same task", {
-    reach: ["balance", readBalance],
-  }),
-  [`${PATTERN}.drain`]: keyRow(
+  [`${X_DAVIT_PATH}.balance`]: keyRow(
+    "davit",
+    "random (default); client: the same client always reaches the same task",
+    {
+      reach: ["balance", readBalance],
+    },
+  ),
+  [`${X_DAVIT_PATH}.drain`]: keyRow(
     "davit",
     "how long open connections may continue when a task is stopped; default: 30s, maximum: 1h; the last serving task is drained only if this is set",
     {
@@ -80,23 +87,27 @@ export const X_DAVIT_KEYS: KeyTable = {
   ),
   ...POLICY_KEYS,
   ...INGRESS_KEYS,
-  [`${PATTERN}.lease`]: keyRow(
+  [`${X_DAVIT_PATH}.lease`]: keyRow(
     "davit",
     "with 'on_lease_lost: stop': how long a task runs without a coordinator, 20s to 1h; default 60s",
   ),
-  [`${PATTERN}.replace_after`]: keyRow(
+  [`${X_DAVIT_PATH}.replace_after`]: keyRow(
     "davit",
     "how long a node may be silent before its tasks are replaced on other nodes; default: 6s",
-    { spec: ["replaceAfterMs", durationOf] },
+    { spec: ["replaceAfterMs", readDurationMs] },
   ),
-  [`${PATTERN}.secret_env`]: keyRow("davit", "{PASSWORD: db}: the variable PASSWORD has the value of the secret db", {
-    merge: "named",
-  }),
-  [`${PATTERN}.scale`]: keyRow(
+  [`${X_DAVIT_PATH}.secret_env`]: keyRow(
+    "davit",
+    "{PASSWORD: db}: the variable PASSWORD has the value of the secret db",
+    {
+      merge: "named",
+    },
+  ),
+  [`${X_DAVIT_PATH}.scale`]: keyRow(
     "davit",
     "{min: 0, idle: 5m}: after 5m without connections davit keeps only 'min' tasks; the next connection starts the others again",
   ),
-  ...rowsUnder(`${PATTERN}.scale`, keyRow("davit"), "min idle"),
+  ...rowsForChildKeys(`${X_DAVIT_PATH}.scale`, keyRow("davit"), "min idle"),
   "x-davit.context": keyRow(
     "davit",
     "the only cluster to which this file may be deployed, as named in `davit context ls`; any other is refused",
@@ -114,7 +125,7 @@ export type PlacementOptions = Pick<
  * function `toFullName` expands the name of a service in the same Compose file, and leaves other names unchanged.
  */
 export function readPlacementOptions(
-  reader: Reader,
+  reader: ComposeReader,
   extension: MapNode | undefined,
   path: string,
   ownName: string,
@@ -139,7 +150,7 @@ export function readPlacementOptions(
 
 /** Reads `[{service: cache, required: true}]` or the short form `[cache]`. */
 function readAffinities(
-  reader: Reader,
+  reader: ComposeReader,
   node: ComposeNode | undefined,
   path: string,
   key: "affinity" | "anti_affinity",
@@ -148,15 +159,16 @@ function readAffinities(
   const affinities = new Map<string, Affinity>();
   for (const [index, item] of reader.list(node, path).entries()) {
     const keyPath = `${path}[${index}]`;
-    const map = item.kind === "map" ? reader.section(item, keyPath, `${PATTERN}.${key}`) : undefined;
+    const map = item.kind === "map" ? reader.section(item, keyPath, `${X_DAVIT_PATH}.${key}`) : undefined;
     const name =
       map === undefined ? reader.text(item, keyPath) : reader.text(get(map, "service"), `${keyPath}.service`);
     if (name === undefined || name === "") {
-      if (item.kind !== "list") reader.problem(item.at, keyPath, "must be {service: NAME, required: true or false}");
+      if (item.kind !== "list")
+        reader.reportProblem(item.at, keyPath, "must be {service: NAME, required: true or false}");
       continue;
     }
     const service = toFullName(name);
-    if (affinities.has(service)) reader.problem(item.at, keyPath, `names ${name} twice`);
+    if (affinities.has(service)) reader.reportProblem(item.at, keyPath, `names ${name} twice`);
     affinities.set(service, { service, required: reader.bool(get(map, "required"), `${keyPath}.required`) ?? false });
   }
   if (affinities.size === 0) return undefined;
@@ -168,7 +180,7 @@ function readAffinities(
  * runs on the same node as replica N of the partner.
  */
 function readColocation(
-  reader: Reader,
+  reader: ComposeReader,
   node: ComposeNode | undefined,
   path: string,
   ownName: string,
@@ -177,22 +189,26 @@ function readColocation(
   const name = reader.text(node, path);
   if (name === undefined || node === undefined) return undefined;
   const service = toFullName(name);
-  return service === ownName ? reader.problem(node.at, path, "must be another service") : service;
+  return service === ownName ? reader.reportProblem(node.at, path, "must be another service") : service;
 }
 
 /** Reads `priority` and `preempt`. The default priority 0 is omitted from the spec. */
 function readPriority(
-  reader: Reader,
+  reader: ComposeReader,
   extension: MapNode | undefined,
   path: string,
 ): { readonly priority?: number; readonly preempt?: true } {
-  const node: ComposeNode | undefined = get(extension, "priority");
+  const priorityNode: ComposeNode | undefined = get(extension, "priority");
   const preemptNode = get(extension, "preempt");
-  const declaredPriority = reader.number(node, `${path}.priority`, { min: 0, max: MAX_PRIORITY, whole: true });
+  const declaredPriority = reader.number(priorityNode, `${path}.priority`, {
+    min: 0,
+    max: MAX_PRIORITY,
+    integerOnly: true,
+  });
   const priority = declaredPriority ?? 0;
   const preempt = reader.bool(preemptNode, `${path}.preempt`) ?? false;
-  if (preempt && (node === undefined || declaredPriority === 0) && preemptNode !== undefined)
-    reader.problem(
+  if (preempt && (priorityNode === undefined || declaredPriority === 0) && preemptNode !== undefined)
+    reader.reportProblem(
       preemptNode.at,
       `${path}.preempt`,
       "needs a priority above 0: only tasks with a lower priority are stopped",
@@ -201,9 +217,9 @@ function readPriority(
 }
 
 /** Reads the placement strategy. The default `spread` is omitted from the spec. */
-function readStrategy(reader: Reader, node: ComposeNode, path: string): PlacementStrategy | undefined {
+function readStrategy(reader: ComposeReader, node: ComposeNode, path: string): PlacementStrategy | undefined {
   if (node.kind === "scalar" && UPDATE_STRATEGIES.some((name) => name === node.text))
-    return reader.problem(
+    return reader.reportProblem(
       node.at,
       path,
       `'${node.text}' is a strategy for updates: write it as x-davit.update.strategy`,
@@ -212,18 +228,19 @@ function readStrategy(reader: Reader, node: ComposeNode, path: string): Placemen
   return strategy === "spread" ? undefined : strategy;
 }
 
-function readDrain(reader: Reader, node: ComposeNode, path: string): number | undefined {
+function readDrain(reader: ComposeReader, node: ComposeNode, path: string): number | undefined {
   const drainMs = reader.duration(node, path);
-  if (drainMs !== undefined && drainMs > MAX_DRAIN_MS) reader.problem(node.at, path, "is too long: the maximum is 1h");
+  if (drainMs !== undefined && drainMs > MAX_DRAIN_MS)
+    reader.reportProblem(node.at, path, "is too long: the maximum is 1h");
   return drainMs;
 }
 
 /** Reads the load-balancing mode. The default `random` is omitted from the spec. */
-function readBalance(reader: Reader, node: ComposeNode, path: string): "client" | undefined {
+function readBalance(reader: ComposeReader, node: ComposeNode, path: string): "client" | undefined {
   return reader.oneOf(node, path, ["random", "client"]) === "client" ? "client" : undefined;
 }
 
-const SCALE_PATTERN = "services.*.x-davit.scale";
+const SCALE_PATH = "services.*.x-davit.scale";
 const DEFAULT_IDLE_MS = 300_000;
 
 /**
@@ -231,27 +248,31 @@ const DEFAULT_IDLE_MS = 300_000;
  * the TCP ports that clients connect to.
  */
 export function readScale(
-  reader: Reader,
+  reader: ComposeReader,
   node: ComposeNode | undefined,
   path: string,
   { mode, ports }: { readonly mode: ServiceMode; readonly ports: readonly number[] },
 ): ScaleSpec | undefined {
-  const map = reader.section(node, path, SCALE_PATTERN);
+  const map = reader.section(node, path, SCALE_PATH);
   if (map === undefined) return undefined;
-  const min = reader.number(get(map, "min"), `${path}.min`, { min: 0, max: 10_000, whole: true }) ?? 0;
+  const min = reader.number(get(map, "min"), `${path}.min`, { min: 0, max: 10_000, integerOnly: true }) ?? 0;
   const idle = get(map, "idle");
   const idleMs = reader.duration(idle, `${path}.idle`) ?? DEFAULT_IDLE_MS;
   if (idleMs < MIN_IDLE_MS)
-    return reader.problem(idle?.at ?? map.at, `${path}.idle`, "is too short: the minimum is 10s");
-  if (mode.kind !== "replicated") return reader.problem(map.at, path, "works only for replicated services");
+    return reader.reportProblem(idle?.at ?? map.at, `${path}.idle`, "is too short: the minimum is 10s");
+  if (mode.kind !== "replicated") return reader.reportProblem(map.at, path, "works only for replicated services");
   if (mode.replicas > 0 && min >= mode.replicas)
-    return reader.problem(
+    return reader.reportProblem(
       map.at,
       path,
       `has a min of ${min}, but the service has only ${mode.replicas} replicas: set 'min' lower, or remove 'scale'`,
     );
   if (ports.length === 0)
-    return reader.problem(map.at, path, "needs the service's ports: list them in ports, expose or x-davit.ingress");
+    return reader.reportProblem(
+      map.at,
+      path,
+      "needs the service's ports: list them in ports, expose or x-davit.ingress",
+    );
   return { min, idleMs, ports };
 }
 
@@ -260,7 +281,7 @@ export function readScale(
  * (`stop`) when its `lease` expires.
  */
 export function readOnLeaseLost(
-  reader: Reader,
+  reader: ComposeReader,
   extension: MapNode | undefined,
   path: string,
 ): Pick<TaskTemplate, "onLeaseLost" | "leaseMs"> {
@@ -272,7 +293,7 @@ export function readOnLeaseLost(
     return { onLeaseLost: "stop", ...(leaseMs === undefined ? {} : { leaseMs }) };
   }
   if (lease !== undefined) {
-    reader.problem(
+    reader.reportProblem(
       lease.at,
       `${path}.lease`,
       "works only with on_lease_lost: stop; to give a lost node time to return, set replace_after",

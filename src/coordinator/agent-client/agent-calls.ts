@@ -73,25 +73,27 @@ export type AgentCalls = {
     onLine: (line: AgentLogLine) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Makes the agent measure its connection to a peer. `withStream` also measures throughput. */
-  measurePeer(node: Node, peer: NodeId, withStream: boolean): Promise<PeerMeasurement>;
+  /** Makes the agent measure its connection to a peer. */
+  measurePeer(node: Node, peer: NodeId, withThroughput: boolean): Promise<PeerMeasurement>;
 };
 
 export function createAgentCalls(client: AgentClient): AgentCalls {
   return {
-    inspectImage: (node, json) => client.json(node, "inspectImage", { json }, IMAGE_TIMEOUT_MS.inspect),
-    resolveImage: (node, image) => client.json(node, "resolveImage", { json: { image } }, IMAGE_TIMEOUT_MS.resolve),
-    logs: (node, taskId, query, onLine, signal) => client.lines(node, "taskLogs", { taskId, query }, onLine, signal),
-    listLogs: (node, json) => client.json(node, "listLogs", { json }, STATE_TIMEOUT_MS),
-    readLogs: (node, json, onMessage, signal) => client.lines(node, "readLogs", { json }, onMessage, signal),
-    exec: (node, taskId, query) => client.frames(node, "exec", { taskId, query }),
+    inspectImage: (node, json) => client.requestJson(node, "inspectImage", { json }, IMAGE_TIMEOUT_MS.inspect),
+    resolveImage: (node, image) =>
+      client.requestJson(node, "resolveImage", { json: { image } }, IMAGE_TIMEOUT_MS.resolve),
+    logs: (node, taskId, query, onLine, signal) =>
+      client.streamLines(node, "taskLogs", { taskId, query }, onLine, signal),
+    listLogs: (node, json) => client.requestJson(node, "listLogs", { json }, STATE_TIMEOUT_MS),
+    readLogs: (node, json, onMessage, signal) => client.streamLines(node, "readLogs", { json }, onMessage, signal),
+    exec: (node, taskId, query) => client.openFrameStream(node, "exec", { taskId, query }),
     taskStream: (node, taskId, request) => openTaskStream(client, node, taskId, request),
-    dashboardTunnel: (node, host) => client.frames(node, "dashboardTunnel", { query: { host } }),
-    state: (node) => client.json(node, "state", {}, STATE_TIMEOUT_MS),
-    trafficStats: (node) => client.json(node, "trafficStats", {}, STATS_TIMEOUT_MS),
-    usage: (node) => client.json(node, "usage", {}, STATS_TIMEOUT_MS),
-    accessLog: (node, query, onLine, signal) => client.lines(node, "accessLog", { query }, onLine, signal),
-    measurePeer: (node, peer, withStream) =>
-      client.json(node, "peers", { query: { peer, stream: withStream ? "1" : "0" } }, MEASURE_TIMEOUT_MS),
+    dashboardTunnel: (node, host) => client.openFrameStream(node, "dashboardTunnel", { query: { host } }),
+    state: (node) => client.requestJson(node, "state", {}, STATE_TIMEOUT_MS),
+    trafficStats: (node) => client.requestJson(node, "trafficStats", {}, STATS_TIMEOUT_MS),
+    usage: (node) => client.requestJson(node, "usage", {}, STATS_TIMEOUT_MS),
+    accessLog: (node, query, onLine, signal) => client.streamLines(node, "accessLog", { query }, onLine, signal),
+    measurePeer: (node, peer, withThroughput) =>
+      client.requestJson(node, "peers", { query: { peer, stream: withThroughput ? "1" : "0" } }, MEASURE_TIMEOUT_MS),
   };
 }

@@ -23,7 +23,7 @@ export function createAgentShell(client: AgentClient, node: Node): HostCommands 
         typeof part === "string" ? Buffer.from(part) : part,
       );
       const result = await client
-        .json(node, "hostCommand", { bytes }, timeoutMs + RESPONSE_GRACE_MS)
+        .requestJson(node, "hostCommand", { bytes }, timeoutMs + RESPONSE_GRACE_MS)
         .catch((cause: unknown) => {
           throw commandError(`cannot run ${argv[0] ?? ""} on ${node.name}`, cause);
         });

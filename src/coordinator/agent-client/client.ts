@@ -15,7 +15,7 @@ import {
   type AgentRequest,
   type AgentResponse,
   type AgentScope,
-  type EndpointWith,
+  type EndpointWithFormat,
   EXEC_PROTOCOL,
 } from "../../core/protocol/agent-api.ts";
 
@@ -32,7 +32,7 @@ const MAX_RESPONSE_CHARS = 16 * 1024 * 1024;
 export type AgentClientInput = {
   readonly dial: (node: Node) => Promise<Duplex>;
   /** Creates a short-lived token for one node and one scope. */
-  readonly token: (node: Node, scope: AgentScope) => Promise<string>;
+  readonly createToken: (node: Node, scope: AgentScope) => Promise<string>;
 };
 
 /**
@@ -42,7 +42,7 @@ export type AgentClientInput = {
  */
 export type AgentClient = {
   /** `timeoutMs` limits the whole exchange. Without it, the request ends only with the response or the connection. */
-  json<Name extends EndpointWith<"json">>(
+  requestJson<Name extends EndpointWithFormat<"json">>(
     node: Node,
     name: Name,
     request: AgentRequest<Name>,
@@ -52,7 +52,7 @@ export type AgentClient = {
    * Calls `onLine` for each line, in order, and pauses while a promise that it returned is pending. Resolves after the
    * last line, or when `signal` aborts the stream.
    */
-  lines<Name extends EndpointWith<"lines">>(
+  streamLines<Name extends EndpointWithFormat<"lines">>(
     node: Node,
     name: Name,
     request: AgentRequest<Name>,
@@ -60,7 +60,11 @@ export type AgentClient = {
     signal: AbortSignal,
   ): Promise<void>;
   /** Opens a duplex stream of exec frames. The caller must close it. */
-  frames<Name extends EndpointWith<"frames">>(node: Node, name: Name, request: AgentRequest<Name>): Promise<Duplex>;
+  openFrameStream<Name extends EndpointWithFormat<"frames">>(
+    node: Node,
+    name: Name,
+    request: AgentRequest<Name>,
+  ): Promise<Duplex>;
 };
 
 /** The union of the request fields of all endpoints. */
@@ -73,15 +77,15 @@ type AnyRequest = {
 
 type Connection = {
   readonly node: Node;
-  readonly name: AgentEndpoint;
+  readonly endpoint: AgentEndpoint;
   readonly socket: Duplex;
   readonly token: string;
 };
-type Reply = { readonly response: IncomingMessage; readonly upgraded?: Duplex };
+type Reply = { readonly response: IncomingMessage; readonly upgradedSocket?: Duplex };
 
 export function createAgentClient(input: AgentClientInput): AgentClient {
   return {
-    json: async <Name extends EndpointWith<"json">>(
+    requestJson: async <Name extends EndpointWithFormat<"json">>(
       node: Node,
       name: Name,
       request: AnyRequest,
@@ -95,7 +99,7 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
         connection.socket.destroy();
       }
     },
-    lines: async (node, name, request, onLine, signal) => {
+    streamLines: async (node, name, request, onLine, signal) => {
       const connection = await connect(input, node, name);
       try {
         const { response } = await withTimeout(node, HEADERS_TIMEOUT_MS, send(connection, request, { signal }));
@@ -104,12 +108,12 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
         connection.socket.destroy();
       }
     },
-    frames: async (node, name, request) => {
+    openFrameStream: async (node, name, request) => {
       const connection = await connect(input, node, name);
       try {
         const reply = await withTimeout(node, HEADERS_TIMEOUT_MS, send(connection, request, { upgrade: true }));
-        if (reply.upgraded === undefined) throw await statusError(node, reply.response);
-        return reply.upgraded;
+        if (reply.upgradedSocket === undefined) throw await statusError(node, reply.response);
+        return reply.upgradedSocket;
       } catch (error) {
         connection.socket.destroy();
         throw error;
@@ -119,9 +123,9 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
 }
 
 /** Signs the token first, so that no socket stays open if signing fails. */
-async function connect(input: AgentClientInput, node: Node, name: AgentEndpoint): Promise<Connection> {
-  const token = await input.token(node, AGENT_ROUTES[name].scope);
-  return { node, name, token, socket: await input.dial(node) };
+async function connect(input: AgentClientInput, node: Node, endpoint: AgentEndpoint): Promise<Connection> {
+  const token = await input.createToken(node, AGENT_ROUTES[endpoint].scope);
+  return { node, endpoint, token, socket: await input.dial(node) };
 }
 
 /**
@@ -129,7 +133,7 @@ async function connect(input: AgentClientInput, node: Node, name: AgentEndpoint)
  * rejects with that error.
  */
 function send(
-  { node, name, socket, token }: Connection,
+  { node, endpoint, socket, token }: Connection,
   { taskId, query, json, bytes }: AnyRequest,
   { signal, upgrade = false }: { readonly signal?: AbortSignal; readonly upgrade?: boolean } = {},
 ): Promise<Reply> {
@@ -138,8 +142,8 @@ function send(
       reject(new DavitError("unavailable", `cannot reach the agent of ${node.name}: ${reasonOf(cause)}`, { cause }));
     const onClose = (): void => fail(new Error("the connection ended"));
     const request = httpRequest({
-      method: AGENT_ROUTES[name].method,
-      path: agentPath(name, taskId) + (query === undefined ? "" : `?${new URLSearchParams(query).toString()}`),
+      method: AGENT_ROUTES[endpoint].method,
+      path: agentPath(endpoint, taskId) + (query === undefined ? "" : `?${new URLSearchParams(query).toString()}`),
       headers: {
         host: node.id,
         authorization: `Bearer ${token}`,
@@ -157,10 +161,10 @@ function send(
       );
     });
     if (upgrade) {
-      request.on("upgrade", (response, upgraded, head) => {
+      request.on("upgrade", (response, upgradedSocket, head) => {
         socket.off("close", onClose);
-        if (head.length > 0) upgraded.unshift(head);
-        resolve({ response, upgraded });
+        if (head.length > 0) upgradedSocket.unshift(head);
+        resolve({ response, upgradedSocket });
       });
     }
     const body = json === undefined ? bytes : [Buffer.from(JSON.stringify(json))];
@@ -199,11 +203,11 @@ async function withTimeout<Result>(
 
 async function statusError(node: Node, response: IncomingMessage): Promise<DavitError> {
   let message = await readText(node, response);
-  let source = `the agent of ${node.name} answered ${response.statusCode ?? 0}`;
+  let prefix = `the agent of ${node.name} answered ${response.statusCode ?? 0}`;
   try {
     const problem = JSON.parse(message) as { message?: string; detail?: string; hint?: string };
     message = problem.detail ?? problem.message ?? message;
-    source = node.name;
+    prefix = node.name;
     if (response.statusCode === 409)
       return new DavitError("conflict", `${node.name}: ${message.slice(0, 500)}`, {
         ...(problem.hint !== undefined && { hint: problem.hint }),
@@ -213,7 +217,7 @@ async function statusError(node: Node, response: IncomingMessage): Promise<Davit
   }
   return new DavitError(
     response.statusCode === 404 ? "not_found" : "unavailable",
-    `${source}: ${message.slice(0, 500)}`,
+    `${prefix}: ${message.slice(0, 500)}`,
   );
 }
 

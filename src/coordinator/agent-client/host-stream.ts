@@ -27,11 +27,11 @@ export type HostStream = (
 export function createHostStream(client: AgentClient): HostStream {
   return async function* (node, argv, input = [], signal) {
     const action = `run ${argv[0] ?? ""} on ${node.name}`;
-    const socket = await open(client, node, argv, action);
-    let failure: unknown;
+    const socket = await openSocket(client, node, argv, action);
+    let inputError: unknown;
     // Not awaited, because the input may stay idle long after the program has exited.
     void sendInput(socket, input).catch((error: unknown) => {
-      failure = error;
+      inputError = error;
       socket.destroy();
     });
     signal?.addEventListener("abort", () => socket.destroy(), { once: true });
@@ -44,7 +44,7 @@ export function createHostStream(client: AgentClient): HostStream {
       }
       throw new DavitError("unavailable", `${action}: the connection ended before the program did`);
     } catch (error) {
-      throw failure ?? error;
+      throw inputError ?? error;
     } finally {
       socket.destroy();
     }
@@ -56,9 +56,9 @@ export async function discardOutput(output: AsyncIterable<Uint8Array>): Promise<
   for await (const _ of output);
 }
 
-async function open(client: AgentClient, node: Node, argv: readonly string[], action: string): Promise<Duplex> {
+async function openSocket(client: AgentClient, node: Node, argv: readonly string[], action: string): Promise<Duplex> {
   try {
-    return await client.frames(node, "hostStream", { query: { argv: JSON.stringify(argv) } });
+    return await client.openFrameStream(node, "hostStream", { query: { argv: JSON.stringify(argv) } });
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
     throw new DavitError("not_supported", `${action}: the node's agent is too old to copy data`, {

@@ -17,14 +17,14 @@ export async function openTaskStream(
   try {
     switch (request.kind) {
       case "attach":
-        return await client.frames(node, "attach", {
+        return await client.openFrameStream(node, "attach", {
           taskId,
           query: { cols: String(request.cols), rows: String(request.rows) },
         });
       case "connect":
-        return await client.frames(node, "connect", { taskId, query: { port: String(request.port) } });
+        return await client.openFrameStream(node, "connect", { taskId, query: { port: String(request.port) } });
       case "copy":
-        return await client.frames(node, "hostStream", { query: { argv: JSON.stringify(copyArgv(request)) } });
+        return await client.openFrameStream(node, "hostStream", { query: { argv: JSON.stringify(copyArgv(request)) } });
     }
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;

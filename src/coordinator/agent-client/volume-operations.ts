@@ -45,15 +45,15 @@ export type VolumeOperations = {
 /** The error of an operation whose direct connection to another node has failed. */
 export class DirectConnectionError extends DavitError {}
 
-export function createVolumeOperations(client: Pick<AgentClient, "frames">): VolumeOperations {
+export function createVolumeOperations(client: Pick<AgentClient, "openFrameStream">): VolumeOperations {
   const stream: VolumeOperations["stream"] = async function* (node, name, request, { input = [], signal } = {}) {
     const socket = await open(client, node, name);
     const close = (): void => void socket.destroy();
-    let failure: unknown;
+    let inputError: unknown;
     socket.write(encodeExecFrame(EXEC_FRAME.stdin, Buffer.from(JSON.stringify(request))));
     // Not awaited, because the input may stay idle long after the operation has ended.
     void sendInput(socket, input).catch((error: unknown) => {
-      failure = error;
+      inputError = error;
       close();
     });
     signal?.addEventListener("abort", close);
@@ -65,17 +65,17 @@ export function createVolumeOperations(client: Pick<AgentClient, "frames">): Vol
       }
       throw new DavitError("unavailable", `the connection to ${node.name} ended during the operation`);
     } catch (error) {
-      throw failure ?? error;
+      throw inputError ?? error;
     } finally {
       signal?.removeEventListener("abort", close);
       close();
     }
   };
-  return { stream, call: (node, name, request, options) => finish(stream(node, name, request, options)) };
+  return { stream, call: (node, name, request, options) => runToCompletion(stream(node, name, request, options)) };
 }
 
 /** Passes an operation's output to `onOutput`, and returns its result. */
-export async function finish<Result>(
+export async function runToCompletion<Result>(
   operation: AsyncGenerator<Uint8Array, Result>,
   onOutput?: (bytes: Uint8Array) => void | Promise<void>,
 ): Promise<Result> {
@@ -86,9 +86,13 @@ export async function finish<Result>(
   }
 }
 
-async function open(client: Pick<AgentClient, "frames">, node: Node, name: VolumeOperationName): Promise<Duplex> {
+async function open(
+  client: Pick<AgentClient, "openFrameStream">,
+  node: Node,
+  name: VolumeOperationName,
+): Promise<Duplex> {
   try {
-    return await client.frames(node, "volumeOperation", { query: { name } });
+    return await client.openFrameStream(node, "volumeOperation", { query: { name } });
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
     throw new DavitError("not_supported", `the agent of ${node.name} is too old to copy data`, {

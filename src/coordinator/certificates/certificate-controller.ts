@@ -4,15 +4,15 @@
 
 import {
   classifyCertificate,
-  certificateFailed,
-  certificatesRemoved,
-  certificateIssued,
-  challengeStarted,
-  type SealedCertificate,
+  recordCertificateFailure,
+  removeCertificateRecords,
+  recordIssuedCertificate,
+  recordChallenge,
+  type EncryptedCertificate,
 } from "../../core/ingress/certificate-changes.ts";
 import { type RequiredCertificate, planCertificates } from "../../core/ingress/plan-certificates.ts";
 import { reasonOf } from "../../core/model/errors.ts";
-import type { AcmeAccount, Authority, Certificate } from "../../core/model/certificate.ts";
+import type { AcmeAccount, CertificateAuthority, Certificate } from "../../core/model/certificate.ts";
 import type { Change } from "../../core/model/records.ts";
 import {
   type CertificateIssuer,
@@ -20,7 +20,7 @@ import {
   type DnsHook,
   IssueRefusedError,
   type ChallengeResponse,
-  type RenewalAdvice,
+  type RenewalInfo,
 } from "../../ports/certificate-issuer.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
@@ -46,7 +46,7 @@ const MIN_ADVICE_INTERVAL_MS = 600_000;
 type CachedAdvice = {
   /** Identifies the certificate that the advice applies to. */
   readonly notBeforeMs: number | undefined;
-  readonly window: RenewalAdvice | undefined;
+  readonly window: RenewalInfo | undefined;
   readonly fetchedAtMs: number;
   readonly expiresAtMs: number;
 };
@@ -55,9 +55,9 @@ export type CertificateControllerInput = {
   readonly issuer: CertificateIssuer;
   readonly factory: CertificateFactory;
   readonly dnsHook?: DnsHook | undefined;
-  /** Encrypts a value for storage. `unseal` decrypts it. */
-  readonly seal: (text: string) => string;
-  readonly unseal: (sealed: string) => string;
+  /** Encrypts a value for storage. `decrypt` decrypts it. */
+  readonly encrypt: (text: string) => string;
+  readonly decrypt: (encrypted: string) => string;
   /** Maps a name to a stable number from 0 to 1. */
   readonly jitterOf: (name: string) => number;
   /** Returns the names of the connected nodes that have not yet applied the routes of a revision. */
@@ -85,8 +85,9 @@ export class CertificateController extends Controller {
     const { toObtain, toDelete, nextCheckAtMs } = planCertificates(queue.state, clock.nowMs(), jitterOf, (record) =>
       this.#adviceFor(record),
     );
-    if (toDelete.length > 0) await queue.commit((state) => certificatesRemoved(state, toDelete));
-    for (const required of toObtain.filter(({ source }) => source === "internal")) await this.#issueInternal(required);
+    if (toDelete.length > 0) await queue.commit((state) => removeCertificateRecords(state, toDelete));
+    for (const requiredCertificate of toObtain.filter(({ source }) => source === "internal"))
+      await this.#issueInternal(requiredCertificate);
     const [nextAcmeOrder] = toObtain.filter(({ source }) => source === "acme");
     // Run one order at a time, because public ACME servers have rate limits.
     if (nextAcmeOrder !== undefined) this.jobs.run("order", () => this.#issueAcme(nextAcmeOrder));
@@ -96,7 +97,7 @@ export class CertificateController extends Controller {
     return nextCheckAtMs === undefined ? undefined : Math.min(Math.max(nextCheckAtMs - clock.nowMs(), 0), MAX_SLEEP_MS);
   }
 
-  #adviceFor({ id, notBeforeMs }: Certificate): RenewalAdvice | undefined {
+  #adviceFor({ id, notBeforeMs }: Certificate): RenewalInfo | undefined {
     const advice = this.#advice.get(id);
     return advice?.notBeforeMs === notBeforeMs ? advice?.window : undefined;
   }
@@ -109,22 +110,22 @@ export class CertificateController extends Controller {
     for (const record of records) if (!this.isStopped) await this.#fetchAdvice(record);
   }
 
-  #needsAdvice({ id, source, sealedPem, notBeforeMs }: Certificate): boolean {
+  #needsAdvice({ id, source, encryptedPem, notBeforeMs }: Certificate): boolean {
     const cached = this.#advice.get(id);
     const nowMs = this.context.clock.nowMs();
     // The minimum interval also applies to a new certificate. Otherwise a server that always advises renewal would
     // cause endless orders.
     if (cached !== undefined && nowMs < cached.fetchedAtMs + MIN_ADVICE_INTERVAL_MS) return false;
     const isFresh = cached?.notBeforeMs === notBeforeMs && nowMs < (cached?.expiresAtMs ?? 0);
-    return source === "acme" && sealedPem !== undefined && !isFresh;
+    return source === "acme" && encryptedPem !== undefined && !isFresh;
   }
 
-  async #fetchAdvice({ id, sealedPem = "", notBeforeMs }: Certificate): Promise<void> {
+  async #fetchAdvice({ id, encryptedPem = "", notBeforeMs }: Certificate): Promise<void> {
     const { clock, log } = this.context;
-    const { issuer, unseal } = this.#input;
-    let window: RenewalAdvice | undefined;
+    const { issuer, decrypt } = this.#input;
+    let window: RenewalInfo | undefined;
     try {
-      window = await issuer.renewalAdvice(unseal(sealedPem));
+      window = await issuer.renewalInfo(decrypt(encryptedPem));
     } catch (error) {
       log.info("cannot fetch renewal advice for a certificate", { host: id, reason: reasonOf(error) });
     }
@@ -133,79 +134,87 @@ export class CertificateController extends Controller {
   }
 
   /** Issues a certificate from the cluster's internal CA. */
-  async #issueInternal(required: RequiredCertificate): Promise<void> {
+  async #issueInternal(requiredCertificate: RequiredCertificate): Promise<void> {
     const { queue, clock } = this.context;
-    const { factory, seal, unseal } = this.#input;
+    const { factory, encrypt, decrypt } = this.#input;
     const authority = await this.#ensureAuthority();
     const keyPem = factory.newKey();
     const chainPem = factory.newCertificate({
-      hosts: [required.name],
+      hosts: [requiredCertificate.name],
       keyPem,
-      authority: { certificatePem: authority.certificatePem, keyPem: unseal(authority.sealedKey) },
+      authority: { certificatePem: authority.certificatePem, keyPem: decrypt(authority.encryptedKey) },
       nowMs: clock.nowMs(),
       lifetimeMs: INTERNAL_CERTIFICATE_LIFETIME_MS,
     });
-    const sealed: SealedCertificate = { ...factory.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
-    await queue.commit((state) => certificateIssued(state, required, sealed));
+    const encrypted: EncryptedCertificate = {
+      ...factory.describe(chainPem),
+      encryptedPem: encrypt(`${chainPem}${keyPem}`),
+    };
+    await queue.commit((state) => recordIssuedCertificate(state, requiredCertificate, encrypted));
   }
 
-  async #ensureAuthority(): Promise<Authority> {
+  async #ensureAuthority(): Promise<CertificateAuthority> {
     const { queue, clock } = this.context;
-    const { factory, seal } = this.#input;
+    const { factory, encrypt } = this.#input;
     const existingAuthority = queue.state.authority.get("internal");
     if (existingAuthority !== undefined) return existingAuthority;
     const keyPem = factory.newKey();
     const [cluster] = queue.state.cluster.values();
     const name = `davit ${cluster?.name ?? "cluster"} ${cluster?.id.slice(0, 8) ?? ""}`.trim();
-    const record: Authority = {
+    const record: CertificateAuthority = {
       id: "internal",
       certificatePem: factory.newAuthority(name, keyPem, clock.nowMs(), CA_LIFETIME_MS),
-      sealedKey: seal(keyPem),
+      encryptedKey: encrypt(keyPem),
       notAfterMs: clock.nowMs() + CA_LIFETIME_MS,
     };
     await queue.commit(() => ({ changes: [{ op: "put", kind: "authority", record }], result: undefined }));
     return record;
   }
 
-  async #issueAcme(required: RequiredCertificate): Promise<undefined> {
+  async #issueAcme(requiredCertificate: RequiredCertificate): Promise<undefined> {
     const { queue, clock, log } = this.context;
-    const { issuer, factory, seal, unseal } = this.#input;
+    const { issuer, factory, encrypt, decrypt } = this.#input;
     const { directoryUrl } = issuer;
     const account = queue.state.acmeAccount.get(directoryUrl);
-    const accountKey = account === undefined ? factory.newKey() : unseal(account.sealedKey);
+    const accountKey = account === undefined ? factory.newKey() : decrypt(account.encryptedKey);
     const cleanups: (() => Promise<void>)[] = [];
-    const currentCertificate = queue.state.certificate.get(required.name);
-    const replaces =
-      currentCertificate?.source === "acme" && currentCertificate.sealedPem !== undefined
-        ? { replaces: unseal(currentCertificate.sealedPem) }
+    const currentCertificate = queue.state.certificate.get(requiredCertificate.name);
+    const replacedCertificateField =
+      currentCertificate?.source === "acme" && currentCertificate.encryptedPem !== undefined
+        ? { replacedCertificatePem: decrypt(currentCertificate.encryptedPem) }
         : {};
-    let hint = "";
+    let nodeProblemsSuffix = "";
     try {
       const keyPem = factory.newKey();
       const chainPem = await issuer.issue({
-        host: required.name,
+        host: requiredCertificate.name,
         keyPem,
-        ...replaces,
+        ...replacedCertificateField,
         account: {
           keyPem: accountKey,
           ...(account === undefined ? {} : { url: account.url }),
           saveAccountUrl: async (url) => {
-            const record: AcmeAccount = { id: directoryUrl, url, sealedKey: seal(accountKey) };
+            const record: AcmeAccount = { id: directoryUrl, url, encryptedKey: encrypt(accountKey) };
             await queue.commit(() => ({ changes: [{ op: "put", kind: "acmeAccount", record }], result: undefined }));
           },
         },
         publishChallenge: async (response) => {
-          hint = await this.#publishChallenge(required, response, cleanups);
+          nodeProblemsSuffix = await this.#publishChallenge(requiredCertificate, response, cleanups);
         },
       });
-      const sealed: SealedCertificate = { ...factory.describe(chainPem), sealedPem: seal(`${chainPem}${keyPem}`) };
-      await queue.commit((state) => certificateIssued(state, required, sealed));
-      log.info("a certificate was issued", { host: required.name });
+      const encrypted: EncryptedCertificate = {
+        ...factory.describe(chainPem),
+        encryptedPem: encrypt(`${chainPem}${keyPem}`),
+      };
+      await queue.commit((state) => recordIssuedCertificate(state, requiredCertificate, encrypted));
+      log.info("a certificate was issued", { host: requiredCertificate.name });
     } catch (error) {
-      const reason = `${reasonOf(error)}${hint}`;
-      log.warn("cannot obtain a certificate", { host: required.name, reason });
+      const reason = `${reasonOf(error)}${nodeProblemsSuffix}`;
+      log.warn("cannot obtain a certificate", { host: requiredCertificate.name, reason });
       const waitMs = error instanceof IssueRefusedError ? error.retryAfterMs : undefined;
-      await queue.commit((state) => certificateFailed(state, required, reason, clock.nowMs(), waitMs));
+      await queue.commit((state) =>
+        recordCertificateFailure(state, requiredCertificate, reason, clock.nowMs(), waitMs),
+      );
     } finally {
       for (const cleanup of cleanups)
         await cleanup().catch((error: unknown) =>
@@ -219,7 +228,7 @@ export class CertificateController extends Controller {
    * nodes, to append to an error message.
    */
   async #publishChallenge(
-    required: RequiredCertificate,
+    requiredCertificate: RequiredCertificate,
     response: ChallengeResponse,
     cleanups: (() => Promise<void>)[],
   ): Promise<string> {
@@ -230,7 +239,7 @@ export class CertificateController extends Controller {
       await dnsHook?.("present", response.name, response.value);
       return "";
     }
-    const { revision } = await queue.commit((state) => challengeStarted(state, required, response));
+    const { revision } = await queue.commit((state) => recordChallenge(state, requiredCertificate, response));
     const deadlineMs = clock.bootMs() + CHALLENGE_PROPAGATION_TIMEOUT_MS;
     while (laggingNodes(revision).length > 0 && clock.bootMs() < deadlineMs) await clock.sleep(POLL_INTERVAL_MS);
     const laggingMessages = laggingNodes(revision).map((node) => `${node} has not applied the challenge response`);

@@ -1,11 +1,11 @@
 // Creates the certificate controller from the options of `davit up`: the ACME server, its CA file, and the DNS hook.
 
 import { readFileSync } from "node:fs";
-import { seal, unseal } from "../../auth/seal.ts";
+import { encrypt, decrypt } from "../../auth/encryption.ts";
 import { createAcmeIssuer } from "../../certificates/acme.ts";
 import { createDnsHook } from "../../certificates/dns-hook.ts";
 import { describePem } from "../../certificates/inspect.ts";
-import { newAuthority, newCertificate, newKey } from "../../certificates/x509.ts";
+import { newCaCertificate, newCertificate, newKey } from "../../certificates/x509.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { CertificateIssuer, CertificateFactory } from "../../ports/certificate-issuer.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -15,7 +15,12 @@ import type { Coordinator } from "../coordinator.ts";
 import { CertificateController } from "./certificate-controller.ts";
 import type { UpOptions } from "../options.ts";
 
-const CERTIFICATE_FACTORY: CertificateFactory = { newKey, newAuthority, newCertificate, describe: describePem };
+const CERTIFICATE_FACTORY: CertificateFactory = {
+  newKey,
+  newAuthority: newCaCertificate,
+  newCertificate,
+  describe: describePem,
+};
 
 /** Throws `invalid_input` if a file in the options cannot be read. */
 export function createCertificateController(input: {
@@ -24,21 +29,21 @@ export function createCertificateController(input: {
   readonly hasher: Hasher;
   readonly coordinator: Coordinator;
   readonly secretKey: Uint8Array;
-  /** Returns false once a standby may have replaced this coordinator, which must then order nothing. */
-  readonly isActing: () => boolean;
+  /** Returns false once a standby may have replaced this coordinator, which must then order no certificates. */
+  readonly isActingPrimary: () => boolean;
 }): CertificateController {
-  const { options, context, hasher, coordinator, secretKey, isActing } = input;
+  const { options, context, hasher, coordinator, secretKey, isActingPrimary } = input;
   const issuer = acmeIssuer(options, context.clock);
   const issue: CertificateIssuer["issue"] = (request) =>
-    isActing()
+    isActingPrimary()
       ? issuer.issue(request)
       : Promise.reject(new DavitError("unavailable", "this coordinator is no longer the primary"));
   return new CertificateController(context, {
     issuer: { ...issuer, issue },
     factory: CERTIFICATE_FACTORY,
     dnsHook: options.acme.dnsHook === undefined ? undefined : createDnsHook(options.acme.dnsHook),
-    seal: (text) => seal(secretKey, text),
-    unseal: (sealed) => unseal(secretKey, sealed),
+    encrypt: (text) => encrypt(secretKey, text),
+    decrypt: (encrypted) => decrypt(secretKey, encrypted),
     jitterOf: createJitter(hasher),
     laggingNodes: (revision) => coordinator.laggingNodes(revision),
     networkErrors: () => coordinator.networkErrors(),

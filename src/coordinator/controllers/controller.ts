@@ -42,8 +42,8 @@ export type ControllerOptions = {
 /** Milliseconds until the next run, or undefined to wait for a wake-up. */
 export type NextRunMs = number | undefined;
 
-/** `reason` is set if the run failed. `count` is the number of consecutive failures. */
-type RunResult = { readonly atMs: number; readonly reason?: string; readonly count: number };
+/** `reason` is set if the run failed. */
+type RunResult = { readonly atMs: number; readonly reason?: string; readonly consecutiveFailures: number };
 
 export abstract class Controller {
   readonly name: string;
@@ -108,14 +108,16 @@ export abstract class Controller {
     const lastReconcile = this.#lastResult;
     const jobFailures = [...this.jobs.failures].sort((a, b) => b.atMs - a.atMs);
     const resultToShow = lastReconcile?.reason === undefined ? (jobFailures[0] ?? lastReconcile) : lastReconcile;
-    // Count only errors that a job threw. `isReported` means that the job returned a request to retry instead.
-    const failureCounts = jobFailures.filter(({ isReported }) => !isReported).map(({ count }) => count);
+    // Count only errors that a job threw.
+    const failureCounts = jobFailures
+      .filter(({ hasRequestedRetry }) => !hasRequestedRetry)
+      .map(({ consecutiveFailures }) => consecutiveFailures);
     const isBusy = this.isReconciling || this.jobs.isBusy;
     return {
       name: this.name,
       state: this.isStopped || !this.#isStarted ? "stopped" : isBusy ? "running" : "idle",
       ...(resultToShow === undefined ? {} : { lastRun: lastRunOf(resultToShow) }),
-      failures: Math.max(lastReconcile?.count ?? 0, ...failureCounts),
+      failures: Math.max(lastReconcile?.consecutiveFailures ?? 0, ...failureCounts),
     };
   }
 
@@ -128,7 +130,7 @@ export abstract class Controller {
   }
 
   /** True if another run is already requested and will start right after the current run. */
-  protected get isWoken(): boolean {
+  protected get isRunPending(): boolean {
     return this.#loop.isWoken;
   }
 
@@ -140,7 +142,7 @@ export abstract class Controller {
   async #run(): Promise<NextRunMs> {
     if (this.isStopped) return undefined;
     const nextRunMs = await this.reconcile();
-    this.#lastResult = { atMs: this.context.clock.nowMs(), count: 0 };
+    this.#lastResult = { atMs: this.context.clock.nowMs(), consecutiveFailures: 0 };
     return nextRunMs;
   }
 
@@ -149,7 +151,11 @@ export abstract class Controller {
     const reason = reasonOf(error);
     // Log a repeating error only once.
     if (reason !== this.#lastResult?.reason) log.error("background work failed and will be retried", { reason });
-    this.#lastResult = { atMs: clock.nowMs(), reason, count: (this.#lastResult?.count ?? 0) + 1 };
+    this.#lastResult = {
+      atMs: clock.nowMs(),
+      reason,
+      consecutiveFailures: (this.#lastResult?.consecutiveFailures ?? 0) + 1,
+    };
   }
 }
 

@@ -20,9 +20,9 @@ export type JobFailure = {
   readonly atMs: number;
   readonly reason: string;
   /** Consecutive failures of this step. */
-  readonly count: number;
+  readonly consecutiveFailures: number;
   /** True if the job returned a `Retry`, so it has saved or logged the failure itself. False if the job threw. */
-  readonly isReported: boolean;
+  readonly hasRequestedRetry: boolean;
 };
 
 export type WorkQueueInput = {
@@ -90,15 +90,15 @@ export class WorkQueue {
     if (this.#isStopped) return;
     if (failure === undefined) {
       entry.failures.delete(step);
-      this.#release(key, entry);
+      this.#markIdle(key, entry);
     } else {
       const previousFailure = entry.failures.get(step);
-      const count = (previousFailure?.count ?? 0) + 1;
-      if (!failure.isReported && failure.reason !== previousFailure?.reason) onError(key, failure.reason);
-      entry.failures.set(step, { ...failure, count, atMs: clock.nowMs() });
+      const consecutiveFailures = (previousFailure?.consecutiveFailures ?? 0) + 1;
+      if (!failure.hasRequestedRetry && failure.reason !== previousFailure?.reason) onError(key, failure.reason);
+      entry.failures.set(step, { ...failure, consecutiveFailures, atMs: clock.nowMs() });
       entry.state = "backoff";
-      entry.timer = clock.after(Math.min(MAX_BACKOFF_MS, FIRST_BACKOFF_MS * 2 ** (count - 1)), () => {
-        this.#release(key, entry);
+      entry.timer = clock.after(Math.min(MAX_BACKOFF_MS, FIRST_BACKOFF_MS * 2 ** (consecutiveFailures - 1)), () => {
+        this.#markIdle(key, entry);
         onReady();
       });
     }
@@ -107,18 +107,18 @@ export class WorkQueue {
   }
 
   /** Allows the next job of this key. */
-  #release(key: string, entry: Entry): void {
+  #markIdle(key: string, entry: Entry): void {
     entry.state = "idle";
     if (entry.failures.size === 0) this.#entries.delete(key);
     else entry.timer = this.#input.clock.after(FAILURE_RETENTION_MS, () => this.#entries.delete(key));
   }
 }
 
-async function attempt(job: Job): Promise<Pick<JobFailure, "reason" | "isReported"> | undefined> {
+async function attempt(job: Job): Promise<Pick<JobFailure, "reason" | "hasRequestedRetry"> | undefined> {
   try {
     const retry = await job();
-    return retry === undefined ? undefined : { reason: retry.reason, isReported: true };
+    return retry === undefined ? undefined : { reason: retry.reason, hasRequestedRetry: true };
   } catch (error) {
-    return { reason: reasonOf(error), isReported: false };
+    return { reason: reasonOf(error), hasRequestedRetry: false };
   }
 }

@@ -9,19 +9,19 @@ import { dashboardOf } from "../../core/model/dashboard.ts";
 import type { NextRunTime } from "../../core/model/job.ts";
 import type { TunnelSocket } from "../../core/protocol/tunnel.ts";
 import { loadAssets } from "../../dashboard/assets.ts";
-import { DashboardHandler, type Site } from "../../dashboard/handler.ts";
+import { DashboardHandler, type AccessPolicy } from "../../dashboard/handler.ts";
 import { socketUpstream } from "../../dashboard/socket-upstream.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { DashboardSessions, type DashboardSessionsInput } from "./sessions.ts";
 
-/** The interval at which open WebSockets are checked. The API checks the streams of tokens just as often. */
+/** The interval at which open WebSockets are checked. The API checks the tokens of its streams just as often. */
 const SESSION_CHECK_INTERVAL_MS = 1_000;
 /** The longest lifetime that browsers accept for a cookie. The session itself ends with its token. */
 const COOKIE_LIFETIME_S = 400 * 86_400;
 
 export type DashboardServerInput = DashboardSessionsInput & {
   readonly dataDir: string;
-  readonly api: Pick<ApiServer, "listenForTokens">;
+  readonly api: Pick<ApiServer, "listenWithTokenAuth">;
   readonly clock: Pick<Clock, "after">;
   readonly nextRunTime: NextRunTime;
 };
@@ -31,8 +31,8 @@ export type DashboardServer = { readonly connect: () => TunnelSocket; readonly s
 export async function startDashboardServer(input: DashboardServerInput): Promise<DashboardServer> {
   const { dataDir, api, clock } = input;
   const [socketPath, apiSocketPath] = [join(dataDir, "dashboard.sock"), join(dataDir, "token.sock")];
-  const handler = new DashboardHandler(createSite(input, apiSocketPath), await loadAssets());
-  api.listenForTokens(apiSocketPath);
+  const handler = new DashboardHandler(createAccessPolicy(input, apiSocketPath), await loadAssets());
+  api.listenWithTokenAuth(apiSocketPath);
   const server = listenOnSocket(socketPath, (unix) => Bun.serve({ ...handler.serveOptions, unix }));
   const checkSessions = (): void => {
     handler.closeEndedSessions();
@@ -48,7 +48,7 @@ export async function startDashboardServer(input: DashboardServerInput): Promise
   };
 }
 
-function createSite(input: DashboardServerInput, apiSocketPath: string): Site {
+function createAccessPolicy(input: DashboardServerInput, apiSocketPath: string): AccessPolicy {
   const sessions = new DashboardSessions(input);
   return {
     originOf: (hostHeader) => {
@@ -57,7 +57,7 @@ function createSite(input: DashboardServerInput, apiSocketPath: string): Site {
       return hostHeader.replace(/:\d{1,5}$/, "") === host ? `https://${hostHeader}` : undefined;
     },
     // With the prefix __Host-, browsers let no other host of the domain set or replace the cookie.
-    cookie: () => ({ name: "__Host-davit", attributes: `Path=/; Secure; Max-Age=${COOKIE_LIFETIME_S}` }),
+    cookieSettings: () => ({ name: "__Host-davit", attributes: `Path=/; Secure; Max-Age=${COOKIE_LIFETIME_S}` }),
     logIn: (secret, request) => sessions.logIn(secret, clientAddress(request)),
     logOut: (session, request) => sessions.logOut(session, clientAddress(request)),
     isActive: (session) => sessions.tokenOf(session) !== undefined,

@@ -4,8 +4,13 @@
 import type { Backend } from "../../api/backend.ts";
 import { LoginThrottle } from "../../auth/login-throttle.ts";
 import { issueUserToken, UserTokenCache } from "../../auth/user-tokens.ts";
-import { auditEntry, type Command } from "../../core/commands/command.ts";
-import { endSession, findInvitedToken, findSessionToken, startSession } from "../../core/commands/dashboard-logins.ts";
+import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
+import {
+  endSession,
+  findTokenByInvitation,
+  findSessionToken,
+  startSession,
+} from "../../core/commands/dashboard-logins.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { UserToken } from "../../core/model/records.ts";
@@ -19,7 +24,7 @@ const ANONYMOUS = "(anonymous)";
 const isToken = (secret: string): boolean => !/^[0-9a-f]+$/.test(secret);
 
 export type DashboardSessionsInput = {
-  readonly backend: Pick<Backend, "world" | "nowMs" | "mutate" | "auditRefusal">;
+  readonly backend: Pick<Backend, "world" | "nowMs" | "mutate" | "auditDeniedRequest">;
   readonly hasher: Hasher;
   readonly signer: Signer;
   readonly verifier: Verifier;
@@ -27,32 +32,32 @@ export type DashboardSessionsInput = {
 
 export class DashboardSessions {
   readonly #input: DashboardSessionsInput;
-  readonly #byAddress = new LoginThrottle();
+  readonly #addressThrottle = new LoginThrottle();
   /** Counts successful logins. Each writes an audit entry, so a viewer could otherwise push out the older entries. */
-  readonly #byToken = new LoginThrottle();
+  readonly #tokenThrottle = new LoginThrottle();
 
   constructor(input: DashboardSessionsInput) {
     this.#input = input;
   }
 
   /** Exchanges a token, an invitation link or its secret for a session. Throws `unauthenticated` or `too_many`. */
-  async logIn(text: string, address: string): Promise<Session> {
-    const secret = text.split("#invitation=").at(-1) ?? "";
+  async logIn(credential: string, address: string): Promise<Session> {
+    const secret = credential.split("#invitation=").at(-1) ?? "";
     const { backend, hasher } = this.#input;
-    this.#throttle(this.#byAddress, address, address, "too many failed logins from this address");
+    this.#checkThrottle(this.#addressThrottle, address, address, "too many failed logins from this address");
     const invitationDigest = isToken(secret) ? undefined : hasher.hash(secret);
     const token =
       invitationDigest === undefined
         ? await this.#verify(secret)
-        : findInvitedToken(backend.world().state, invitationDigest, backend.nowMs());
-    if (token === undefined) throw this.#refuse(address, invalidSecretError(secret));
-    this.#byAddress.refund(address);
-    this.#throttle(this.#byToken, token.id, address, `too many logins with the token '${token.name}'`);
+        : findTokenByInvitation(backend.world().state, invitationDigest, backend.nowMs());
+    if (token === undefined) throw this.#auditDeniedLogin(address, invalidSecretError(secret));
+    this.#addressThrottle.uncountAttempt(address);
+    this.#checkThrottle(this.#tokenThrottle, token.id, address, `too many logins with the token '${token.name}'`);
     const session = createSession();
     const command = startSession({ tokenId: token.id, digest: sessionDigest(session), invitationDigest });
     const message = `logged in with ${invitationDigest === undefined ? "the token" : "an invitation"}`;
     if (!(await this.#commit(command, { actor: token.name, action: "dashboard.login", subject: address, message })))
-      throw this.#refuse(address, invalidSecretError(secret));
+      throw this.#auditDeniedLogin(address, invalidSecretError(secret));
     return session;
   }
 
@@ -76,22 +81,22 @@ export class DashboardSessions {
 
   #verify(token: string): Promise<UserToken | undefined> {
     const { backend, verifier } = this.#input;
-    const find = (id: string): UserToken | undefined => backend.world().state.userToken.get(id);
-    const context = { verifier, issuer: clusterOf(backend.world().state).id, nowMs: backend.nowMs(), find };
+    const findRecord = (id: string): UserToken | undefined => backend.world().state.userToken.get(id);
+    const context = { verifier, issuer: clusterOf(backend.world().state).id, nowMs: backend.nowMs(), findRecord };
     return new UserTokenCache().check(token, context).catch(() => undefined);
   }
 
-  #throttle(throttle: LoginThrottle, key: string, address: string, reason: string): void {
-    const waitMs = throttle.attempt(key, this.#input.backend.nowMs());
+  #checkThrottle(throttle: LoginThrottle, key: string, address: string, reason: string): void {
+    const waitMs = throttle.countAttemptOrGetWaitMs(key, this.#input.backend.nowMs());
     if (waitMs === 0) return;
     const hint = `try again in ${Math.ceil(waitMs / 1_000)} s`;
-    throw this.#refuse(address, new DavitError("too_many", reason, { hint }));
+    throw this.#auditDeniedLogin(address, new DavitError("too_many", reason, { hint }));
   }
 
   /** The message repeats the address, because the audit log merges the subjects of many addresses into one. */
-  #refuse(address: string, error: DavitError): DavitError {
+  #auditDeniedLogin(address: string, error: DavitError): DavitError {
     const entry = { actor: ANONYMOUS, action: "dashboard.login", subject: address, outcome: "refused" } as const;
-    this.#input.backend.auditRefusal(auditEntry({ ...entry, message: `${address}: ${error.message}` }));
+    this.#input.backend.auditDeniedRequest(truncateAuditEntry({ ...entry, message: `${address}: ${error.message}` }));
     return error;
   }
 
@@ -102,7 +107,9 @@ export class DashboardSessions {
   ): Promise<Result> {
     const { result } = await this.#input.backend.mutate((state, context) => {
       const outcome = command(state, context);
-      return outcome.changes.length === 0 ? outcome : { ...outcome, audit: [auditEntry({ ...entry, outcome: "ok" })] };
+      return outcome.changes.length === 0
+        ? outcome
+        : { ...outcome, audit: [truncateAuditEntry({ ...entry, outcome: "ok" })] };
     });
     return result;
   }

@@ -48,7 +48,7 @@ export class DashboardTunnelController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const host = this.#hostToServe();
-    for (const [id, open] of this.#tunnels) if (open.host !== host || !this.#isReady(id)) open.tunnel.close();
+    for (const [id, entry] of this.#tunnels) if (entry.host !== host || !this.#isReady(id)) entry.tunnel.close();
     for (const id of this.#failures.keys()) if (host === undefined || !this.#isReady(id)) this.#failures.delete(id);
     if (host === undefined) return undefined;
     const connect = await this.#input.server.start();
@@ -62,12 +62,12 @@ export class DashboardTunnelController extends Controller {
     return undefined;
   }
 
-  /** Returns undefined while the dashboard is disabled or has no certificate (`sealedPem`, which is encrypted). */
+  /** Returns undefined while the dashboard is disabled or has no certificate (`encryptedPem`, which is encrypted). */
   #hostToServe(): string | undefined {
     const { state } = this.context.queue;
     const settings = dashboardOf(state);
     const certificate = settings === undefined ? undefined : state.certificate.get(certificateName(settings) ?? "");
-    return certificate?.sealedPem === undefined ? undefined : settings?.host;
+    return certificate?.encryptedPem === undefined ? undefined : settings?.host;
   }
 
   #isReady(id: NodeId): boolean {

@@ -8,7 +8,7 @@ import type { VolumePin } from "../../core/model/volume-pin.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/assignments.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
 import { stoppingAssignment } from "../../core/assignments/stopping-assignment.ts";
-import { mountedConfigs, nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
+import { usedConfigIds, nodeAssignment, taskSectionKey, taskAssignment } from "../../core/assignments/assignments.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 
 type Section = Assignments["sections"][string];
@@ -21,7 +21,7 @@ type CacheEntry = {
 export type AssignmentDocumentsInput = {
   readonly hasher: Hasher;
   /** Decrypts a registry password. */
-  readonly unseal: (sealed: string) => string;
+  readonly decrypt: (encrypted: string) => string;
 };
 
 export class AssignmentDocuments {
@@ -40,7 +40,7 @@ export class AssignmentDocuments {
     const node = state.node.get(id);
     if (node === undefined) return {};
     const sections: Record<string, Section> = {
-      node: this.#hashed(nodeAssignment(state, node)),
+      node: this.#toHashedSection(nodeAssignment(state, node)),
       logins: this.#loginsSection(state),
     };
     for (const taskId of taskIds) {
@@ -57,26 +57,26 @@ export class AssignmentDocuments {
     if (cached !== undefined && cached.version === version && cached.pins.every((pin, index) => pin === pins[index]))
       return cached.section;
     const assignment = taskAssignment(state, task);
-    const section = this.#hashed(task.desired === "running" ? assignment : stoppingAssignment(assignment));
+    const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
     this.#cache.set(task, { version, pins, section });
     return section;
   }
 
-  #hashed(content: AssignmentSection): Section {
+  #toHashedSection(content: AssignmentSection): Section {
     return { hash: this.#input.hasher.hash(JSON.stringify(content)), content };
   }
 
   /** Hashes the encrypted logins, because a hash of the plain passwords would allow guessing them. */
   #loginsSection(state: State): Section {
-    const sealedLogins = [...state.registryLogin.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+    const encryptedLogins = [...state.registryLogin.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
     const logins: Record<string, LoginsAssignment["logins"][string]> = {};
-    for (const login of sealedLogins)
-      logins[login.id] = { username: login.username, password: this.#input.unseal(login.sealedPassword) };
-    return { hash: this.#input.hasher.hash(JSON.stringify(sealedLogins)), content: { kind: "logins", logins } };
+    for (const login of encryptedLogins)
+      logins[login.id] = { username: login.username, password: this.#input.decrypt(login.sealedPassword) };
+    return { hash: this.#input.hasher.hash(JSON.stringify(encryptedLogins)), content: { kind: "logins", logins } };
   }
 }
 
-/** Returns the volume's pin: the record of which nodes hold its data. */
+/** Returns the record of which nodes hold the volume's data. */
 function pinOf(state: State, volumeName: string): VolumePin | undefined {
   for (const volume of state.volume.values()) if (volume.name === volumeName) return state.volumePin.get(volume.id);
   return undefined;
@@ -86,16 +86,16 @@ function pinOf(state: State, volumeName: string): VolumePin | undefined {
  * Returns a config's content as Base64. Returns undefined unless one of these tasks mounts the config, either directly
  * or as the initial content of a volume (`folder.parts`).
  */
-export function configOf(state: State, taskIds: Iterable<string>, config: string): string | undefined {
-  const volumes = [...state.volume.values()].filter(({ folder }) => folder?.parts?.includes(config) === true);
+export function configContentForTasks(state: State, taskIds: Iterable<string>, configId: string): string | undefined {
+  const volumes = [...state.volume.values()].filter(({ folder }) => folder?.parts?.includes(configId) === true);
   const names = new Set(volumes.map(({ name }) => name));
   for (const taskId of taskIds) {
     const task = state.task.get(taskId);
     if (task === undefined) continue;
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     if (version === undefined) continue;
-    if (task.volumes.some((name) => names.has(name)) || mountedConfigs([version.spec.template]).has(config))
-      return state.configFile.get(config)?.data;
+    if (task.volumes.some((name) => names.has(name)) || usedConfigIds([version.spec.template]).has(configId))
+      return state.configFile.get(configId)?.data;
   }
   return undefined;
 }
@@ -104,7 +104,7 @@ export function configOf(state: State, taskIds: Iterable<string>, config: string
  * Returns the images that the stored service versions refer to. Nodes keep them, because a rollback may need any of
  * them.
  */
-export function keptImages({ serviceVersion }: State): readonly string[] {
+export function imagesToKeep({ serviceVersion }: State): readonly string[] {
   const images = [...serviceVersion.values()].map(({ spec: { template }, imageDigest }) =>
     imageDigest === undefined ? template.container.image : `${template.container.image}@${imageDigest}`,
   );

@@ -39,7 +39,7 @@ export class AssignmentSender {
   #confirmedVersion: DocumentVersion | undefined;
   #unconfirmedBytes = 0;
   /** True if more parts follow, or if a change waits for the agent to confirm earlier ones. */
-  #isPending = false;
+  #hasUnsentChanges = false;
   #problems: readonly string[] = [];
 
   constructor(
@@ -58,7 +58,7 @@ export class AssignmentSender {
    * The version that the agent must reach to have all changes up to the last `sendChanges` call. Undefined before the
    * first call.
    */
-  get target(): DocumentVersion | undefined {
+  get targetVersion(): DocumentVersion | undefined {
     return this.#targetVersion;
   }
 
@@ -73,17 +73,17 @@ export class AssignmentSender {
     const missing = this.#missingSections(sections);
     const drop = [...this.#sentHashes.keys()].filter((key) => sections[key] === undefined);
     const base = this.#sentVersion;
-    if (base !== undefined && !this.#isPending && missing.length === 0 && drop.length === 0) {
+    if (base !== undefined && !this.#hasUnsentChanges && missing.length === 0 && drop.length === 0) {
       this.#targetVersion = base;
       return;
     }
     const target: DocumentVersion = { epoch: this.#input.epoch, generation: revision };
     this.#targetVersion = target;
-    this.#isPending = true;
+    this.#hasUnsentChanges = true;
     if (this.#unconfirmedBytes > MAX_UNCONFIRMED_ASSIGNMENT_BYTES || this.#input.isStreamFull()) return;
     const {
-      put,
-      known: knownStatuses,
+      sections: put,
+      lastKnownStatuses: knownStatuses,
       bytes,
       isLast,
     } = nextAssignmentsPart(missing, base === undefined ? this.#input.statusOf : undefined);
@@ -95,7 +95,7 @@ export class AssignmentSender {
     for (const [key, section] of Object.entries(put)) this.#sentHashes.set(key, section.hash);
     for (const key of drop) this.#sentHashes.delete(key);
     this.#sentVersion = sentVersion;
-    this.#isPending = !isLast;
+    this.#hasUnsentChanges = !isLast;
     this.#unconfirmedBytes += bytes;
   }
 
@@ -104,11 +104,11 @@ export class AssignmentSender {
    * confirmation may refer to an earlier part while later ones are still buffered. `sendChanges` therefore waits for
    * the next confirmation if the stream's buffer is full.
    */
-  confirm(received: DocumentVersion): void {
+  handleConfirmation(received: DocumentVersion): void {
     this.#confirmedVersion = received;
     if (this.#sentVersion === undefined || compareDocumentVersions(received, this.#sentVersion) < 0) return;
     this.#unconfirmedBytes = 0;
-    if (this.#isPending) this.sendChanges();
+    if (this.#hasUnsentChanges) this.sendChanges();
   }
 
   /** Resends all sections. Called when the agent cannot apply a delta. */

@@ -32,18 +32,18 @@ import type { Log } from "../../ports/log.ts";
 type Section = Routes["sections"][string];
 type TaskPlacement = { readonly serviceId: ServiceId; readonly nodeId: NodeId | undefined };
 
-export class RoutesDocuments {
+export class RoutesBuilder {
   readonly #hasher: Hasher;
   readonly #placements = new Map<string, TaskPlacement>();
   readonly #tasksByService = new Map<string, Set<string>>();
   /** IDs of the services whose sections must be rebuilt. */
   readonly #dirtyServices = new Set<string>();
   readonly #dirtyCertificates = new Set<string>();
-  readonly #unseal: (sealed: string) => string;
+  readonly #decrypt: (encrypted: string) => string;
   readonly #lostNodes = new Set<string>();
   readonly #log: Log | undefined;
   /** The reasons why ingress routes are not sent, keyed by service ID. */
-  readonly #problems = new Map<string, string>();
+  readonly #oversizedIngressErrors = new Map<string, string>();
   #dashboardHost: string | undefined;
   #isDashboardDirty = true;
   #isMeshDirty = true;
@@ -51,11 +51,11 @@ export class RoutesDocuments {
   #sections: Record<string, Section> = {};
   #version = 0;
 
-  /** `unseal` decrypts values that are stored encrypted. */
-  constructor(hasher: Hasher, state: State, unseal: (sealed: string) => string, log?: Log) {
+  /** `decrypt` decrypts values that are stored encrypted. */
+  constructor(hasher: Hasher, state: State, decrypt: (encrypted: string) => string, log?: Log) {
     this.#log = log;
     this.#hasher = hasher;
-    this.#unseal = unseal;
+    this.#decrypt = decrypt;
     for (const id of state.certificate.keys()) this.#dirtyCertificates.add(id);
     for (const task of state.task.values()) this.#addTask(task);
     for (const id of state.service.keys()) this.#dirtyServices.add(id);
@@ -102,8 +102,8 @@ export class RoutesDocuments {
     }
   }
 
-  /** Returns all sections for the latest state. `version` increases with each change. */
-  sections(state: State): { readonly version: number; readonly sections: Routes["sections"] } {
+  /** Returns all sections for the latest state. `changeCount` increases with each change. */
+  sections(state: State): { readonly changeCount: number; readonly sections: Routes["sections"] } {
     const updates: [string, RoutesSection | undefined][] = [];
     if (this.#isMeshDirty) updates.push([MESH_SECTION_KEY, buildMeshSection(state)]);
     if (this.#isDashboardDirty) updates.push(this.#dashboardSection(state));
@@ -120,12 +120,12 @@ export class RoutesDocuments {
     this.#dirtyServices.clear();
     this.#dirtyCertificates.clear();
     this.#applyUpdates(updates);
-    return { version: this.#version, sections: this.#sections };
+    return { changeCount: this.#version, sections: this.#sections };
   }
 
   /** One error message for each service whose ingress routes are too large to send. */
   get problems(): readonly string[] {
-    return [...this.#problems.values()];
+    return [...this.#oversizedIngressErrors.values()];
   }
 
   /**
@@ -135,12 +135,12 @@ export class RoutesDocuments {
   #dropIfOversized(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
     const bytes = routes === undefined ? 0 : jsonBytes(routes);
     if (routes === undefined || bytes <= MAX_SECTION_BYTES) {
-      this.#problems.delete(serviceId);
+      this.#oversizedIngressErrors.delete(serviceId);
       return routes;
     }
     const problem = `cannot send the ingress routes of ${routes.name}: their size (${describeSize(bytes)}) is more than a node accepts. Deploy smaller routes, or run davit service rm ${routes.name}`;
-    if (this.#problems.get(serviceId) !== problem) this.#log?.error(problem);
-    this.#problems.set(serviceId, problem);
+    if (this.#oversizedIngressErrors.get(serviceId) !== problem) this.#log?.error(problem);
+    this.#oversizedIngressErrors.set(serviceId, problem);
     return undefined;
   }
 
@@ -166,7 +166,7 @@ export class RoutesDocuments {
       const record = state.certificate.get(id);
       return [
         certificateSectionKey(id),
-        record === undefined ? undefined : buildCertificateSection(record, this.#unseal),
+        record === undefined ? undefined : buildCertificateSection(record, this.#decrypt),
       ];
     });
     return [...updates, [CHALLENGE_SECTION_KEY, buildChallengeSection(state.certificate.values())]];
@@ -185,7 +185,7 @@ export class RoutesDocuments {
     ];
   }
 
-  /** Also marks all services as dirty if the host name has changed, because their routes must leave it out. */
+  /** Also marks all services as dirty if the host name has changed, because no service may use the dashboard's host. */
   #dashboardSection(state: State): [string, RoutesSection | undefined] {
     const host = dashboardOf(state)?.host;
     if (host !== this.#dashboardHost) for (const id of state.service.keys()) this.#dirtyServices.add(id);

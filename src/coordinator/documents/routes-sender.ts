@@ -18,7 +18,7 @@ export type RoutesSnapshot = {
   /** The revision of the cluster state. It is sent to agents as the `generation` of the routes. */
   readonly revision: number;
   /** A counter that increases only when the sections change. */
-  readonly version: number;
+  readonly changeCount: number;
   readonly sections: Routes["sections"];
 };
 
@@ -49,31 +49,33 @@ export class RoutesSender {
   #remainingParts: RoutesFrame[] = [];
   #isInFlight = false;
   #reportedRevision = -1;
-  #lastChecked: { readonly revision: number; readonly version: number } | undefined;
+  #lastChecked: { readonly revision: number; readonly changeCount: number } | undefined;
   /** Updates that the agent has not applied yet, oldest first. */
-  #unappliedUpdates: { readonly generation: number; readonly sinceMs: number }[] = [];
+  #unappliedUpdates: { readonly generation: number; readonly sentAtMs: number }[] = [];
 
-  constructor(input: RoutesSenderInput, stored: Welcome["routes"]) {
+  constructor(input: RoutesSenderInput, routesOnAgent: Welcome["routes"]) {
     this.#input = input;
-    this.#sentVersion = stored?.version;
+    this.#sentVersion = routesOnAgent?.version;
     // The cache key also includes the hashes, because a restarted agent may lack sections that it had only in memory.
-    this.#cacheKey = stored === undefined ? "" : JSON.stringify(stored);
-    this.#sentHashes = Object.fromEntries(Object.entries(stored?.hashes ?? {}).map(([key, hash]) => [key, { hash }]));
+    this.#cacheKey = routesOnAgent === undefined ? "" : JSON.stringify(routesOnAgent);
+    this.#sentHashes = Object.fromEntries(
+      Object.entries(routesOnAgent?.hashes ?? {}).map(([key, hash]) => [key, { hash }]),
+    );
   }
 
   /** The age of the oldest update that the agent has not applied, or 0 if there is none. */
-  get behindMs(): number {
+  get lagMs(): number {
     const [oldest] = this.#unappliedUpdates;
-    return oldest === undefined ? 0 : this.#input.bootMs() - oldest.sinceMs;
+    return oldest === undefined ? 0 : this.#input.bootMs() - oldest.sentAtMs;
   }
 
   /** Sends the changed sections, if there are any. Called after commits. */
   sendChanges(): void {
     if (this.#isInFlight) return;
-    const { revision, version, sections } = this.#input.snapshot();
-    const isUnchanged = this.#lastChecked?.version === version && this.#sentVersion !== undefined;
-    const update = isUnchanged ? undefined : this.#updateTo({ revision, version, sections });
-    this.#lastChecked = { revision, version };
+    const { revision, changeCount, sections } = this.#input.snapshot();
+    const isUnchanged = this.#lastChecked?.changeCount === changeCount && this.#sentVersion !== undefined;
+    const update = isUnchanged ? undefined : this.#updateTo({ revision, changeCount, sections });
+    this.#lastChecked = { revision, changeCount };
     if (update === undefined) return this.#reportApplied();
     this.#send(update);
   }
@@ -119,7 +121,7 @@ export class RoutesSender {
         resultingHashes: snapshot.sections,
       };
     };
-    return updateCache.get(snapshot.version, this.#cacheKey, compute);
+    return updateCache.get(snapshot.changeCount, this.#cacheKey, compute);
   }
 
   #send({ targetVersion, frames, resultingHashes }: RoutesUpdate): void {
@@ -130,7 +132,7 @@ export class RoutesSender {
     this.#isInFlight = true;
     const { generation } = targetVersion;
     if (this.#unappliedUpdates.length < MAX_UNAPPLIED_UPDATES)
-      this.#unappliedUpdates.push({ generation, sinceMs: this.#input.bootMs() });
+      this.#unappliedUpdates.push({ generation, sentAtMs: this.#input.bootMs() });
     this.sendNextPart();
   }
 
@@ -162,12 +164,12 @@ type RoutesUpdate = {
  * by all nodes that need it.
  */
 export class RoutesUpdateCache {
-  #version = -1;
+  #changeCount = -1;
   readonly #updates = new Map<string, RoutesUpdate | undefined>();
 
-  get(version: number, key: string, compute: () => RoutesUpdate | undefined): RoutesUpdate | undefined {
-    if (version !== this.#version) this.#updates.clear();
-    this.#version = version;
+  get(changeCount: number, key: string, compute: () => RoutesUpdate | undefined): RoutesUpdate | undefined {
+    if (changeCount !== this.#changeCount) this.#updates.clear();
+    this.#changeCount = changeCount;
     if (!this.#updates.has(key)) this.#updates.set(key, compute());
     return this.#updates.get(key);
   }
@@ -175,18 +177,18 @@ export class RoutesUpdateCache {
 
 /**
  * Returns the new and changed sections (`put`) and the keys of removed sections (`drop`). Returns undefined if nothing
- * differs and the node already has routes (`hasBase`).
+ * differs and the node already has routes.
  */
 function diffSections(
   sentHashes: Hashes,
   sections: Routes["sections"],
-  hasBase: boolean,
+  nodeHasRoutes: boolean,
 ): Pick<RoutesDelta, "put" | "drop"> | undefined {
   const put: Record<string, Routes["sections"][string]> = {};
   for (const [key, section] of Object.entries(sections)) if (sentHashes[key]?.hash !== section.hash) put[key] = section;
   const drop = Object.keys(sentHashes).filter((key) => sections[key] === undefined);
   const isEmpty = Object.keys(put).length === 0 && drop.length === 0;
-  return isEmpty && hasBase ? undefined : { put, drop };
+  return isEmpty && nodeHasRoutes ? undefined : { put, drop };
 }
 
 function toFrames(
@@ -195,10 +197,10 @@ function toFrames(
   { put: sections, drop }: Pick<RoutesDelta, "put" | "drop">,
 ): readonly RoutesFrame[] {
   const base = baseVersion === undefined ? {} : { base: baseVersion };
-  const puts = splitIntoParts(sections);
-  return puts.map((put, index): RoutesFrame => {
+  const parts = splitIntoParts(sections);
+  return parts.map((put, index): RoutesFrame => {
     const delta: RoutesDelta = { ...targetVersion, ...base, put, drop: index === 0 ? drop : [] };
-    return index === puts.length - 1 ? { type: "routes", delta } : { type: "routes", delta, more: true };
+    return index === parts.length - 1 ? { type: "routes", delta } : { type: "routes", delta, more: true };
   });
 }
 
@@ -206,10 +208,10 @@ function toFrames(
  * Splits the sections into parts of limited size. Returns at least one part, which is empty only if there are no
  * sections.
  */
-function splitIntoParts(put: Routes["sections"]): readonly Routes["sections"][] {
+function splitIntoParts(sections: Routes["sections"]): readonly Routes["sections"][] {
   const parts: Record<string, Routes["sections"][string]>[] = [{}];
   let bytes = 0;
-  for (const [key, section] of Object.entries(put)) {
+  for (const [key, section] of Object.entries(sections)) {
     const size = key.length + encodeSection(section).length;
     if (bytes > 0 && bytes + size > ROUTES_PART_BYTES) {
       parts.push({});

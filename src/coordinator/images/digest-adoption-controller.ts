@@ -3,9 +3,9 @@
 // task is replaced. If the containers run different images, or no registry has the image, the version stays without a
 // digest.
 
-import { adoptImageDigest, followsTag } from "../../core/commands/image-digests.ts";
+import { adoptImageDigest, shouldResolveTag } from "../../core/commands/image-digests.ts";
 import { currentVersion } from "../../core/commands/versions.ts";
-import { type RunningContainer, runningContainers } from "../../core/facts/running-containers.ts";
+import { type RunningContainer, runningContainersByService } from "../../core/facts/running-containers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { ServiceVersion } from "../../core/model/records.ts";
 import type { AgentCalls } from "../agent-client/agent-calls.ts";
@@ -21,10 +21,10 @@ type ImageCalls = Pick<AgentCalls, "inspectImage" | "resolveImage">;
 export class DigestAdoptionController extends Controller {
   readonly #calls: ImageCalls;
   /**
-   * The last attempt for each service. `subject` is a string of the container IDs and agent versions at that time. If
+   * The last attempt for each service. `fingerprint` covers the container IDs and agent versions at that time. If
    * it changes, the controller tries again without waiting for the retry interval.
    */
-  readonly #attempts = new Map<string, { readonly subject: string; readonly atMs: number }>();
+  readonly #attempts = new Map<string, { readonly fingerprint: string; readonly atMs: number }>();
 
   constructor(context: ControllerContext, calls: ImageCalls) {
     super(context, { name: "image-digests" });
@@ -34,27 +34,28 @@ export class DigestAdoptionController extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, clock, worldOf } = this.context;
     const { state } = queue;
-    const containersByService = runningContainers(worldOf(state));
+    const containersByService = runningContainersByService(worldOf(state));
     for (const id of this.#attempts.keys()) if (!state.service.has(id)) this.#attempts.delete(id);
     for (const service of state.service.values()) {
       const version = currentVersion(state, service);
       const containers = (containersByService.get(service.id) ?? []).filter(
         (container) => container.version.templateHash === version.templateHash,
       );
-      if (version.imageDigest !== undefined || !followsTag(version.spec) || containers.length === 0) continue;
-      const subject = containers
+      if (version.imageDigest !== undefined || !shouldResolveTag(version.spec) || containers.length === 0) continue;
+      const fingerprint = containers
         .map(({ containerId, nodeId }) => `${containerId}/${state.nodeStatus.get(nodeId)?.agentVersion}`)
         .join(" ");
-      const last = this.#attempts.get(service.id);
-      if (last?.subject === subject && Math.abs(clock.nowMs() - last.atMs) < RETRY_INTERVAL_MS) continue;
-      this.#attempts.set(service.id, { subject, atMs: clock.nowMs() });
-      this.jobs.run(service.id, () => this.#adopt(version, containers));
+      const lastAttempt = this.#attempts.get(service.id);
+      if (lastAttempt?.fingerprint === fingerprint && Math.abs(clock.nowMs() - lastAttempt.atMs) < RETRY_INTERVAL_MS)
+        continue;
+      this.#attempts.set(service.id, { fingerprint, atMs: clock.nowMs() });
+      this.jobs.run(service.id, () => this.#recordDigest(version, containers));
     }
     return CHECK_INTERVAL_MS;
   }
 
-  async #adopt(version: ServiceVersion, containers: readonly RunningContainer[]): Promise<undefined> {
-    const digest = await this.#confirmedDigest(version.spec.template.container.image, containers).catch(
+  async #recordDigest(version: ServiceVersion, containers: readonly RunningContainer[]): Promise<undefined> {
+    const digest = await this.#findCommonPullableDigest(version.spec.template.container.image, containers).catch(
       (error: unknown) => {
         this.context.log.debug("cannot read the digest", { service: version.spec.name, reason: reasonOf(error) });
         return undefined;
@@ -65,7 +66,7 @@ export class DigestAdoptionController extends Controller {
   }
 
   /** Returns the digest that all containers run, if other nodes can pull it from the registry. */
-  async #confirmedDigest(image: string, containers: readonly RunningContainer[]): Promise<string | undefined> {
+  async #findCommonPullableDigest(image: string, containers: readonly RunningContainer[]): Promise<string | undefined> {
     const { node: nodes } = this.context.queue.state;
     const digests = new Set<string | undefined>();
     for (const { nodeId, containerId } of containers) {

@@ -1,7 +1,7 @@
 // Cleans up the images that the coordinator stores. It removes the images that no service needs, then deletes their
 // layers from the coordinator's disk.
 
-import { collectImages } from "../../core/commands/images.ts";
+import { pruneUnusedImages } from "../../core/commands/images.ts";
 import { blobsOf } from "../../core/model/image.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
@@ -18,14 +18,13 @@ export class ImageCleanupController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock } = this.context;
-    // `collectImages` is the garbage collection: it removes images that have been unused for long enough.
-    if (collectImages(queue.state, clock.nowMs()).changes.length > 0)
-      await queue.commit((state) => collectImages(state, clock.nowMs()));
+    if (pruneUnusedImages(queue.state, clock.nowMs()).changes.length > 0)
+      await queue.commit((state) => pruneUnusedImages(state, clock.nowMs()));
     const neededDigests = (): ReadonlySet<string> =>
       new Set([...queue.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
     const neededAtStart = neededDigests();
     // Check the current state too, because a push may finish during the sweep.
-    await this.#blobs.sweep((digest) => neededAtStart.has(digest) || neededDigests().has(digest), clock.nowMs());
+    await this.#blobs.deleteUnused((digest) => neededAtStart.has(digest) || neededDigests().has(digest), clock.nowMs());
     return CLEANUP_INTERVAL_MS;
   }
 }

@@ -4,10 +4,10 @@
 import type { StoredImage } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
 import type {
-  ImageOffer,
-  KeepImagesResponse,
-  KeepImagesRequest,
-  ImageOfferResponse,
+  CheckImageRequest,
+  PruneImagesResponse,
+  PruneImagesRequest,
+  CheckImageResponse,
 } from "../../core/protocol/image-calls.ts";
 import type { BlobSource } from "../../images/config.ts";
 import { gzipped } from "../../images/streams.ts";
@@ -18,12 +18,12 @@ import type { AgentClient } from "../agent-client/client.ts";
 const GZIP_LEVEL = 2;
 
 export type ImageClient = {
-  /** Offers an image to the node. The response says whether the node has the image, and how many of its layers. */
-  offer(node: Node, offer: ImageOffer): Promise<ImageOfferResponse>;
+  /** Asks whether the node has the image, and how many of its layers. */
+  checkImage(node: Node, offer: CheckImageRequest): Promise<CheckImageResponse>;
   /** Sends the image to the node. Resolves after the engine has loaded it, and returns the number of bytes sent. */
-  load(node: Node, image: StoredImage, knownLayers: number): Promise<number>;
+  sendImage(node: Node, image: StoredImage, existingLayerCount: number): Promise<number>;
   /** Sends the list of images to keep. The node removes the other stored images. */
-  keep(node: Node, request: KeepImagesRequest): Promise<KeepImagesResponse>;
+  pruneImages(node: Node, request: PruneImagesRequest): Promise<PruneImagesResponse>;
 };
 
 /**
@@ -32,17 +32,20 @@ export type ImageClient = {
  */
 export function createImageClient(client: AgentClient, blobs: BlobSource): ImageClient {
   return {
-    offer: (node, offer) => client.json(node, "offerImage", { json: offer }),
-    keep: (node, request) => client.json(node, "keepImages", { json: request }),
-    load: async (node, image, knownLayers) => {
+    checkImage: (node, offer) => client.requestJson(node, "checkImage", { json: offer }),
+    pruneImages: (node, request) => client.requestJson(node, "pruneImages", { json: request }),
+    sendImage: async (node, image, existingLayerCount) => {
       let sentBytes = 0;
       async function* countedChunks(): AsyncGenerator<Uint8Array> {
-        for await (const chunk of gzipped(writeArchive(image.reference, image, blobs, knownLayers), GZIP_LEVEL)) {
+        for await (const chunk of gzipped(
+          writeArchive(image.reference, image, blobs, existingLayerCount),
+          GZIP_LEVEL,
+        )) {
           sentBytes += chunk.length;
           yield chunk;
         }
       }
-      await client.json(node, "loadImage", { query: { reference: image.reference }, bytes: countedChunks() });
+      await client.requestJson(node, "loadImage", { query: { reference: image.reference }, bytes: countedChunks() });
       return sentBytes;
     },
   };

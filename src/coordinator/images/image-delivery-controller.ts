@@ -2,7 +2,7 @@
 // node the list of images to keep. All work is derived from the cluster state, so after a restart or a lost connection
 // a step is simply repeated.
 
-import { keptReferences } from "../../core/commands/images.ts";
+import { imageReferencesToKeep } from "../../core/commands/images.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { isClusterImage } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -17,15 +17,14 @@ import type { ImageClient } from "./image-client.ts";
 /** Time between runs while no image is needed. This limits the delay before a reconnected node is noticed. */
 const IDLE_INTERVAL_MS = 60_000;
 /**
- * While a task waits for its image, the coordinator offers the image to the node at this interval. The offer is
- * repeated because the agent may have restarted.
+ * While a task waits for its image, the coordinator announces the image to the node at this interval. It repeats the
+ * announcement because the agent may have restarted.
  */
-const OFFER_INTERVAL_MS = 2_000;
+const ANNOUNCE_INTERVAL_MS = 2_000;
 
 export type ImageDeliveryInput = {
   readonly blobs: BlobStore;
-  /** The client that offers and sends images to the nodes. */
-  readonly hosts: ImageClient;
+  readonly imageClient: ImageClient;
 };
 
 export class ImageDeliveryController extends Controller {
@@ -39,14 +38,14 @@ export class ImageDeliveryController extends Controller {
     super(context, {
       name: "image-delivery",
       wakeOn: ({ kind }) => kind === "image" || this.#usesStoredImages,
-      retryMs: OFFER_INTERVAL_MS,
+      retryMs: ANNOUNCE_INTERVAL_MS,
     });
     this.#input = input;
   }
 
   protected override reconcile(): NextRunMs {
     const world = this.context.worldOf(this.context.queue.state);
-    const references = [...keptReferences(world.state)].sort();
+    const references = [...imageReferencesToKeep(world.state)].sort();
     const keepList = references.join(" ");
     const required = requiredImages(world);
     this.#usesStoredImages = references.length > 0;
@@ -58,27 +57,27 @@ export class ImageDeliveryController extends Controller {
       if (this.#appliedKeepLists.get(node.id) !== keepList)
         this.jobs.run(node.id, () => this.#pruneImages(node, references, keepList));
     }
-    return required.size > 0 ? OFFER_INTERVAL_MS : IDLE_INTERVAL_MS;
+    return required.size > 0 ? ANNOUNCE_INTERVAL_MS : IDLE_INTERVAL_MS;
   }
 
   async #deliver(node: Node, reference: string): Promise<Retry | undefined> {
     const { queue, clock, log } = this.context;
-    const { blobs, hosts } = this.#input;
+    const { blobs, imageClient } = this.#input;
     try {
       const image = [...queue.state.image.values()].find((stored) => stored.reference === reference);
       if (image === undefined || !(await hasAllBlobs(blobs, image))) {
-        await hosts.offer(node, { reference });
+        await imageClient.checkImage(node, { reference });
       } else {
-        const { hasImage, knownLayers } = await hosts.offer(node, {
+        const { hasImage, knownLayers } = await imageClient.checkImage(node, {
           reference,
           layers: image.layers.map(({ digest }) => digest),
         });
         if (!hasImage) {
-          const sentBytes = await hosts.load(node, image, knownLayers);
+          const sentBytes = await imageClient.sendImage(node, image, knownLayers);
           log.info("image sent", { node: node.name, image: reference, knownLayers, sentBytes });
         }
       }
-      await clock.sleep(OFFER_INTERVAL_MS);
+      await clock.sleep(ANNOUNCE_INTERVAL_MS);
       return undefined;
     } catch (error) {
       log.warn("cannot send an image", { node: node.name, image: reference, reason: reasonOf(error) });
@@ -88,7 +87,7 @@ export class ImageDeliveryController extends Controller {
 
   async #pruneImages(node: Node, references: readonly string[], keepList: string): Promise<Retry | undefined> {
     try {
-      const { isDone } = await this.#input.hosts.keep(node, { references });
+      const { isDone } = await this.#input.imageClient.pruneImages(node, { references });
       if (isDone) this.#appliedKeepLists.set(node.id, keepList);
       return isDone ? undefined : { reason: `${node.name} cannot remove an unused image yet` };
     } catch (error) {

@@ -14,21 +14,25 @@ export const KEY_RETENTION_MS = 100 * DAY_MS;
 const CHECK_INTERVAL_MS = 3_600_000;
 
 /** Decides whether a new key is due, which old keys to mark as retired, and which to delete. Pure. */
-export function planKeys(
+export function planKeyRotation(
   state: State,
   nowMs: number,
-): { readonly isNewDue: boolean; readonly retire: readonly IssuerKey[]; readonly drop: readonly IssuerKey[] } {
+): {
+  readonly needsNewKey: boolean;
+  readonly keysToRetire: readonly IssuerKey[];
+  readonly keysToDelete: readonly IssuerKey[];
+} {
   const keys = [...state.issuerKey.values()].sort((a, b) => b.createdAtMs - a.createdAtMs);
   const [newest, ...olderKeys] = keys;
-  const isNewDue = newest === undefined || nowMs - newest.createdAtMs >= KEY_LIFETIME_MS;
-  const retire = isNewDue && newest !== undefined ? [newest] : [];
+  const needsNewKey = newest === undefined || nowMs - newest.createdAtMs >= KEY_LIFETIME_MS;
+  const keysToRetire = needsNewKey && newest !== undefined ? [newest] : [];
   const tokens = [...state.userToken.values()].filter(
     (token) => token.revokedAtMs === undefined && token.expiresAtMs > nowMs,
   );
-  const drop = olderKeys.filter(
+  const keysToDelete = olderKeys.filter(
     (key) => nowMs - (key.retiredAtMs ?? nowMs) >= KEY_RETENTION_MS && !tokens.some((token) => wasSignedBy(key, token)),
   );
-  return { isNewDue, retire, drop };
+  return { needsNewKey, keysToRetire, keysToDelete };
 }
 
 function wasSignedBy(key: IssuerKey, token: UserToken): boolean {
@@ -41,12 +45,14 @@ export function rotateKeys(
   nowMs: number,
   newKey: IssuerKey | undefined,
 ): CommitRequest & { readonly result: undefined } {
-  const { isNewDue, retire, drop } = planKeys(state, nowMs);
+  const { needsNewKey, keysToRetire, keysToDelete } = planKeyRotation(state, nowMs);
   const changes: CommitRequest["changes"] = [
-    ...drop.map((key) => ({ op: "delete", kind: "issuerKey", id: key.id }) as const),
-    ...(isNewDue && newKey !== undefined
+    ...keysToDelete.map((key) => ({ op: "delete", kind: "issuerKey", id: key.id }) as const),
+    ...(needsNewKey && newKey !== undefined
       ? [
-          ...retire.map((key) => ({ op: "put", kind: "issuerKey", record: { ...key, retiredAtMs: nowMs } }) as const),
+          ...keysToRetire.map(
+            (key) => ({ op: "put", kind: "issuerKey", record: { ...key, retiredAtMs: nowMs } }) as const,
+          ),
           { op: "put", kind: "issuerKey", record: newKey } as const,
         ]
       : []),
@@ -56,20 +62,20 @@ export function rotateKeys(
 
 /** Checks the keys at start-up and then every hour. */
 export class KeyRotationController extends Controller {
-  readonly #newKey: () => Promise<IssuerKey>;
+  readonly #generateKey: () => Promise<IssuerKey>;
 
-  constructor(context: ControllerContext, newKey: () => Promise<IssuerKey>) {
+  constructor(context: ControllerContext, generateKey: () => Promise<IssuerKey>) {
     super(context, { name: "key-rotation", retryMs: CHECK_INTERVAL_MS });
-    this.#newKey = newKey;
+    this.#generateKey = generateKey;
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, log } = this.context;
-    const plan = planKeys(queue.state, clock.nowMs());
-    if (!plan.isNewDue && plan.drop.length === 0) return CHECK_INTERVAL_MS;
-    const newKey = plan.isNewDue ? await this.#newKey() : undefined;
+    const plan = planKeyRotation(queue.state, clock.nowMs());
+    if (!plan.needsNewKey && plan.keysToDelete.length === 0) return CHECK_INTERVAL_MS;
+    const newKey = plan.needsNewKey ? await this.#generateKey() : undefined;
     await queue.commit((state) => rotateKeys(state, clock.nowMs(), newKey));
-    log.info("rotated the signing keys", { added: newKey?.id, dropped: plan.drop.length });
+    log.info("rotated the signing keys", { added: newKey?.id, dropped: plan.keysToDelete.length });
     return CHECK_INTERVAL_MS;
   }
 }

@@ -2,7 +2,7 @@
 // yet. It is stored in the database, encrypted ("sealed") with `secretKey`.
 
 import { newRecoveryKey } from "../../auth/recovery-key.ts";
-import { seal, unseal } from "../../auth/seal.ts";
+import { encrypt, decrypt } from "../../auth/encryption.ts";
 import type { Random } from "../../ports/random.ts";
 import type { LoadedState, Store } from "../../ports/store.ts";
 
@@ -18,9 +18,9 @@ export async function ensureRecoveryKey(input: {
   readonly random: Random;
 }): Promise<RecoveryKey> {
   const { store, settings, epoch, secretKey, random } = input;
-  const sealed = settings.get(SETTING_NAME);
-  if (sealed !== undefined) return { text: unseal(secretKey, sealed), isNew: false };
+  const encrypted = settings.get(SETTING_NAME);
+  if (encrypted !== undefined) return { text: decrypt(secretKey, encrypted), isNew: false };
   const text = newRecoveryKey(random);
-  await store.putSetting(epoch, SETTING_NAME, seal(secretKey, text));
+  await store.putSetting(epoch, SETTING_NAME, encrypt(secretKey, text));
   return { text, isNew: true };
 }

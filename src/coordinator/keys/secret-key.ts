@@ -15,9 +15,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { SEAL_KEY_BYTES } from "../../auth/seal.ts";
+import { ENCRYPTION_KEY_BYTES } from "../../auth/encryption.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { MEMBER_FILE } from "../../core/pair/row.ts";
+import { MEMBER_FILE } from "../../core/pair/pair-record.ts";
 import type { Random } from "../../ports/random.ts";
 
 const KEY_FILE = "secret.key";
@@ -55,7 +55,7 @@ export function loadSecretKey(dataDir: string, random: Random, hasCluster: boole
   }
   if (hasCluster && !existsSync(newKeyPath))
     throw missingFileError(keyPath, `${databasePath} exists, but its key ${keyPath} is missing`);
-  if (!hasCluster) writePrivate(newKeyPath, random.bytes(SEAL_KEY_BYTES));
+  if (!hasCluster) writePrivateFile(newKeyPath, random.bytes(ENCRYPTION_KEY_BYTES));
   return readKey(newKeyPath);
 }
 
@@ -75,16 +75,20 @@ function missingFileError(files: string, reason: string): DavitError {
 function readKey(path: string): Uint8Array {
   if ((statSync(path).mode & 0o077) !== 0) chmodSync(path, 0o600);
   const key = new Uint8Array(readFileSync(path));
-  if (key.length === SEAL_KEY_BYTES) return key;
-  throw new DavitError("storage_failed", `cannot start: ${path} has ${key.length} bytes instead of ${SEAL_KEY_BYTES}`, {
-    hint: "restore the right file, for example from a backup",
-  });
+  if (key.length === ENCRYPTION_KEY_BYTES) return key;
+  throw new DavitError(
+    "storage_failed",
+    `cannot start: ${path} has ${key.length} bytes instead of ${ENCRYPTION_KEY_BYTES}`,
+    {
+      hint: "restore the right file, for example from a backup",
+    },
+  );
 }
 
 /**
  * Writes a file that only its owner can read, and syncs it. A key must be on disk before anything is encrypted with it.
  */
-export function writePrivate(path: string, bytes: Uint8Array): void {
+export function writePrivateFile(path: string, bytes: Uint8Array): void {
   const file = openSync(path, "w", 0o600);
   writeFileSync(file, bytes);
   fsyncSync(file);

@@ -1,12 +1,12 @@
 // Handles the start of a coordinator. Each run of the coordinator gets the next sequence number (epoch), which is
-// appended to the list of all runs (the epoch chain). The first start also creates the cluster record, the signing key
+// appended to the list of all runs (the epoch history). The first start also creates the cluster record, the signing key
 // and the SSH key.
 
 import { createIssuerKey } from "../../auth/keys.ts";
-import { seal } from "../../auth/seal.ts";
+import { encrypt } from "../../auth/encryption.ts";
 import { createSigner } from "../../auth/signer.ts";
 import { ID_BYTES, idFromBytes } from "../../core/model/ids.ts";
-import type { EpochChain } from "../../core/model/lease.ts";
+import type { EpochHistory } from "../../core/model/lease.ts";
 import type { Change, Cluster, IssuerKey } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -18,12 +18,12 @@ import { createKeyPair } from "../../ssh/key-pair.ts";
 /** The number of recent epochs that are sent to agents. If a node has missed more epochs, it must be joined again. */
 export const MAX_EPOCHS_SENT = 1_000;
 
-/** Appends a new epoch to the stored chain, and returns the part of the chain that is sent to agents. */
-export async function beginEpoch(store: Store, loaded: LoadedState, random: Random): Promise<EpochChain> {
-  const newest = loaded.chain.at(-1)?.epoch ?? 0;
+/** Appends a new epoch to the stored history, and returns the part of the history that is sent to agents. */
+export async function beginEpoch(store: Store, loaded: LoadedState, random: Random): Promise<EpochHistory> {
+  const newest = loaded.epochHistory.at(-1)?.epoch ?? 0;
   const next = { epoch: newest + 1, nonce: idFromBytes(random.bytes(ID_BYTES)) };
   await store.beginEpoch(next);
-  return [...loaded.chain, next].slice(-MAX_EPOCHS_SENT);
+  return [...loaded.epochHistory, next].slice(-MAX_EPOCHS_SENT);
 }
 
 /** Returns the changes that create the records every cluster needs. Empty after the first start. */
@@ -56,11 +56,15 @@ export async function initialRecords(
     changes.push({ op: "put", kind: "issuerKey", record: await newIssuerKey(secretKey, clock) });
   }
   if (state.clusterKey.size === 0) {
-    const pair = createKeyPair("davit cluster");
+    const keyPair = createKeyPair("davit cluster");
     changes.push({
       op: "put",
       kind: "clusterKey",
-      record: { id: "cluster", publicKey: pair.publicKey, sealedPrivateKey: seal(secretKey, pair.privateKey) },
+      record: {
+        id: "cluster",
+        publicKey: keyPair.publicKey,
+        encryptedPrivateKey: encrypt(secretKey, keyPair.privateKey),
+      },
     });
   }
   return changes;
@@ -69,16 +73,16 @@ export async function initialRecords(
 /** Creates a signing key and encrypts its private part. */
 export async function newIssuerKey(secretKey: Uint8Array, clock: Clock): Promise<IssuerKey> {
   const { kid, publicJwk, privateJwk } = await createIssuerKey();
-  return { id: kid, publicJwk, sealedPrivateJwk: seal(secretKey, privateJwk), createdAtMs: clock.nowMs() };
+  return { id: kid, publicJwk, encryptedPrivateJwk: encrypt(secretKey, privateJwk), createdAtMs: clock.nowMs() };
 }
 
-/** Returns a factory for signers that use the newest of the given keys. `unseal` decrypts the private parts. */
-export function signerFactory(unseal: (sealed: string) => string): (keys: () => readonly IssuerKey[]) => Signer {
+/** Returns a factory for signers that use the newest of the given keys. `decrypt` decrypts the private parts. */
+export function signerFactory(decrypt: (encrypted: string) => string): (keys: () => readonly IssuerKey[]) => Signer {
   return (keys) =>
     createSigner(() =>
-      keys().map(({ id, sealedPrivateJwk, createdAtMs }) => ({
+      keys().map(({ id, encryptedPrivateJwk, createdAtMs }) => ({
         kid: id,
-        privateJwk: unseal(sealedPrivateJwk),
+        privateJwk: decrypt(encryptedPrivateJwk),
         createdAtMs,
       })),
     );

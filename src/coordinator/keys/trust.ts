@@ -32,7 +32,7 @@ export type TrustInput = {
   readonly confirmPrimary?: ConfirmPrimary | undefined;
 };
 
-export type Trust = SessionTrust & {
+export type AgentAuth = SessionTrust & {
   /**
    * Creates a token that allows reading a node's stored state even if the node has not accepted this coordinator. The
    * token contains the agent's challenge.
@@ -47,7 +47,7 @@ export type Trust = SessionTrust & {
 };
 
 /** Creates signers that read the keys from the state at each use, so that a new key takes effect without a restart. */
-export function signersOf(
+export function createSigners(
   state: () => State,
   signerOf: (keys: () => readonly IssuerKey[]) => Signer,
 ): Pick<TrustInput, "signerFor" | "issuerKeys"> & { readonly signer: Signer } {
@@ -66,7 +66,7 @@ export function signersOf(
 /**
  * The scope "agent:work" allows opening a session. The scope "agent:held" allows only reading the node's stored state.
  */
-export function createTrust(input: TrustInput): Trust {
+export function createTrust(input: TrustInput): AgentAuth {
   const { cluster, epoch, clock, signerFor } = input;
   const sign = (node: Node, scope: string, challenge?: string, keyIds?: readonly string[]): Promise<string> => {
     const iat = Math.floor(clock.nowMs() / 1_000);
@@ -85,7 +85,7 @@ export function createTrust(input: TrustInput): Trust {
   const signAsPrimary: typeof sign = (...request) =>
     input.confirmPrimary?.()?.then(() => sign(...request)) ?? sign(...request);
   return {
-    openToken: (node, challenge, trustedKeyIds) => signAsPrimary(node, "agent:work", challenge, trustedKeyIds),
+    sessionToken: (node, challenge, trustedKeyIds) => signAsPrimary(node, "agent:work", challenge, trustedKeyIds),
     storedStateToken: (node, challenge, trustedKeyIds) => sign(node, "agent:held", challenge, trustedKeyIds),
     agentToken: (node, scope) => signAsPrimary(node, scope),
     issuerKeys: input.issuerKeys,

@@ -1,5 +1,5 @@
 // Matches log lines against a user's pattern in a child process (`davit match-lines`). The coordinator needs this for
-// new lines of a followed log, and for the lines of older agents. A pattern can run for hours, and must not stop the
+// new lines of a followed log, and for the lines of older agents. A slow regex can run for hours and must not block the
 // coordinator's event loop.
 
 import { spawn } from "node:child_process";
@@ -11,7 +11,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { SerialQueue } from "../../core/model/serial-queue.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-/** One line of the child's input. It responds with one line: a JSON list with a boolean for each text. */
+/** One line of the child's input. The child responds with one line: a JSON list with a boolean for each text. */
 type MatchRequest = { readonly grep: string; readonly ignoreCase: boolean; readonly texts: readonly string[] };
 
 /** The child process is killed when `signal` aborts. */

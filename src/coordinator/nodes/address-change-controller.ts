@@ -24,7 +24,7 @@ export class AddressChangeController extends Controller {
   readonly #nodeAccess: NodeAccess;
   /** The new IP address of each lost node for which one was found. */
   #newHosts: ReadonlyMap<NodeId, string> = new Map();
-  #runs = 0;
+  #queryCount = 0;
 
   constructor(context: ControllerContext, nodeAccess: NodeAccess) {
     super(context, { name: "address changes", firstRunAfterMs: CHECK_INTERVAL_MS });
@@ -46,14 +46,14 @@ export class AddressChangeController extends Controller {
     const lostNodes = nodes.filter(({ id }) => presence.get(id) === "lost" || presence.get(id) === "silent");
     const readyNodes = nodes.filter(({ id }) => presence.get(id) === "ready");
     // Each run asks a different node, because not every node may receive the lost node's packets.
-    const peer = lostNodes.length === 0 ? undefined : readyNodes[this.#runs++ % readyNodes.length];
+    const peer = lostNodes.length === 0 ? undefined : readyNodes[this.#queryCount++ % readyNodes.length];
     const endpoints = peer === undefined ? new Map<string, string>() : await this.#readEndpoints(peer);
     const newHosts = new Map<NodeId, string>();
     for (const node of lostNodes) {
       const seenHost = endpoints.get(state.nodeStatus.get(node.id)?.meshKey ?? "");
       const isMissingOrUnchanged = [undefined, node.address.host, node.meshEndpoint?.host].includes(seenHost);
       const host = isMissingOrUnchanged ? this.#newHosts.get(node.id) : seenHost;
-      if (host !== undefined && (await this.#answersAt(node, host))) newHosts.set(node.id, host);
+      if (host !== undefined && (await this.#isSshReachableAt(node, host))) newHosts.set(node.id, host);
     }
     this.#newHosts = newHosts;
     return CHECK_INTERVAL_MS;
@@ -72,7 +72,7 @@ export class AddressChangeController extends Controller {
     return new Map(pairs.flatMap(([key = "", host = ""]) => (isIPv4(host) ? [[key, host] as const] : [])));
   }
 
-  #answersAt(node: Node, host: string): Promise<boolean> {
+  #isSshReachableAt(node: Node, host: string): Promise<boolean> {
     return this.#nodeAccess.links.readHostKeys({ ...node, address: { ...node.address, host } }).then(
       () => true,
       () => false,

@@ -11,13 +11,16 @@ import { pipeline } from "node:stream/promises";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Clock, Timer } from "../../ports/clock.ts";
 import type { Architecture } from "../../ssh/bootstrap/architecture.ts";
-import { gzipParts, hashOfFile, type PackableBinary } from "../../ssh/bootstrap/binary.ts";
+import { gzipParts, hashOfFile, type CompressibleBinary } from "../../ssh/bootstrap/binary.ts";
 
 /**
  * Returns the agent binary for an architecture. With `usePreviousVersion`, returns the version that the coordinator ran
  * before its last upgrade.
  */
-export type AgentBinaries = (architecture: Architecture, usePreviousVersion?: boolean) => Promise<PackableBinary>;
+export type AgentBinaryProvider = (
+  architecture: Architecture,
+  usePreviousVersion?: boolean,
+) => Promise<CompressibleBinary>;
 
 const OWN_ARCHITECTURE: Architecture = process.arch === "arm64" ? "arm64" : "x64";
 /**
@@ -29,13 +32,13 @@ const MAPPING_TTL_MS = 60_000;
 /**
  * Returns a provider of agent binaries that compresses each binary at most once. `findBinary` returns a binary's path.
  */
-export function createAgentBinaries(
+export function createAgentBinaryProvider(
   dataDir: string,
   clock: Clock,
   findBinary: typeof binaryPathOf = binaryPathOf,
-): AgentBinaries {
+): AgentBinaryProvider {
   const hashes = new Map<string, Promise<string>>();
-  const packing = new Map<string, Promise<void>>();
+  const pendingCompressions = new Map<string, Promise<void>>();
   const mapFile = createFileMapper(clock);
 
   function hashOf(source: string): Promise<string> {
@@ -46,10 +49,12 @@ export function createAgentBinaries(
     return hash;
   }
 
-  async function ensurePacked(source: string, sha256: string, path: string): Promise<void> {
+  async function ensureCompressed(source: string, sha256: string, path: string): Promise<void> {
     if (existsSync(path)) return;
-    const pending = packing.get(path) ?? pack(source, sha256, path).finally(() => packing.delete(path));
-    packing.set(path, pending);
+    const pending =
+      pendingCompressions.get(path) ??
+      compressToFile(source, sha256, path).finally(() => pendingCompressions.delete(path));
+    pendingCompressions.set(path, pending);
     await pending;
   }
 
@@ -60,7 +65,7 @@ export function createAgentBinaries(
   async function deleteOtherVersions(architecture: Architecture, currentPath: string): Promise<void> {
     const names = (await readdir(dataDir)).filter((name) => name.startsWith(`agent-${architecture}-`));
     for (const path of names.map((name) => join(dataDir, name)))
-      if (path !== currentPath && !packing.has(path.replace(/\.new$/, ""))) await rm(path, { force: true });
+      if (path !== currentPath && !pendingCompressions.has(path.replace(/\.new$/, ""))) await rm(path, { force: true });
   }
 
   return async (architecture, usePreviousVersion = false) => {
@@ -69,8 +74,8 @@ export function createAgentBinaries(
     const path = join(dataDir, `agent-${architecture}-${sha256.slice(0, 16)}.gz`);
     return {
       sha256,
-      pack: async () => {
-        await ensurePacked(source, sha256, path);
+      compress: async () => {
+        await ensureCompressed(source, sha256, path);
         const gz = mapFile(path);
         await deleteOtherVersions(architecture, path);
         return gz;
@@ -102,7 +107,7 @@ function createFileMapper(clock: Clock): (path: string) => Uint8Array {
 }
 
 /** Compresses the binary `source` into the file `path`. Throws if the binary no longer has this hash. */
-async function pack(source: string, sha256: string, path: string): Promise<void> {
+async function compressToFile(source: string, sha256: string, path: string): Promise<void> {
   const [dataDir, tempPath] = [dirname(path), `${path}.new`];
   const hash = createHash("sha256");
   try {

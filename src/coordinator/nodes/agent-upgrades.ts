@@ -9,9 +9,9 @@ import type { Clock } from "../../ports/clock.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { openNodeAsRoot, updateAgent } from "../../ssh/bootstrap/update-agent.ts";
 import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
-import { AGENT_BINARY, UNIT } from "../../ssh/paths.ts";
+import { AGENT_BINARY, AGENT_UNIT_NAME } from "../../ssh/paths.ts";
 import type { Coordinator } from "../coordinator.ts";
-import type { AgentBinaries } from "./agent-binary.ts";
+import type { AgentBinaryProvider } from "./agent-binary.ts";
 
 /**
  * How long to wait for a node to become ready after an upgrade. The new agent must adopt the running containers and
@@ -24,7 +24,7 @@ export type AgentUpgradesInput = {
   readonly clock: Clock;
   readonly handshakeLimits: HandshakeLimits;
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
-  readonly binaryFor: AgentBinaries;
+  readonly binaryFor: AgentBinaryProvider;
   readonly agentShell: (node: Node) => HostCommands;
   readonly coordinator: Pick<Coordinator, "connectionStatusOf" | "statusMessageOf">;
 };
@@ -78,7 +78,7 @@ export class AgentUpgrades {
     let { sessionCount } = coordinator.connectionStatusOf(node.id);
     const startedMs = clock.bootMs();
     try {
-      const { isRestarted, sha256 } = await updateAgent({
+      const { wasRestarted, sha256 } = await updateAgent({
         shell: rootAccess.shell,
         isInsideAgent: login === undefined,
         binaryFor: (architecture) => binaryFor(architecture, usePreviousVersion),
@@ -93,10 +93,10 @@ export class AgentUpgrades {
       });
       // This attempt did not restart the agent, but an earlier attempt may just have done so. Wait until the node is
       // ready, without requiring a new session.
-      if (!isRestarted) return await this.#waitUntilReady(node, sessionCount - 1);
+      if (!wasRestarted) return await this.#waitUntilReady(node, sessionCount - 1);
       report({ step: "ready", state: "started", message: "wait until the node is ready again", elapsedMs: 0 });
       await this.#waitUntilReady(node, sessionCount);
-      if (login === undefined) await checkVersion(agentShell(node), sha256);
+      if (login === undefined) await checkInstalledBinary(agentShell(node), sha256);
     } finally {
       rootAccess.close();
     }
@@ -108,8 +108,8 @@ export class AgentUpgrades {
     const { clock, coordinator } = this.#input;
     const deadlineMs = clock.bootMs() + READY_TIMEOUT_MS;
     for (;;) {
-      const { sessionCount, isSettled } = coordinator.connectionStatusOf(id);
-      if (sessionCount > sessionsBefore && isSettled) return;
+      const { sessionCount, isReadyWithRoutes } = coordinator.connectionStatusOf(id);
+      if (sessionCount > sessionsBefore && isReadyWithRoutes) return;
       if (clock.bootMs() > deadlineMs) {
         const reason =
           sessionCount > sessionsBefore
@@ -119,7 +119,7 @@ export class AgentUpgrades {
           "timeout",
           `${name} is not ready ${READY_TIMEOUT_MS / 1_000} s after its upgrade: ${reason}`,
           {
-            hint: `see davit node ls, and on the host: journalctl -u ${UNIT}`,
+            hint: `see davit node ls, and on the host: journalctl -u ${AGENT_UNIT_NAME}`,
           },
         );
       }
@@ -131,7 +131,7 @@ export class AgentUpgrades {
 /**
  * Throws unless the new binary is installed. The node falls back to the previous agent if the new one does not start.
  */
-async function checkVersion(shell: HostCommands, sha256: string): Promise<void> {
+async function checkInstalledBinary(shell: HostCommands, sha256: string): Promise<void> {
   try {
     const { stdout } = await shell.exec(["sha256sum", AGENT_BINARY]);
     if (stdout.startsWith(sha256)) return;
@@ -143,6 +143,6 @@ async function checkVersion(shell: HostCommands, sha256: string): Promise<void> 
   throw new DavitError(
     "bootstrap_failed",
     `cannot upgrade ${shell.target}: the new agent did not start, so the previous one is running again`,
-    { hint: `see journalctl -u ${UNIT} on the host, then run the same command again` },
+    { hint: `see journalctl -u ${AGENT_UNIT_NAME} on the host, then run the same command again` },
   );
 }

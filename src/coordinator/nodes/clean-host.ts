@@ -4,7 +4,7 @@
 import { reasonOf } from "../../core/model/errors.ts";
 import type { RemovedNode } from "../../core/model/host-leftovers.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
-import { removeHost } from "../../ssh/bootstrap/remove-host.ts";
+import { uninstallFromHost } from "../../ssh/bootstrap/remove-host.ts";
 import type { NodeLinks } from "../../ssh/node-links.ts";
 import { permanentLoginFailure } from "../../ssh/permanent-login-failures.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -14,7 +14,7 @@ import { type CleanupResult, HostCleanupController } from "./host-cleanup-contro
 /** Creates the cleanup controller, which uses the coordinator's own SSH connections. */
 export function createHostCleanupController(context: ControllerContext, links: NodeLinks): HostCleanupController {
   return new HostCleanupController(context, {
-    clean: (removedNode, mayProceed) => cleanHost(links, removedNode, context.clock, mayProceed),
+    cleanHost: (removedNode, mayProceed) => cleanHost(links, removedNode, context.clock, mayProceed),
   });
 }
 
@@ -26,21 +26,21 @@ const CHALLENGE_TIMEOUT_MS = 5_000;
  * fix: the host is still unreachable, or the removal script failed.
  */
 export async function cleanHost(
-  links: Pick<NodeLinks, "control" | "shell" | "forget">,
+  links: Pick<NodeLinks, "openControlStream" | "openShell" | "closeNodeConnections">,
   removedNode: RemovedNode,
   clock: Clock,
   mayProceed: () => boolean,
 ): Promise<CleanupResult | undefined> {
   try {
-    const stream = await links.control(removedNode);
+    const stream = await links.openControlStream(removedNode);
     const frame = await firstFrame(stream, clock);
     stream.close("identity check finished");
     if (frame.type !== "challenge" || frame.nodeId !== removedNode.id)
       return { kind: "cleaned", message: "the host now belongs to another node" };
     if (!mayProceed()) return undefined;
     const messages: string[] = [];
-    await removeHost({
-      shell: await links.shell(removedNode),
+    await uninstallFromHost({
+      shell: await links.openShell(removedNode),
       mode: "keep-volumes",
       nowMs: () => clock.bootMs(),
       report: ({ state, message }) => void (state === "done" && messages.push(message)),
@@ -51,11 +51,14 @@ export async function cleanHost(
     if (loginFailure === undefined) throw error;
     return { kind: loginFailure, message: reasonOf(error) };
   } finally {
-    links.forget(removedNode.id);
+    links.closeNodeConnections(removedNode.id);
   }
 }
 
-async function firstFrame(stream: Awaited<ReturnType<NodeLinks["control"]>>, clock: Clock): Promise<AgentFrame> {
+async function firstFrame(
+  stream: Awaited<ReturnType<NodeLinks["openControlStream"]>>,
+  clock: Clock,
+): Promise<AgentFrame> {
   const { promise, resolve, reject } = Promise.withResolvers<AgentFrame>();
   const timer = clock.after(CHALLENGE_TIMEOUT_MS, () =>
     reject(new Error(`the agent did not answer within ${CHALLENGE_TIMEOUT_MS / 1_000} s`)),

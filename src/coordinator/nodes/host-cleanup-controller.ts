@@ -32,7 +32,7 @@ export type HostCleanupControllerInput = {
    * Uninstalls davit from the host. It calls `mayProceed` before it starts to uninstall, and resolves with undefined if
    * that returns false. Rejects on errors that a retry may fix.
    */
-  readonly clean: (removedNode: RemovedNode, mayProceed: () => boolean) => Promise<CleanupResult | undefined>;
+  readonly cleanHost: (removedNode: RemovedNode, mayProceed: () => boolean) => Promise<CleanupResult | undefined>;
 };
 
 export class HostCleanupController extends Controller {
@@ -41,7 +41,7 @@ export class HostCleanupController extends Controller {
   readonly #lastErrors = new Map<NodeId, string>();
   readonly #loginFailingSinceMs = new Map<NodeId, number>();
   /** The time of the next attempt (boot clock), keyed by node ID. */
-  readonly #dueAtMs = new Map<NodeId, number>();
+  readonly #nextAttemptAtMs = new Map<NodeId, number>();
   readonly #attempts = new Map<NodeId, Promise<unknown>>();
   /** Nodes on whose host davit is being uninstalled right now. An uninstall must not be interrupted. */
   readonly #uninstalling = new Set<NodeId>();
@@ -61,23 +61,23 @@ export class HostCleanupController extends Controller {
     for (const removedNode of queue.state.removedNode.values()) {
       const { id } = removedNode;
       if (!isRemovedNodeNeeded(queue.state, removedNode)) this.jobs.run(`forget ${id}`, () => this.#deleteRecord(id));
-      else if (isPending(removedNode) && !this.jobs.isRunning(id)) {
-        const dueAtMs = this.#dueAtMs.get(id) ?? clock.bootMs() + retryDelayMs(removedNode, clock.nowMs());
-        this.#dueAtMs.set(id, dueAtMs);
+      else if (isCleanupPending(removedNode) && !this.jobs.isRunning(id)) {
+        const dueAtMs = this.#nextAttemptAtMs.get(id) ?? clock.bootMs() + retryDelayMs(removedNode, clock.nowMs());
+        this.#nextAttemptAtMs.set(id, dueAtMs);
         if (dueAtMs > clock.bootMs()) dueTimesMs.push(dueAtMs);
         else this.jobs.run(id, () => this.#startAttempt(id));
       }
     }
-    for (const id of [...this.#dueAtMs.keys(), ...this.#lastErrors.keys()]) {
+    for (const id of [...this.#nextAttemptAtMs.keys(), ...this.#lastErrors.keys()]) {
       if (queue.state.removedNode.has(id)) continue;
-      this.#dueAtMs.delete(id);
+      this.#nextAttemptAtMs.delete(id);
       this.#lastErrors.delete(id);
     }
     return dueTimesMs.length === 0 ? undefined : Math.min(...dueTimesMs) - clock.bootMs();
   }
 
   /** Returns the reason why a host is not cleaned yet. Empty before the first attempt. */
-  messageOf(id: NodeId): string {
+  lastErrorOf(id: NodeId): string {
     return this.#lastErrors.get(id) ?? "";
   }
 
@@ -85,7 +85,7 @@ export class HostCleanupController extends Controller {
    * Pauses the cleanup during a join, and waits until no uninstall is running. Returns a function that resumes the
    * cleanup. Call that function when the join has finished.
    */
-  async pause(): Promise<() => void> {
+  async pauseForJoin(): Promise<() => void> {
     this.#activeJoins += 1;
     await Promise.all([...this.#uninstalling].flatMap((id) => this.#attempts.get(id) ?? []));
     return () => void (this.#activeJoins -= 1);
@@ -93,23 +93,23 @@ export class HostCleanupController extends Controller {
 
   async #startAttempt(id: NodeId): Promise<undefined> {
     const attempt = this.#attemptCleanup(id).finally(() => {
-      this.#dueAtMs.delete(id);
+      this.#nextAttemptAtMs.delete(id);
       this.#attempts.delete(id);
       this.#uninstalling.delete(id);
     });
-    // `pause` waits for the attempt to settle, whether it succeeds or fails.
+    // `pauseForJoin` waits for the attempt to settle, whether it succeeds or fails.
     this.#attempts.set(id, Promise.allSettled([attempt]));
     await attempt;
   }
 
   async #attemptCleanup(id: NodeId): Promise<void> {
     const { queue, clock, log } = this.context;
-    const { clean } = this.#input;
+    const { cleanHost } = this.#input;
     const removedNode = queue.state.removedNode.get(id);
-    if (removedNode === undefined || !isPending(removedNode) || this.isStopped || this.#activeJoins > 0) return;
+    if (removedNode === undefined || !isCleanupPending(removedNode) || this.isStopped || this.#activeJoins > 0) return;
     let result: CleanupResult | undefined;
     try {
-      result = await clean(removedNode, () => this.#tryBeginUninstall(id));
+      result = await cleanHost(removedNode, () => this.#tryBeginUninstall(id));
     } catch (error) {
       this.#loginFailingSinceMs.delete(id);
       this.#lastErrors.set(id, reasonOf(error));
@@ -124,13 +124,14 @@ export class HostCleanupController extends Controller {
     if (clock.bootMs() - sinceMs < FINAL_LOGIN_FAILURE_AFTER_MS) return;
     // If the host rejects the cluster's key, it counts as clean: either an earlier cleanup succeeded but its response
     // was lost, or the owner cleaned the host.
-    if (result.kind === "no-access") await this.#saveResult(id, true, "the host no longer belongs to this cluster");
+    if (result.kind === "key-rejected") await this.#saveResult(id, true, "the host no longer belongs to this cluster");
     else await this.#saveResult(id, false, result.message);
   }
 
   #tryBeginUninstall(id: NodeId): boolean {
     const removedNode = this.context.queue.state.removedNode.get(id);
-    const isAllowed = this.#activeJoins === 0 && !this.isStopped && removedNode !== undefined && isPending(removedNode);
+    const isAllowed =
+      this.#activeJoins === 0 && !this.isStopped && removedNode !== undefined && isCleanupPending(removedNode);
     if (isAllowed) this.#uninstalling.add(id);
     return isAllowed;
   }
@@ -168,7 +169,7 @@ function retryDelayMs({ removedAtMs }: RemovedNode, nowMs: number): number {
 }
 
 /** True if the host still needs cleaning. `abortReason` is set to the last error once davit has stopped retrying. */
-function isPending({ cleanup }: RemovedNode): boolean {
+function isCleanupPending({ cleanup }: RemovedNode): boolean {
   return cleanup !== undefined && cleanup.abortReason === undefined;
 }
 

@@ -7,9 +7,9 @@ import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress, JoinRequest } from "../../contract/nodes.ts";
 import {
   volumesOnRemovedNodes,
-  formerNode,
-  recoverData,
-  type RecoveredData,
+  findFormerNode,
+  reassignVolumeData,
+  type ReassignedVolumeData,
 } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { nodesAtSameAddress } from "../../core/facts/nodes.ts";
@@ -23,13 +23,13 @@ import type { Random } from "../../ports/random.ts";
 import { joinHost, type JoinInput, type JoinOutcome } from "../../ssh/bootstrap/join-host.ts";
 import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import type { CommitQueue } from "../commit-queue.ts";
-import type { AgentBinaries } from "./agent-binary.ts";
+import type { AgentBinaryProvider } from "./agent-binary.ts";
 import { ActiveJoins } from "./active-joins.ts";
 import { nodeEvent } from "../sessions/report-batcher.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
 import { updateNode } from "../../core/commands/nodes.ts";
 import { deepEqual } from "../../core/model/canonical.ts";
-import { fingerprintOf } from "../../ssh/host-keys.ts";
+import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import type { Coordinator } from "../coordinator.ts";
 
 /**
@@ -53,7 +53,7 @@ export type NodeJoinerInput = {
   readonly handshakeLimits: HandshakeLimits;
   readonly issuerKeys: () => readonly string[];
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
-  readonly binaryFor: AgentBinaries;
+  readonly binaryFor: AgentBinaryProvider;
   readonly connections: Pick<Coordinator, "isReady" | "isConnected" | "connectionStatusOf" | "statusMessageOf">;
   /**
    * Pauses the cleanup of removed hosts, because the joining host may be one of them. Returns a function that resumes
@@ -106,7 +106,7 @@ export class NodeJoiner {
       return await this.#bootstrap(request, attempt, onProgress, signal, actor);
     } catch (error) {
       // If the host is already a node and the user has accepted a new host key for it, only replace the key.
-      const node = memberAtAddress(this.#input.queue.state, request, error);
+      const node = existingNodeFromError(this.#input.queue.state, request, error);
       if (node === undefined || attempt.hostKey === undefined || attempt.hostKey === node.hostKey) throw error;
       return await this.#replaceHostKey(node, attempt.hostKey, onProgress, actor);
     } finally {
@@ -118,7 +118,7 @@ export class NodeJoiner {
   }
 
   /** Lists the hosts that are currently joining. */
-  inProgress(): readonly JoiningHost[] {
+  joiningHosts(): readonly JoiningHost[] {
     return this.#activeJoins.list();
   }
 
@@ -138,21 +138,21 @@ export class NodeJoiner {
       request: access,
       clusterId: cluster.id,
       nodeId: id,
-      nameOf: (hostName) => (attempt.name = this.#reserveName(request.name ?? hostName)),
+      chooseNodeName: (hostName) => (attempt.name = this.#reserveName(request.name ?? hostName)),
       addressPool: cluster.addressPool,
       mesh: { port: cluster.meshPort ?? DEFAULT_MESH_PORT, encryption: cluster.encryption ?? "wireguard" },
-      published: servicesByPublishedPort(queue.state),
+      servicesByPublishedPort: servicesByPublishedPort(queue.state),
       ...(meshEndpoint === undefined ? {} : { meshHost: meshEndpoint.host }),
-      members: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
-      connected: this.#snapshotConnections(),
+      nodeNamesById: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
+      connectedNodes: this.#snapshotConnections(),
       onHostKey: (key) => (attempt.hostKey = key),
-      removed: { ids: new Set(queue.state.removedNode.keys()), volumes: volumesOnRemovedNodes(queue.state) },
+      removedNodes: { ids: new Set(queue.state.removedNode.keys()), volumes: volumesOnRemovedNodes(queue.state) },
       issuerKeys: issuerKeys(),
       clusterKey,
       binaryFor,
       handshakeLimits,
       wallNowMs: () => clock.nowMs(),
-      nowMs: () => clock.bootMs(),
+      monotonicNowMs: () => clock.bootMs(),
       report: (progress) => {
         if (signal.aborted)
           throw new DavitError("unavailable", `joining ${request.host} was stopped on request`, {
@@ -180,7 +180,7 @@ export class NodeJoiner {
   /**
    * Records which nodes are connected now. `isAlive` waits, and then checks that the node still has the same session.
    */
-  #snapshotConnections(): NonNullable<JoinInput["connected"]> {
+  #snapshotConnections(): NonNullable<JoinInput["connectedNodes"]> {
     const { queue, clock, connections } = this.#input;
     const sessionOf = (id: NodeId): number | undefined =>
       connections.isConnected(id) ? connections.connectionStatusOf(id).sessionCount : undefined;
@@ -203,7 +203,7 @@ export class NodeJoiner {
     actor: string,
   ): Promise<NodeId> {
     const { queue, commandContext } = this.#input;
-    const message = `${name} has a new host key: ${fingerprintOf(hostKey)}`;
+    const message = `${name} has a new host key: ${fingerprintOfKeyLine(hostKey)}`;
     await queue.commit((state) => ({
       ...updateNode({ ref: id, patch: {}, hostKeys: { hostKey, jump } })(state, commandContext()),
       audit: [{ actor, action: "node.update", subject: name, outcome: "ok", message }],
@@ -219,7 +219,7 @@ export class NodeJoiner {
     outcome: JoinOutcome,
     subnet: string,
     actor: string,
-  ): Promise<RecoveredData> {
+  ): Promise<ReassignedVolumeData> {
     const { queue, clock } = this.#input;
     const { host, meshHost } = outcome.address;
     const meshEndpoint = request.meshEndpoint ?? (meshHost === undefined ? undefined : { host: meshHost });
@@ -230,7 +230,7 @@ export class NodeJoiner {
       address: { host, port: request.port },
       hostKey: outcome.hostKey,
       agentKey: outcome.agentKey,
-      jump: outcome.jump,
+      jump: outcome.jumpHosts,
       labels: request.labels ?? {},
       ...(meshEndpoint === undefined ? {} : { meshEndpoint }),
       availability: "active",
@@ -249,9 +249,11 @@ export class NodeJoiner {
         throw new DavitError("already_exists", `cannot join ${request.host}: it is already node ${existingNode.name}`, {
           hint: `davit node inspect ${existingNode.name}`,
         });
-      const removedNode = formerNode(state, { ...outcome, address: node.address });
+      const removedNode = findFormerNode(state, { ...outcome, address: node.address });
       const recovered =
-        removedNode === undefined ? NO_RECOVERED_DATA : recoverData(state, removedNode, id, outcome.volumes);
+        removedNode === undefined
+          ? NO_RECOVERED_DATA
+          : reassignVolumeData(state, removedNode, id, outcome.volumeExistsByName);
       return {
         changes: [{ op: "put", kind: "node", record: node }, ...recovered.changes],
         preconditions: [{ kind: "node", id, index: 0 }],
@@ -291,13 +293,13 @@ export class NodeJoiner {
       throw new DavitError("invalid_input", `cannot join the host: '${name}' is not a valid name for a node`, {
         hint: "use 1–63 characters of [a-z0-9.-], starting with a letter or digit",
       });
-    if (this.#isTaken(name))
+    if (this.#isNameTaken(name))
       throw new DavitError("already_exists", `cannot join the host: there is already a node '${name}'`, {
         hint: "choose another with --name",
       });
   }
 
-  #isTaken(name: string): boolean {
+  #isNameTaken(name: string): boolean {
     return (
       this.#reservedNames.has(name) || [...this.#input.queue.state.node.values()].some((node) => node.name === name)
     );
@@ -312,7 +314,7 @@ export class NodeJoiner {
         .replace(/^[.-]+/, "")
         .slice(0, 58) || "node";
     let name = base;
-    for (let number = 2; this.#isTaken(name); number++) name = `${base}-${number}`;
+    for (let number = 2; this.#isNameTaken(name); number++) name = `${base}-${number}`;
     this.#reservedNames.add(name);
     return name;
   }
@@ -335,7 +337,7 @@ export class NodeJoiner {
 }
 
 /** If the join failed because the host at this address is already a node, returns that node. */
-function memberAtAddress(state: State, { host, port }: JoinRequest, error: unknown): Node | undefined {
+function existingNodeFromError(state: State, { host, port }: JoinRequest, error: unknown): Node | undefined {
   const details = error instanceof DavitError ? error.details : [];
   const name = details.find(({ kind }) => kind === "already_node")?.node;
   return [...state.node.values()].find((node) => node.name === name && deepEqual(node.address, { host, port }));
@@ -349,13 +351,13 @@ export function describeReplacedNodes(state: State, id: NodeId): readonly string
   );
 }
 
-const NO_RECOVERED_DATA: RecoveredData = { changes: [], found: [], missing: [] };
+const NO_RECOVERED_DATA: ReassignedVolumeData = { changes: [], found: [], missing: [] };
 
 /**
  * Describes which volume data a rejoining host still has, and which it has lost. Empty if no volume needs data from
  * this host.
  */
-function describeRecoveredData({ found, missing }: RecoveredData): string {
+function describeRecoveredData({ found, missing }: ReassignedVolumeData): string {
   const missingMessages = missing.map(
     (name) => `it no longer has volume ${name} (to continue with an empty volume, run 'davit volume forget ${name}')`,
   );

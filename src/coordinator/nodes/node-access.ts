@@ -4,11 +4,11 @@
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import { fingerprintOf } from "../../ssh/host-keys.ts";
+import { fingerprintOfKeyLine } from "../../ssh/host-keys.ts";
 import type { NodeLinks } from "../../ssh/node-links.ts";
 import { formatTarget } from "../../ssh/target.ts";
 
-export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "runOnJumpHost">;
+export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "revokeKeyOnJumpHost">;
 
 /** Returns the current host keys of the node and its jump hosts. Rejects unless one of them has the fingerprint. */
 export async function verifyHostKey(
@@ -17,10 +17,10 @@ export async function verifyHostKey(
   fingerprint: string,
 ): Promise<Pick<Node, "hostKey" | "jump">> {
   const keys = await links.readHostKeys(node, fingerprint);
-  if ([keys, ...keys.jump].some(({ hostKey }) => fingerprintOf(hostKey) === fingerprint)) return keys;
+  if ([keys, ...keys.jump].some(({ hostKey }) => fingerprintOfKeyLine(hostKey) === fingerprint)) return keys;
   throw new DavitError(
     "conflict",
-    `cannot update ${node.name}: it presents the host key ${fingerprintOf(keys.hostKey)}, not ${fingerprint}`,
+    `cannot update ${node.name}: it presents the host key ${fingerprintOfKeyLine(keys.hostKey)}, not ${fingerprint}`,
     { hint: "davit already accepts the presented key, so there is nothing to change" },
   );
 }
@@ -29,7 +29,7 @@ export async function verifyHostKey(
  * Removes the cluster's key from a removed node's jump hosts, unless another node still uses them. `state` is the state
  * after the node's removal. Returns one message for each jump host that no other node uses.
  */
-export async function releaseJumpHosts(
+export async function removeKeyFromUnusedJumpHosts(
   links: AccessLinks,
   state: Pick<State, "node" | "removedNode">,
   node: Pick<Node, "name" | "jump">,
@@ -43,13 +43,13 @@ export async function releaseJumpHosts(
     const isSameLogin = ({ user, hostKey }: typeof hop): boolean => user === hop.user && hostKey === hop.hostKey;
     if (usedHops.some(isSameLogin)) continue;
     const uncleaned = pendingCleanups.find(({ jump }) => jump.some(isSameLogin));
-    let obstacle = isJoinRunning ? "a host that is being added may need it" : undefined;
-    if (uncleaned !== undefined) obstacle = `davit needs it to clean the host of ${uncleaned.name}`;
-    obstacle ??= await removeKey(links, node.jump.slice(0, index + 1));
+    let keepReason = isJoinRunning ? "a host that is being added may need it" : undefined;
+    if (uncleaned !== undefined) keepReason = `davit needs it to clean the host of ${uncleaned.name}`;
+    keepReason ??= await removeKey(links, node.jump.slice(0, index + 1));
     messages.push(
-      obstacle === undefined
+      keepReason === undefined
         ? `removed the cluster's key from the jump host ${formatTarget(hop)}`
-        : `the cluster's key stays on the jump host ${formatTarget(hop)}: ${obstacle}. To remove it, delete the line that ends with "davit" from ~/.ssh/authorized_keys there`,
+        : `the cluster's key stays on the jump host ${formatTarget(hop)}: ${keepReason}. To remove it, delete the line that ends with "davit" from ~/.ssh/authorized_keys there`,
     );
   }
   return messages;
@@ -59,9 +59,9 @@ export async function releaseJumpHosts(
  * Removes the cluster's key from the last of these jump hosts. Logging in is enough, because the key's forced command
  * there removes it. Returns the reason if the key could not be removed.
  */
-async function removeKey(links: AccessLinks, jump: Node["jump"]): Promise<string | undefined> {
+async function removeKey(links: AccessLinks, jumpHosts: Node["jump"]): Promise<string | undefined> {
   try {
-    const { exitCode } = await links.runOnJumpHost(jump);
+    const { exitCode } = await links.revokeKeyOnJumpHost(jumpHosts);
     return exitCode === 0 ? undefined : "the key is not allowed to remove itself";
   } catch (error) {
     return reasonOf(error);

@@ -1,6 +1,6 @@
-// Reports the cluster's problems to the notification channels, and sends the pings. The rules are in
-// core/notifications. Their state is one setting in the store instead of records, so that saving it wakes no other
-// controller. A failed save stops the pings but no message: a full disk is when messages are needed most.
+// Reports the cluster's problems to the notification channels, and sends heartbeat pings. The rules are in
+// core/notifications. The notification state is stored as one setting instead of records, so that saving it wakes no
+// other controller. If saving fails, pings stop, but messages are still sent, so that a full disk gets reported.
 
 import type { NotificationBackend } from "../../api/notification-backend.ts";
 import type { ControllerStatus } from "../../contract/controllers.ts";
@@ -37,7 +37,7 @@ const CHECK_INTERVAL_MS = 5_000;
 const MAX_CHECK_GAP_MS = 3 * CHECK_INTERVAL_MS;
 /** How often the state is saved while only the timers of problems advance. A crash delays a message by this much. */
 const SAVE_INTERVAL_MS = 30_000;
-/** A crash loop becomes a problem up to this long after its first crash. */
+/** How far back to look in logs. A crash loop is reported up to this long after its first crash. */
 const LOG_LOOKBACK_MS = 1_800_000;
 /** How long a message waits for the store before it is sent unsaved. */
 const SAVE_TIMEOUT_MS = 5_000;
@@ -61,7 +61,7 @@ export type NotificationControllerInput = {
 export class NotificationController extends Controller implements NotificationBackend {
   readonly #input: NotificationControllerInput;
   #state: NotificationState;
-  #saved: { readonly outboxJson: string; readonly atMs: number };
+  #lastSave: { readonly outboxJson: string; readonly atMs: number };
   #saveError: string | undefined;
   #lastCheckBootMs: number | undefined;
   #lastSchedulerStatus: ControllerStatus | undefined;
@@ -71,12 +71,12 @@ export class NotificationController extends Controller implements NotificationBa
     this.#input = input;
     const stored = input.settings.get(SETTING_NAME);
     this.#state = stored === undefined ? EMPTY_NOTIFICATION_STATE : (JSON.parse(stored) as NotificationState);
-    this.#saved = { outboxJson: JSON.stringify(this.#state.outbox), atMs: this.#state.nowMs };
+    this.#lastSave = { outboxJson: JSON.stringify(this.#state.outbox), atMs: this.#state.nowMs };
   }
 
   protected override reconcile(): NextRunMs {
     const channels = notificationChannels(this.context.queue.state);
-    this.#observe(channels);
+    this.#checkProblems(channels);
     if (this.#hasUnsavedChanges()) this.jobs.run("save", () => this.#save());
     const scheduler = this.#input.controllers().find(({ name }) => name === "scheduler");
     const mayPing = this.#input.canCommit() && isControlLoopWorking(scheduler, this.#lastSchedulerStatus);
@@ -121,12 +121,12 @@ export class NotificationController extends Controller implements NotificationBa
     const failure = await this.#input.send(channel, message);
     const { outbox, nowMs } = this.#state;
     if (message !== undefined) this.#state = { ...this.#state, outbox: enqueue(outbox, message, [channel], nowMs) };
-    this.#record(channel, message, failure, true);
+    this.#recordAttempt(channel, message, failure, true);
     this.wake();
     return failure?.reason;
   }
 
-  #observe(channels: readonly NotificationChannel[]): void {
+  #checkProblems(channels: readonly NotificationChannel[]): void {
     const { clock, queue } = this.context;
     const nowMs = this.#runningTimeMs();
     this.#lastCheckBootMs = clock.bootMs();
@@ -135,7 +135,7 @@ export class NotificationController extends Controller implements NotificationBa
       problems: channels.some(({ kind }) => kind !== "ping") ? this.#input.problems() : [],
       drainedNodeIds: new Set(drainedNodes.map(({ id }) => id)),
       nowMs,
-      now: this.#wallTime(),
+      now: this.#nowIso(),
       logsSince: new Date(clock.nowMs() - LOG_LOOKBACK_MS).toISOString(),
     };
     this.#state = planNotifications(this.#state, observation, channels, () => this.#newEnvelope());
@@ -149,8 +149,8 @@ export class NotificationController extends Controller implements NotificationBa
   #hasUnsavedChanges(): boolean {
     const { outbox, tracked, nowMs } = this.#state;
     if (this.#saveError !== undefined) return true;
-    if (tracked.length > 0 && nowMs - this.#saved.atMs >= SAVE_INTERVAL_MS) return true;
-    return JSON.stringify(outbox) !== this.#saved.outboxJson;
+    if (tracked.length > 0 && nowMs - this.#lastSave.atMs >= SAVE_INTERVAL_MS) return true;
+    return JSON.stringify(outbox) !== this.#lastSave.outboxJson;
   }
 
   async #save(): Promise<Retry | undefined> {
@@ -163,47 +163,47 @@ export class NotificationController extends Controller implements NotificationBa
       return { reason: this.#saveError };
     }
     this.#saveError = undefined;
-    this.#saved = { outboxJson: JSON.stringify(state.outbox), atMs: state.nowMs };
+    this.#lastSave = { outboxJson: JSON.stringify(state.outbox), atMs: state.nowMs };
     return undefined;
   }
 
-  /** Saves the message first, so that a crash repeats it with the same ID. */
+  /** Saves the message first, so that after a crash it is sent again with the same ID. */
   async #deliver(channel: NotificationChannel, message: Message): Promise<undefined> {
     await Promise.race([this.#save(), this.context.clock.sleep(SAVE_TIMEOUT_MS)]);
     // A late webhook is not marked as late: its body stays the same in every attempt, and contains a timestamp.
-    const marked = channel.kind === "webhook" ? message : markIfLate(message, this.#state);
-    this.#record(channel, message, await this.#input.send(channel, marked));
+    const messageToSend = channel.kind === "webhook" ? message : markIfLate(message, this.#state);
+    this.#recordAttempt(channel, message, await this.#input.send(channel, messageToSend));
   }
 
   /** Pings only after the commit queue has answered and the store has written to the disk. */
   async #ping(channel: NotificationChannel): Promise<Retry | undefined> {
     await this.context.queue.commit(() => ({ changes: [], result: undefined }));
     const failure = await this.#save();
-    if (failure === undefined) this.#record(channel, undefined, await this.#input.send(channel, undefined));
+    if (failure === undefined) this.#recordAttempt(channel, undefined, await this.#input.send(channel, undefined));
     return failure;
   }
 
-  #record(
+  #recordAttempt(
     channel: NotificationChannel,
     message: Message | undefined,
     failure: SendFailure | undefined,
     isTest = false,
   ): void {
     const { outbox } = this.#state;
-    // Retry-After counts from the response. Other waits count from the last check, so that pings keep their rhythm.
+    // Retry-After counts from the response. Other waits count from the last check, to keep the ping interval even.
     const nowMs = failure?.retryAfterMs === undefined ? this.#state.nowMs : this.#runningTimeMs();
     if (failure !== undefined && failure.reason !== channelStatus(outbox, channel).error)
       this.context.log.warn("cannot send to a notification channel", { channel: channel.name, reason: failure.reason });
-    const attempt = { channel, message, failure, nowMs, now: this.#wallTime() };
+    const attempt = { channel, message, failure, nowMs, nowIso: this.#nowIso() };
     this.#state = { ...this.#state, outbox: recordAttempt(outbox, attempt, isTest) };
   }
 
   #newEnvelope(): Envelope {
     const { random, hostName } = this.#input;
-    return { id: `msg_${idFromBytes(random.bytes(ID_BYTES))}`, createdAt: this.#wallTime(), coordinator: hostName };
+    return { id: `msg_${idFromBytes(random.bytes(ID_BYTES))}`, createdAt: this.#nowIso(), coordinator: hostName };
   }
 
-  #wallTime(): string {
+  #nowIso(): string {
     return new Date(this.context.clock.nowMs()).toISOString();
   }
 }

@@ -1,5 +1,5 @@
-// Sends a message as a plain-text e-mail over SMTP, and explains a failure without the server's words, which may repeat
-// parts of the secret address. The library is loaded at the first e-mail.
+// Sends a message as a plain-text e-mail over SMTP, and explains failures. It never quotes the server's reply, which
+// may contain parts of the SMTP URL (a secret). nodemailer is loaded on first use.
 
 import type { SmtpAddress } from "../../core/notifications/address.ts";
 import type { Message } from "../../core/notifications/message.ts";
@@ -63,6 +63,6 @@ function failureOf(error: unknown, { tls }: SmtpAddress): SendFailure {
   const explanation = EXPLANATION_BY_CODE[code] ?? "the mail server reports an error";
   return {
     reason: `${explanation} (SMTP code ${responseCode})`,
-    isRejected: code === "EMESSAGE" && responseCode >= 500,
+    isMessageRejected: code === "EMESSAGE" && responseCode >= 500,
   };
 }

@@ -23,7 +23,7 @@ const TELEGRAM_EXPLANATION_BY_STATUS: Readonly<Record<number, string>> = {
   404: "the bot's token is wrong",
 };
 /** The receivers of webhooks and pings can answer with anything. The other services never answer with a web page. */
-const KINDS_WITH_ANY_RESPONSE: ReadonlySet<NotificationChannelKind> = new Set(["webhook", "ping"]);
+const KINDS_ALLOWING_HTML_RESPONSE: ReadonlySet<NotificationChannelKind> = new Set(["webhook", "ping"]);
 const REJECTION_STATUSES: ReadonlySet<number> = new Set([400, 413, 422]);
 
 /** Sends a POST request, or a GET request if `request` is undefined. Only a status of 2xx is a success. */
@@ -55,9 +55,10 @@ export async function sendHttp(
   }
 }
 
-/** Looks at the body and not at its type, because Slack labels its plain "ok" as HTML. */
+/** Fails if the response is a web page. Ignores Content-Type, because Slack labels its plain "ok" as HTML. */
 async function webPageFailure(kind: NotificationChannelKind, response: Response): Promise<SendFailure | undefined> {
-  if (KINDS_WITH_ANY_RESPONSE.has(kind) || !(await firstChunk(response)).trimStart().startsWith("<")) return undefined;
+  if (KINDS_ALLOWING_HTML_RESPONSE.has(kind) || !(await firstChunk(response)).trimStart().startsWith("<"))
+    return undefined;
   return {
     reason:
       "the server answered with a web page: the address is that of a page or a login, not one that takes messages",
@@ -73,7 +74,7 @@ async function failureOf(kind: NotificationChannelKind, response: Response, nowM
   return {
     reason: `the server answered with HTTP status ${status}${explanation === undefined ? "" : `: ${explanation}`}`,
     retryAfterMs: await retryAfterMs(response, nowMs),
-    isRejected: REJECTION_STATUSES.has(status),
+    isMessageRejected: REJECTION_STATUSES.has(status),
     isPermanent: status === 410,
   };
 }

@@ -8,13 +8,13 @@ import type { Send } from "./notification-controller.ts";
 import { sendEmail } from "./send-email.ts";
 import { sendHttp } from "./send-http.ts";
 
-export function createSender(unseal: (sealed: string) => string, clock: Pick<Clock, "nowMs">): Send {
-  const send: Send = ({ kind, sealedAddress, sealedSigningSecret }, message) => {
-    const [url, nowMs] = [unseal(sealedAddress), clock.nowMs()];
+export function createSender(decrypt: (encrypted: string) => string, clock: Pick<Clock, "nowMs">): Send {
+  const send: Send = ({ kind, encryptedAddress, encryptedSigningSecret }, message) => {
+    const [url, nowMs] = [decrypt(encryptedAddress), clock.nowMs()];
     if (kind === "ping" || message === undefined) return sendHttp(kind, parseHttpAddress(kind, url), undefined, nowMs);
     if (kind === "email") return sendEmail(parseSmtpAddress(url), message);
     const address = parseHttpAddress(kind, url);
-    const signingSecret = sealedSigningSecret === undefined ? "" : unseal(sealedSigningSecret);
+    const signingSecret = encryptedSigningSecret === undefined ? "" : decrypt(encryptedSigningSecret);
     return sendHttp(kind, address, REQUEST_BUILDERS[kind]({ message, address, signingSecret, nowMs }), nowMs);
   };
   return async (channel, message) => {

@@ -6,8 +6,8 @@ import { SerialQueue } from "../../core/model/serial-queue.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PeerStream } from "../../ports/pair.ts";
 
-/** One open stream. */
-export class Exchange<Out, In> {
+/** An open stream that keeps received messages until `next` reads them. */
+export class BufferedStream<Out, In> {
   readonly #stream: PeerStream<Out, In>;
   readonly #clock: Clock;
   #received: In[] = [];
@@ -19,7 +19,7 @@ export class Exchange<Out, In> {
     this.#clock = clock;
     stream.onClose((reason) => this.#markClosed(reason));
     stream.onFrame((message) => {
-      // Only the newest messages can matter, and nobody may fill the memory with others.
+      // Keep only the newest messages, so that the peer cannot make the buffer grow without limit.
       this.#received = [...this.#received.slice(-3), message];
       this.#wake();
     });
@@ -61,35 +61,35 @@ export class Exchange<Out, In> {
 }
 
 export class Channel<Out, In extends object> {
-  readonly #open: () => Promise<Exchange<Out, In>>;
+  readonly #open: () => Promise<BufferedStream<Out, In>>;
   readonly #queue = new SerialQueue();
-  #exchange: Exchange<Out, In> | undefined;
+  #stream: BufferedStream<Out, In> | undefined;
   #seq = 0;
   #endReason: string | undefined;
 
-  constructor(open: () => Promise<Exchange<Out, In>>) {
+  constructor(open: () => Promise<BufferedStream<Out, In>>) {
     this.#open = open;
   }
 
-  /** `request` is called right before sending. The timeout does not include the time to connect. */
-  call(request: (seq: number) => Out, timeoutMs: number): Promise<In> {
+  /** `buildRequest` is called right before sending. The timeout does not include the time to connect. */
+  call(buildRequest: (seq: number) => Out, timeoutMs: number): Promise<In> {
     return this.#queue.run(async () => {
-      if (this.#endReason === undefined && this.#exchange?.isOpen !== true) this.#exchange = await this.#open();
-      const exchange = this.#exchange;
-      if (this.#endReason !== undefined || exchange === undefined) {
+      if (this.#endReason === undefined && this.#stream?.isOpen !== true) this.#stream = await this.#open();
+      const stream = this.#stream;
+      if (this.#endReason !== undefined || stream === undefined) {
         this.disconnect("no longer needed");
         throw new DavitError("unavailable", this.#endReason ?? "not connected");
       }
       const seq = ++this.#seq;
-      exchange.send(request(seq));
-      // A message without a number is a refusal.
-      return await exchange.next((reply) => !("seq" in reply) || reply.seq === seq, timeoutMs);
+      stream.send(buildRequest(seq));
+      // A reply without `seq` is a refusal, which answers any request.
+      return await stream.next((reply) => !("seq" in reply) || reply.seq === seq, timeoutMs);
     });
   }
 
   /** Closes the stream. The next call opens another. */
   disconnect(reason: string): void {
-    this.#exchange?.close(reason);
+    this.#stream?.close(reason);
   }
 
   /** Closes the stream for good. */

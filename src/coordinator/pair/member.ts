@@ -1,34 +1,40 @@
-// Is the one object through which a coordinator process takes part in a pair (a primary and its standby). It says when
+// Manages a coordinator process's membership in a pair (a primary and its standby). It decides when
 // the process may act as the coordinator, gives it a replicated Store, and adds, removes and switches the standby.
-// Without a standby it passes every call on, and runs no timer. `davit up` and the simulator both use it.
+// Without a standby it only wraps the local store, and runs no timer. `davit up` and the simulator both use it.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
 import { SerialQueue } from "../../core/model/serial-queue.ts";
 import { emptyState, type State } from "../../core/model/world.ts";
-import type { PairAnswer, PairRequest } from "../../core/pair/messages.ts";
-import { isPaired, MEMBER_FILE, type MemberIdentity, otherMember, type PairRow } from "../../core/pair/row.ts";
-import { describeProblem, type PairCause, type PairProblem, type PairStatus } from "../../core/pair/status.ts";
+import type { PairReplyBody, PairRequest } from "../../core/pair/messages.ts";
+import {
+  isPaired,
+  MEMBER_FILE,
+  type MemberIdentity,
+  otherMember,
+  type PairRecord,
+} from "../../core/pair/pair-record.ts";
+import { describeProblem, type PairProblemCause, type PairProblem, type PairStatus } from "../../core/pair/status.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
-import type { AcceptedStream, MemberStore, PairNetwork } from "../../ports/pair.ts";
+import type { AcceptedStream, PairMemberStore, PairNetwork } from "../../ports/pair.ts";
 import type { Random } from "../../ports/random.ts";
 import type { Store } from "../../ports/store.ts";
-import { readIdentity } from "./offline.ts";
-import { OwnData } from "./own-data.ts";
+import { readMemberIdentity } from "./offline.ts";
+import { LocalData } from "./local-data.ts";
 import { createReplicatedStore } from "./replicated-store.ts";
-import { Roles } from "./roles.ts";
+import { RoleManager } from "./roles.ts";
 import { RunningTime, TICK_MS } from "./running-time.ts";
 import type { Connection } from "./standby.ts";
 
 /** Long enough to replace a dead witness first. */
-const REMOVE_TIMEOUT_MS = 15_000;
+const REMOVE_STANDBY_TIMEOUT_MS = 15_000;
 /** If the disk or the standby hangs, the process ends without handing over. */
 const HAND_OVER_TIMEOUT_MS = 5_000;
 
 export type MemberInput = {
-  readonly store: MemberStore;
+  readonly store: PairMemberStore;
   readonly network: PairNetwork;
   readonly clock: Clock;
   readonly random: Random;
@@ -39,40 +45,40 @@ export type MemberInput = {
 
 export type StandbyChoice = { readonly primary: NodeId; readonly standby: NodeId; readonly witness?: NodeId };
 
-export class Member {
+export class PairMember {
   readonly #input: MemberInput;
   readonly #time: RunningTime;
-  readonly #own: OwnData;
-  readonly #acting = Promise.withResolvers<Store>();
-  readonly #commands = new SerialQueue();
+  readonly #localData: LocalData;
+  readonly #storeWhenPrimary = Promise.withResolvers<Store>();
+  readonly #commandQueue = new SerialQueue();
   /** Undefined without a standby. */
-  #roles: Roles | undefined;
+  #roles: RoleManager | undefined;
   #connectionCount = 0;
   /** Why this process has stopped acting. */
-  #endError: DavitError | undefined;
-  #stopped: Promise<boolean> | undefined;
+  #stopReason: DavitError | undefined;
+  #handOverResult: Promise<boolean> | undefined;
 
-  private constructor(input: MemberInput, head: OwnData["head"], records: Pick<OwnData, "state" | "chain">) {
+  private constructor(input: MemberInput, head: LocalData["head"], records: Pick<LocalData, "state" | "epochHistory">) {
     const { store, clock, random } = input;
     this.#input = input;
     this.#time = new RunningTime(clock);
-    const onUnknownOutcome = (error: unknown): void => {
+    const onUnknownWriteOutcome = (error: unknown): void => {
       if (this.#roles !== undefined) this.#restart(reasonOf(error));
     };
-    this.#own = new OwnData({ store, time: this.#time, random, onUnknownOutcome }, head, records);
+    this.#localData = new LocalData({ store, time: this.#time, random, onUnknownWriteOutcome }, head, records);
     store.onWrite((write) => {
-      this.#own.head = write.head;
+      this.#localData.head = write.head;
       this.#roles?.primary?.replicator.add(write);
     });
   }
 
   /** Rejects if the database belongs to a pair of which this machine is not a member. */
-  static async start(input: MemberInput): Promise<Member> {
+  static async start(input: MemberInput): Promise<PairMember> {
     const { store } = input;
     const head = await store.head();
-    const identity = await readIdentity(store, head.row);
-    const records = identity === undefined ? { state: emptyState(), chain: [] } : await store.loadForMember();
-    const member = new Member(input, head, records);
+    const identity = await readMemberIdentity(store, head.row);
+    const records = identity === undefined ? { state: emptyState(), epochHistory: [] } : await store.loadForMember();
+    const member = new PairMember(input, head, records);
     // Without a row, only an empty database waits for a copy.
     if (identity !== undefined && (head.row !== undefined || records.state.cluster.size === 0)) {
       member.#startRoles(identity, false);
@@ -80,19 +86,22 @@ export class Member {
     }
     // An interrupted `davit standby add` or `rm` leaves the file behind.
     if (identity !== undefined) await member.#deleteIdentity();
-    member.#acting.resolve(member.#createStore());
+    member.#storeWhenPrimary.resolve(member.#createStore());
     return member;
   }
 
   /** Resolves when this process may start the coordinator. A standby may wait for ever. */
   untilPrimary(): Promise<Store> {
-    return this.#acting.promise;
+    return this.#storeWhenPrimary.promise;
   }
 
   /** Whether this process may act as the coordinator at this moment. */
   get isActing(): boolean {
     const roles = this.#roles;
-    return this.#endError === undefined && (roles === undefined || (roles.isActing && roles.primary?.mayAct === true));
+    return (
+      this.#stopReason === undefined &&
+      (roles === undefined || (roles.isActingPrimary && roles.primary?.mayRunCoordinator === true))
+    );
   }
 
   get hasStandby(): boolean {
@@ -101,47 +110,49 @@ export class Member {
 
   /** The records of MEMBER_RECORD_KINDS, at most a few seconds old. They are read only in a pair. */
   get state(): State {
-    return this.#own.state;
+    return this.#localData.state;
   }
 
-  /** The other member, while it is the primary and this one hears it. */
+  /** The other member, while it is the primary and its heartbeats arrive. */
   get primaryNode(): Node | undefined {
-    return this.#roles?.standby.hearsPrimary === true ? this.#otherNode() : undefined;
+    return this.#roles?.standby.isPrimaryAlive === true ? this.#otherNode() : undefined;
   }
 
-  /** The other member, while this one is the primary and hears it. */
+  /** The other member, while it is the standby and answers heartbeats. */
   get standbyNode(): Node | undefined {
-    return this.#roles?.primary?.answer === undefined ? undefined : this.#otherNode();
+    return this.#roles?.primary?.lastHeartbeatReply === undefined ? undefined : this.#otherNode();
   }
 
   /** See ConfirmPrimary. */
   confirmPrimary(): Promise<void> | undefined {
     if (this.#roles === undefined) return undefined;
-    return this.#endError === undefined ? this.#roles.primary?.confirm() : Promise.reject(this.#endError);
+    return this.#stopReason === undefined
+      ? this.#roles.primary?.confirmStillPrimary()
+      : Promise.reject(this.#stopReason);
   }
 
   /** Resolves when no takeover can undo what is in this member's database now. */
-  async whenSaved(): Promise<void> {
+  async whenCommitted(): Promise<void> {
     if (this.#roles === undefined) return;
-    if (this.#endError !== undefined && isPaired(this.#own.head.row)) throw this.#endError;
-    await this.#roles.primary?.replicator.whenCounted();
+    if (this.#stopReason !== undefined && isPaired(this.#localData.head.row)) throw this.#stopReason;
+    await this.#roles.primary?.replicator.whenCommitted();
   }
 
   status(): PairStatus {
     const roles = this.#roles;
     if (roles === undefined) return { role: "single", isPaired: false, isProtected: false, unreachedByStandby: [] };
-    const { row } = this.#own.head;
+    const { row: pairRecord } = this.#localData.head;
     const { primary, standby, context } = roles;
-    const role = this.isActing ? "primary" : standby.hearsPrimary ? "standby" : "waiting";
-    const cause = role === "waiting" ? roles.waitingCause() : primary?.protectionProblem();
-    const witness = row?.votes.findLast((vote) => vote.witness !== row.primary)?.witness;
+    const role = this.isActing ? "primary" : standby.isPrimaryAlive ? "standby" : "waiting";
+    const cause = role === "waiting" ? roles.waitingCause() : primary?.failoverProblem();
+    const witness = pairRecord?.votes.findLast((vote) => vote.witness !== pairRecord.primary)?.witness;
     return {
       role,
       self: context.identity.node,
-      isPaired: isPaired(row),
+      isPaired: isPaired(pairRecord),
       isProtected: role === "primary" && cause === undefined,
-      unreachedByStandby: primary?.answer?.reach.unreached ?? [],
-      ...(row === undefined ? {} : { row }),
+      unreachedByStandby: primary?.lastHeartbeatReply?.reach.unreached ?? [],
+      ...(pairRecord === undefined ? {} : { pairRecord }),
       ...(witness === undefined ? {} : { witness }),
       ...(cause === undefined ? {} : { problem: this.#describe(cause) }),
     };
@@ -149,56 +160,62 @@ export class Member {
 
   /** Serves one connection from the other member. */
   accept(stream: AcceptedStream): void {
-    const connection: Connection = { number: ++this.#connectionCount, received: "" };
+    const connection: Connection = { number: ++this.#connectionCount, partialData: "" };
     let lastSeq = 0;
     stream.onFrame((request) => {
       if (request.seq <= lastSeq) return;
       const seq = (lastSeq = request.seq);
-      this.#answer(request, connection).then(
-        (answer) => stream.send({ ...answer, seq }),
+      this.#reply(request, connection).then(
+        (reply) => stream.send({ ...reply, seq }),
         (error: unknown) => stream.send({ type: "failed", message: reasonOf(error), seq }),
       );
     });
   }
 
   /**
-   * Names a standby, and returns the content of its MEMBER_FILE. The members pair as soon as it runs. For the present
-   * standby, this changes only the preferred witness.
+   * Registers a standby, and returns the content of its MEMBER_FILE. The members pair as soon as the standby runs. For
+   * the current standby, this changes only the preferred witness.
    */
-  add(choice: StandbyChoice): Promise<string> {
-    return this.#commands.run(async () => {
-      const own = this.#own;
-      await own.refresh();
-      const row = await own.exclusively(async () => {
+  addStandby(choice: StandbyChoice): Promise<string> {
+    return this.#commandQueue.run(async () => {
+      const localData = this.#localData;
+      await localData.refresh();
+      const pairRecord = await localData.withLock(async () => {
         this.#checkActing();
-        const next = this.#rowWith(choice);
+        const next = this.#recordWithStandby(choice);
         const identity: MemberIdentity = { pair: next.id, node: next.primary };
-        await own.store.writeFile(MEMBER_FILE, JSON.stringify(identity));
-        await own.write(own.store.putRow(next));
-        if (this.#roles === undefined && this.#endError === undefined) this.#startRoles(identity, true);
+        await localData.store.writeFile(MEMBER_FILE, JSON.stringify(identity));
+        await localData.trackWrite(localData.store.putPairRecord(next));
+        if (this.#roles === undefined && this.#stopReason === undefined) this.#startRoles(identity, true);
         return next;
       });
-      return JSON.stringify({ pair: row.id, node: row.standby } satisfies MemberIdentity);
+      return JSON.stringify({ pair: pairRecord.id, node: pairRecord.standby } satisfies MemberIdentity);
     });
   }
 
-  /** Continues without a standby. Takes the votes first, so that the former standby can never take over. */
-  remove(): Promise<void> {
-    return this.#commands.run(async () => {
+  /** Continues without a standby. Claims the witness votes first, so that the former standby can never take over. */
+  removeStandby(): Promise<void> {
+    return this.#commandQueue.run(async () => {
       const { clock } = this.#input;
-      const [own, roles, primary] = [this.#own, this.#roles, this.#roles?.primary];
+      const [localData, roles, primary] = [this.#localData, this.#roles, this.#roles?.primary];
       this.#checkActing();
       if (roles === undefined || primary === undefined) return;
-      const deadlineMs = clock.bootMs() + REMOVE_TIMEOUT_MS;
-      primary.isLeaving = true;
+      const deadlineMs = clock.bootMs() + REMOVE_STANDBY_TIMEOUT_MS;
+      primary.isRemovingStandby = true;
       try {
-        while (!(await own.replaceRow(own.head.row, undefined, () => this.isActing && !isPaired(own.head.row)))) {
+        while (
+          !(await localData.replacePairRecord(
+            localData.head.row,
+            undefined,
+            () => this.isActing && !isPaired(localData.head.row),
+          ))
+        ) {
           this.#checkActing();
           if (clock.bootMs() > deadlineMs) throw removalError(primary.voteFailure);
           await clock.sleep(TICK_MS);
         }
       } finally {
-        primary.isLeaving = false;
+        primary.isRemovingStandby = false;
       }
       this.#roles = undefined;
       roles.stop(new DavitError("unavailable", "the standby was removed"));
@@ -208,12 +225,12 @@ export class Member {
   }
 
   /** Throws unless the standby can take over now. */
-  checkSwitch(): void {
+  checkSwitchover(): void {
     this.#checkActing();
     const primary = this.#roles?.primary;
     if (primary === undefined)
       throw new DavitError("not_found", "cannot switch: there is no standby", { hint: "davit standby add NODE" });
-    const cause = primary.switchProblem();
+    const cause = primary.switchoverProblem();
     if (cause === undefined) return;
     const { message, command = "davit standby ls" } = this.#describe(cause);
     throw new DavitError("not_yet", `cannot switch: ${message}`, { hint: command });
@@ -221,7 +238,7 @@ export class Member {
 
   /** Ends this process, so that the standby takes over. */
   switchRoles(): void {
-    this.checkSwitch();
+    this.checkSwitchover();
     this.#restart("the members exchange their roles");
   }
 
@@ -230,8 +247,8 @@ export class Member {
    * Resolves with whether the standby has taken over.
    */
   stop(): Promise<boolean> {
-    this.#end("it is stopping");
-    return (this.#stopped ??= this.#handOver());
+    this.#stopActing("it is stopping");
+    return (this.#handOverResult ??= this.#handOver());
   }
 
   /** With the file, a coordinator whose database is missing would wait for a copy, instead of refusing to start. */
@@ -245,7 +262,7 @@ export class Member {
   async #handOver(): Promise<boolean> {
     const primary = this.#roles?.primary;
     if (primary === undefined) return false;
-    const canHandOver = isPaired(this.#own.head.row) && primary.hasLease;
+    const canHandOver = isPaired(this.#localData.head.row) && primary.hasLease;
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const timer = this.#input.clock.after(HAND_OVER_TIMEOUT_MS, () => resolve(false));
     const hasHandedOver = canHandOver && (await Promise.race([primary.handOver(), promise]));
@@ -256,11 +273,18 @@ export class Member {
 
   #startRoles(identity: MemberIdentity, isActing: boolean): void {
     const { network, clock, log } = this.#input;
-    const context = { identity, own: this.#own, network, clock, time: this.#time, log: log.with({ part: "pair" }) };
-    this.#roles = new Roles(
+    const context = {
+      identity,
+      localData: this.#localData,
+      network,
+      clock,
+      runningTime: this.#time,
+      log: log.with({ part: "pair" }),
+    };
+    this.#roles = new RoleManager(
       context,
       {
-        onActing: () => void this.#beginActing(),
+        onBecomeActingPrimary: () => void this.#beginActing(),
         restart: (reason) => this.#restart(reason),
         restartAfter: (reason, work) => this.#restartAfter(reason, work),
       },
@@ -271,8 +295,8 @@ export class Member {
 
   async #beginActing(): Promise<void> {
     try {
-      await this.#own.write(this.#own.store.migrate());
-      if (this.#endError === undefined) this.#acting.resolve(this.#createStore());
+      await this.#localData.trackWrite(this.#localData.store.migrate());
+      if (this.#stopReason === undefined) this.#storeWhenPrimary.resolve(this.#createStore());
     } catch (error) {
       this.#restart(reasonOf(error));
     }
@@ -280,80 +304,86 @@ export class Member {
 
   #createStore(): Store {
     return createReplicatedStore({
-      own: this.#own,
-      checkActing: () => (this.#roles === undefined ? undefined : this.#checkNotEnded()),
-      whenSaved: () => this.whenSaved(),
+      localData: this.#localData,
+      checkIsPrimary: () => (this.#roles === undefined ? undefined : this.#checkNotStopped()),
+      whenCommitted: () => this.whenCommitted(),
       expectImages: (images) => this.#roles?.primary?.replicator.expectImages(images),
       takeoverChanges: (state) => this.#roles?.standby.clockChanges(state) ?? [],
     });
   }
 
-  async #answer(request: PairRequest, connection: Connection): Promise<PairAnswer> {
+  async #reply(request: PairRequest, connection: Connection): Promise<PairReplyBody> {
     const roles = this.#roles;
     if (roles?.context.identity.pair !== request.pair || roles.context.identity.node !== request.to)
       return { type: "stranger" };
-    return await roles.standby.answer(request, connection);
+    return await roles.standby.reply(request, connection);
   }
 
-  #rowWith({ primary, standby, witness }: StandbyChoice): PairRow {
-    const own = this.#own;
-    const { row } = own.head;
-    const names = [primary, standby, witness ?? []].flat().map((id) => own.nodeOf(id).name);
+  #recordWithStandby({ primary, standby, witness }: StandbyChoice): PairRecord {
+    const localData = this.#localData;
+    const { row: pairRecord } = localData.head;
+    const names = [primary, standby, witness ?? []].flat().map((id) => localData.nodeOf(id).name);
     if (new Set(names).size < names.length)
       throw new DavitError(
         "invalid_input",
         "cannot add the standby: the primary, the standby and the witness must be different nodes",
       );
-    if (row !== undefined && row.standby !== standby)
-      throw new DavitError("conflict", `cannot add the standby: ${own.nameOf(row.standby)} is the standby already`, {
-        hint: `remove it first: davit standby rm ${own.nameOf(row.standby)}`,
-      });
-    const first = { id: idFromBytes(this.#input.random.bytes(ID_BYTES)), term: 1, primary, standby, votes: [] };
-    return { ...(row ?? first), ...(witness === undefined ? {} : { preferredWitness: witness }) };
+    if (pairRecord !== undefined && pairRecord.standby !== standby)
+      throw new DavitError(
+        "conflict",
+        `cannot add the standby: ${localData.nameOf(pairRecord.standby)} is the standby already`,
+        {
+          hint: `remove it first: davit standby rm ${localData.nameOf(pairRecord.standby)}`,
+        },
+      );
+    const initialRecord = { id: idFromBytes(this.#input.random.bytes(ID_BYTES)), term: 1, primary, standby, votes: [] };
+    return { ...(pairRecord ?? initialRecord), ...(witness === undefined ? {} : { preferredWitness: witness }) };
   }
 
   #otherNode(): Node | undefined {
-    const [{ row }, self] = [this.#own.head, this.#roles?.context.identity.node];
-    return row === undefined || self === undefined ? undefined : this.state.node.get(otherMember(row, self));
+    const [{ row: pairRecord }, self] = [this.#localData.head, this.#roles?.context.identity.node];
+    return pairRecord === undefined || self === undefined
+      ? undefined
+      : this.state.node.get(otherMember(pairRecord, self));
   }
 
-  #describe(cause: PairCause): PairProblem {
-    const witness = this.#own.head.row?.votes[0]?.witness;
+  #describe(cause: PairProblemCause): PairProblem {
+    const witness = this.#localData.head.row?.votes[0]?.witness;
     const other = this.#otherNode()?.name ?? "the other member";
-    return describeProblem(cause, { other, witness: witness === undefined ? "" : this.#own.nameOf(witness) });
+    return describeProblem(cause, { other, witness: witness === undefined ? "" : this.#localData.nameOf(witness) });
   }
 
-  #checkNotEnded(): void {
-    if (this.#endError !== undefined) throw this.#endError;
+  #checkNotStopped(): void {
+    if (this.#stopReason !== undefined) throw this.#stopReason;
   }
 
   #checkActing(): void {
-    this.#checkNotEnded();
+    this.#checkNotStopped();
     if (!this.isActing) throw new DavitError("unavailable", "this member is not the primary");
   }
 
   /** Stops all work of the pair. Returns the error for waiting calls, or undefined if the work had ended already. */
-  #end(reason: string): DavitError | undefined {
-    if (this.#endError !== undefined) return undefined;
-    this.#endError = new DavitError("unavailable", `this coordinator stops acting, because ${reason}`, {
+  #stopActing(reason: string): DavitError | undefined {
+    if (this.#stopReason !== undefined) return undefined;
+    this.#stopReason = new DavitError("unavailable", `this coordinator stops acting, because ${reason}`, {
       hint: "a change that was not answered may or may not have been saved. davit standby ls shows the primary",
     });
-    this.#roles?.stop(this.#endError);
-    return this.#endError;
+    this.#roles?.stop(this.#stopReason);
+    return this.#stopReason;
   }
 
   #restart(reason: string): void {
-    const error = this.#end(reason);
+    const error = this.#stopActing(reason);
     if (error !== undefined) this.#input.restart(error);
   }
 
   async #restartAfter(reason: string, work: () => Promise<unknown>): Promise<void> {
-    const error = this.#end(reason);
+    const error = this.#stopActing(reason);
     if (error !== undefined) await work().finally(() => this.#input.restart(error));
   }
 }
 
-function removalError(failure: PairCause | undefined): DavitError {
+function removalError(failure: PairProblemCause | undefined): DavitError {
   const detail = failure?.detail === undefined ? "" : `: ${failure.detail}`;
   return new DavitError("unavailable", `cannot remove the standby: the primary cannot get the vote${detail}`, {
     hint: "start the witness or the standby, then try again",

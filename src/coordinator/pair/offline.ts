@@ -1,25 +1,37 @@
-// Changes the pair's row of a member whose coordinator is stopped.
+// Reads and changes the stored state of one member of a pair (a primary coordinator and its standby), while that
+// member's coordinator is not running.
 
 import { DavitError } from "../../core/model/errors.ts";
-import { forcedRow, MEMBER_FILE, type MemberIdentity, type PairRow } from "../../core/pair/row.ts";
-import type { MemberStore } from "../../ports/pair.ts";
+import {
+  recordForForcedTakeover,
+  MEMBER_FILE,
+  type MemberIdentity,
+  type PairRecord,
+} from "../../core/pair/pair-record.ts";
+import type { PairMemberStore } from "../../ports/pair.ts";
 
-/** Makes this member the primary without a vote, for `davit takeover`. Resolves with the row as it was before. */
-export async function forceTakeover(store: MemberStore): Promise<PairRow> {
-  const { row } = await store.head();
-  const identity = await readIdentity(store, row);
-  if (row === undefined || identity === undefined)
+/** Makes this member the primary without the witness's vote (`davit takeover`). Returns the previous pair record. */
+export async function forceTakeover(store: PairMemberStore): Promise<PairRecord> {
+  const { row: pairRecord } = await store.head();
+  const identity = await readMemberIdentity(store, pairRecord);
+  if (pairRecord === undefined || identity === undefined)
     throw new DavitError("not_found", "cannot take over: this machine has no data of a primary or a standby", {
       hint: "run this command on the other member. Or restore from a backup: davit restore FILE",
     });
-  await store.putRow(forcedRow(row, identity.node));
-  return row;
+  await store.putPairRecord(recordForForcedTakeover(pairRecord, identity.node));
+  return pairRecord;
 }
 
 /** Reads which member this machine is. Throws if the database belongs to a pair, and this machine is not its member. */
-export async function readIdentity(store: MemberStore, row: PairRow | undefined): Promise<MemberIdentity | undefined> {
+export async function readMemberIdentity(
+  store: PairMemberStore,
+  pairRecord: PairRecord | undefined,
+): Promise<MemberIdentity | undefined> {
   const identity = parseIdentity(await store.readFile(MEMBER_FILE));
-  if (row === undefined || (identity?.pair === row.id && [row.primary, row.standby].includes(identity.node)))
+  if (
+    pairRecord === undefined ||
+    (identity?.pair === pairRecord.id && [pairRecord.primary, pairRecord.standby].includes(identity.node))
+  )
     return identity;
   throw new DavitError(
     "storage_failed",

@@ -5,34 +5,34 @@ import type { StoredImage } from "../../core/model/image.ts";
 import type { Change } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Store } from "../../ports/store.ts";
-import type { OwnData } from "./own-data.ts";
+import type { LocalData } from "./local-data.ts";
 
 export type ReplicatedStoreInput = {
-  readonly own: OwnData;
-  /** Throws if this member has stopped acting. */
-  readonly checkActing: () => void;
-  /** Resolves when all writes that are on this member's disk count. */
-  readonly whenSaved: () => Promise<void>;
+  readonly localData: LocalData;
+  /** Throws if this member has stopped acting as the primary. */
+  readonly checkIsPrimary: () => void;
+  /** Resolves when no takeover can undo the writes that are on this member's disk. */
+  readonly whenCommitted: () => Promise<void>;
   readonly expectImages: (images: readonly StoredImage[]) => void;
   readonly takeoverChanges: (state: State) => readonly Change[];
 };
 
 export function createReplicatedStore(input: ReplicatedStoreInput): Store {
-  const { own, checkActing, whenSaved, expectImages, takeoverChanges } = input;
-  const { store } = own;
-  // A read waits too, because the file may be ahead of the standby.
-  const counted = async <Result>(pending: Promise<Result>): Promise<Result> => {
+  const { localData, checkIsPrimary, whenCommitted, expectImages, takeoverChanges } = input;
+  const { store } = localData;
+  // A read waits too, because the local database may be ahead of the standby.
+  const afterReplication = async <Result>(pending: Promise<Result>): Promise<Result> => {
     const result = await pending;
-    await whenSaved();
+    await whenCommitted();
     return result;
   };
-  const write = async <Result>(begin: () => Promise<Result>): Promise<Result> => {
-    checkActing();
-    return await counted(own.write(begin()));
+  const write = async <Result>(startWrite: () => Promise<Result>): Promise<Result> => {
+    checkIsPrimary();
+    return await afterReplication(localData.trackWrite(startWrite()));
   };
   return {
     load: async () => {
-      const loaded = await counted(store.load());
+      const loaded = await afterReplication(store.load());
       return { ...loaded, takeoverChanges: takeoverChanges(loaded.state) };
     },
     beginEpoch: (next) => write(() => store.beginEpoch(next)),
@@ -44,9 +44,9 @@ export function createReplicatedStore(input: ReplicatedStoreInput): Store {
         return store.commit(commit);
       }),
     putSetting: (epoch, name, value) => write(() => store.putSetting(epoch, name, value)),
-    recordRefusals: (epoch, refusals) => write(() => store.recordRefusals(epoch, refusals)),
-    events: (sinceSeq, limit) => counted(store.events(sinceSeq, limit)),
-    audit: (sinceSeq, limit) => counted(store.audit(sinceSeq, limit)),
+    auditDeniedRequests: (epoch, refusals) => write(() => store.auditDeniedRequests(epoch, refusals)),
+    events: (sinceSeq, limit) => afterReplication(store.events(sinceSeq, limit)),
+    audit: (sinceSeq, limit) => afterReplication(store.audit(sinceSeq, limit)),
     close: () => store.close(),
   };
 }

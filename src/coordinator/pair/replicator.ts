@@ -1,18 +1,24 @@
-// Sends the primary's writes to the standby, and tells when a write counts. A write that was made while paired counts
-// when both disks have it, or when the primary has continued alone. If the standby lacks more than the recent writes,
-// it gets a copy of the database. Image layers always arrive before the data that names them.
+// Sends the primary's writes to the standby, and reports when a write is committed. A write that was made while paired
+// is committed when both disks have it, or when the primary has continued alone. If the standby lacks more than the
+// recent writes, it gets a copy of the database. Image layers always arrive before the data that refers to them.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { StoredImage } from "../../core/model/image.ts";
 import { DATA_PART_CHARS } from "../../core/pair/messages.ts";
-import { type Head, isPaired, isSameData, isSameRow, WRITE_WAIT_MS } from "../../core/pair/row.ts";
+import {
+  type DatabaseHead,
+  isPaired,
+  isSameData,
+  isSamePairRecord,
+  WRITE_STALL_TIMEOUT_MS,
+} from "../../core/pair/pair-record.ts";
 import { Loop } from "../../ports/loop.ts";
 import type { RecordedWrite } from "../../ports/pair.ts";
 import type { PairContext } from "./context.ts";
 import { StandbyLink } from "./standby-link.ts";
 
-/** More recent writes than this are not kept in memory. The standby then gets a copy. */
+/** Size limit for the writes kept in memory. Beyond it, the standby gets a copy of the database instead. */
 const MAX_BACKLOG_CHARS = 32 * 1024 * 1024;
 /** The last part of a copy is answered only when the standby has checked and synced the whole file. */
 const ANSWER_TIMEOUT_MS = 60_000;
@@ -31,73 +37,79 @@ export class Replicator {
   readonly #maySend: () => boolean;
   readonly #link: StandbyLink;
   readonly #loop: Loop;
-  /** The writes after `#base`. */
+  /** The writes after `#backlogBase`. */
   #backlog: Required<RecordedWrite>[] = [];
   #backlogChars = 0;
-  #base: Head;
-  /** What the standby is known to have. Undefined: it must be asked. */
-  #theirs: Head | undefined;
+  #backlogBase: DatabaseHead;
+  /** What the standby is known to have. Undefined until the standby has been queried. */
+  #standbyHead: DatabaseHead | undefined;
   /** The images of commits that have begun, until their layers are on the standby. */
-  #images: StoredImage[] = [];
-  /** The newest position that counts. */
-  #countedPosition: number;
+  #pendingImages: StoredImage[] = [];
+  #committedPosition: number;
   #waiters: Waiter[] = [];
-  #progressMs: number;
+  #lastProgressAtMs: number;
   #retryMs = FIRST_RETRY_MS;
   #retryAtMs = 0;
 
   constructor(context: PairContext, standby: NodeId, maySend: () => boolean) {
-    const { own, clock, time } = context;
+    const { localData, clock, runningTime } = context;
     this.#context = context;
     this.#standby = standby;
     this.#maySend = maySend;
     this.#link = new StandbyLink(context, standby);
-    this.#base = own.head;
-    this.#countedPosition = isPaired(own.head.row) ? -1 : own.head.position;
-    this.#progressMs = time.nowMs;
+    this.#backlogBase = localData.head;
+    this.#committedPosition = isPaired(localData.head.row) ? -1 : localData.head.position;
+    this.#lastProgressAtMs = runningTime.nowMs;
     this.#loop = new Loop({ clock, retryMs: MAX_RETRY_MS, run: () => this.#run(), onError: () => undefined });
   }
 
-  /** Whether the standby has confirmed the present row, and almost all writes since. */
-  get isRowConfirmed(): boolean {
-    const { head } = this.#context.own;
-    const theirs = this.#theirs;
-    return theirs === this.#base && isSameRow(theirs.row, head.row) && this.#backlog.length <= MAX_LAG_WRITES;
+  /** Whether the standby has confirmed the pair's current roles and votes, and almost all later writes. */
+  get isPairRecordConfirmed(): boolean {
+    const { head } = this.#context.localData;
+    const standbyHead = this.#standbyHead;
+    return (
+      standbyHead === this.#backlogBase &&
+      isSamePairRecord(standbyHead.row, head.row) &&
+      this.#backlog.length <= MAX_LAG_WRITES
+    );
   }
 
   /** Whether a write has been waiting too long for the standby. */
   get isStuck(): boolean {
-    const { own, time } = this.#context;
-    return this.#countedPosition < own.head.position && time.nowMs - this.#progressMs >= WRITE_WAIT_MS;
+    const { localData, runningTime } = this.#context;
+    return (
+      this.#committedPosition < localData.head.position &&
+      runningTime.nowMs - this.#lastProgressAtMs >= WRITE_STALL_TIMEOUT_MS
+    );
   }
 
   /** What the standby is known to have, if nothing is being sent. */
-  get settledHead(): Head | undefined {
-    return this.#loop.isRunning ? undefined : this.#theirs;
+  get standbyHeadIfIdle(): DatabaseHead | undefined {
+    return this.#loop.isRunning ? undefined : this.#standbyHead;
   }
 
   /** Call this before a commit that names these images. */
   expectImages(images: readonly StoredImage[]): void {
-    this.#images.push(...images);
+    this.#pendingImages.push(...images);
   }
 
   /** Call this for each write on the primary's disk, in order. */
-  add({ head, text }: RecordedWrite): void {
-    if (this.#countedPosition >= (this.#backlog.at(-1)?.head ?? this.#base).position) this.#noteProgress();
-    if (text === undefined || this.#backlogChars + text.length > MAX_BACKLOG_CHARS) {
-      [this.#base, this.#backlog, this.#backlogChars] = [head, [], 0];
+  add({ head, serialized }: RecordedWrite): void {
+    if (this.#committedPosition >= (this.#backlog.at(-1)?.head ?? this.#backlogBase).position) this.#noteProgress();
+    if (serialized === undefined || this.#backlogChars + serialized.length > MAX_BACKLOG_CHARS) {
+      [this.#backlogBase, this.#backlog, this.#backlogChars] = [head, [], 0];
     } else {
-      this.#backlog.push({ head, text });
-      this.#backlogChars += text.length;
+      this.#backlog.push({ head, serialized });
+      this.#backlogChars += serialized.length;
     }
-    if (!isPaired(head.row)) this.#count(head.row === undefined ? Infinity : head.position);
+    if (!isPaired(head.row)) this.#markCommitted(head.row === undefined ? Infinity : head.position);
     this.wake();
   }
 
-  /** Resolves when all writes that are on the primary's disk now count. Returns undefined if they already do. */
-  whenCounted(): Promise<void> | undefined {
-    const { position } = this.#context.own.head;
-    if (position <= this.#countedPosition) return undefined;
+  /** Resolves when all writes that are now on the primary's disk are committed. Undefined if they already are. */
+  whenCommitted(): Promise<void> | undefined {
+    const { position } = this.#context.localData.head;
+    if (position <= this.#committedPosition) return undefined;
     return new Promise((resolve, reject) => void this.#waiters.push({ position, resolve, reject }));
   }
 
@@ -108,11 +120,11 @@ export class Replicator {
   /** Forgets what the standby has, because it may have restarted or lost data. */
   reconnect(reason: string): void {
     this.#link.channel.disconnect(reason);
-    this.#theirs = undefined;
+    this.#standbyHead = undefined;
     [this.#retryMs, this.#retryAtMs] = [FIRST_RETRY_MS, 0];
   }
 
-  /** Rejects the writes that do not count yet. */
+  /** Rejects the writes that are not committed yet. */
   stop(error: Error): void {
     this.#loop.stop();
     this.#link.channel.end(error.message);
@@ -121,72 +133,78 @@ export class Replicator {
 
   /** Each heartbeat wakes the loop, so it needs no timer of its own. */
   async #run(): Promise<undefined> {
-    const { time } = this.#context;
-    if (!this.#maySend() || time.nowMs < this.#retryAtMs) return;
+    const { runningTime } = this.#context;
+    if (!this.#maySend() || runningTime.nowMs < this.#retryAtMs) return;
     try {
       await this.#sendMissing();
       [this.error, this.#retryMs] = [undefined, FIRST_RETRY_MS];
     } catch (error) {
-      [this.error, this.#theirs] = [reasonOf(error), undefined];
-      this.#retryAtMs = time.nowMs + this.#retryMs;
+      [this.error, this.#standbyHead] = [reasonOf(error), undefined];
+      this.#retryAtMs = runningTime.nowMs + this.#retryMs;
       this.#retryMs = Math.min(2 * this.#retryMs, MAX_RETRY_MS);
     }
   }
 
   async #sendMissing(): Promise<void> {
-    if (this.#theirs === undefined) this.#confirm(await this.#link.order({ type: "head" }, ANSWER_TIMEOUT_MS));
-    if (this.#theirs !== this.#base) await this.#sendCopy();
+    if (this.#standbyHead === undefined)
+      this.#recordStandbyHead(await this.#link.callForHead({ type: "head" }, ANSWER_TIMEOUT_MS));
+    if (this.#standbyHead !== this.#backlogBase) await this.#sendDatabaseCopy();
     // During a copy, the backlog may have overflowed.
-    if (this.#theirs !== this.#base) return this.wake();
-    const [base, writes] = [this.#base, [...this.#backlog]];
+    if (this.#standbyHead !== this.#backlogBase) return this.wake();
+    const [base, writes] = [this.#backlogBase, [...this.#backlog]];
     const head = writes.at(-1)?.head;
     if (head === undefined) return;
     await this.#sendLayers([]);
-    this.#confirm(await this.#send({ head, base }, JSON.stringify(writes.map(({ text }) => text))));
+    this.#recordStandbyHead(
+      await this.#send({ head, base }, JSON.stringify(writes.map(({ serialized }) => serialized))),
+    );
   }
 
-  async #sendCopy(): Promise<void> {
-    const { own, log } = this.#context;
-    const { head, text } = await own.store.copy();
-    await own.refresh();
-    log.info("sending a copy of the database to the standby", { standby: own.nameOf(this.#standby) });
-    await this.#sendLayers([...own.state.image.values()]);
-    this.#confirm(await this.#send({ head }, text));
+  async #sendDatabaseCopy(): Promise<void> {
+    const { localData, log } = this.#context;
+    const { head, serialized } = await localData.store.dump();
+    await localData.refresh();
+    log.info("sending a copy of the database to the standby", { standby: localData.nameOf(this.#standby) });
+    await this.#sendLayers([...localData.state.image.values()]);
+    this.#recordStandbyHead(await this.#send({ head }, serialized));
   }
 
   async #sendLayers(stored: readonly StoredImage[]): Promise<void> {
-    const { own, network } = this.#context;
-    const expectedCount = this.#images.length;
-    const images = [...stored, ...this.#images];
+    const { localData, network } = this.#context;
+    const expectedCount = this.#pendingImages.length;
+    const images = [...stored, ...this.#pendingImages];
     if (images.length === 0) return;
-    await network.sendLayers(own.nodeOf(this.#standby), images, own.state, () => this.#noteProgress());
-    this.#images.splice(0, expectedCount);
+    await network.sendLayers(localData.nodeOf(this.#standby), images, localData.state, () => this.#noteProgress());
+    this.#pendingImages.splice(0, expectedCount);
   }
 
-  async #send(heads: { readonly head: Head; readonly base?: Head }, text: string): Promise<Head> {
+  async #send(
+    heads: { readonly head: DatabaseHead; readonly base?: DatabaseHead },
+    text: string,
+  ): Promise<DatabaseHead> {
     for (let offset = 0; ; offset += DATA_PART_CHARS) {
       const part = { offset, length: text.length, text: text.slice(offset, offset + DATA_PART_CHARS) };
-      const theirs = await this.#link.order({ type: "data", ...heads, ...part }, ANSWER_TIMEOUT_MS);
-      if (offset + DATA_PART_CHARS >= text.length) return theirs;
-      // A transfer that fails again and again makes no progress.
+      const standbyHead = await this.#link.callForHead({ type: "data", ...heads, ...part }, ANSWER_TIMEOUT_MS);
+      if (offset + DATA_PART_CHARS >= text.length) return standbyHead;
+      // A retry does not count as progress, because the transfer may keep failing.
       if (this.error === undefined) this.#noteProgress();
     }
   }
 
-  /** Notes what the standby has. If that is one of this primary's own states, the writes up to it count. */
-  #confirm(theirs: Head): void {
-    const index = this.#backlog.findIndex(({ head }) => isSameData(head, theirs));
-    for (const { head, text } of this.#backlog.splice(0, index + 1)) {
-      this.#base = head;
-      this.#backlogChars -= text.length;
+  /** If the standby's head is in this primary's history, the writes up to that head are committed. */
+  #recordStandbyHead(standbyHead: DatabaseHead): void {
+    const index = this.#backlog.findIndex(({ head }) => isSameData(head, standbyHead));
+    for (const { head, serialized } of this.#backlog.splice(0, index + 1)) {
+      this.#backlogBase = head;
+      this.#backlogChars -= serialized.length;
     }
-    this.#theirs = isSameData(this.#base, theirs) ? this.#base : theirs;
-    if (this.#theirs === this.#base) this.#count(theirs.position);
+    this.#standbyHead = isSameData(this.#backlogBase, standbyHead) ? this.#backlogBase : standbyHead;
+    if (this.#standbyHead === this.#backlogBase) this.#markCommitted(standbyHead.position);
   }
 
-  #count(position: number): void {
-    if (position <= this.#countedPosition) return;
-    this.#countedPosition = position;
+  #markCommitted(position: number): void {
+    if (position <= this.#committedPosition) return;
+    this.#committedPosition = position;
     this.#noteProgress();
     const done = this.#waiters.filter((waiter) => waiter.position <= position);
     this.#waiters = this.#waiters.filter((waiter) => waiter.position > position);
@@ -194,6 +212,6 @@ export class Replicator {
   }
 
   #noteProgress(): void {
-    this.#progressMs = this.#context.time.nowMs;
+    this.#lastProgressAtMs = this.#context.runningTime.nowMs;
   }
 }

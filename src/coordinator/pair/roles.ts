@@ -1,67 +1,68 @@
-// Decides which role a member of a pair has. The row names the primary, which may act as the coordinator while it has
-// the standby's lease or is alone. A process that has acted never becomes the standby: it ends and starts again.
+// Decides which role a member of a pair has. The pair record names the primary, which may run the coordinator while it
+// has the standby's lease or is alone. A process that has run the coordinator must restart to become the standby.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
-import type { EpochChain } from "../../core/model/lease.ts";
-import { type Head, isPaired, yieldReason, type YieldReason } from "../../core/pair/row.ts";
-import type { PairCause } from "../../core/pair/status.ts";
+import type { EpochHistory } from "../../core/model/lease.ts";
+import { type DatabaseHead, isPaired, stepDownReason, type StepDownReason } from "../../core/pair/pair-record.ts";
+import type { PairProblemCause } from "../../core/pair/status.ts";
 import type { Timer } from "../../ports/clock.ts";
 import type { PairContext } from "./context.ts";
 import { Primary } from "./primary.ts";
 import { TICK_MS } from "./running-time.ts";
 import { Standby } from "./standby.ts";
-import { Witnesses } from "./witnesses.ts";
+import { WitnessClient } from "./witnesses.ts";
 
 export type RoleEvents = {
   /** Called once, when this member may start the coordinator. */
-  readonly onActing: () => void;
+  readonly onBecomeActingPrimary: () => void;
   /** The process must end and start again. The listener calls `stop`. */
   readonly restart: (reason: string) => void;
   /** The process must end after `work`, and the coordinator must write nothing from now on. */
   readonly restartAfter: (reason: string, work: () => Promise<unknown>) => Promise<void>;
 };
 
-export class Roles {
+export class RoleManager {
   readonly context: PairContext;
   readonly standby: Standby;
-  /** Set while the row names this member, unless it has yielded. */
+  /** Set while the pair record names this member as the primary, unless it has stepped down. */
   primary: Primary | undefined;
-  isActing: boolean;
+  isActingPrimary: boolean;
   readonly #events: RoleEvents;
-  readonly #witnesses: Witnesses;
-  #yielded: YieldReason | undefined;
+  readonly #witnesses: WitnessClient;
+  #stepDownReason: StepDownReason | undefined;
   #hasTakenOver = false;
   #timer: Timer | undefined;
   #isStopped = false;
 
-  /** `isActing`: the coordinator is running already, and gets its first standby. */
-  constructor(context: PairContext, events: RoleEvents, isActing: boolean) {
+  /** `isActingPrimary` is true when a first standby is added to a running coordinator. */
+  constructor(context: PairContext, events: RoleEvents, isActingPrimary: boolean) {
     this.context = context;
     this.#events = events;
-    this.isActing = isActing;
-    this.#witnesses = new Witnesses(context);
+    this.isActingPrimary = isActingPrimary;
+    this.#witnesses = new WitnessClient(context);
     this.standby = new Standby(context, this.#witnesses, {
-      onPrimarySeen: (head) => this.#meetPrimary(head),
+      onPrimarySeen: (head) => this.#handleOtherPrimary(head),
       onTookOver: () => {
         this.#hasTakenOver = true;
         this.#startPrimary();
-        this.#reconsider();
+        this.#startOrStopCoordinator();
       },
     });
   }
 
   start(): void {
-    this.context.own.tick();
+    this.context.localData.tick();
     this.#startPrimary();
     this.#tick();
   }
 
   /** Returns why this member knows no acting primary. */
-  waitingCause(): PairCause {
-    const { own, identity } = this.context;
-    if (own.head.row?.primary !== identity.node) return this.standby.waitingCause();
-    if (this.#yielded !== undefined) return { kind: this.#yielded };
-    if (own.disk !== "ok" && own.disk !== "untested") return { kind: "own_disk", detail: own.diskError };
+  waitingCause(): PairProblemCause {
+    const { localData, identity } = this.context;
+    if (localData.head.row?.primary !== identity.node) return this.standby.waitingCause();
+    if (this.#stepDownReason !== undefined) return { kind: this.#stepDownReason };
+    if (localData.diskState !== "ok" && localData.diskState !== "untested")
+      return { kind: "own_disk", detail: localData.diskError };
     return this.primary?.voteFailure ?? { kind: "starting" };
   }
 
@@ -74,81 +75,87 @@ export class Roles {
   }
 
   #tick(): void {
-    const { own, time, clock } = this.context;
-    time.tick();
-    this.#reconsider();
+    const { localData, runningTime, clock } = this.context;
+    runningTime.tick();
+    this.#startOrStopCoordinator();
     if (this.#isStopped) return;
-    own.tick();
+    localData.tick();
     this.primary?.tick();
     this.standby.tick();
-    const needsWitness = this.primary?.needsWitness ?? (this.standby.hearsPrimary && this.standby.needsWitness);
-    if (own.head.row !== undefined) this.#witnesses.tick(own.head.row, needsWitness);
+    const needsWitness = this.primary?.needsWitness ?? (this.standby.isPrimaryAlive && this.standby.needsWitness);
+    if (localData.head.row !== undefined) this.#witnesses.tick(localData.head.row, needsWitness);
     this.#timer = clock.after(TICK_MS, () => this.#tick());
   }
 
   #startPrimary(): void {
-    const { own, identity } = this.context;
-    const { row } = own.head;
-    if (row?.primary !== identity.node || this.#isStopped) return;
-    this.#yielded = undefined;
-    this.primary = new Primary(this.context, row.standby, this.#witnesses, {
-      onChange: () => this.#reconsider(),
-      onYield: (reason) => this.#yield(reason),
-      onEpochs: (epochs) => this.#adoptEpochs(epochs),
+    const { localData, identity } = this.context;
+    const { row: pairRecord } = localData.head;
+    if (pairRecord?.primary !== identity.node || this.#isStopped) return;
+    this.#stepDownReason = undefined;
+    this.primary = new Primary(this.context, pairRecord.standby, this.#witnesses, {
+      onChange: () => this.#startOrStopCoordinator(),
+      onStepDown: (reason) => this.#stepDown(reason),
+      saveOtherMemberEpochs: (epochs) => this.#addMissingEpochs(epochs),
     });
   }
 
   /** Starts or ends the coordinator if the lease, the votes or the disk call for it. */
-  #reconsider(): void {
+  #startOrStopCoordinator(): void {
     const { primary } = this;
-    const { own } = this.context;
+    const { localData } = this.context;
     if (primary === undefined || this.#isStopped) return;
-    if (own.disk === "full" && primary.switchProblem() === undefined && primary.answer?.disk === "ok")
+    if (
+      localData.diskState === "full" &&
+      primary.switchoverProblem() === undefined &&
+      primary.lastHeartbeatReply?.disk === "ok"
+    )
       return this.#events.restart("its disk is full, so the standby takes over");
-    if (this.isActing) {
-      if (!primary.mayAct) this.#events.restart("its standby does not confirm it, and it cannot get the vote");
+    if (this.isActingPrimary) {
+      if (!primary.mayRunCoordinator)
+        this.#events.restart("its standby does not confirm it, and it cannot get the vote");
       return;
     }
-    const mayStart = isPaired(own.head.row)
-      ? primary.hasLease && own.disk === "ok"
-      : primary.hasAsked || this.#hasTakenOver;
+    const mayStart = isPaired(localData.head.row)
+      ? primary.hasLease && localData.diskState === "ok"
+      : primary.isStartupWaitOver || this.#hasTakenOver;
     if (!mayStart) return;
-    this.isActing = true;
-    this.#events.onActing();
+    this.isActingPrimary = true;
+    this.#events.onBecomeActingPrimary();
   }
 
-  /** Returns whether this process may go on and follow the other member. */
-  #meetPrimary(head: Head): boolean {
-    const reason = this.primary === undefined ? undefined : yieldReason(this.context.own.head, head);
-    if (reason !== undefined) this.#yield(reason);
+  /** Steps down if the other member must be the primary. Returns false if this process is stopping. */
+  #handleOtherPrimary(head: DatabaseHead): boolean {
+    const reason = this.primary === undefined ? undefined : stepDownReason(this.context.localData.head, head);
+    if (reason !== undefined) this.#stepDown(reason);
     return !this.#isStopped;
   }
 
-  #yield(reason: YieldReason): void {
+  #stepDown(reason: StepDownReason): void {
     const { primary } = this;
     const cause = {
       replaced: "the other member has taken over",
       tie: "both members were told to take over",
       behind: "its standby has newer data",
     }[reason];
-    if (this.isActing) return this.#events.restart(cause);
+    if (this.isActingPrimary) return this.#events.restart(cause);
     this.context.log.warn(`this member does not become the coordinator, because ${cause}`);
-    [this.primary, this.#yielded] = [undefined, reason];
+    [this.primary, this.#stepDownReason] = [undefined, reason];
     primary?.stop(new DavitError("unavailable", cause));
     const handedOver = reason === "behind" ? primary?.handOver() : undefined;
     void Promise.resolve(handedOver).then(() => primary?.disconnect());
   }
 
-  /** Nodes that have followed the overruled member accept only a coordinator that starts with its epochs. */
-  async #adoptEpochs(epochs: EpochChain): Promise<void> {
-    const { own, log } = this.context;
-    const known = new Set(own.chain.map(({ nonce }) => nonce));
+  /** Nodes that were connected to the other member accept only a coordinator whose history has that member's epochs. */
+  async #addMissingEpochs(epochs: EpochHistory): Promise<void> {
+    const { localData, log } = this.context;
+    const known = new Set(localData.epochHistory.map(({ nonce }) => nonce));
     if (epochs.every(({ nonce }) => known.has(nonce))) return;
-    const adopt = (): Promise<unknown> => own.write(own.store.adoptEpochs(epochs));
-    if (this.isActing) return await this.#events.restartAfter("it has learnt the epochs of the other member", adopt);
+    const saveEpochs = (): Promise<unknown> => localData.trackWrite(localData.store.addMissingEpochs(epochs));
+    if (this.isActingPrimary)
+      return await this.#events.restartAfter("it has learnt the epochs of the other member", saveEpochs);
     try {
-      await adopt();
-      await own.refresh();
+      await saveEpochs();
+      await localData.refresh();
     } catch (error) {
       log.error("cannot save the epochs of the other member", { reason: reasonOf(error) });
       throw error;

@@ -1,29 +1,29 @@
-// Measures the time during which this process has been running. A member that was paused has missed the other member's
-// messages, so the pause must not count as that one's silence.
+// Measures the time during which this process has been running. While one coordinator of a primary/standby pair is
+// suspended, it misses the other's messages, so the suspended time must not count towards its timeouts.
 
 import type { Clock } from "../../ports/clock.ts";
 
-/** How often a member looks at its timeouts. */
+/** How often a coordinator of the pair checks its timeouts. */
 export const TICK_MS = 250;
 
 export class RunningTime {
   readonly #clock: Clock;
-  #tickBootMs: number;
-  #tickMs = 0;
+  #bootMsAtLastTick: number;
+  #runningMsAtLastTick = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#tickBootMs = clock.bootMs();
+    this.#bootMsAtLastTick = clock.bootMs();
   }
 
   /** Never advances faster than the boot clock. */
   get nowMs(): number {
-    return this.#tickMs + Math.min(this.#clock.bootMs() - this.#tickBootMs, 2 * TICK_MS);
+    return this.#runningMsAtLastTick + Math.min(this.#clock.bootMs() - this.#bootMsAtLastTick, 2 * TICK_MS);
   }
 
   /** Call this every TICK_MS. */
   tick(): void {
-    this.#tickMs = this.nowMs;
-    this.#tickBootMs = this.#clock.bootMs();
+    this.#runningMsAtLastTick = this.nowMs;
+    this.#bootMsAtLastTick = this.#clock.bootMs();
   }
 }

@@ -1,111 +1,124 @@
-// Talks to the agents that are or could be the witness. It asks the present witness every two seconds, over a stream
-// that stays open. It tries the other nodes now and then, and all the time while the pair needs a new witness.
+// Connects to the agents that are or could be the witness: the node whose vote decides whether the primary or the
+// standby may continue alone. Checks the current witness every two seconds, over a stream that stays open. Checks the
+// other nodes rarely, unless a new witness is needed.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
-import { type PairRow, type Vote, WITNESS_WAIT_MS } from "../../core/pair/row.ts";
-import type { PairCause } from "../../core/pair/status.ts";
-import type { StoredVote, VoteAction } from "../../core/pair/vote-box.ts";
-import type { Reach } from "../../core/pair/witness-choice.ts";
+import { type PairRecord, type Vote, WITNESS_TIMEOUT_MS } from "../../core/pair/pair-record.ts";
+import type { PairProblemCause } from "../../core/pair/status.ts";
+import type { StoredVote, VoteAction } from "../../core/pair/vote-store.ts";
+import type { NodeReachability } from "../../core/pair/witness-choice.ts";
 import type { AgentFrame, Challenge, CoordinatorFrame } from "../../core/protocol/frames.ts";
-import { signersOf } from "../keys/trust.ts";
-import { Channel, Exchange } from "./channel.ts";
+import { createSigners } from "../keys/trust.ts";
+import { Channel, BufferedStream } from "./channel.ts";
 import type { PairContext } from "./context.ts";
 
 /** Well below the time after which an agent closes a silent stream. */
-const CHECK_MS = 2_000;
-/** Each try of another node is an SSH login. It only serves to warn of a firewall. */
-const IDLE_CHECK_MS = 300_000;
-/** For an agent that is too old, or that could not write a vote. */
-const UNFIT_MS = 30_000;
+const WITNESS_CHECK_INTERVAL_MS = 2_000;
+/** For the other nodes. It is long because each check is an SSH login, which only detects a blocking firewall. */
+const IDLE_CHECK_INTERVAL_MS = 300_000;
+/** For an agent that is too old or could not write a vote, and for an unreachable node that is not watched. */
+const FAILED_CHECK_INTERVAL_MS = 30_000;
 const ANSWER_TIMEOUT_MS = 3_000;
 /** A large cluster needs no more candidates than this. */
-const MAX_NODES = 20;
+const MAX_WITNESS_CANDIDATES = 20;
 
-/** Returns the delay before a member asks the witness again. Each try costs synced writes, and a refusal rarely changes. */
-export function retryDelayMs(failure: PairCause | undefined): number {
+/** Returns the delay before the next vote request. Each one costs synced writes, and a refusal rarely changes. */
+export function retryDelayMs(failure: PairProblemCause | undefined): number {
   return failure?.kind === "vote_refused" ? 3_000 : 500;
 }
 
-type Link = {
+type AgentLink = {
   readonly channel: Channel<CoordinatorFrame, AgentFrame>;
   token: string;
-  result: "unknown" | "answers" | "unfit" | "failed";
-  /** When the last check began, and when the node last answered or was first tried. */
-  checkedMs: number;
-  answeredMs: number;
+  lastCheckResult: "unknown" | "ok" | "ineligible" | "failed";
+  /** Until the node first responds, `lastResponseAtMs` is the time at which the link was created. */
+  lastCheckAtMs: number;
+  lastResponseAtMs: number;
   isChecking: boolean;
 };
 
-export class Witnesses {
+export class WitnessClient {
   readonly #context: PairContext;
-  readonly #links = new Map<NodeId, Link>();
-  /** The newest vote that was found to be given away or unknown. */
-  #spentVoteId: string | undefined;
+  readonly #links = new Map<NodeId, AgentLink>();
+  /** The newest vote that its witness has already granted or does not know. */
+  #unavailableVoteId: string | undefined;
 
   constructor(context: PairContext) {
     this.#context = context;
   }
 
-  get reach(): Reach {
-    const { own, time } = this.#context;
-    const links = [...this.#links].toSorted(([a], [b]) => (own.nameOf(a) < own.nameOf(b) ? -1 : 1));
-    const idsOf = (matches: (link: Link) => boolean): NodeId[] =>
+  get reachability(): NodeReachability {
+    const { localData, runningTime } = this.#context;
+    const links = [...this.#links].toSorted(([a], [b]) => (localData.nameOf(a) < localData.nameOf(b) ? -1 : 1));
+    const idsOf = (matches: (link: AgentLink) => boolean): NodeId[] =>
       links.flatMap(([id, link]) => (matches(link) ? id : []));
-    const isRecent = ({ answeredMs }: Link): boolean => time.nowMs - answeredMs < WITNESS_WAIT_MS;
+    const hasRespondedRecently = ({ lastResponseAtMs }: AgentLink): boolean =>
+      runningTime.nowMs - lastResponseAtMs < WITNESS_TIMEOUT_MS;
     return {
-      witnesses: idsOf((link) => link.result === "answers" && isRecent(link)),
-      lost: idsOf((link) => !isRecent(link)).filter((id) => own.head.row?.votes.some(({ witness }) => witness === id)),
-      unreached: idsOf(({ result }) => result === "failed"),
+      witnesses: idsOf((link) => link.lastCheckResult === "ok" && hasRespondedRecently(link)),
+      lost: idsOf((link) => !hasRespondedRecently(link)).filter((id) =>
+        localData.head.row?.votes.some(({ witness }) => witness === id),
+      ),
+      unreached: idsOf(({ lastCheckResult }) => lastCheckResult === "failed"),
     };
   }
 
-  isSpent(vote: Vote | undefined): boolean {
-    return vote !== undefined && vote.id === this.#spentVoteId;
+  isVoteUnavailable(vote: Vote | undefined): boolean {
+    return vote !== undefined && vote.id === this.#unavailableVoteId;
   }
 
-  /** Starts the checks that are due. With `needsWitness`, all third nodes are checked as often as the witness. */
-  tick(row: PairRow, needsWitness: boolean): void {
-    const { own, time, identity } = this.#context;
-    const witnesses = row.votes.map(({ witness }) => witness);
-    const nodes = [...own.state.node.values()].slice(0, MAX_NODES).map(({ id }) => id);
-    const ids = new Set([...witnesses, row.preferredWitness ?? [], row.primary, row.standby, ...nodes].flat());
-    for (const id of this.#links.keys()) if (!ids.has(id)) this.#forget(id);
+  /** Starts the checks that are due. With `needsWitness`, all candidates are checked as often as the witness. */
+  tick(pairRecord: PairRecord, needsWitness: boolean): void {
+    const { localData, runningTime, identity } = this.#context;
+    const witnesses = pairRecord.votes.map(({ witness }) => witness);
+    const nodes = [...localData.state.node.values()].slice(0, MAX_WITNESS_CANDIDATES).map(({ id }) => id);
+    const ids = new Set(
+      [...witnesses, pairRecord.preferredWitness ?? [], pairRecord.primary, pairRecord.standby, ...nodes].flat(),
+    );
+    for (const id of this.#links.keys()) if (!ids.has(id)) this.#removeLink(id);
     for (const id of ids) {
-      const isMember = id === row.primary || id === row.standby;
+      const isPairMember = id === pairRecord.primary || id === pairRecord.standby;
       // The standby cannot check a vote on the primary's disk, and the primary needs no connection for it.
-      const vote = isMember && id !== identity.node ? undefined : row.votes.findLast(({ witness }) => witness === id);
+      const vote =
+        isPairMember && id !== identity.node ? undefined : pairRecord.votes.findLast(({ witness }) => witness === id);
       const link = this.#linkTo(id);
-      const isWatched = vote !== undefined || (needsWitness && !isMember);
-      const isUrgent = link.result === "failed" || link.result === "unfit";
-      const everyMs = isWatched && link.result !== "unfit" ? CHECK_MS : isUrgent ? UNFIT_MS : IDLE_CHECK_MS;
-      if (!link.isChecking && time.nowMs - link.checkedMs >= everyMs) void this.#check(id, link, vote, isWatched);
+      const isWatched = vote !== undefined || (needsWitness && !isPairMember);
+      const hasLastCheckFailed = link.lastCheckResult === "failed" || link.lastCheckResult === "ineligible";
+      const intervalMs =
+        isWatched && link.lastCheckResult !== "ineligible"
+          ? WITNESS_CHECK_INTERVAL_MS
+          : hasLastCheckFailed
+            ? FAILED_CHECK_INTERVAL_MS
+            : IDLE_CHECK_INTERVAL_MS;
+      if (!link.isChecking && runningTime.nowMs - link.lastCheckAtMs >= intervalMs)
+        void this.#check(id, link, vote, isWatched);
     }
   }
 
-  /** Creates a vote. A node that fails to is no candidate for a while. */
-  async create(witness: NodeId): Promise<Vote> {
+  /** Creates a vote on the witness. If that fails, the node is not a witness candidate for a while. */
+  async createVote(witness: NodeId): Promise<Vote> {
     try {
-      const vote = await this.#run(witness, { kind: "create" });
+      const vote = await this.#runVoteAction(witness, { kind: "create" });
       if (typeof vote?.id !== "string") throw new DavitError("unavailable", "the witness has created no vote");
       return { id: vote.id, witness };
     } catch (error) {
-      this.#linkTo(witness).result = "unfit";
+      this.#linkTo(witness).lastCheckResult = "ineligible";
       throw error;
     }
   }
 
   /**
-   * Asks for these votes, in the row's order, so that two members never get one each. Resolves with undefined if this
-   * member has them all, and otherwise with the reason.
+   * Requests the votes in the order of `PairRecord.votes`, so that the primary and the standby never get one each.
+   * Resolves with undefined if this coordinator was granted all of them, and otherwise with the cause of the failure.
    */
-  async take(votes: readonly Vote[]): Promise<PairCause | undefined> {
+  async acquireVotes(votes: readonly Vote[]): Promise<PairProblemCause | undefined> {
     const member = this.#context.identity.node;
     for (const { id, witness } of votes) {
       try {
-        const vote = await this.#run(witness, { kind: "take", id, member });
-        this.#spentVoteId = id;
+        const vote = await this.#runVoteAction(witness, { kind: "take", id, member });
+        this.#unavailableVoteId = id;
         if (vote?.holder !== member) return { kind: "vote_refused" };
       } catch (error) {
         return { kind: "vote_unreachable", detail: reasonOf(error) };
@@ -115,31 +128,34 @@ export class Witnesses {
   }
 
   stop(): void {
-    for (const id of this.#links.keys()) this.#forget(id);
+    for (const id of this.#links.keys()) this.#removeLink(id);
   }
 
-  async #check(id: NodeId, link: Link, vote: Vote | undefined, isWatched: boolean): Promise<void> {
+  async #check(id: NodeId, link: AgentLink, vote: Vote | undefined, isWatched: boolean): Promise<void> {
     link.isChecking = true;
-    link.checkedMs = this.#context.time.nowMs;
+    link.lastCheckAtMs = this.#context.runningTime.nowMs;
     try {
       const action = { kind: "check", id: vote?.id ?? "" } as const;
-      const found = await (vote === undefined ? this.#ask(id, action) : this.#run(id, action));
-      if (vote !== undefined && (found === undefined || found.holder !== undefined)) this.#spentVoteId = vote.id;
-      link.result = "answers";
-      link.answeredMs = this.#context.time.nowMs;
+      const storedVote = await (vote === undefined
+        ? this.#sendVoteRequest(id, action)
+        : this.#runVoteAction(id, action));
+      if (vote !== undefined && (storedVote === undefined || storedVote.holder !== undefined))
+        this.#unavailableVoteId = vote.id;
+      link.lastCheckResult = "ok";
+      link.lastResponseAtMs = this.#context.runningTime.nowMs;
     } catch (error) {
-      link.result = error instanceof DavitError && error.code === "not_supported" ? "unfit" : "failed";
+      link.lastCheckResult = error instanceof DavitError && error.code === "not_supported" ? "ineligible" : "failed";
     }
     link.isChecking = false;
     if (!isWatched) link.channel.disconnect("checked");
   }
 
-  #run(witness: NodeId, action: VoteAction): Promise<StoredVote | undefined> {
-    const { own, identity } = this.#context;
-    return witness === identity.node ? own.votes.run(action) : this.#ask(witness, action);
+  #runVoteAction(witness: NodeId, action: VoteAction): Promise<StoredVote | undefined> {
+    const { localData, identity } = this.#context;
+    return witness === identity.node ? localData.votes.run(action) : this.#sendVoteRequest(witness, action);
   }
 
-  async #ask(id: NodeId, action: VoteAction): Promise<StoredVote | undefined> {
+  async #sendVoteRequest(id: NodeId, action: VoteAction): Promise<StoredVote | undefined> {
     const link = this.#linkTo(id);
     const reply = await link.channel.call(
       (seq) => ({ type: "voteRequest", seq, token: link.token, action }),
@@ -150,40 +166,47 @@ export class Witnesses {
     throw new DavitError("unavailable", reply.type === "refuse" ? reply.message : `the agent sent ${reply.type}`);
   }
 
-  #linkTo(id: NodeId): Link {
-    const link: Link = this.#links.get(id) ?? {
+  #linkTo(id: NodeId): AgentLink {
+    const link: AgentLink = this.#links.get(id) ?? {
       channel: new Channel(() => this.#connect(id, link)),
       token: "",
-      result: "unknown",
-      checkedMs: -Infinity,
-      answeredMs: this.#context.time.nowMs,
+      lastCheckResult: "unknown",
+      lastCheckAtMs: -Infinity,
+      lastResponseAtMs: this.#context.runningTime.nowMs,
       isChecking: false,
     };
     this.#links.set(id, link);
     return link;
   }
 
-  #forget(id: NodeId): void {
+  #removeLink(id: NodeId): void {
     this.#links.get(id)?.channel.end("no longer needed");
     this.#links.delete(id);
   }
 
-  async #connect(id: NodeId, link: Link): Promise<Exchange<CoordinatorFrame, AgentFrame>> {
-    const { own, network, clock } = this.#context;
-    const node = own.nodeOf(id);
-    const exchange = new Exchange(await network.dialAgent(node, own.state), clock);
+  async #connect(id: NodeId, link: AgentLink): Promise<BufferedStream<CoordinatorFrame, AgentFrame>> {
+    const { localData, network, clock } = this.#context;
+    const node = localData.nodeOf(id);
+    const exchange = new BufferedStream(await network.dialAgent(node, localData.state), clock);
     try {
       const challenge = (await exchange.next(({ type }) => type === "challenge", ANSWER_TIMEOUT_MS)) as Challenge;
       if (challenge.canWitness !== true)
         throw new DavitError("not_supported", `the agent of ${node.name} is too old to be a witness`);
-      const { signerFor } = signersOf(
-        () => own.state,
+      const { signerFor } = createSigners(
+        () => localData.state,
         (keys) => network.signerOf(keys),
       );
       const iat = Math.floor(clock.nowMs() / 1_000);
       // The agent checks the challenge instead of the expiry.
-      const claims = { iss: clusterOf(own.state).id, sub: "coordinator", aud: id, scope: "agent:vote", iat, exp: iat };
-      link.token = await signerFor(challenge.knownKeys).sign({ ...claims, challenge: challenge.nonce });
+      const claims = {
+        iss: clusterOf(localData.state).id,
+        sub: "coordinator",
+        aud: id,
+        scope: "agent:vote",
+        iat,
+        exp: iat,
+      };
+      link.token = await signerFor(challenge.trustedKeyIds).sign({ ...claims, challenge: challenge.nonce });
       return exchange;
     } catch (error) {
       exchange.close(reasonOf(error));

@@ -14,7 +14,7 @@ import type { SshConnections } from "../host-operations.ts";
 
 /**
  * Reads the agent's state files over SSH. The file `work.json` holds the node's assignments (the tasks that it must
- * run). An epoch identifies one start of a coordinator. In the result, `chain` lists the epochs that the node knows.
+ * run). An epoch identifies one start of a coordinator. In the result, `epochHistory` lists the epochs that the node knows.
  */
 export async function readLegacyAgentState(
   { clusterKey, handshakeLimits }: Omit<SshConnections, "links">,
@@ -30,7 +30,7 @@ export async function readLegacyAgentState(
     const assignments = await readJson<Assignments>(shell, "work.json");
     const routes = await readJson<Routes>(shell, "routes.json");
     return {
-      chain: epoch === undefined ? [] : [epoch],
+      epochHistory: epoch === undefined ? [] : [epoch],
       hasCoordinator: false,
       tasks: Object.values(assignments?.sections ?? {}).flatMap(({ content }) =>
         content.kind === "task" ? [content] : [],

@@ -1,6 +1,6 @@
 // Builds the preview that the user confirms before the coordinator is restored from a backup. An `Adoption` holds the
 // changes that make the restored state match the tasks that run on the nodes. An epoch identifies one start of a
-// coordinator, and `chain` lists all epochs, oldest first. Pure.
+// coordinator. Pure.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { type StateBackupVersion, parseStateBackupName } from "../../core/model/state-backup.ts";
@@ -10,15 +10,15 @@ import type { LoadedState } from "../../ports/store.ts";
 import type { NodeQueryResult } from "./query-nodes.ts";
 
 export function previewOf(
-  { state, chain, revision }: LoadedState,
+  { state, epochHistory, revision }: LoadedState,
   results: readonly NodeQueryResult[],
   { notes }: Adoption,
 ): RestorePreview {
-  const restoredVersion = { epoch: chain.at(-1)?.epoch ?? 0, revision };
+  const restoredVersion = { epoch: epochHistory.at(-1)?.epoch ?? 0, revision };
   const nodes = results
     .map((result) => nodePreviewOf(result, restoredVersion))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
-  const unreachable = nodes.filter(({ tasks }) => tasks === undefined).map(({ name }) => name);
+  const unreachable = nodes.filter(({ taskCount }) => taskCount === undefined).map(({ name }) => name);
   return { clusterId: clusterOf(state).id, revision, nodes, notes: [...notes, ...unreachableNotes(unreachable)] };
 }
 
@@ -30,8 +30,7 @@ function unreachableNotes(names: readonly string[]): readonly string[] {
 }
 
 /**
- * Summarises one node. `newerCopy` is the name of the node's newest state backup, if that backup is newer than the
- * restored state.
+ * Summarises one node. Includes the node's newest state backup only if it is newer than the restored state.
  */
 function nodePreviewOf({ node, report, problem }: NodeQueryResult, restoredVersion: StateBackupVersion): NodePreview {
   const newestBackup = report?.stateBackups
@@ -41,9 +40,9 @@ function nodePreviewOf({ node, report, problem }: NodeQueryResult, restoredVersi
   return {
     name: node.name,
     host: node.address.host,
-    ...(report === undefined ? {} : { tasks: report.tasks.filter(({ desired }) => desired === "running").length }),
+    ...(report === undefined ? {} : { taskCount: report.tasks.filter(({ desired }) => desired === "running").length }),
     problem,
-    ...(newestBackup === undefined ? {} : { newerCopy: newestBackup }),
+    ...(newestBackup === undefined ? {} : { newerBackupName: newestBackup }),
   };
 }
 

@@ -8,25 +8,25 @@ import type { AgentFrame } from "../../core/protocol/frames.ts";
 import { STATE_REPORT_NAMES } from "../../core/protocol/wire-names.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
-import type { Trust } from "../keys/trust.ts";
+import type { AgentAuth } from "../keys/trust.ts";
 
 /** Timeout for each frame of the agent's response. */
 const RESPONSE_TIMEOUT_MS = 5_000;
 
 export type NodeQueryInput = {
   readonly dialer: AgentDialer<Node>;
-  readonly trust: Pick<Trust, "storedStateToken">;
+  readonly agentAuth: Pick<AgentAuth, "storedStateToken">;
   readonly clock: Pick<Clock, "after">;
   /** Fallback for agents that are too old to report their stored state. */
-  readonly readLegacyAgent: (node: Node) => Promise<NodeStateReport>;
+  readonly readLegacyAgentState: (node: Node) => Promise<NodeStateReport>;
 };
 
 /**
  * Reads a node's stored state. Rejects with `ssh_failed`, `unavailable` or `unauthenticated`, or with `not_supported`
  * if the agent is too old.
  */
-async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node): Promise<NodeStateReport> {
-  const stream = await dialer.control(node);
+async function queryAgent({ dialer, agentAuth, clock }: NodeQueryInput, node: Node): Promise<NodeStateReport> {
+  const stream = await dialer.openControlStream(node);
   try {
     const frames = createFrameReader(stream, clock);
     const challenge = await frames.next();
@@ -38,7 +38,7 @@ async function queryAgent({ dialer, trust, clock }: NodeQueryInput, node: Node):
         "not_supported",
         `its agent (version ${challenge.agentVersion}) is too old to report its tasks`,
       );
-    const token = await trust.storedStateToken(node, challenge.nonce, challenge.knownKeys);
+    const token = await agentAuth.storedStateToken(node, challenge.nonce, challenge.trustedKeyIds);
     let text = "";
     for (;;) {
       stream.send({ type: "storedStateRequest", token, offset: text.length });
@@ -101,7 +101,7 @@ async function queryWithFallback(input: NodeQueryInput, node: Node): Promise<Nod
     return await queryAgent(input, node);
   } catch (cause) {
     if (!(cause instanceof DavitError) || cause.code !== "not_supported") throw cause;
-    return await input.readLegacyAgent(node).catch((error: unknown) => {
+    return await input.readLegacyAgentState(node).catch((error: unknown) => {
       throw new DavitError("not_supported", `${cause.message}, and its files cannot be read: ${reasonOf(error)}`, {
         cause,
       });

@@ -5,29 +5,29 @@
 import { mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { decryptStateBackup } from "../../auth/recovery-key.ts";
-import { unseal } from "../../auth/seal.ts";
+import { decrypt } from "../../auth/encryption.ts";
 import { createVerifier } from "../../auth/verifier.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeStateReport } from "../../core/model/node-state-report.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "../../core/model/ids.ts";
-import type { EpochChain } from "../../core/model/lease.ts";
+import type { EpochHistory } from "../../core/model/lease.ts";
 import type { State } from "../../core/model/world.ts";
-import { type Adoption, adopt } from "../../core/restore/adopt.ts";
-import { holdVolumes } from "../../core/restore/hold-volumes.ts";
+import { type Adoption, adoptRunningTasks } from "../../core/restore/adopt.ts";
+import { blockVolumesUntilReported } from "../../core/restore/block-volumes.ts";
 import { overwriteError } from "../../core/restore/overwrite-check.ts";
-import { recordMissing } from "../../core/restore/record-missing.ts";
+import { recordUnadoptedItems } from "../../core/restore/record-missing.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Hasher } from "../../ports/hasher.ts";
-import type { MemberStore } from "../../ports/pair.ts";
+import type { PairMemberStore } from "../../ports/pair.ts";
 import type { Random } from "../../ports/random.ts";
 import type { PreparedRestore, Restorer, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
 import type { LoadedState } from "../../ports/store.ts";
 import { signerFactory } from "../keys/start-up.ts";
-import { loadSecretKey, writePrivate } from "../keys/secret-key.ts";
-import { createTrust, signersOf } from "../keys/trust.ts";
+import { loadSecretKey, writePrivateFile } from "../keys/secret-key.ts";
+import { createTrust, createSigners } from "../keys/trust.ts";
 import { prepareStandbyData } from "../pair/hosts/standby-data.ts";
-import { prepareRowChange } from "../pair/hosts/restored-row.ts";
+import { preparePairRecordUpdate } from "../pair/hosts/restored-pair-record.ts";
 import { queryNodes, type NodeQueryResult, type NodeQueryInput } from "./query-nodes.ts";
 import { previewOf } from "./preview.ts";
 
@@ -43,8 +43,8 @@ const LEASE_WAIT_MS = 8_000;
 const QUERY_RETRY_MS = 1_000;
 
 /**
- * Access to the database and key of a stopped coordinator. `replace` replaces these files with those in the folder
- * `from`, and keeps the old ones in the folder `keepIn`. It returns true if it kept any old files.
+ * Access to the database and key of a stopped coordinator. `replace` replaces these files with those in
+ * `sourceDir`, and keeps the old ones in `oldFilesDir`. It returns true if it kept any old files.
  */
 export type DataFiles = {
   /**
@@ -52,10 +52,10 @@ export type DataFiles = {
    * nodes have accepted. An epoch identifies one start of a coordinator.
    */
   readonly open: (dataDir: string) => Promise<{
-    readonly store: MemberStore;
-    readonly adoptEpochs: (epochs: EpochChain) => Promise<number>;
+    readonly store: PairMemberStore;
+    readonly adoptEpochs: (epochs: EpochHistory) => Promise<number>;
   }>;
-  readonly replace: (dataDir: string, from: string, keepIn: string) => Promise<boolean>;
+  readonly replace: (dataDir: string, sourceDir: string, oldFilesDir: string) => Promise<boolean>;
 };
 
 export type RestorerInput = {
@@ -63,11 +63,11 @@ export type RestorerInput = {
   readonly random: Random;
   readonly hasher: Hasher;
   readonly files: DataFiles;
-  /** Opens connections to the nodes, using the keys in the given state. `unseal` decrypts those keys. */
-  readonly dial: (
+  /** Opens connections to the nodes, using the keys in the given state. `decrypt` decrypts those keys. */
+  readonly openNodeConnections: (
     state: State,
-    unseal: (sealed: string) => string,
-  ) => Pick<NodeQueryInput, "dialer" | "readLegacyAgent"> & { readonly close: () => void };
+    decrypt: (encrypted: string) => string,
+  ) => Pick<NodeQueryInput, "dialer" | "readLegacyAgentState"> & { readonly close: () => void };
 };
 
 export function createRestorer(input: RestorerInput): Restorer {
@@ -101,13 +101,13 @@ async function prepare(input: RestorerInput, request: RestoreRequest): Promise<P
       if (loaded.state.cluster.size === 0) throw noDataError(dataDir);
       if (existingState !== undefined && backup !== undefined && !force)
         checkReplaceable(dataDir, existingState, loaded, backup);
-      const changeRow = await prepareRowChange(opened.store, request);
+      const updatePairRecord = await preparePairRecordUpdate(opened.store, request);
       const results = await queryAllNodes(input, directory, loaded, force);
-      const adoption = adoptionOf(input, loaded.state, results, backup);
+      const adoption = planAdoption(input, loaded.state, results, backup);
       return {
         preview: previewOf(loaded, results, adoption),
         finish: async () => {
-          await changeRow();
+          await updatePairRecord();
           await save(input, opened, adoption, results, backup);
           return backup === undefined ? undefined : await replaceData(input, dataDir);
         },
@@ -199,7 +199,7 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
     rmSync(directory, { recursive: true, force: true });
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     for (const name of ["davit.db", "secret.key"])
-      writePrivate(join(directory, name), files.get(name) ?? new Uint8Array());
+      writePrivateFile(join(directory, name), files.get(name) ?? new Uint8Array());
   } catch (cause) {
     throw new DavitError("storage_failed", `cannot unpack the backup in ${dataDir}: ${reasonOf(cause)}`, {
       hint: "choose a directory that you can write to and that has free space",
@@ -211,25 +211,25 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
 
 /** Queries all nodes. Throws `conflict` if another coordinator is connected to one of them, unless `force` is set. */
 async function queryAllNodes(
-  { clock, random, dial }: RestorerInput,
+  { clock, random, openNodeConnections }: RestorerInput,
   directory: string,
-  { state, chain }: LoadedState,
+  { state, epochHistory }: LoadedState,
   force: boolean,
 ): Promise<readonly NodeQueryResult[]> {
   const secretKey = loadSecretKey(directory, random, true);
-  const decrypt = (sealed: string): string => unseal(secretKey, sealed);
-  const { close, ...connections } = dial(state, decrypt);
-  const trust = createTrust({
+  const decryptValue = (encrypted: string): string => decrypt(secretKey, encrypted);
+  const { close, ...connections } = openNodeConnections(state, decryptValue);
+  const agentAuth = createTrust({
     cluster: clusterOf(state),
-    epoch: chain.at(-1) ?? { epoch: 0, nonce: "" },
+    epoch: epochHistory.at(-1) ?? { epoch: 0, nonce: "" },
     clock,
     verifierOf: (jwk) => createVerifier(() => [jwk]),
-    ...signersOf(() => state, signerFactory(decrypt)),
+    ...createSigners(() => state, signerFactory(decryptValue)),
   });
   const startedMs = clock.bootMs();
   try {
     for (;;) {
-      const results = await queryNodes({ ...connections, trust, clock }, [...state.node.values()]);
+      const results = await queryNodes({ ...connections, agentAuth, clock }, [...state.node.values()]);
       const connected = results.find(({ report }) => report?.hasCoordinator === true);
       if (connected === undefined || force) return results;
       if (clock.bootMs() - startedMs > LEASE_WAIT_MS)
@@ -243,11 +243,8 @@ async function queryAllNodes(
   }
 }
 
-/**
- * Computes the changes that make the restored state match the tasks that run on the nodes. `holdVolumes` keeps new
- * tasks from using any volume until the nodes have reported their data. `recordMissing` stores what cannot be adopted.
- */
-function adoptionOf(
+/** Computes the changes that make the restored state match the tasks that run on the nodes. */
+function planAdoption(
   { clock, random, hasher }: RestorerInput,
   state: State,
   results: readonly NodeQueryResult[],
@@ -257,8 +254,17 @@ function adoptionOf(
     results.flatMap(({ node, report }) => (report === undefined ? [] : [[node.id, report] as const])),
   );
   const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
-  const adoption = adopt(state, reports, { nowMs: clock.nowMs(), newId, hash: (text) => hasher.hash(text) });
-  return recordMissing(state, reports, holdVolumes(state, reports, adoption), backup?.manifest.createdAt);
+  const adoption = adoptRunningTasks(state, reports, {
+    nowMs: clock.nowMs(),
+    newId,
+    hash: (text) => hasher.hash(text),
+  });
+  return recordUnadoptedItems(
+    state,
+    reports,
+    blockVolumesUntilReported(state, reports, adoption),
+    backup?.manifest.createdAt,
+  );
 }
 
 /**
@@ -272,7 +278,7 @@ async function save(
   results: readonly NodeQueryResult[],
   backup: UnpackedBackup | undefined,
 ): Promise<void> {
-  const epoch = await adoptEpochs(results.flatMap(({ report }) => report?.chain ?? []));
+  const epoch = await adoptEpochs(results.flatMap(({ report }) => report?.epochHistory ?? []));
   const source = backup === undefined ? "its existing data" : `a backup made at ${backup.manifest.createdAt}`;
   const subject = { kind: "cluster", id: "cluster", name: "cluster" };
   const events = [`the coordinator was restored from ${source}`, ...notes].map((message) => ({

@@ -7,7 +7,7 @@ import { runKey } from "../../core/model/job.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
 /** How long a container is kept after its command has ended, so that a slow client can read the remaining output. */
-const KEEP_ENDED_MS = 600_000;
+const EXITED_CONTAINER_RETENTION_MS = 600_000;
 
 export class OneOffController extends Controller {
   /** The temporary services that existed when the coordinator started. Their users' connections are gone. */
@@ -22,7 +22,9 @@ export class OneOffController extends Controller {
     const { queue, clock } = this.context;
     const remainingMs = (id: string): number => {
       if (this.#abandonedIds.has(id)) return 0;
-      return (queue.state.run.get(runKey(id, 1))?.endedAtMs ?? Infinity) + KEEP_ENDED_MS - clock.nowMs();
+      return (
+        (queue.state.run.get(runKey(id, 1))?.endedAtMs ?? Infinity) + EXITED_CONTAINER_RETENTION_MS - clock.nowMs()
+      );
     };
     const expiredIds = this.#oneOffIds().filter((id) => remainingMs(id) <= 0);
     if (expiredIds.length > 0) await queue.commit((state) => removeOneOffs(state, expiredIds));
@@ -30,10 +32,10 @@ export class OneOffController extends Controller {
     return Number.isFinite(nextMs) ? Math.max(0, nextMs) : undefined;
   }
 
-  /** Returns the IDs of the temporary services of `davit run`. Only they have the field `oneOffOf`. */
+  /** Returns the IDs of the temporary services of `davit run`. Only they have the field `oneOffSourceId`. */
   #oneOffIds(): readonly string[] {
-    return [...this.context.queue.state.service.values()].flatMap(({ id, oneOffOf }) =>
-      oneOffOf === undefined ? [] : id,
+    return [...this.context.queue.state.service.values()].flatMap(({ id, oneOffSourceId }) =>
+      oneOffSourceId === undefined ? [] : id,
     );
   }
 }

@@ -4,8 +4,8 @@
 
 import type { ServiceId } from "../../core/model/ids.ts";
 import type { Service } from "../../core/model/records.ts";
-import { spreadOut } from "../../core/commands/rebalance.ts";
-import { formatSpan } from "../../core/facts/rollouts.ts";
+import { spreadServiceTasks } from "../../core/commands/rebalance.ts";
+import { formatRoundedDuration } from "../../core/facts/rollouts.ts";
 import { areTasksMoving, singleNodeServices } from "../../core/place/rebalance.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 
@@ -23,11 +23,11 @@ const CHECK_INTERVAL_MS = 10_000;
 
 /** Tracking data for a service whose tasks all run on one node. */
 type Candidate = {
-  /** Identifies the service's version and its count of forced restarts (`force`). A change resets the attempt count. */
+  /** Identifies the service's version and its count of forced restarts (`forceUpdateCount`). A change resets the attempt count. */
   readonly versionKey: string;
   readonly attempts: number;
   /** Since when other nodes have had free capacity (boot clock). Undefined if they have none. */
-  readonly capacitySinceMs: number | undefined;
+  readonly freeCapacitySinceMs: number | undefined;
 };
 
 export class RebalanceController extends Controller {
@@ -58,10 +58,10 @@ export class RebalanceController extends Controller {
     const candidate = this.#candidates.get(id);
     if (candidate === undefined) return;
     const attempts = candidate.attempts + 1;
-    this.#candidates = new Map(this.#candidates).set(id, { ...candidate, attempts, capacitySinceMs: undefined });
+    this.#candidates = new Map(this.#candidates).set(id, { ...candidate, attempts, freeCapacitySinceMs: undefined });
     const attemptSuffix = attempts === 1 ? "" : ` (attempt ${attempts} of ${MAX_ATTEMPTS})`;
-    const reason = `all its tasks are on one node, and other nodes have had free capacity for ${formatSpan(waitMs(candidate))}${attemptSuffix}`;
-    await queue.commit((state) => spreadOut(worldOf(state), clock.nowMs(), id, reason));
+    const reason = `all its tasks are on one node, and other nodes have had free capacity for ${formatRoundedDuration(waitMs(candidate))}${attemptSuffix}`;
+    await queue.commit((state) => spreadServiceTasks(worldOf(state), clock.nowMs(), id, reason));
   }
 }
 
@@ -70,10 +70,11 @@ function updateCandidate(
   service: Service,
   capacitySeenAtMs: number | undefined,
 ): Candidate {
-  const versionKey = `${service.version}/${service.force}`;
+  const versionKey = `${service.version}/${service.forceUpdateCount}`;
   const isSameVersion = candidate?.versionKey === versionKey;
-  const capacitySinceMs = capacitySeenAtMs === undefined ? undefined : (candidate?.capacitySinceMs ?? capacitySeenAtMs);
-  return { versionKey, attempts: isSameVersion ? candidate.attempts : 0, capacitySinceMs };
+  const freeCapacitySinceMs =
+    capacitySeenAtMs === undefined ? undefined : (candidate?.freeCapacitySinceMs ?? capacitySeenAtMs);
+  return { versionKey, attempts: isSameVersion ? candidate.attempts : 0, freeCapacitySinceMs };
 }
 
 function waitMs({ attempts }: Candidate): number {
@@ -81,6 +82,6 @@ function waitMs({ attempts }: Candidate): number {
 }
 
 function isDue(candidate: Candidate | undefined, bootMs: number): boolean {
-  if (candidate?.capacitySinceMs === undefined || candidate.attempts >= MAX_ATTEMPTS) return false;
-  return bootMs - candidate.capacitySinceMs >= waitMs(candidate);
+  if (candidate?.freeCapacitySinceMs === undefined || candidate.attempts >= MAX_ATTEMPTS) return false;
+  return bootMs - candidate.freeCapacitySinceMs >= waitMs(candidate);
 }

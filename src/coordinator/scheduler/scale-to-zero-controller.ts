@@ -1,7 +1,7 @@
 // Scales idle services to zero, and scales them up again ("wakes" them) when they receive traffic. The time of each
 // service's last activity is kept only in memory, so a coordinator restart resets all idle timers.
 
-import { scaleDownIdle, canScaleDown, planScale, wakeServices } from "../../core/commands/idle-scaling.ts";
+import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "../../core/commands/idle-scaling.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, ServiceId } from "../../core/model/ids.ts";
 import type { ActivityFrame } from "../../core/protocol/frames.ts";
@@ -51,7 +51,7 @@ export class ScaleToZeroController extends Controller {
       this.#lastActivityMs.set(id, atMs);
       return atMs;
     };
-    const { idleServiceIds, nextCheckMs } = planScale(worldOf(queue.state), lastActivityMs, nowMs);
+    const { idleServiceIds, nextCheckMs } = planIdleScaleDown(worldOf(queue.state), lastActivityMs, nowMs);
     if (idleServiceIds.length > 0) await queue.commit((state) => scaleDownIdle(state, idleServiceIds));
     return this.#lastActivityMs.size === 0 ? undefined : Math.max(CHECK_INTERVAL_MS, (nextCheckMs ?? 0) - nowMs);
   }

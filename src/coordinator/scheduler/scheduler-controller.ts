@@ -63,13 +63,13 @@ type PlanOutput = {
 
 export class SchedulerController extends Controller {
   readonly #input: SchedulerControllerInput;
-  readonly #upToDate: UpToDateServices;
+  readonly #upToDateServices: UpToDateServices;
   #wakeAtMs: number | undefined;
 
   constructor(context: ControllerContext, input: SchedulerControllerInput) {
     super(context, { name: "scheduler", wakeOn: "any change", retryMs: RETRY_MS });
     this.#input = input;
-    this.#upToDate = new UpToDateServices(context.queue.state);
+    this.#upToDateServices = new UpToDateServices(context.queue.state);
   }
 
   /** True if there is nothing to do until the next change or scheduled wake-up. */
@@ -82,13 +82,13 @@ export class SchedulerController extends Controller {
    * configuration.
    */
   recheckClusterWide(): void {
-    this.#upToDate.recheckClusterWide();
+    this.#upToDateServices.invalidateClusterDependent();
     this.wake();
   }
 
   /** Invalidates the cache of up-to-date services. Call it for each commit, in order. */
   trackChanges(changes: readonly Change[]): void {
-    this.#upToDate.trackChanges(changes);
+    this.#upToDateServices.trackChanges(changes);
   }
 
   protected override async reconcile(): Promise<NextRunMs> {
@@ -97,8 +97,8 @@ export class SchedulerController extends Controller {
     this.#wakeAtMs = wakeAtMs;
     if (isTruncated) this.wake();
     for (const step of steps) log.info(step);
-    if (this.isWoken && durationMs > SLOW_RUN_MS) await clock.sleep(durationMs);
-    if (!this.isWoken && !this.isStopped) this.#input.onIdle();
+    if (this.isRunPending && durationMs > SLOW_RUN_MS) await clock.sleep(durationMs);
+    if (!this.isRunPending && !this.isStopped) this.#input.onIdle();
     return this.#sleepMs();
   }
 
@@ -108,7 +108,7 @@ export class SchedulerController extends Controller {
       return (await queue.commit((state) => this.#planChanges(state))).result;
     } catch (error) {
       // The cache may reflect changes that were never committed.
-      this.#upToDate.clear();
+      this.#upToDateServices.clear();
       this.#wakeAtMs = clock.nowMs() + RETRY_MS;
       throw error;
     }
@@ -123,11 +123,11 @@ export class SchedulerController extends Controller {
     let recheckedIds: readonly string[] | undefined;
     const planOf = (plannedState: State): Plan => {
       const world = worldOf(plannedState);
-      const isUpToDate = this.#upToDate.skipPredicate(world, nowMs);
+      const isUpToDate = this.#upToDateServices.skipPredicate(world, nowMs);
       const isFirstPass = recheckedIds === undefined;
-      recheckedIds ??= this.#upToDate.recheckOldest(nowMs, startedMs);
+      recheckedIds ??= this.#upToDateServices.evictOverdue(nowMs, startedMs);
       const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate });
-      this.#upToDate.add(result.upToDate, startedMs);
+      this.#upToDateServices.add(result.upToDate, startedMs);
       // Look for missed changes only if this plan used the committed state. Otherwise the state includes other changes
       // from the same commit batch, which the cache has not seen yet.
       if (isFirstPass && plannedState === this.context.queue.state)
@@ -138,14 +138,14 @@ export class SchedulerController extends Controller {
     const output: PlanOutput = { changes: [...volumeChanges], events: [], steps: [], passes: 0 };
     const draftState = volumeChanges.length === 0 ? undefined : copyState(state);
     if (draftState !== undefined) applyChanges(draftState, volumeChanges);
-    this.#upToDate.trackChanges(volumeChanges);
+    this.#upToDateServices.trackChanges(volumeChanges);
     let nextPlan = planOf(draftState ?? state);
     if (nextPlan.steps.length > 0)
       nextPlan = this.#planUntilEmpty(draftState ?? copyState(state), nextPlan, planOf, output);
     const isTruncated = output.steps.length >= MAX_STEPS;
     const { changes, events, steps } = output;
     const durationMs = clock.bootMs() - startedMs;
-    const wakeAtMs = earlier(nextPlan.wakeAtMs, this.#upToDate.nextMs);
+    const wakeAtMs = earlier(nextPlan.wakeAtMs, this.#upToDateServices.nextWakeAtMs);
     return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs } };
   }
 
@@ -186,7 +186,7 @@ export class SchedulerController extends Controller {
         if (event !== undefined) output.events.push(event);
         const stepChanges = stepToChanges(step, draftState);
         applyChanges(draftState, stepChanges);
-        this.#upToDate.trackChanges(stepChanges);
+        this.#upToDateServices.trackChanges(stepChanges);
         output.changes.push(...stepChanges);
       }
       if (output.steps.length >= MAX_STEPS) break;
@@ -199,7 +199,7 @@ export class SchedulerController extends Controller {
   #sleepMs(): number {
     const { clock } = this.context;
     const delayMs = (this.#wakeAtMs ?? Number.POSITIVE_INFINITY) - clock.nowMs();
-    const maxSleepMs = this.#upToDate.hasOverdueServices(clock.bootMs()) ? RECHECK_SLEEP_MS : MAX_SLEEP_MS;
+    const maxSleepMs = this.#upToDateServices.hasOverdueServices(clock.bootMs()) ? RECHECK_SLEEP_MS : MAX_SLEEP_MS;
     return Math.min(Math.max(delayMs, 1), maxSleepMs);
   }
 }

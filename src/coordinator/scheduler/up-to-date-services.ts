@@ -14,9 +14,9 @@ const RECHECK_BATCH_SIZE = 20;
 
 export class UpToDateServices {
   /** Keyed by service ID, least recently planned first. */
-  readonly #upToDate = new Map<string, UpToDateService & { readonly sinceMs: number }>();
+  readonly #upToDate = new Map<string, UpToDateService & { readonly plannedAtBootMs: number }>();
   /** Services whose plan depended on the rest of the cluster. Any change invalidates them. */
-  readonly #clusterWide = new Set<string>();
+  readonly #clusterDependentIds = new Set<string>();
   /** Maps task IDs to service IDs, because task statuses and task deletions carry no service ID. */
   readonly #serviceIdByTask = new Map<string, string>();
   #presence: ReadonlyMap<NodeId, Presence> = new Map();
@@ -41,7 +41,7 @@ export class UpToDateServices {
     this.#shuttingDown = shuttingDown;
     return (id) => {
       const entry = this.#upToDate.get(id);
-      return entry !== undefined && !isDue(entry.wakeAtMs, nowMs);
+      return entry !== undefined && !isWakeUpDue(entry.wakeAtMs, nowMs);
     };
   }
 
@@ -49,36 +49,36 @@ export class UpToDateServices {
    * Evicts the oldest entries, so that those services are planned now. Returns the IDs of the evicted services that are
    * expected to have an empty plan. `nowMs` is the wall clock, and `bootMs` is the time since boot.
    */
-  recheckOldest(nowMs: number, bootMs: number): readonly string[] {
+  evictOverdue(nowMs: number, bootMs: number): readonly string[] {
     const rechecked: UpToDateService[] = [];
     for (const entry of this.#upToDate.values()) {
-      if (!isOverdue(entry, bootMs) || rechecked.length === RECHECK_BATCH_SIZE) break;
+      if (!isRecheckOverdue(entry, bootMs) || rechecked.length === RECHECK_BATCH_SIZE) break;
       rechecked.push(entry);
     }
     for (const { id } of rechecked) this.#upToDate.delete(id);
     const expectsEmptyPlan = ({ dependsOnlyOnItself, wakeAtMs }: UpToDateService): boolean =>
-      dependsOnlyOnItself && !isDue(wakeAtMs, nowMs);
+      dependsOnlyOnItself && !isWakeUpDue(wakeAtMs, nowMs);
     return rechecked.filter(expectsEmptyPlan).map(({ id }) => id);
   }
 
   /** True if any service is still overdue for its periodic recheck. */
   hasOverdueServices(bootMs: number): boolean {
     const [first] = this.#upToDate.values();
-    return first !== undefined && isOverdue(first, bootMs);
+    return first !== undefined && isRecheckOverdue(first, bootMs);
   }
 
   /** Adds the services that a plan found up to date. Call it before tracking any change made after that plan. */
   add(entries: readonly UpToDateService[], bootMs: number): void {
     for (const entry of entries) {
       this.#upToDate.delete(entry.id);
-      this.#upToDate.set(entry.id, { ...entry, sinceMs: bootMs });
-      if (entry.dependsOnlyOnItself) this.#clusterWide.delete(entry.id);
-      else this.#clusterWide.add(entry.id);
+      this.#upToDate.set(entry.id, { ...entry, plannedAtBootMs: bootMs });
+      if (entry.dependsOnlyOnItself) this.#clusterDependentIds.delete(entry.id);
+      else this.#clusterDependentIds.add(entry.id);
     }
   }
 
   /** The earliest time at which a cached service must be planned again, or undefined if none has a wake-up time. */
-  get nextMs(): number | undefined {
+  get nextWakeAtMs(): number | undefined {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const { wakeAtMs } of this.#upToDate.values())
       if (wakeAtMs !== undefined && wakeAtMs < nextMs) nextMs = wakeAtMs;
@@ -88,13 +88,13 @@ export class UpToDateServices {
   /** Clears the cache, so that all services are planned again. */
   clear(): void {
     this.#upToDate.clear();
-    this.#clusterWide.clear();
+    this.#clusterDependentIds.clear();
   }
 
   /** Invalidates the services that depend on cluster-wide data, such as the routes that nodes have applied. */
-  recheckClusterWide(): void {
-    for (const id of this.#clusterWide) this.#upToDate.delete(id);
-    this.#clusterWide.clear();
+  invalidateClusterDependent(): void {
+    for (const id of this.#clusterDependentIds) this.#upToDate.delete(id);
+    this.#clusterDependentIds.clear();
   }
 
   /**
@@ -102,7 +102,7 @@ export class UpToDateServices {
    * change is not committed yet.
    */
   trackChanges(changes: readonly Change[]): void {
-    if (changes.length > 0) this.recheckClusterWide();
+    if (changes.length > 0) this.invalidateClusterDependent();
     for (const change of changes) {
       const id = change.op === "put" ? change.record.id : change.id;
       switch (change.kind) {
@@ -149,20 +149,20 @@ export class UpToDateServices {
 
   /** Invalidates the services that depend on nodes whose presence has changed. */
   #invalidateNodes(ids: readonly NodeId[]): void {
-    this.recheckClusterWide();
+    this.invalidateClusterDependent();
     for (const { id, nodes } of this.#upToDate.values())
       if (ids.some((changed) => nodes.has(changed))) this.#upToDate.delete(id);
   }
 }
 
 /** Whether the wake-up time that a service's last plan requested has come. */
-function isDue(wakeAtMs: number | undefined, nowMs: number): boolean {
+function isWakeUpDue(wakeAtMs: number | undefined, nowMs: number): boolean {
   return wakeAtMs !== undefined && wakeAtMs <= nowMs;
 }
 
 /** Whether a cache entry is old enough for the periodic recheck. */
-function isOverdue({ sinceMs }: { readonly sinceMs: number }, bootMs: number): boolean {
-  return bootMs - sinceMs >= RECHECK_AFTER_MS;
+function isRecheckOverdue({ plannedAtBootMs }: { readonly plannedAtBootMs: number }, bootMs: number): boolean {
+  return bootMs - plannedAtBootMs >= RECHECK_AFTER_MS;
 }
 
 function changedNodes(before: ReadonlyMap<NodeId, Presence>, after: ReadonlyMap<NodeId, Presence>): readonly NodeId[] {

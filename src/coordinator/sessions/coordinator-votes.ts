@@ -28,7 +28,7 @@ export const COORDINATOR_STATE_FILES = ["epoch.json", "work.json", "routes.json"
 export type CoordinatorVotesInput = {
   readonly queue: CommitQueue;
   readonly log: Log;
-  readonly fatal: (error: DavitError) => void;
+  readonly onFatalError: (error: DavitError) => void;
   readonly hasStandby: () => boolean;
   /** Closes all sessions. */
   readonly pause: (reason: string) => void;
@@ -39,7 +39,7 @@ export type CoordinatorVotesInput = {
 export class CoordinatorVotes {
   readonly #input: CoordinatorVotesInput;
   readonly #votes = new Map<NodeId, NodeVote>();
-  #acceptance: Acceptance = { verdict: "accepted", accepting: 0, refusing: [], counted: 0 };
+  #acceptance: Acceptance = { verdict: "accepted", acceptingCount: 0, refusingNodeNames: [], voterCount: 0 };
 
   constructor(input: CoordinatorVotesInput) {
     this.#input = input;
@@ -47,9 +47,9 @@ export class CoordinatorVotes {
 
   /** The reason why no session may stay open now, or undefined if sessions are allowed. */
   get pauseReason(): string | undefined {
-    const { verdict, accepting, refusing, counted } = this.#acceptance;
+    const { verdict, acceptingCount, refusingNodeNames, voterCount } = this.#acceptance;
     if (verdict === "accepted") return undefined;
-    return `the coordinator changes nothing until most nodes accept it (${accepting} of ${counted} do; refused by ${refusing.join(", ")}). Containers keep running`;
+    return `the coordinator changes nothing until most nodes accept it (${acceptingCount} of ${voterCount} do; refused by ${refusingNodeNames.join(", ")}). Containers keep running`;
   }
 
   /** If the node refuses this coordinator, returns a message with the command that fixes it. */
@@ -68,25 +68,26 @@ export class CoordinatorVotes {
 
   recordAcceptance(id: NodeId): void {
     this.#votes.set(id, "accepts");
-    this.recount();
+    this.recountIfUndecided();
   }
 
   /**
-   * Records a node's refusal. `message` is the agent's reason. With a standby, a node that has ever had a current agent
-   * must prove it, or it affects only that node. Otherwise root on some nodes could stop both coordinators.
+   * Records a node's refusal. `message` is the agent's reason. With a standby, the refusal counts only if the node
+   * proves that another coordinator exists. Otherwise an attacker with root on some nodes could stop both coordinators.
+   * Nodes whose agents have always been too old to send a proof are exempt.
    */
-  recordRefusal(id: NodeId, message: string, isProven: boolean): void {
+  recordRefusal(id: NodeId, message: string, hasProof: boolean): void {
     const { queue, log, hasStandby } = this.#input;
     const status = queue.state.nodeStatus.get(id);
     const needsProof =
       hasStandby() && (status?.formerProtocol ?? status?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_EPOCH_PROOF;
-    const vote = isProven || !needsProof ? "refuses" : "unproven";
+    const vote = hasProof || !needsProof ? "refuses" : "refusesWithoutProof";
     if (this.#votes.get(id) === vote) return;
     this.#votes.set(id, vote);
     const node = queue.state.node.get(id)?.name ?? id;
     log.warn(`${node} refuses this coordinator`, { reason: message });
     if (vote === "refuses") this.#evaluate();
-    else this.recount();
+    else this.recountIfUndecided();
     if (this.#acceptance.verdict === "refused") return;
     const event = nodeEvent(queue.state, id, "node.refused", describeRefusal(node));
     queue
@@ -99,12 +100,12 @@ export class CoordinatorVotes {
    * this coordinator, only a new refusal can change the result. The removal of a node does not change it, because a
    * removal is no sign that the coordinator's data is stale.
    */
-  recount(): void {
+  recountIfUndecided(): void {
     if (this.#acceptance.verdict === "undecided") this.#evaluate();
   }
 
   #evaluate(): void {
-    const { queue, log, fatal, pause, resume } = this.#input;
+    const { queue, log, onFatalError, pause, resume } = this.#input;
     const previousVerdict = this.#acceptance.verdict;
     if (previousVerdict === "refused") return;
     this.#acceptance = evaluateAcceptance([...queue.state.node.values()], this.#votes);
@@ -115,7 +116,7 @@ export class CoordinatorVotes {
       return resume();
     }
     pause(reason);
-    if (this.#acceptance.verdict === "refused") fatal(refusedByMajorityError(this.#acceptance));
+    if (this.#acceptance.verdict === "refused") onFatalError(refusedByMajorityError(this.#acceptance));
     else log.warn(reason);
   }
 }
@@ -125,10 +126,10 @@ function describeRefusal(name: string): string {
   return `refuses this coordinator, because it has accepted another coordinator. To keep this coordinator, stop the other (on its host: systemctl disable --now davit), then run as root on ${name}: ${command}`;
 }
 
-function refusedByMajorityError({ refusing, counted }: Acceptance): DavitError {
+function refusedByMajorityError({ refusingNodeNames, voterCount }: Acceptance): DavitError {
   return new DavitError(
     "forked_history",
-    `the cluster refuses this coordinator, because its data is old: ${refusing.length} of ${counted} nodes (${refusing.join(", ")}) have accepted another coordinator`,
+    `the cluster refuses this coordinator, because its data is old: ${refusingNodeNames.length} of ${voterCount} nodes (${refusingNodeNames.join(", ")}) have accepted another coordinator`,
     {
       hint: "a coordinator with newer data has run this cluster: use that one. If its data is lost for good, run davit restore here: it shows what the nodes run, and makes them accept this coordinator's data",
     },

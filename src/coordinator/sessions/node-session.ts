@@ -4,10 +4,10 @@
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
-import { type EpochChain, LEASE_MS } from "../../core/model/lease.ts";
+import { type EpochHistory, LEASE_MS } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
 import type { Assignments } from "../../core/model/assignments.ts";
-import type { NodeProgress } from "../../core/model/world.ts";
+import type { AppliedGenerations } from "../../core/model/world.ts";
 import {
   type AgentFrame,
   type ActivityFrame,
@@ -36,15 +36,15 @@ export interface SessionEvents {
    */
   onWelcome(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
   onTaskStatuses(id: NodeId, frame: TaskStatusFrame): void;
-  onNodeFacts(id: NodeId, facts: Welcome["node"]): void;
+  onNodeReport(id: NodeId, facts: Welcome["node"]): void;
   onMetrics(id: NodeId, frame: NodeMetricsFrame): void;
   onActivity(id: NodeId, frame: ActivityFrame): void;
-  onProgress(id: NodeId, progress: Partial<NodeProgress>): void;
+  onProgress(id: NodeId, progress: Partial<AppliedGenerations>): void;
   /** Called with true when the node's host begins to shut down. Called with false each time the agent connects. */
-  onLeaving(id: NodeId, isShuttingDown: boolean): void;
+  onShuttingDown(id: NodeId, isShuttingDown: boolean): void;
   onClosed(session: NodeSession, reason: string): void;
-  /** Called when the agent refuses this coordinator because it has accepted another one. `isProven`: it has shown that one's token. */
-  onRefused(id: NodeId, message: string, isProven: boolean): void;
+  /** Called when the agent refuses this coordinator for another one. The proof is the other coordinator's token. */
+  onRefused(id: NodeId, message: string, hasProof: boolean): void;
 }
 
 /** Creates and checks the two tokens of a handshake. */
@@ -53,7 +53,7 @@ export interface SessionTrust {
    * Creates the coordinator's token for one node. It contains the agent's challenge and is signed with the newest key
    * that the agent trusts.
    */
-  openToken(node: Node, challenge: string, knownKeys: readonly string[] | undefined): Promise<string>;
+  sessionToken(node: Node, challenge: string, trustedKeyIds: readonly string[] | undefined): Promise<string>;
   /** Rejects with `unauthenticated` unless the node's key signed this challenge. */
   checkWelcome(node: Node, token: string, challenge: string): Promise<void>;
   /** Resolves with the epoch's nonce if the cluster's key signed this token to open a session with this node. */
@@ -67,12 +67,12 @@ export type SessionContext = {
   readonly log: Log;
   readonly trust: SessionTrust;
   readonly confirmPrimary?: ConfirmPrimary | undefined;
-  readonly chain: EpochChain;
+  readonly epochHistory: EpochHistory;
   readonly events: SessionEvents;
   /** Returns a new random nonce for the agent to sign. */
   readonly newNonce: () => string;
   /** Returns the images that the stored service versions refer to. Nodes must keep them. */
-  readonly keptImages: () => readonly string[];
+  readonly imagesToKeep: () => readonly string[];
   /** Returns a config's content as Base64, if the node's assignments need it. */
   readonly configOf: (id: NodeId, config: string) => string | undefined;
   /** Returns the node's current assignments and their revision. */
@@ -114,7 +114,11 @@ export class NodeSession {
       reader.cancelTimeout();
       stream.close(reasonOf(error));
       if (reader.refusal?.code === "forked_history")
-        context.events.onRefused(node.id, reasonOf(error), await session.#provesOtherEpoch(reader.refusal.proof));
+        context.events.onRefused(
+          node.id,
+          reasonOf(error),
+          await session.#provesOtherEpoch(reader.refusal.otherCoordinatorToken),
+        );
       throw error;
     }
     reader.forwardTo(
@@ -127,9 +131,9 @@ export class NodeSession {
   }
 
   async #provesOtherEpoch(proof: string | undefined): Promise<boolean> {
-    const { trust, chain } = this.#context;
+    const { trust, epochHistory } = this.#context;
     const nonce = proof === undefined ? undefined : await trust.epochNonceOf(this.node, proof);
-    return nonce !== undefined && !chain.some((epoch) => epoch.nonce === nonce);
+    return nonce !== undefined && !epochHistory.some((epoch) => epoch.nonce === nonce);
   }
 
   /** The coordinator's own challenge, which the agent must sign in its `welcome` frame. */
@@ -146,30 +150,30 @@ export class NodeSession {
         },
       );
     }
-    const { chain, trust, newNonce } = this.#context;
+    const { epochHistory, trust, newNonce } = this.#context;
     this.#nonce = newNonce();
-    const token = await trust.openToken(this.node, challenge.nonce, challenge.knownKeys);
+    const token = await trust.sessionToken(this.node, challenge.nonce, challenge.trustedKeyIds);
     this.#stream.send({
       type: "open",
       protocol: HANDSHAKE_VERSION,
       token,
-      chain,
+      epochHistory,
       nonce: this.#nonce,
       issuerKeys: trust.issuerKeys(),
     });
   }
 
   #createSenders(welcome: Welcome): void {
-    const { chain, clock, log, assignmentsOf, statusOf, routes, routesUpdateCache, onReadyForRoutes, events } =
+    const { epochHistory, clock, log, assignmentsOf, statusOf, routes, routesUpdateCache, onReadyForRoutes, events } =
       this.#context;
-    const epoch = chain.at(-1)?.epoch ?? 0;
+    const epoch = epochHistory.at(-1)?.epoch ?? 0;
     this.#assignments = new AssignmentSender(
       {
         epoch,
         log: log.with({ node: this.node.name }),
         snapshot: () => assignmentsOf(this.node.id),
         statusOf,
-        isStreamFull: () => this.#stream.isFull === true,
+        isStreamFull: () => this.#stream.hasPendingLargeFrame === true,
         send: (frame) => this.#stream.send(frame),
       },
       welcome,
@@ -191,7 +195,7 @@ export class NodeSession {
   async #checkWelcome(welcome: Welcome): Promise<void> {
     const { events, trust } = this.#context;
     await trust.checkWelcome(this.node, welcome.token, this.#nonce);
-    events.onLeaving(this.node.id, false);
+    events.onShuttingDown(this.node.id, false);
     await events.onWelcome(this.node.id, welcome);
   }
 
@@ -205,16 +209,16 @@ export class NodeSession {
       case "taskStatus":
         return events.onTaskStatuses(id, frame);
       case "node":
-        return events.onNodeFacts(id, frame.node);
+        return events.onNodeReport(id, frame.node);
       case "metrics":
         return events.onMetrics(id, frame);
       case "activity":
         return events.onActivity(id, frame);
       case "shuttingDown":
-        return events.onLeaving(id, true);
+        return events.onShuttingDown(id, true);
       case "applied":
         events.onProgress(id, { assignmentsApplied: frame.applied.generation });
-        this.#assignments?.confirm(frame.received);
+        this.#assignments?.handleConfirmation(frame.received);
         return frame.routes === undefined ? undefined : this.#routes?.recordProgress(frame.routes);
       case "moreRoutes":
         return this.#routes?.sendNextPart();
@@ -223,7 +227,7 @@ export class NodeSession {
       case "configRequest":
         return this.#sendConfigPart(frame);
       case "keptImagesRequest":
-        return this.#stream.send({ type: "keptImages", images: this.#context.keptImages() });
+        return this.#stream.send({ type: "keptImages", images: this.#context.imagesToKeep() });
       case "refuse":
         return this.close(`the agent refused the connection: ${frame.message}`);
       case "challenge":
@@ -237,14 +241,14 @@ export class NodeSession {
     }
   }
 
-  /** A primary that its standby has replaced must renew no lease, even if its own clock stood still. */
+  /** Renews the lease only after confirming that this coordinator is still primary: a standby may have taken over. */
   #handleHeartbeat(seq: number): void {
     const { events, confirmPrimary } = this.#context;
     // The lease starts now, before the renewal is sent.
     events.onHeartbeat(this.node.id);
-    const confirmed = confirmPrimary?.();
-    if (confirmed === undefined) return this.#renewLease(seq);
-    confirmed.then(
+    const confirmation = confirmPrimary?.();
+    if (confirmation === undefined) return this.#renewLease(seq);
+    confirmation.then(
       () => this.#renewLease(seq),
       (error: unknown) => this.close(reasonOf(error)),
     );
@@ -255,17 +259,17 @@ export class NodeSession {
    * the agent must have.
    */
   #renewLease(seq: number): void {
-    const { clock, chain } = this.#context;
-    const currentEpoch = chain.at(-1);
+    const { clock, epochHistory } = this.#context;
+    const currentEpoch = epochHistory.at(-1);
     if (currentEpoch === undefined) return;
-    const assignmentsVersion = this.#assignments?.target;
+    const assignmentsVersion = this.#assignments?.targetVersion;
     this.#stream.send({
       type: "leaseRenewal",
       seq,
       epoch: currentEpoch.epoch,
       nonce: currentEpoch.nonce,
       leaseMs: LEASE_MS,
-      issuerTimeMs: clock.nowMs(),
+      coordinatorTimeMs: clock.nowMs(),
       ...(assignmentsVersion === undefined ? {} : { assignmentsVersion }),
     });
   }
@@ -291,15 +295,15 @@ export class NodeSession {
   }
 
   /** How long the node has been behind in applying route updates. */
-  get routesBehindMs(): number {
-    return this.#routes?.behindMs ?? 0;
+  get routesLagMs(): number {
+    return this.#routes?.lagMs ?? 0;
   }
 
-  #sendConfigPart({ config, offset }: ConfigRequest): void {
-    const text = this.#context.configOf(this.node.id, config);
-    if (text === undefined) return this.#stream.send({ type: "configUnavailable", config });
+  #sendConfigPart({ configId, offset }: ConfigRequest): void {
+    const text = this.#context.configOf(this.node.id, configId);
+    if (text === undefined) return this.#stream.send({ type: "configUnavailable", configId });
     const data = text.slice(offset, offset + CONFIG_PART_CHARS);
-    this.#stream.send({ type: "config", config, offset, length: text.length, data });
+    this.#stream.send({ type: "config", configId, offset, length: text.length, data });
   }
 
   /** Closes the session. With `sendBye`, first sends the reason to the agent. */

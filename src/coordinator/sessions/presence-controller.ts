@@ -8,10 +8,10 @@ import type { Change, EventDraft } from "../../core/model/records.ts";
 import type { Presence, State } from "../../core/model/world.ts";
 import {
   heartbeatReceived,
-  contactLost,
+  recordDisconnect,
   type LeaseTable,
   indirectProbeFailed,
-  silenceOf,
+  unresponsiveMsOf,
   startLeases,
   tickLeases,
 } from "../../core/lease/leases.ts";
@@ -29,11 +29,11 @@ const SAVE_RETRY_MS = 1_000;
 
 export type PresenceControllerInput = {
   /** Tries to reach a silent node through other nodes. Resolves with true if it is connected afterwards. */
-  readonly probeThrough: (id: NodeId) => Promise<boolean>;
+  readonly probeViaPeers: (id: NodeId) => Promise<boolean>;
   /** True if the node's host announced a normal shutdown. */
   readonly isShuttingDown: (id: NodeId) => boolean;
   /** True if the node responds but refuses this coordinator. */
-  readonly isRefusing?: (id: NodeId) => boolean;
+  readonly refusesCoordinator?: (id: NodeId) => boolean;
   /** Called when a node's presence changes, or when failover is suspended or resumed. The planner should then run. */
   readonly onChange: () => void;
 };
@@ -87,7 +87,7 @@ export class PresenceController extends Controller {
   get unresponsiveMs(): (id: NodeId) => number {
     const table = this.#leases;
     const nowMs = this.context.clock.bootMs();
-    return (id) => silenceOf(table, id, nowMs, TICK_MS);
+    return (id) => unresponsiveMsOf(table, id, nowMs, TICK_MS);
   }
 
   get failoverSuspended(): boolean {
@@ -109,7 +109,7 @@ export class PresenceController extends Controller {
   }
 
   contactLost(id: NodeId): void {
-    this.#leases = contactLost(this.#leases, id);
+    this.#leases = recordDisconnect(this.#leases, id);
     this.#scheduleEvaluation();
   }
 
@@ -133,7 +133,7 @@ export class PresenceController extends Controller {
       clock.bootMs(),
     );
     this.#leases = tick.table;
-    for (const id of tick.toProbe) void this.#probe(id);
+    for (const id of tick.nodesToProbe) void this.#probe(id);
     const changed = [...tick.presence].filter(([id, presence]) => this.#presence.get(id) !== presence);
     // Keep the same map while nothing changes, because the planner compares it by identity.
     if (changed.length > 0 || tick.presence.size !== this.#presence.size) this.#presence = tick.presence;
@@ -151,7 +151,7 @@ export class PresenceController extends Controller {
   }
 
   async #probe(id: NodeId): Promise<void> {
-    const isReachable = await this.#input.probeThrough(id).catch(() => false);
+    const isReachable = await this.#input.probeViaPeers(id).catch(() => false);
     if (isReachable) return;
     this.#leases = indirectProbeFailed(this.#leases, id);
     this.#evaluate();
@@ -190,9 +190,9 @@ export class PresenceController extends Controller {
         // Use the time of the evaluation, which is earlier than now if the disk is slow. Round it, because boot time is
         // fractional.
         const evaluatedAtMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#leases.lastTickMs));
-        const { isShuttingDown, isRefusing } = this.#input;
+        const { isShuttingDown, refusesCoordinator } = this.#input;
         return {
-          ...presenceChanges(state, this.#presence, evaluatedAtMs, isShuttingDown, isRefusing),
+          ...presenceChanges(state, this.#presence, evaluatedAtMs, isShuttingDown, refusesCoordinator),
           result: undefined,
         };
       })

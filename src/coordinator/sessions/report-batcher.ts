@@ -4,15 +4,15 @@
 // another node, the report is ignored.
 
 import { withFailureHistory } from "../../core/facts/crash-loops.ts";
-import { serviceNameOf, shownState, taskName } from "../../core/facts/tasks.ts";
+import { serviceNameOf, displayStateOf, taskName } from "../../core/facts/tasks.ts";
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
-import { CONDITION_NAMES, CONDITIONS, describeCondition } from "../../core/model/node-conditions.ts";
+import { CONDITION_NAMES, CONDITION_TEXTS, describeCondition } from "../../core/model/node-conditions.ts";
 import type { Change, EventDraft, NodeStatus, Task, TaskStatus } from "../../core/model/records.ts";
 import { applyChanges, copyState, type State } from "../../core/model/world.ts";
 import { deleteTaskRecords } from "../../core/plan/step.ts";
 import type { Welcome } from "../../core/protocol/frames.ts";
-import { mergeFacts } from "../../core/assignments/merge-facts.ts";
+import { mergeNodeReport } from "../../core/assignments/merge-node-report.ts";
 import { mergeStatus, stateRank } from "../../core/assignments/merge-status.ts";
 import type { Clock, Timer } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
@@ -27,7 +27,7 @@ const DISK_FULL_RETRY_MS = 1_000;
 const MAX_TEXT_CHARS = 4_096;
 
 /** An agent's report about its node, such as the platform, resources and current problems. */
-type Facts = Welcome["node"];
+type NodeReport = Welcome["node"];
 
 export class ReportBatcher {
   readonly #queue: CommitQueue;
@@ -35,7 +35,7 @@ export class ReportBatcher {
   readonly #log: Log;
   readonly #tasks = new Map<TaskId, { readonly nodeId: NodeId; readonly status: TaskStatus }>();
   readonly #removedTasks = new Map<TaskId, NodeId>();
-  readonly #facts = new Map<NodeId, Facts>();
+  readonly #nodeReports = new Map<NodeId, NodeReport>();
   #timer: Timer | undefined;
   /** When the timer fires (boot clock). */
   #dueMs = 0;
@@ -45,7 +45,7 @@ export class ReportBatcher {
    * A function that returns the state changes for the most recent batch of reports, even if committing that batch
    * failed.
    */
-  #lastBatchChanges: ((state: State) => CommitRequest) | undefined;
+  #buildLastBatchCommit: ((state: State) => CommitRequest) | undefined;
 
   constructor(queue: CommitQueue, clock: Clock, log: Log) {
     this.#queue = queue;
@@ -65,8 +65,8 @@ export class ReportBatcher {
     this.#schedule(isUrgent ? URGENT_BATCH_MS : BATCH_MS);
   }
 
-  facts(nodeId: NodeId, facts: Facts): void {
-    this.#facts.set(nodeId, facts);
+  nodeReport(nodeId: NodeId, facts: NodeReport): void {
+    this.#nodeReports.set(nodeId, facts);
     this.#schedule(URGENT_BATCH_MS);
   }
 
@@ -74,8 +74,8 @@ export class ReportBatcher {
    * Commits the first report of a connecting node immediately. Resolves when the commit has succeeded or failed. Until
    * then, the stored status of its tasks may be stale.
    */
-  commitFirstReport(nodeId: NodeId, facts: Facts, statuses: readonly TaskStatus[]): Promise<void> {
-    this.facts(nodeId, facts);
+  commitFirstReport(nodeId: NodeId, facts: NodeReport, statuses: readonly TaskStatus[]): Promise<void> {
+    this.nodeReport(nodeId, facts);
     this.addTaskStatuses(nodeId, statuses, []);
     return this.#flush();
   }
@@ -85,9 +85,9 @@ export class ReportBatcher {
    * for decisions.
    */
   withUnsavedReports(state: State): State {
-    if (!this.#isDiskFull || this.#lastBatchChanges === undefined) return state;
+    if (!this.#isDiskFull || this.#buildLastBatchCommit === undefined) return state;
     const copy = copyState(state);
-    applyChanges(copy, this.#lastBatchChanges(state).changes);
+    applyChanges(copy, this.#buildLastBatchCommit(state).changes);
     return copy;
   }
 
@@ -105,16 +105,16 @@ export class ReportBatcher {
     this.#timer = undefined;
     const taskStatuses = [...this.#tasks.values()];
     const removedTasks = [...this.#removedTasks];
-    const facts = [...this.#facts];
-    const requeue = (): void => this.#requeue(taskStatuses, removedTasks, facts);
+    const nodeReports = [...this.#nodeReports];
+    const requeue = (): void => this.#requeue(taskStatuses, removedTasks, nodeReports);
     this.#tasks.clear();
     this.#removedTasks.clear();
-    this.#facts.clear();
-    const batchChanges = (state: State): CommitRequest =>
-      applyReports(state, taskStatuses, removedTasks, facts, this.#clock.nowMs());
-    this.#lastBatchChanges = batchChanges;
+    this.#nodeReports.clear();
+    const buildCommit = (state: State): CommitRequest =>
+      applyReports(state, taskStatuses, removedTasks, nodeReports, this.#clock.nowMs());
+    this.#buildLastBatchCommit = buildCommit;
     return this.#queue
-      .commit((state) => ({ ...batchChanges(state), result: undefined }))
+      .commit((state) => ({ ...buildCommit(state), result: undefined }))
       .then(() => void (this.#isDiskFull = false))
       .catch((error: unknown) => {
         const wasFull = this.#isDiskFull;
@@ -131,22 +131,22 @@ export class ReportBatcher {
   #requeue(
     taskStatuses: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
     removedTasks: readonly (readonly [TaskId, NodeId])[],
-    facts: readonly (readonly [NodeId, Facts])[],
+    nodeReports: readonly (readonly [NodeId, NodeReport])[],
   ): void {
     for (const report of taskStatuses)
       if (!this.#tasks.has(report.status.id)) this.#tasks.set(report.status.id, report);
     for (const [id, nodeId] of removedTasks) this.#removedTasks.set(id, nodeId);
-    for (const [id, reportedFacts] of facts) if (!this.#facts.has(id)) this.#facts.set(id, reportedFacts);
+    for (const [id, nodeReport] of nodeReports) if (!this.#nodeReports.has(id)) this.#nodeReports.set(id, nodeReport);
     this.#schedule(BATCH_MS);
   }
 }
 
 /**
  * True if the planner may be waiting for this report: the task's container is created and awaits the order to start
- * (`onlyPrepare`), or the task has a health result or has terminated.
+ * (`isPrepareOnly`), or the task has a health result or has terminated.
  */
 function isUrgentReport({ state, healthy }: TaskStatus, task: Task | undefined): boolean {
-  if (state === "ready") return task?.onlyPrepare === true;
+  if (state === "ready") return task?.isPrepareOnly === true;
   return state === "running" ? healthy !== undefined : stateRank(state) > stateRank("running");
 }
 
@@ -155,7 +155,7 @@ function applyReports(
   state: State,
   tasks: readonly { readonly nodeId: NodeId; readonly status: TaskStatus }[],
   removedTasks: readonly (readonly [TaskId, NodeId])[],
-  facts: readonly (readonly [NodeId, Facts])[],
+  nodeReports: readonly (readonly [NodeId, NodeReport])[],
   nowMs: number,
 ): CommitRequest {
   const changes: Change[] = [];
@@ -181,12 +181,12 @@ function applyReports(
     if (task?.nodeId !== nodeId || task.desired !== "remove") continue;
     changes.push(...deleteTaskRecords(state, id));
   }
-  for (const [id, reportedFacts] of facts) {
+  for (const [id, nodeReport] of nodeReports) {
     if (!state.node.has(id)) continue;
     const stored = state.nodeStatus.get(id);
-    const record = mergeFacts(id, stored, reportedFacts, nowMs);
+    const record = mergeNodeReport(id, stored, nodeReport, nowMs);
     if (JSON.stringify(record) !== JSON.stringify(stored)) changes.push({ op: "put", kind: "nodeStatus", record });
-    if (stored !== undefined && stored.bootId !== reportedFacts.bootId)
+    if (stored !== undefined && stored.bootId !== nodeReport.bootId)
       events.push(nodeEvent(state, id, "node.rebooted", "has rebooted"));
     events.push(...conditionEvents(state, stored, record));
   }
@@ -205,7 +205,7 @@ export function conditionEvents(
     const [before, after] = [stored?.conditions?.[name], conditions?.[name]];
     if ((before === undefined) === (after === undefined)) return [];
     return after === undefined
-      ? nodeEvent(state, id, `node.${name}_recovered`, `has recovered: ${CONDITIONS[name].recovery}`)
+      ? nodeEvent(state, id, `node.${name}_recovered`, `has recovered: ${CONDITION_TEXTS[name].recoveryMessage}`)
       : nodeEvent(state, id, `node.${name}_failed`, `has a problem: ${describeCondition(name, after)}`);
   });
 }
@@ -214,13 +214,13 @@ function taskEvent(state: State, task: Task, status: TaskStatus): EventDraft {
   const node = state.node.get(task.nodeId ?? "")?.name ?? task.nodeId ?? "";
   const healthSuffix = status.healthy === undefined ? "" : status.healthy ? ", healthy" : ", unhealthy";
   // A new attempt keeps the reason of the last failure until it runs. That failure has its own event.
-  const isRepeated =
+  const isReasonRepeated =
     status.attempt > 1 &&
     stateRank(status.state) < stateRank("running") &&
     status.reason === state.taskStatus.get(task.id)?.reason;
-  const reasonSuffix = status.reason === "" || isRepeated ? "" : `: ${status.reason}`;
+  const reasonSuffix = status.reason === "" || isReasonRepeated ? "" : `: ${status.reason}`;
   const name = taskName(task, state);
-  const displayState = shownState(task, status);
+  const displayState = displayStateOf(task, status);
   return {
     type: `task.${displayState}`,
     subject: { kind: "task", id: task.id, name },

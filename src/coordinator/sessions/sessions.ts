@@ -14,10 +14,10 @@ import { NodeSession, type SessionContext } from "./node-session.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
 
 /**
- * Returns the delay before a connection attempt. Attempt 0 is the first after a disconnect. `fraction` (0 to 1) adds
- * jitter, so that nodes do not all reconnect at once.
+ * Returns the delay before a connection attempt. Attempt 0 is the first after a disconnect. `jitterFraction`
+ * (0 to 1) keeps the nodes from all reconnecting at once.
  */
-export type ReconnectPolicy = (attempt: number, fraction: number) => number;
+export type ReconnectPolicy = (attempt: number, jitterFraction: number) => number;
 
 /** The number of other nodes through which an unresponsive node is probed at the same time. */
 const MAX_INDIRECT_PROBES = 2;
@@ -26,7 +26,7 @@ type NodeConnection = {
   node: Node;
   session: NodeSession | undefined;
   /** The result of the last connection attempt. Users see it while the node is disconnected. */
-  message: string;
+  errorMessage: string;
   failure?: ConnectionFailure | undefined;
   needsUpgrade: boolean;
   attempt: number;
@@ -62,9 +62,9 @@ export class Sessions {
         // Fail the handshake if no session may stay open now. This happens before the first heartbeat, so the node is
         // never marked as ready.
         onWelcome: (id, welcome) => {
-          const welcomed = input.context.events.onWelcome(id, welcome);
+          const welcomeResult = input.context.events.onWelcome(id, welcome);
           const reason = input.pauseReason();
-          return reason === undefined ? welcomed : Promise.reject(new DavitError("unavailable", reason));
+          return reason === undefined ? welcomeResult : Promise.reject(new DavitError("unavailable", reason));
         },
       },
       routesUpdateCache: new RoutesUpdateCache(),
@@ -85,7 +85,7 @@ export class Sessions {
         this.#connections.set(node.id, {
           node,
           session: undefined,
-          message: "not connected yet",
+          errorMessage: "not connected yet",
           needsUpgrade: false,
           attempt: 0,
           timer: undefined,
@@ -136,10 +136,10 @@ export class Sessions {
   connectionErrorOf(id: NodeId): string {
     const connection = this.#connections.get(id);
     if (connection === undefined) return "not connected yet";
-    return connection.session === undefined ? connection.message : "";
+    return connection.session === undefined ? connection.errorMessage : "";
   }
 
-  /** Returns why the last attempt to connect failed, if the cause has a remedy of its own. */
+  /** Returns why the last attempt to connect failed, if the cause is a known one with a specific fix. */
   connectionFailureOf(id: NodeId): ConnectionFailure | undefined {
     return this.#connections.get(id)?.failure;
   }
@@ -160,8 +160,8 @@ export class Sessions {
   }
 
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
-  sendMovingCount(id: NodeId, tasks: number): void {
-    this.#connections.get(id)?.session?.sendMovingCount(tasks);
+  sendMovingTaskCount(id: NodeId, taskCount: number): void {
+    this.#connections.get(id)?.session?.sendMovingCount(taskCount);
   }
 
   /** Sends changed routes to all nodes. */
@@ -170,8 +170,8 @@ export class Sessions {
   }
 
   /** Returns how long a connected node has been behind in applying route updates. */
-  routesBehindMs(id: NodeId): number {
-    return this.#connections.get(id)?.session?.routesBehindMs ?? 0;
+  routesLagMs(id: NodeId): number {
+    return this.#connections.get(id)?.session?.routesLagMs ?? 0;
   }
 
   /** Tries to reach an unresponsive node through connected ones. Resolves with true if it has a session afterwards. */
@@ -184,7 +184,7 @@ export class Sessions {
       .filter((other) => other.node.id !== id && other.session !== undefined)
       .slice(0, MAX_INDIRECT_PROBES);
     const probes = relayConnections.map(async (other) => {
-      const stream = await this.#input.dialer.control(connection.node, other.node);
+      const stream = await this.#input.dialer.openControlStream(connection.node, other.node);
       await this.#openSession(connection, stream);
     });
     const results = await Promise.allSettled(probes);
@@ -210,7 +210,7 @@ export class Sessions {
     const connection = this.#connections.get(session.node.id);
     if (connection === undefined || connection.session !== session) return;
     connection.session = undefined;
-    connection.message = `the connection ended: ${reason}`;
+    connection.errorMessage = `the connection ended: ${reason}`;
     connection.needsUpgrade = false;
     connection.attempt = 0;
     this.#scheduleDial(session.node.id);
@@ -238,13 +238,13 @@ export class Sessions {
     if (connection.isDialing || connection.session !== undefined || this.#isStopped) return;
     connection.isDialing = true;
     try {
-      const stream = await this.#input.dialer.control(connection.node);
+      const stream = await this.#input.dialer.openControlStream(connection.node);
       await this.#openSession(connection, stream);
     } catch (error) {
-      connection.message = reasonOf(error);
+      connection.errorMessage = reasonOf(error);
       connection.failure = error instanceof NodeConnectionError ? error.failure : undefined;
       connection.needsUpgrade = error instanceof DavitError && error.code === "not_supported";
-      this.#input.context.log.debug("not connected", { node: connection.node.name, reason: connection.message });
+      this.#input.context.log.debug("not connected", { node: connection.node.name, reason: connection.errorMessage });
     } finally {
       connection.isDialing = false;
     }
@@ -263,7 +263,7 @@ export class Sessions {
     }
     const previousSession = connection.session;
     connection.session = session;
-    connection.message = "";
+    connection.errorMessage = "";
     connection.failure = undefined;
     connection.attempt = 0;
     previousSession?.close("replaced by a newer connection");

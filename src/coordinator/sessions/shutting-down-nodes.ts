@@ -1,13 +1,13 @@
-// Tracks nodes whose hosts are shutting down, also called "leaving" nodes. Sends each such node the number of its tasks
-// that are still moving to other nodes. The node finishes its shutdown when that number is zero.
+// Tracks nodes whose hosts are shutting down. Sends each such node the number of its tasks that are still moving to
+// other nodes. The node finishes its shutdown when that number is zero.
 
 import type { NodeId } from "../../core/model/ids.ts";
-import { type LeavingTasks, leavingTasks } from "../../core/plan/moves.ts";
+import { type ShutdownTasks, shutdownTasksOf } from "../../core/plan/moves.ts";
 import type { Log } from "../../ports/log.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import { nodeEvent } from "./report-batcher.ts";
 
-export type LeavingNodesInput = {
+export type ShuttingDownNodesInput = {
   readonly queue: Pick<CommitQueue, "state" | "commit">;
   readonly log: Log;
   /** Sends a node the number of its tasks that are still moving. */
@@ -15,14 +15,14 @@ export type LeavingNodesInput = {
 };
 
 export class ShuttingDownNodes {
-  readonly #input: LeavingNodesInput;
+  readonly #input: ShuttingDownNodesInput;
   #ids: ReadonlySet<NodeId> = new Set();
   /** The nodes that are waiting for their tasks to move, with the last count sent to each. */
   readonly #lastSentCounts = new Map<NodeId, number | undefined>();
   /** Nodes whose shutdown event has not been emitted yet. */
-  readonly #unannounced = new Set<NodeId>();
+  readonly #pendingEventNodeIds = new Set<NodeId>();
 
-  constructor(input: LeavingNodesInput) {
+  constructor(input: ShuttingDownNodesInput) {
     this.#input = input;
   }
 
@@ -32,15 +32,15 @@ export class ShuttingDownNodes {
   }
 
   /** Records whether a node's host is shutting down. Run the planner afterwards. */
-  setLeaving(id: NodeId, isShuttingDown: boolean): void {
+  setShuttingDown(id: NodeId, isShuttingDown: boolean): void {
     const otherIds = [...this.#ids].filter((other) => other !== id);
     if (isShuttingDown) {
       this.#lastSentCounts.set(id, undefined);
-      if (!this.#ids.has(id)) this.#unannounced.add(id);
+      if (!this.#ids.has(id)) this.#pendingEventNodeIds.add(id);
       this.#ids = new Set([...otherIds, id]);
     } else if (this.#ids.has(id)) {
       this.#lastSentCounts.delete(id);
-      this.#unannounced.delete(id);
+      this.#pendingEventNodeIds.delete(id);
       this.#ids = new Set(otherIds);
     }
   }
@@ -57,16 +57,16 @@ export class ShuttingDownNodes {
   sendCounts(): void {
     const { queue, sendMovingCount } = this.#input;
     for (const [id, lastSent] of this.#lastSentCounts) {
-      const leaving = leavingTasks(queue.state, id);
-      const movingCount = leaving.moving.length;
+      const tasks = shutdownTasksOf(queue.state, id);
+      const movingCount = tasks.moving.length;
       if (lastSent === movingCount) continue;
       this.#lastSentCounts.set(id, movingCount);
       sendMovingCount(id, movingCount);
-      if (this.#unannounced.delete(id)) this.#emitShutdownEvent(id, leaving);
+      if (this.#pendingEventNodeIds.delete(id)) this.#emitShutdownEvent(id, tasks);
     }
   }
 
-  #emitShutdownEvent(id: NodeId, { moving, staying }: LeavingTasks): void {
+  #emitShutdownEvent(id: NodeId, { moving, staying }: ShutdownTasks): void {
     const { queue, log } = this.#input;
     const stayingText =
       staying.length === 0 ? "" : `; ${staying.length === 1 ? "1 stays" : `${staying.length} stay`} with it`;

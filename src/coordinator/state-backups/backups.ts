@@ -1,9 +1,9 @@
 // Creates backups of the running coordinator: a consistent snapshot of its database, plus the key that decrypts it.
 // Backups are built in memory and need no free disk space. Each backup records the current epoch, which is the last
-// entry of `chain`.
+// entry of `epochHistory`.
 
 import packageJson from "../../../package.json" with { type: "json" };
-import type { EpochChain } from "../../core/model/lease.ts";
+import type { EpochHistory } from "../../core/model/lease.ts";
 import type { BackupManifest, PackedBackup } from "../../core/model/backup.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { SerialQueue } from "../../core/model/serial-queue.ts";
@@ -17,21 +17,21 @@ export type BackupInput = {
   readonly snapshot: () => Promise<DatabaseSnapshot>;
   readonly secretKey: Uint8Array;
   readonly queue: Pick<CommitQueue, "state">;
-  readonly chain: EpochChain;
+  readonly epochHistory: EpochHistory;
   readonly clock: Pick<Clock, "nowMs">;
   readonly options?: BackupManifest["options"];
 };
 
 /**
  * Returns a function that creates backups one at a time, because each backup needs several times the database's size in
- * memory. `isStateBackup` marks the automatic backups that are stored on nodes. A backup normally waits for the
+ * memory. Automatic backups are those that are stored on nodes. A backup normally waits for the
  * previous one. But if a backup that a user requested is still pending, a second user request is rejected.
  */
-export function createBackups(input: BackupInput): (isStateBackup?: boolean) => Promise<PackedBackup> {
+export function createBackupRunner(input: BackupInput): (isAutomatic?: boolean) => Promise<PackedBackup> {
   const serialQueue = new SerialQueue();
   let isUserBackupPending = false;
-  return async (isStateBackup = false) => {
-    if (isStateBackup) return await serialQueue.run(() => createBackup(input));
+  return async (isAutomatic = false) => {
+    if (isAutomatic) return await serialQueue.run(() => createBackup(input));
     if (isUserBackupPending)
       throw new DavitError("too_many", "cannot start the backup: another one is in progress", {
         hint: "try again in a moment",
@@ -49,7 +49,7 @@ async function createBackup({
   snapshot: takeSnapshot,
   clock,
   queue,
-  chain,
+  epochHistory,
   options,
   secretKey,
 }: BackupInput): Promise<PackedBackup> {
@@ -58,7 +58,7 @@ async function createBackup({
     davitVersion: packageJson.version,
     createdAt: new Date(clock.nowMs()).toISOString(),
     clusterId: clusterOf(queue.state).id,
-    epoch: chain.at(-1)?.epoch ?? 0,
+    epoch: epochHistory.at(-1)?.epoch ?? 0,
     revision,
     ...(options === undefined ? {} : { options }),
   };

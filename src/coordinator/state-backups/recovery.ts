@@ -3,7 +3,7 @@
 
 import type { RecoveryView } from "../../contract/system.ts";
 import { encryptStateBackup } from "../../auth/recovery-key.ts";
-import { FIRST_PROTOCOL_WITH_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
+import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
 import type { PackedBackup } from "../../core/model/backup.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -20,19 +20,19 @@ export type Recovery = {
 export function createRecovery(input: {
   readonly key: string;
   readonly context: ControllerContext;
-  readonly backup: (isStateBackup: boolean) => Promise<PackedBackup>;
+  readonly createBackup: (isAutomatic: boolean) => Promise<PackedBackup>;
   readonly coordinator: Pick<Coordinator, "isReady">;
-  readonly commands: (node: Node) => HostCommands;
+  readonly hostCommandsFor: (node: Node) => HostCommands;
 }): Recovery {
-  const { key, context, backup, coordinator, commands } = input;
+  const { key, context, createBackup, coordinator, hostCommandsFor } = input;
   const { queue } = context;
   const canStoreBackup = ({ id }: Node): boolean =>
-    coordinator.isReady(id) && (queue.state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
+    coordinator.isReady(id) && (queue.state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
   const stateBackups = new StateBackupController(context, {
-    backup: () => backup(true),
-    seal: (header, bytes) => encryptStateBackup(key, header, bytes),
-    nodes: () => [...queue.state.node.values()].filter(canStoreBackup),
-    send: (node, name, encrypted) => writeStateBackup(commands(node), name, encrypted),
+    createBackup: () => createBackup(true),
+    encrypt: (header, bytes) => encryptStateBackup(key, header, bytes),
+    eligibleNodes: () => [...queue.state.node.values()].filter(canStoreBackup),
+    send: (node, name, encrypted) => writeStateBackup(hostCommandsFor(node), name, encrypted),
   });
   return {
     view: () => ({ key, copies: stateBackups.list() }),

@@ -22,17 +22,17 @@ const FINAL_BACKUP_TIMEOUT_MS = 4_000;
 const STATUS_KINDS: ReadonlySet<Change["kind"]> = new Set(["taskStatus", "nodeStatus"]);
 
 export type StateBackupControllerInput = {
-  readonly backup: () => Promise<PackedBackup>;
-  readonly seal: (header: StateBackupHeader, backup: Uint8Array) => Uint8Array;
+  readonly createBackup: () => Promise<PackedBackup>;
+  readonly encrypt: (header: StateBackupHeader, backup: Uint8Array) => Uint8Array;
   /** Returns the connected nodes whose agents can store a state backup. */
-  readonly nodes: () => readonly Node[];
+  readonly eligibleNodes: () => readonly Node[];
   readonly send: (node: Node, name: string, encrypted: Uint8Array) => Promise<void>;
 };
 
 type SentBackup = {
   readonly revision: number;
-  readonly sentMs: number;
-  readonly at: string;
+  readonly sentAtBootMs: number;
+  readonly createdAt: string;
   readonly sizeBytes: number;
 };
 
@@ -85,7 +85,7 @@ export class StateBackupController extends Controller {
         const problem = this.#lastErrors.get(id);
         return {
           node: name,
-          ...(sentBackup === undefined ? {} : { at: sentBackup.at, sizeBytes: sentBackup.sizeBytes }),
+          ...(sentBackup === undefined ? {} : { at: sentBackup.createdAt, sizeBytes: sentBackup.sizeBytes }),
           ...(problem === undefined ? {} : { problem }),
         };
       });
@@ -98,20 +98,20 @@ export class StateBackupController extends Controller {
 
   async #send(minIntervalMs: number): Promise<void> {
     const { clock } = this.context;
-    const { nodes, backup, seal } = this.#input;
+    const { eligibleNodes, createBackup, encrypt } = this.#input;
     const isDue = ({ id }: Node): boolean => {
       const sentBackup = this.#lastSent.get(id);
       return (
         sentBackup === undefined ||
-        (sentBackup.revision < this.#requiredRevision && clock.bootMs() - sentBackup.sentMs >= minIntervalMs)
+        (sentBackup.revision < this.#requiredRevision && clock.bootMs() - sentBackup.sentAtBootMs >= minIntervalMs)
       );
     };
-    const dueNodes = nodes().filter(isDue);
+    const dueNodes = eligibleNodes().filter(isDue);
     if (dueNodes.length === 0) return;
-    const { manifest, bytes } = await backup();
+    const { manifest, bytes } = await createBackup();
     const { clusterId, createdAt, davitVersion, epoch, revision } = manifest;
-    const encrypted = seal({ format: 1, clusterId, createdAt, davitVersion, epoch, revision }, bytes);
-    const sentBackup = { revision, sentMs: clock.bootMs(), at: createdAt, sizeBytes: encrypted.length };
+    const encrypted = encrypt({ format: 1, clusterId, createdAt, davitVersion, epoch, revision }, bytes);
+    const sentBackup = { revision, sentAtBootMs: clock.bootMs(), createdAt: createdAt, sizeBytes: encrypted.length };
     await Promise.all(dueNodes.map((node) => this.#sendTo(node, stateBackupName(manifest), encrypted, sentBackup)));
   }
 

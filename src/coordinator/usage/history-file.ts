@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
 import { emptyHistory, type History, MAX_SERIES, SERIES_LENGTH } from "../../core/usage/history.ts";
 
-const FORMAT = 1;
+const FORMAT_VERSION = 1;
 const SERIES_BYTES = SERIES_LENGTH * Float32Array.BYTES_PER_ELEMENT;
 /** Maximum size of the unpacked file. It allows 100 bytes for each series key. */
 const MAX_BYTES = MAX_SERIES * (SERIES_BYTES + 100);
@@ -44,20 +44,20 @@ export function createHistoryFile(dataDir: string): HistoryFile {
   };
 }
 
-function encode({ minute, series }: History): Buffer {
-  const header: Header = { format: FORMAT, minute, keys: [...series.keys()] };
+function encode({ newestMinute, series }: History): Buffer {
+  const header: Header = { format: FORMAT_VERSION, minute: newestMinute, keys: [...series.keys()] };
   const values = [...series.values()].map(({ buffer }) => new Uint8Array(buffer));
   return Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), ...values]);
 }
 
 function decode(bytes: Buffer): History {
   const start = bytes.indexOf("\n") + 1;
-  const { format, minute, keys } = JSON.parse(bytes.toString("utf8", 0, start)) as Header;
-  if (format !== FORMAT || bytes.length !== start + keys.length * SERIES_BYTES)
+  const { format, minute: newestMinute, keys } = JSON.parse(bytes.toString("utf8", 0, start)) as Header;
+  if (format !== FORMAT_VERSION || bytes.length !== start + keys.length * SERIES_BYTES)
     throw new Error("the file has the format of another version of davit");
   const values = new Float32Array(new Uint8Array(bytes.subarray(start)).buffer);
   const series = keys.map(
     (key, index) => [key, values.slice(index * SERIES_LENGTH, (index + 1) * SERIES_LENGTH)] as const,
   );
-  return { minute, series: new Map(series) };
+  return { newestMinute, series: new Map(series) };
 }

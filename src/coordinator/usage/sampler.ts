@@ -2,7 +2,7 @@
 // a recent reading is read twice. An unresponsive node delays the result by a few seconds at most, and is listed with
 // the reason.
 
-import { iso } from "../../api/view-helpers.ts";
+import { toIsoTime } from "../../api/view-helpers.ts";
 import type { UsageView } from "../../contract/usage.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -31,7 +31,7 @@ export type SamplerInput = {
 };
 
 /** Resolves with a node's counters, or with the reason why there are none. Never rejects. */
-export async function readNode(
+export async function readNodeCounters(
   { clock, world, fetchCounters }: SamplerInput,
   node: Node,
 ): Promise<UsageReading | string> {
@@ -52,19 +52,19 @@ export async function readNode(
 }
 
 /**
- * Returns a function that measures the mean usage since its previous call, if that was at most `maxSpanMs` ago. The
+ * Returns a function that measures the mean usage since its previous call, if that was at most `maxReadingAgeMs` ago. The
  * function never rejects.
  */
-export function createSampler(input: SamplerInput, maxSpanMs: number): () => Promise<UsageView> {
+export function createSampler(input: SamplerInput, maxReadingAgeMs: number): () => Promise<UsageView> {
   const { clock, world } = input;
   let lastReadings = new Map<string, UsageReading>();
   const sample = async (node: Node): Promise<NodeSample> => {
     const before = lastReadings.get(node.id);
-    const first = await readNode(input, node);
+    const first = await readNodeCounters(input, node);
     if (typeof first === "string") return { node, reason: first };
-    if (before !== undefined && canComputeRates(before, first, maxSpanMs)) return { node, before, after: first };
+    if (before !== undefined && canComputeRates(before, first, maxReadingAgeMs)) return { node, before, after: first };
     await clock.sleep(FIRST_SAMPLE_INTERVAL_MS);
-    const second = await readNode(input, node);
+    const second = await readNodeCounters(input, node);
     if (typeof second === "string") return { node, reason: second };
     return canComputeRates(first, second, Infinity)
       ? { node, before: first, after: second }
@@ -73,6 +73,6 @@ export function createSampler(input: SamplerInput, maxSpanMs: number): () => Pro
   return async () => {
     const samples = await Promise.all([...world().state.node.values()].map(sample));
     lastReadings = new Map(samples.flatMap((entry) => ("after" in entry ? [[entry.node.id, entry.after]] : [])));
-    return usageView(world().state, samples, iso(clock.nowMs()));
+    return usageView(world().state, samples, toIsoTime(clock.nowMs()));
   };
 }

@@ -1,14 +1,14 @@
 // Measures resource usage once a minute for the history, and on demand for API requests. The two use separate readings,
 // so requests do not affect the history. Nothing here uses the commit queue.
 
-import { iso } from "../../api/view-helpers.ts";
+import { toIsoTime } from "../../api/view-helpers.ts";
 import type { UsageBackend } from "../../api/usage-backend.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "../../core/usage/history.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { HistoryFile } from "./history-file.ts";
-import { createSampler, readNode, type SamplerInput } from "./sampler.ts";
+import { createSampler, readNodeCounters, type SamplerInput } from "./sampler.ts";
 
 /** The longest period over which the current usage is averaged. */
 const CURRENT_USAGE_SPAN_MS = 12_000;
@@ -22,10 +22,10 @@ const SAVE_INTERVAL_MINUTES = 5;
 export type UsageControllerInput = Pick<SamplerInput, "fetchCounters"> & { readonly file: HistoryFile };
 
 export class UsageController extends Controller implements UsageBackend {
-  readonly current: UsageBackend["current"];
-  readonly readings: UsageBackend["readings"];
+  readonly currentUsage: UsageBackend["currentUsage"];
+  readonly rawCounters: UsageBackend["rawCounters"];
   readonly #file: HistoryFile;
-  readonly #sampleForHistory: UsageBackend["current"];
+  readonly #sampleForHistory: UsageBackend["currentUsage"];
   #history = emptyHistory();
   #isSaved = true;
   /** Serialises reads and writes of the file. Never rejects. */
@@ -36,9 +36,11 @@ export class UsageController extends Controller implements UsageBackend {
     const { queue, clock, log, worldOf } = this.context;
     const input: SamplerInput = { clock, fetchCounters, world: () => worldOf(queue.state) };
     this.#file = file;
-    this.current = cached(clock, createSampler(input, CURRENT_USAGE_SPAN_MS));
-    this.readings = cached(clock, () =>
-      Promise.all([...queue.state.node.values()].map(async (node) => ({ node, reading: await readNode(input, node) }))),
+    this.currentUsage = cached(clock, createSampler(input, CURRENT_USAGE_SPAN_MS));
+    this.rawCounters = cached(clock, () =>
+      Promise.all(
+        [...queue.state.node.values()].map(async (node) => ({ node, reading: await readNodeCounters(input, node) })),
+      ),
     );
     this.#sampleForHistory = createSampler(input, 2 * MINUTE_MS);
     this.#fileQueue = file.read().then(
@@ -61,14 +63,14 @@ export class UsageController extends Controller implements UsageBackend {
   async history(key: string, seconds: number): ReturnType<UsageBackend["history"]> {
     await this.#fileQueue;
     // Leave out the minute that is still being measured, so that it does not show as a gap.
-    const minute = this.#lastMinute() - (this.isReconciling ? 1 : 0);
+    const minute = this.#lastCompleteMinute() - (this.isReconciling ? 1 : 0);
     const { startMs, ...view } = historyView(this.#history, key, minute, seconds);
-    return { start: iso(startMs), ...view };
+    return { start: toIsoTime(startMs), ...view };
   }
 
   /** Measures the minute that has just ended. */
   async recordMinute(): Promise<void> {
-    const minute = this.#lastMinute();
+    const minute = this.#lastCompleteMinute();
     const [usage] = await Promise.all([this.#sampleForHistory(), this.#fileQueue]);
     if (this.isStopped) return;
     const { node, service } = this.context.queue.state;
@@ -77,7 +79,7 @@ export class UsageController extends Controller implements UsageBackend {
     if (minute % SAVE_INTERVAL_MINUTES === 0) void this.#save();
   }
 
-  #lastMinute(): number {
+  #lastCompleteMinute(): number {
     return Math.floor(this.context.clock.nowMs() / MINUTE_MS) - 1;
   }
 

@@ -5,7 +5,7 @@
 // node.
 
 import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
-import { checkNotOnHold } from "../../core/facts/volume-holds.ts";
+import { checkNotBlocked } from "../../core/facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import { type DataHistory, includesGeneration, nextLineage } from "../../core/model/data-history.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -17,24 +17,24 @@ import type { State } from "../../core/model/world.ts";
 import type { ActivateRequest, StagedContent } from "../../core/protocol/volume-store-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 
-export type ActivationStore = Pick<VolumeStoreClient, "assignRole" | "activate">;
+export type ActivationClient = Pick<VolumeStoreClient, "assignRole" | "swapInStagedData">;
 
 /** Returns the history of the data that is to be copied. Rejects with `conflict` unless it is the current data. */
-export async function sourceHistory(
-  store: ActivationStore,
+export async function checkedSourceHistory(
+  store: ActivationClient,
   state: State,
-  from: Node,
+  sourceNode: Node,
   volume: Volume,
 ): Promise<DataHistory> {
-  const prefix = `cannot copy ${volume.name} from ${from.name}`;
-  checkNotOnHold(state, volume, prefix);
+  const errorPrefix = `cannot copy ${volume.name} from ${sourceNode.name}`;
+  checkNotBlocked(state, volume, errorPrefix);
   const { lineage, nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  if (!nodeIds.includes(from.id))
-    throw new DavitError("conflict", `${prefix}: that node no longer holds the volume's current data`);
+  if (!nodeIds.includes(sourceNode.id))
+    throw new DavitError("conflict", `${errorPrefix}: that node no longer holds the volume's current data`);
   const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
-  const history = await store.assignRole(from, { volume: volume.name, assignment });
+  const history = await store.assignRole(sourceNode, { volume: volume.name, assignment });
   if (lineage === undefined || includesGeneration(history.lineage, lineage.generation)) return history;
-  throw new DavitError("conflict", `${prefix}: the data there is not the current data`);
+  throw new DavitError("conflict", `${errorPrefix}: the data there is not the current data`);
 }
 
 /**
@@ -42,24 +42,28 @@ export async function sourceHistory(
  * data in a separate volume. Returns the names of those separate volumes, keyed by the ID of the original volume.
  */
 export async function activateTransfer(
-  store: ActivationStore,
+  store: ActivationClient,
   state: State,
   transfer: VolumeTransfer,
   nowMs: number,
 ): Promise<ReadonlyMap<string, string>> {
   const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
-  const keptNames = new Map<string, string>();
-  if (to === undefined) return keptNames;
+  const replacedDataVolumes = new Map<string, string>();
+  if (to === undefined) return replacedDataVolumes;
   for (const volume of transfer.volumeIds.flatMap((id) => state.volume.get(id) ?? [])) {
     const content: StagedContent =
       from === undefined
         ? { kind: "new", lineage: nextLineage(transfer.id, state.volumePin.get(volume.id)?.lineage) }
-        : { kind: "copy", source: await sourceHistory(store, state, from, volume), copiedAtMs: nowMs };
-    const staging = transfer.sourceVolume ?? stagingName("incoming", volume.id);
-    const { keptAs } = await store.activate(to, { ...requestFor(state, volume, to, transfer.id), staging, content });
-    if (keptAs !== undefined) keptNames.set(volume.id, keptAs);
+        : { kind: "copy", source: await checkedSourceHistory(store, state, from, volume), copiedAtMs: nowMs };
+    const staging = transfer.undoFromVolume ?? stagingName("incoming", volume.id);
+    const { keptAs } = await store.swapInStagedData(to, {
+      ...baseActivateRequest(state, volume, to, transfer.id),
+      staging,
+      content,
+    });
+    if (keptAs !== undefined) replacedDataVolumes.set(volume.id, keptAs);
   }
-  return keptNames;
+  return replacedDataVolumes;
 }
 
 /**
@@ -67,7 +71,7 @@ export async function activateTransfer(
  * an earlier replica of the same source. The new replica must not share hard links with kept data. Otherwise, once the
  * replica becomes the live volume, tasks that write to it would also change the kept data.
  */
-export async function namesOfDataToKeep(
+export async function volumesWithDataToKeep(
   store: Pick<VolumeStoreClient, "list">,
   { snapshotAtMs }: VolumeReplica,
   to: Node,
@@ -89,20 +93,20 @@ export async function namesOfDataToKeep(
  * is left to the inventory controller.
  */
 export async function activateReplica(
-  store: ActivationStore,
+  store: ActivationClient,
   state: State,
   { volume, to }: { readonly volume: Volume; readonly to: Node },
   content: Extract<StagedContent, { kind: "copy" }>,
 ): Promise<void> {
-  await store.activate(to, {
-    ...requestFor(state, volume, to, Math.round(content.copiedAtMs).toString(36)),
+  await store.swapInStagedData(to, {
+    ...baseActivateRequest(state, volume, to, Math.round(content.copiedAtMs).toString(36)),
     staging: stagingName("copying", volume.id),
     content,
     mayBeUnchanged: true,
   });
 }
 
-function requestFor(
+function baseActivateRequest(
   state: State,
   volume: Volume,
   to: Node,

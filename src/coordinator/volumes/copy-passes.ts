@@ -6,7 +6,7 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
-import type { Changes, CopyNames, SendStep, Space } from "../../core/protocol/volume-transfer-calls.ts";
+import type { ScanResult, CopyNames, SendStep, DiskSpace } from "../../core/protocol/volume-transfer-calls.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { installPackages } from "../../ssh/bootstrap/engine.ts";
 import type { VolumeOperations } from "../agent-client/volume-operations.ts";
@@ -18,7 +18,7 @@ export type CopyTransports = {
   readonly peerPipe: PeerPipe;
 };
 
-export type Copy = {
+export type CopyJob = {
   readonly from: Node;
   readonly to: Node;
   readonly names: CopyNames;
@@ -33,15 +33,15 @@ export type PassResult = { readonly hasChanged: boolean; readonly digest: string
  * Runs one pass. During a final pass (`isFinal`), the services that use the volume are stopped or paused. To keep their
  * downtime short, a final pass fails if it would have to copy all files again.
  */
-export async function runPass(transports: CopyTransports, copy: Copy, isFinal: boolean): Promise<PassResult> {
+export async function runPass(transports: CopyTransports, copy: CopyJob, isFinal: boolean): Promise<PassResult> {
   const { call } = transports.operations;
   const { from, to, names, isReplica, signal } = copy;
-  const scan = (folderIds: readonly string[]): Promise<Changes> =>
+  const scan = (folderIds: readonly string[]): Promise<ScanResult> =>
     call(from, "scanChanges", { ...names, isFinal, folderIds }, { signal });
   const target = await call(to, "describeCopy", { ...names, isReplica, isFinal }, { signal });
   let changes = await scan(target.folderIds);
   if (!changes.hasChanges && changes.digest === target.digest) return { hasChanged: false, digest: changes.digest };
-  if (isFinal && !(changes.hasChanges && changes.isIncremental)) throw await rejectCopy(transports, copy);
+  if (isFinal && !(changes.hasChanges && changes.isIncremental)) throw await invalidateCopy(transports, copy);
   // The source is unchanged but the copy differs, so something has modified the copy. Send all files again.
   if (!changes.hasChanges) changes = await scan([]);
   if (!isFinal) for (const node of [from, to]) await installRsync(transports.shell(node));
@@ -56,7 +56,7 @@ export async function runPass(transports: CopyTransports, copy: Copy, isFinal: b
 }
 
 /** Rejects unless the target's files match the digest of a final pass. */
-export async function verifyCopy(transports: CopyTransports, copy: Copy, digest: string | undefined): Promise<void> {
+export async function verifyCopy(transports: CopyTransports, copy: CopyJob, digest: string | undefined): Promise<void> {
   const { to, names, isReplica, signal } = copy;
   const target = await transports.operations.call(
     to,
@@ -64,11 +64,11 @@ export async function verifyCopy(transports: CopyTransports, copy: Copy, digest:
     { ...names, isReplica, isFinal: true },
     { signal },
   );
-  if (digest === undefined || target.digest !== digest) throw await rejectCopy(transports, copy);
+  if (digest === undefined || target.digest !== digest) throw await invalidateCopy(transports, copy);
 }
 
 /** Makes the next pass send all files, and returns the error to report. */
-async function rejectCopy({ operations }: CopyTransports, { from, to, names }: Copy): Promise<DavitError> {
+async function invalidateCopy({ operations }: CopyTransports, { from, to, names }: CopyJob): Promise<DavitError> {
   await operations.call(from, "discardListings", names);
   return new DavitError(
     "unavailable",
@@ -78,16 +78,16 @@ async function rejectCopy({ operations }: CopyTransports, { from, to, names }: C
 
 /**
  * Returns the free space that the target needs for a pass. A replica needs room for all changed files, because it keeps
- * their old versions until the sync is complete. `replacesFiles` is true for a move after its first pass. Such a pass
+ * their old versions until the sync is complete. After its first pass, a move
  * replaces files one at a time, so it needs room only for the largest file.
  */
-function neededSpace({ space, largestFileBytes }: Changes, replacesFiles: boolean): Space {
-  return replacesFiles ? { bytes: largestFileBytes, inodes: 1 } : space;
+function neededSpace({ space, largestFileBytes }: ScanResult, isIncrementalMove: boolean): DiskSpace {
+  return isIncrementalMove ? { bytes: largestFileBytes, inodes: 1 } : space;
 }
 
 async function send(
   { operations, peerPipe }: CopyTransports,
-  { from, to, names, signal }: Copy,
+  { from, to, names, signal }: CopyJob,
   isFinal: boolean,
   step: SendStep,
 ): Promise<void> {
@@ -103,8 +103,12 @@ async function send(
 
 /** Installs `rsync` if it is missing. Hosts that joined with davit 0.2.0 or earlier do not have it yet. */
 async function installRsync(host: HostCommands): Promise<void> {
-  const has = async (program: string): Promise<boolean> =>
+  const isInstalled = async (program: string): Promise<boolean> =>
     (await host.exec([program, "--version"], { root: true })).exitCode === 0;
-  if (await has("rsync")) return;
-  await installPackages(host, { with: (await has("apt-get")) ? "apt" : "dnf", packages: ["rsync"], refresh: false });
+  if (await isInstalled("rsync")) return;
+  await installPackages(host, {
+    packageManager: (await isInstalled("apt-get")) ? "apt" : "dnf",
+    packages: ["rsync"],
+    refreshPackageIndex: false,
+  });
 }

@@ -10,7 +10,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import type { SshKeyPair } from "../../ssh/key-pair.ts";
 import { waitForDrain } from "../agent-client/host-stream.ts";
-import { DirectConnectionError, finish, type OperationOptions } from "../agent-client/volume-operations.ts";
+import { DirectConnectionError, runToCompletion, type OperationOptions } from "../agent-client/volume-operations.ts";
 
 /**
  * After the direct connection between two nodes has failed, their data is relayed through the coordinator for this
@@ -40,22 +40,22 @@ export type PeerPipe = <Result>(client: Client<Result>, server: Server, signal?:
 export type PeerPipeInput = { readonly clock: Clock; readonly log: Log; readonly newKey: () => SshKeyPair };
 
 export function createPeerPipe({ clock, log, newKey }: PeerPipeInput): PeerPipe {
-  const avoidedUntilMs = new Map<string, number>();
+  const relayUntilMsByPair = new Map<string, number>();
   return async (client, server, signal) => {
     const pair = `${client.node.id} ${server.node.id}`;
-    if (clock.bootMs() >= (avoidedUntilMs.get(pair) ?? 0)) {
+    if (clock.bootMs() >= (relayUntilMsByPair.get(pair) ?? 0)) {
       const progress = { hasConnected: false };
       try {
-        return await withAbort(signal, (inner) => pipeDirectly(clock, client, server, newKey(), inner, progress));
+        return await runThenAbort(signal, (inner) => pipeDirectly(clock, client, server, newKey(), inner, progress));
       } catch (error) {
         if (!(error instanceof DirectConnectionError)) throw error;
-        avoidedUntilMs.set(pair, clock.bootMs() + AVOID_DIRECT_MS);
+        relayUntilMsByPair.set(pair, clock.bootMs() + AVOID_DIRECT_MS);
         const fields = { from: client.node.name, to: server.node.name, reason: error.message };
         log.info("a direct copy between two nodes failed: their data passes through the coordinator for now", fields);
         if (progress.hasConnected) throw error;
       }
     }
-    return await withAbort(signal, (inner) => relay(clock, client, server, inner));
+    return await runThenAbort(signal, (inner) => relay(clock, client, server, inner));
   };
 }
 
@@ -63,7 +63,7 @@ export function createPeerPipe({ clock, log, newKey }: PeerPipeInput): PeerPipe 
  * Calls `run` with an abort signal, and aborts that signal when `run` ends. This stops any operation that is still
  * running.
  */
-async function withAbort<Result>(
+async function runThenAbort<Result>(
   outer: AbortSignal | undefined,
   run: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
@@ -85,12 +85,12 @@ async function pipeDirectly<Result>(
 ): Promise<Result> {
   const { meshEndpoint, address, hostKey } = server.node;
   const route = { host: meshEndpoint?.host ?? address.host, port: address.port, hostKey, privateKey };
-  const serving = server.start({ kind: "direct", publicKey }, { signal });
+  const serverOutput = server.start({ kind: "direct", publicKey }, { signal });
   // The server outputs one byte when the key is authorized, and another when the client has connected.
-  await serving.next();
-  const served = finish(serving, () => void (progress.hasConnected = true));
-  const result = finish(client.start({ kind: "direct", ...route }, { signal }));
-  return await resultOfBoth(clock, result, served);
+  await serverOutput.next();
+  const serverResult = runToCompletion(serverOutput, () => void (progress.hasConnected = true));
+  const result = runToCompletion(client.start({ kind: "direct", ...route }, { signal }));
+  return await resultOfBoth(clock, result, serverResult);
 }
 
 async function relay<Result>(
@@ -105,7 +105,7 @@ async function relay<Result>(
     input: PassThrough,
     output: PassThrough,
   ): Promise<Value> =>
-    finish(end.start({ kind: "relay" }, { input, signal }), async (bytes) => {
+    runToCompletion(end.start({ kind: "relay" }, { input, signal }), async (bytes) => {
       if (!output.destroyed && !output.write(bytes)) await waitForDrain(output);
     }).finally(() => {
       output.end();

@@ -24,7 +24,7 @@ export type BackupTarget = {
   /** The ID of the volume that is backed up or restored. */
   readonly volumeId: string;
   /** The name of the volume that was backed up. The backups' folder in the repository has the same name. */
-  readonly name: string;
+  readonly sourceVolumeName: string;
   readonly repository: BackupRepository;
   /** The node that holds the repository, if it is on a node. */
   readonly repositoryNode?: Node | undefined;
@@ -43,7 +43,7 @@ export type RunRestic = <Name extends ResticOperation>(
 
 export type RepositoryClient = {
   /** Installs restic on the node, unless it is there. */
-  readonly install: (node: Node) => Promise<void>;
+  readonly installRestic: (node: Node) => Promise<void>;
   /** Rejects with `unavailable` if the node lacks restic. All other operations install it. */
   readonly requireInstalled: (node: Node) => Promise<void>;
   /** Creates the repository with this format version, unless it exists. */
@@ -53,9 +53,9 @@ export type RepositoryClient = {
    * Returns the reason why the repository's folder is unsafe for backups, for example that its files are stored only in
    * memory. Only folders on nodes are checked.
    */
-  readonly folderRisk: (target: BackupTarget) => Promise<string | undefined>;
+  readonly unsafeFolderReason: (target: BackupTarget) => Promise<string | undefined>;
   /** Returns the newest repository format that all these nodes can read. */
-  readonly newFormat: (nodes: readonly Node[]) => Promise<number>;
+  readonly newestCommonFormat: (nodes: readonly Node[]) => Promise<number>;
 };
 
 export type RepositoryClientInput = {
@@ -74,7 +74,7 @@ export function createRepositoryClient(
    */
   const installations = new Map<string, Promise<void>>();
   return {
-    install: (node) => {
+    installRestic: (node) => {
       const installation =
         installations.get(node.id) ??
         installRestic(shell(node), node.name).finally(() => installations.delete(node.id));
@@ -85,7 +85,7 @@ export function createRepositoryClient(
     run: async <Name extends ResticOperation>(target: BackupTarget, name: Name, input: ResticInput<Name>) => {
       if (target.hasOldAgent === true) return await runOnOldAgent(target, name, input);
       const { node, repositoryNode } = target;
-      const access = accessOf(target);
+      const access = repositoryAccessOf(target);
       const request = (peer?: PeerRoute): VolumeRequest<Name> => ({ access, input, peer }) as VolumeRequest<Name>;
       const result =
         access.location.kind !== "peer" || repositoryNode === undefined
@@ -101,7 +101,7 @@ export function createRepositoryClient(
     },
     init: async (target, format) => {
       const { node, repositoryNode = node, hasOldAgent } = target;
-      const [access, input] = [accessOf(target), { format }];
+      const [access, input] = [repositoryAccessOf(target), { format }];
       if (hasOldAgent === true) await runOnOldAgent(target, "initRepository", input);
       else if (access.location.kind !== "peer") await operations.call(node, "initRepository", { access, input });
       else {
@@ -109,23 +109,23 @@ export function createRepositoryClient(
         await operations.call(repositoryNode, "storeRepository", { path: access.location.path, files });
       }
     },
-    folderRisk: async ({ node, name, repository, repositoryNode = node, hasOldAgent }) => {
+    unsafeFolderReason: async ({ node, sourceVolumeName, repository, repositoryNode = node, hasOldAgent }) => {
       if (hasOldAgent === true || repository.kind === "s3" || repository.kind === "sftp") return undefined;
-      const request = { path: `${repository.path}/${name}`, volume: name };
+      const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
       return (await operations.call(repositoryNode, "checkBackupFolder", request)).risk;
     },
-    newFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
+    newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
   };
 }
 
-export function accessOf(target: BackupTarget): RepositoryAccess {
-  const { volumeId, name: label, secrets } = target;
+export function repositoryAccessOf(target: BackupTarget): RepositoryAccess {
+  const { volumeId, sourceVolumeName: label, secrets } = target;
   return { volumeId, label, secrets, location: locationOf(target) };
 }
 
-function locationOf({ node, name, repository, repositoryNode = node }: BackupTarget): RepositoryLocation {
-  if (repository.kind === "s3") return { kind: "direct", url: `${repository.url}/${name}` };
-  const path = `${repository.path}/${name}`;
+function locationOf({ node, sourceVolumeName, repository, repositoryNode = node }: BackupTarget): RepositoryLocation {
+  if (repository.kind === "s3") return { kind: "direct", url: `${repository.url}/${sourceVolumeName}` };
+  const path = `${repository.path}/${sourceVolumeName}`;
   if (repository.kind !== "sftp")
     return repositoryNode.id === node.id ? { kind: "direct", url: path } : { kind: "peer", path };
   const { host, user = "root", port = 22 } = repository;

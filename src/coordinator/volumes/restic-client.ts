@@ -2,7 +2,12 @@
 // backup. The snapshot of a failed backup is tagged as incomplete, so that the retention policy never keeps it in place
 // of a complete one.
 
-import { emptyVolumeRefusal, failedSnapshotIds, hasLostData, isSameSnapshot } from "../../core/facts/volume-backups.ts";
+import {
+  emptyVolumeErrorMessage,
+  failedSnapshotIds,
+  suggestsDataLoss,
+  isSameSnapshot,
+} from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Snapshot } from "../../core/model/volume-backup.ts";
@@ -16,7 +21,7 @@ import type {
   VerifyResult,
 } from "../../core/protocol/backup-calls.ts";
 import type { BackupTarget, RepositoryClient } from "./repository-client.ts";
-import { cleanSecrets, uncleanedPassword } from "./restic-secrets.ts";
+import { cleanSecrets, legacyPassword } from "./restic-secrets.ts";
 
 /**
  * Maximum number of snapshots whose size is measured per listing. Each measurement takes a second or more, so the rest
@@ -26,7 +31,7 @@ const MAX_MEASUREMENTS = 12;
 
 type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   /** The retention policy. If it is empty, all snapshots are kept. */
-  readonly keep: Retention;
+  readonly retentionPolicy: Retention;
   /** If the new snapshot is smaller than this, all snapshots are kept. */
   readonly minBytesForRetention: number;
   /** If fewer files than this are unchanged since the previous backup, all snapshots are kept too. */
@@ -40,11 +45,14 @@ export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
 
 export type ResticClient = Pick<RepositoryClient, "requireInstalled"> & {
   /** Creates the repository unless it exists, in a format that the restic versions of all `nodes` can read. */
-  readonly create: (target: BackupTarget, nodes: readonly Node[]) => Promise<void>;
+  readonly createRepository: (target: BackupTarget, nodes: readonly Node[]) => Promise<void>;
   /** Rejects if a file could not be read. Old backups are removed only after a success. */
   readonly backUp: (target: BackupTarget, options: BackupRequest) => Promise<BackupOutcome>;
   /** Lists the snapshots, oldest first. */
-  readonly snapshots: (target: BackupTarget, options?: { readonly withSizes: boolean }) => Promise<readonly Snapshot[]>;
+  readonly listSnapshots: (
+    target: BackupTarget,
+    options?: { readonly withSizes: boolean },
+  ) => Promise<readonly Snapshot[]>;
   /**
    * Restores a snapshot into a temporary staging volume for `volume`. Resolves with the snapshot's ID once the data is
    * on disk. With `mayDeletePrevious`, the volume's current files are deleted first if the disk cannot hold both them
@@ -73,34 +81,34 @@ type Repository = {
 export function createResticClient(client: RepositoryClient): ResticClient {
   return {
     requireInstalled: client.requireInstalled,
-    create: async (target, nodes) => {
-      const risk = await client.folderRisk(target);
+    createRepository: async (target, nodes) => {
+      const risk = await client.unsafeFolderReason(target);
       if (risk !== undefined)
         throw new DavitError("conflict", `this folder cannot hold backups: ${risk}. Choose another repository`);
-      await client.init((await openRepository(client, target)).target, await client.newFormat(nodes));
+      await client.init((await openRepository(client, target)).target, await client.newestCommonFormat(nodes));
     },
     backUp: async (target, options) => {
-      const risk = await client.folderRisk(target);
+      const risk = await client.unsafeFolderReason(target);
       const outcome = await backUp(await openRepository(client, target), options);
       return risk === undefined
         ? outcome
         : { ...outcome, warnings: [...outcome.warnings, `choose another repository: ${risk}`] };
     },
-    snapshots: async (target, options) => {
+    listSnapshots: async (target, options) => {
       const repository = await openRepository(client, target);
       const snapshots = await listSnapshots(repository);
       return options?.withSizes === true ? await withSizes(repository, snapshots) : snapshots;
     },
-    restore: async (target, volume, wanted, mayDeletePrevious = false) => {
+    restore: async (target, volume, snapshotRef, mayDeletePrevious = false) => {
       const repository = await openRepository(client, target);
-      const snapshot = await findSnapshot(repository, wanted);
+      const snapshot = await findSnapshot(repository, snapshotRef);
       await repository.run("restoreSnapshot", { volume, snapshot, mayDeletePrevious });
       return snapshot.id;
     },
     verify: async (target) => {
       const repository = await openRepository(client, target);
       const snapshot = await findSnapshot(repository, "latest");
-      return await repository.run("verifySnapshot", { volume: target.name, snapshot });
+      return await repository.run("verifySnapshot", { volume: target.sourceVolumeName, snapshot });
     },
   };
 }
@@ -111,15 +119,17 @@ export function createResticClient(client: RepositoryClient): ResticClient {
  */
 async function openRepository(client: RepositoryClient, target: BackupTarget): Promise<Repository> {
   const secrets = cleanSecrets(target.secrets);
-  await client.install(target.node);
+  await client.installRestic(target.node);
   const repository = repositoryWithLockRetry(client, { ...target, secrets }, []);
-  const password = uncleanedPassword(target.secrets);
-  if (password === (secrets["RESTIC_PASSWORD"] ?? "")) return repository;
+  const fallbackPassword = legacyPassword(target.secrets);
+  if (fallbackPassword === (secrets["RESTIC_PASSWORD"] ?? "")) return repository;
   const failure = await repository.run("listSnapshots", {}).then(() => "", reasonOf);
   if (!failure.includes("wrong password")) return repository;
   const note =
     "the repository's password includes the carriage return or byte order mark from the secret that holds the password";
-  return repositoryWithLockRetry(client, { ...target, secrets: { ...secrets, RESTIC_PASSWORD: password } }, [note]);
+  return repositoryWithLockRetry(client, { ...target, secrets: { ...secrets, RESTIC_PASSWORD: fallbackPassword } }, [
+    note,
+  ]);
 }
 
 /**
@@ -141,10 +151,10 @@ function repositoryWithLockRetry(client: RepositoryClient, target: BackupTarget,
 
 async function backUp(
   repository: Repository,
-  { keep, minBytesForRetention, minUnchangedFiles = 0, ...request }: BackupRequest,
+  { retentionPolicy, minBytesForRetention, minUnchangedFiles = 0, ...request }: BackupRequest,
 ): Promise<BackupOutcome> {
-  const { name, node } = repository.target;
-  const { readFailure, ...result } = await repository.run("createSnapshot", { ...request, volume: name });
+  const { sourceVolumeName, node } = repository.target;
+  const { readFailure, ...result } = await repository.run("createSnapshot", { ...request, volume: sourceVolumeName });
   const { snapshot } = result;
   // Check for an empty volume again: it may have been emptied after the agent checked, and old agents do not check at
   // all.
@@ -155,11 +165,13 @@ async function backUp(
       (error: unknown) => `; the incomplete snapshot ${snapshot} could not be marked as such: ${reasonOf(error)}`,
     );
     if (readFailure === undefined)
-      throw new DavitError("conflict", `${emptyVolumeRefusal(name)}${markingError}`, { kind: "backup_refused" });
+      throw new DavitError("conflict", `${emptyVolumeErrorMessage(sourceVolumeName)}${markingError}`, {
+        kind: "backup_refused",
+      });
     const failure = `cannot read these files on ${node.name}: ${readFailure}. Repair or delete them; no old backup was removed`;
     throw new DavitError("unavailable", `${failure}${markingError}`);
   }
-  const retention = hasLostData(result, { minBytesForRetention, minUnchangedFiles }) ? {} : keep;
+  const retention = suggestsDataLoss(result, { minBytesForRetention, minUnchangedFiles }) ? {} : retentionPolicy;
   const { warnings, untaggedSnapshotIds } = await removeOldBackups(repository, snapshot, retention);
   return {
     ...result,
@@ -177,11 +189,11 @@ async function backUp(
 async function removeOldBackups(
   { target, run }: Repository,
   newSnapshot: string,
-  keep: Retention,
+  retention: Retention,
 ): Promise<{ readonly warnings: readonly string[]; readonly untaggedSnapshotIds: readonly string[] }> {
   const { failedBackups = { untaggedSnapshotIds: [] } } = target;
   const untaggedSnapshotIds = new Set(failedBackups.untaggedSnapshotIds);
-  const hasRetention = Object.keys(keep).length > 0;
+  const hasRetention = Object.keys(retention).length > 0;
   try {
     if (failedBackups.span !== undefined || untaggedSnapshotIds.size > 0) {
       const stored = await run("listSnapshots", {});
@@ -194,7 +206,7 @@ async function removeOldBackups(
       await run("markSnapshotIncomplete", { snapshot });
       untaggedSnapshotIds.delete(snapshot);
     }
-    if (hasRetention) await run("forgetSnapshots", { keep });
+    if (hasRetention) await run("forgetSnapshots", { keep: retention });
     return { warnings: [], untaggedSnapshotIds: [] };
   } catch (error) {
     const reason = reasonOf(error);
@@ -230,24 +242,24 @@ async function withSizes({ run }: Repository, snapshots: readonly Snapshot[]): P
 }
 
 /** Finds a snapshot by its ID, or the newest complete one for "latest". */
-async function findSnapshot(repository: Repository, wanted: string): Promise<Snapshot> {
-  const { name } = repository.target;
+async function findSnapshot(repository: Repository, snapshotRef: string): Promise<Snapshot> {
+  const { sourceVolumeName } = repository.target;
   const snapshots = await listSnapshots(repository);
   const matches = snapshots.filter(({ id, isIncomplete }) =>
-    wanted === "latest" ? !isIncomplete : isSameSnapshot(id, wanted),
+    snapshotRef === "latest" ? !isIncomplete : isSameSnapshot(id, snapshotRef),
   );
-  if (wanted !== "latest" && matches.length > 1)
+  if (snapshotRef !== "latest" && matches.length > 1)
     throw new DavitError(
       "invalid_input",
-      `the IDs of ${matches.length} backups start with ${wanted}: write the whole ID`,
+      `the IDs of ${matches.length} backups start with ${snapshotRef}: write the whole ID`,
     );
   const [snapshot] = await withSizes(repository, matches.slice(-1));
   if (snapshot !== undefined) return snapshot;
-  if (snapshots.length === 0) throw new DavitError("not_found", `the repository has no backup of ${name}`);
+  if (snapshots.length === 0) throw new DavitError("not_found", `the repository has no backup of ${sourceVolumeName}`);
   throw new DavitError(
     "not_found",
-    wanted === "latest"
-      ? `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${name} --snapshot ${snapshots.at(-1)?.id}`
-      : `the repository has no backup ${wanted} of ${name}: see davit volume snapshots ${name}`,
+    snapshotRef === "latest"
+      ? `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${sourceVolumeName} --snapshot ${snapshots.at(-1)?.id}`
+      : `the repository has no backup ${snapshotRef} of ${sourceVolumeName}: see davit volume snapshots ${sourceVolumeName}`,
   );
 }

@@ -7,7 +7,7 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import { installPackages } from "../../ssh/bootstrap/engine.ts";
 
 /** The minor version of restic (0.14) that introduced repository format 2, which adds compression. */
-const FIRST_VERSION_WITH_FORMAT_2 = 14;
+const FIRST_MINOR_VERSION_WITH_FORMAT_2 = 14;
 /** Distributions with dnf have always shipped at least this version of restic. */
 const OLDEST_RESTIC_FROM_DNF = "0.16";
 
@@ -28,7 +28,11 @@ export async function installRestic(host: HostCommands, nodeName: string): Promi
   if ((await outputOf(host, ["restic", "version"])) !== undefined) return;
   const hasApt = (await outputOf(host, ["apt-get", "--version"])) !== undefined;
   try {
-    await installPackages(host, { with: hasApt ? "apt" : "dnf", packages: ["restic"], refresh: false });
+    await installPackages(host, {
+      packageManager: hasApt ? "apt" : "dnf",
+      packages: ["restic"],
+      refreshPackageIndex: false,
+    });
   } catch (cause) {
     const remedy = hasApt
       ? `Run apt-get install restic on ${nodeName}`
@@ -52,5 +56,5 @@ async function resticVersionOf(host: HostCommands): Promise<string> {
  */
 export async function newestCommonFormat(hosts: readonly HostCommands[]): Promise<1 | 2> {
   const versions = await Promise.all(hosts.map((host) => resticVersionOf(host).catch(() => "")));
-  return versions.every((version) => isResticAtLeast(version, FIRST_VERSION_WITH_FORMAT_2)) ? 2 : 1;
+  return versions.every((version) => isResticAtLeast(version, FIRST_MINOR_VERSION_WITH_FORMAT_2)) ? 2 : 1;
 }

@@ -27,7 +27,7 @@ export function cleanSecrets(secrets: Secrets): Secrets {
  * Returns the password as davit 0.2.0 passed it to restic: any carriage return or byte order mark in the secret is
  * kept.
  */
-export function uncleanedPassword(secrets: Secrets): string {
+export function legacyPassword(secrets: Secrets): string {
   return btoa(asShellValue(atob(secrets["RESTIC_PASSWORD"] ?? "")));
 }
 

@@ -4,8 +4,8 @@
 // as "leftovers", so that users can see them.
 
 import { ChangeSet } from "../../core/commands/change-set.ts";
-import { leftoversOn, recordLeftovers } from "../../core/commands/volumes/staging-leftovers.ts";
-import { filledStagingNames, ownedStagingNames } from "../../core/facts/staging-volumes.ts";
+import { stagingLeftoversOnNode, recordStagingLeftovers } from "../../core/commands/volumes/staging-leftovers.ts";
+import { stagingNamesWithData, ownedStagingNames } from "../../core/facts/staging-volumes.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -25,7 +25,7 @@ export type StagingCleanupControllerInput = {
 export class StagingCleanupController extends Controller {
   readonly #input: StagingCleanupControllerInput;
   /** For each connected node: its boot ID and the names of the staging volumes in use, at its last check. */
-  readonly #checkKeys = new Map<NodeId, string>();
+  readonly #lastCheckFingerprints = new Map<NodeId, string>();
   /** The staging volumes that operations have used on each node, until they are deleted or recorded as leftovers. */
   readonly #trackedNames = new Map<NodeId, readonly string[]>();
 
@@ -42,32 +42,37 @@ export class StagingCleanupController extends Controller {
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
     const { state, presence } = worldOf(queue.state);
-    for (const id of this.#checkKeys.keys()) if (presence.get(id) !== "ready") this.#checkKeys.delete(id);
+    for (const id of this.#lastCheckFingerprints.keys())
+      if (presence.get(id) !== "ready") this.#lastCheckFingerprints.delete(id);
     for (const node of state.node.values()) {
       if (!this.#input.supportsVolumeOperations(node)) continue;
-      const endedNames = this.#endedNames(state, node.id);
-      const key = [state.nodeStatus.get(node.id)?.bootId, ...ownedStagingNames(state, node.id)].join();
+      const orphanedNames = this.#trackAndFindOrphans(state, node.id);
+      const fingerprint = [state.nodeStatus.get(node.id)?.bootId, ...ownedStagingNames(state, node.id)].join();
       if (presence.get(node.id) !== "ready") {
-        if (endedNames.length > 0) this.jobs.run(`record ${node.id}`, () => this.#addLeftovers(node.id, endedNames));
-      } else if (this.#checkKeys.get(node.id) !== key || endedNames.length + leftoversOn(state, node.id).length > 0)
-        this.jobs.run(node.id, () => this.#cleanUp(node, key, endedNames));
+        if (orphanedNames.length > 0)
+          this.jobs.run(`record ${node.id}`, () => this.#addLeftovers(node.id, orphanedNames));
+      } else if (
+        this.#lastCheckFingerprints.get(node.id) !== fingerprint ||
+        orphanedNames.length + stagingLeftoversOnNode(state, node.id).length > 0
+      )
+        this.jobs.run(node.id, () => this.#cleanUp(node, fingerprint, orphanedNames));
     }
     return CHECK_INTERVAL_MS;
   }
 
   /**
    * Adds the staging volumes that are in use now to `#trackedNames`. Returns the tracked names whose operation has
-   * ended. `ownedStagingNames` lists the names that operations may use. `filledStagingNames` lists only those that can
+   * ended. `ownedStagingNames` lists the names that operations may use. `stagingNamesWithData` lists only those that can
    * hold data now: after a complete sync, a replica has no staging volume.
    */
-  #endedNames(state: State, nodeId: NodeId): readonly string[] {
+  #trackAndFindOrphans(state: State, nodeId: NodeId): readonly string[] {
     const ownedNames = ownedStagingNames(state, nodeId);
-    const endedNames = this.#trackedNames.get(nodeId)?.filter((name) => !ownedNames.includes(name)) ?? [];
-    this.#trackedNames.set(nodeId, [...endedNames, ...filledStagingNames(state, nodeId)]);
-    return endedNames;
+    const orphanedNames = this.#trackedNames.get(nodeId)?.filter((name) => !ownedNames.includes(name)) ?? [];
+    this.#trackedNames.set(nodeId, [...orphanedNames, ...stagingNamesWithData(state, nodeId)]);
+    return orphanedNames;
   }
 
-  #forget(nodeId: NodeId, names: readonly string[]): void {
+  #untrack(nodeId: NodeId, names: readonly string[]): void {
     this.#trackedNames.set(nodeId, this.#trackedNames.get(nodeId)?.filter((name) => !names.includes(name)) ?? []);
   }
 
@@ -75,38 +80,38 @@ export class StagingCleanupController extends Controller {
   async #addLeftovers(nodeId: NodeId, names: readonly string[], failure?: string): Promise<undefined> {
     const { queue, clock } = this.context;
     await queue.commit((state) => {
-      const recorded = leftoversOn(state, nodeId);
+      const recorded = stagingLeftoversOnNode(state, nodeId);
       const leftovers = [...new Set([...recorded.map(({ name }) => name), ...names])].map((name) => {
         const sinceMs = recorded.find((leftover) => leftover.name === name)?.sinceMs ?? clock.nowMs();
         return { nodeId, name, sinceMs, ...(failure === undefined ? {} : { failure }) };
       });
-      return recordLeftovers(state, nodeId, leftovers);
+      return recordStagingLeftovers(state, nodeId, leftovers);
     });
-    this.#forget(nodeId, names);
+    this.#untrack(nodeId, names);
   }
 
-  async #cleanUp(node: Node, key: string, endedNames: readonly string[]): Promise<Retry | undefined> {
+  async #cleanUp(node: Node, fingerprint: string, orphanedNames: readonly string[]): Promise<Retry | undefined> {
     const { queue } = this.context;
     const { client } = this.#input;
     const isUnowned = (name: string): boolean => !ownedStagingNames(queue.state, node.id).includes(name);
-    let remainingNames = endedNames;
+    let remainingNames = orphanedNames;
     try {
       const names = await client.listStaging(node);
       for (const [index, name] of names.entries()) {
         remainingNames = names.slice(index).filter(isUnowned);
         if (!isUnowned(name) || !(await client.removeStaging(node, name))) continue;
         const changeSet = new ChangeSet();
-        changeSet.event({
+        changeSet.addEvent({
           type: "node.staging_removed",
           subject: { kind: "node", id: node.id, name: node.name },
           message: `deleted the Docker volume ${name} on ${node.name}: it held the partial data of an unfinished copy`,
         });
         await queue.commit(() => changeSet.finish(undefined));
       }
-      if (leftoversOn(queue.state, node.id).length > 0)
-        await queue.commit((state) => recordLeftovers(state, node.id, []));
-      this.#forget(node.id, endedNames);
-      this.#checkKeys.set(node.id, key);
+      if (stagingLeftoversOnNode(queue.state, node.id).length > 0)
+        await queue.commit((state) => recordStagingLeftovers(state, node.id, []));
+      this.#untrack(node.id, orphanedNames);
+      this.#lastCheckFingerprints.set(node.id, fingerprint);
       return undefined;
     } catch (error) {
       await this.#addLeftovers(node.id, remainingNames, reasonOf(error));

@@ -4,11 +4,7 @@
 
 import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
 import { backupHooksOf } from "../../core/commands/volumes/backup-hooks.ts";
-import {
-  claimRepository,
-  foreignBackupsRefusal,
-  ownsRepository,
-} from "../../core/commands/volumes/backup-ownership.ts";
+import { claimRepository, checkForeignBackups, ownsRepository } from "../../core/commands/volumes/backup-ownership.ts";
 import {
   repositoryAccess,
   backupSecrets,
@@ -35,21 +31,21 @@ import {
 import {
   recordRestoreStaged,
   recordBackup,
-  backupOf,
+  backupRecordOf,
   repositoryOf,
   recordRunFailure,
   recordWaitReason,
   recordVerification,
-  withReadSettings,
+  withLastUsedBackupSettings,
 } from "../../core/commands/volumes/volume-backups.ts";
 import {
   isRepositoryMissing,
-  failedSpanOf,
-  hasLostData,
+  failurePeriodOf,
+  suggestsDataLoss,
   type PreviousBackup,
-  retentionLimits,
-  unconfirmedKeepWarning,
-  shrinkingWarning,
+  retentionThresholds,
+  unconfirmedRetentionWarning,
+  dataLossWarning,
 } from "../../core/facts/volume-backups.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
@@ -82,12 +78,12 @@ const NO_VOLUME_ID = "listings";
 
 type ReadyBackup = Extract<BackupReadiness, { kind: "proceed" }>;
 /** `repositoryText` is the repository as the user wrote it. */
-type Target = BackupTarget & { readonly repositoryText: string };
+type Target = BackupTarget & { readonly repositoryAsWritten: string };
 
 export type VolumeBackupControllerInput = {
   readonly commandContext: () => CommandContext;
   readonly restic: ResticClient;
-  readonly unseal: (sealed: string) => string;
+  readonly decrypt: (encrypted: string) => string;
   /** Generates a random password and returns it encrypted, as a secret with this name. */
   readonly newPassword: (name: string) => SecretValue;
 };
@@ -111,26 +107,28 @@ export class VolumeBackupController extends Controller {
   }
 
   /** Lists a volume's snapshots by running restic on the given node. */
-  async snapshots(
+  async listSnapshots(
     volumeId: VolumeId,
     nodeId: NodeId,
     { mayInstall } = { mayInstall: true },
   ): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
     const { restic } = this.#input;
-    const readiness = repositoryReadiness(worldOf(queue.state), backupOf(queue.state, volumeId), nodeId, "read");
+    const readiness = repositoryReadiness(worldOf(queue.state), backupRecordOf(queue.state, volumeId), nodeId, "read");
     if (readiness.kind !== "proceed")
       throw new DavitError("unavailable", `cannot list the backups: ${readiness.reason}`);
     if (!mayInstall) await restic.requireInstalled(readiness.node);
-    return await restic.snapshots(await this.#readTargetOf(readiness), { withSizes: true });
+    return await restic.listSnapshots(await this.#findTargetToRead(readiness), { withSizes: true });
   }
 
-  /** Like `snapshots`, but takes the location of the backups, so the volume does not need to exist. */
-  async sourceSnapshots(source: BackupSource, nodeId: NodeId): Promise<readonly Snapshot[]> {
+  /** Like `listSnapshots`, but takes the location of the backups, so the volume does not need to exist. */
+  async listSourceSnapshots(source: BackupSource, nodeId: NodeId): Promise<readonly Snapshot[]> {
     const { queue, worldOf } = this.context;
     const location = checkRepositoryReachable(worldOf(queue.state), nodeId, source.repository);
     if (location.kind !== "proceed") throw new DavitError("unavailable", `cannot list the backups: ${location.reason}`);
-    return await this.#input.restic.snapshots(this.#sourceTarget(source, location, NO_VOLUME_ID), { withSizes: true });
+    return await this.#input.restic.listSnapshots(this.#sourceTarget(source, location, NO_VOLUME_ID), {
+      withSizes: true,
+    });
   }
 
   /**
@@ -162,7 +160,7 @@ export class VolumeBackupController extends Controller {
     for (const volume of state.volume.values()) {
       const [nodeId] = dataNodesOf(state.volumePin.get(volume.id));
       if (nodeId === undefined || !isRepositoryCheckDue(state, volume, nowMs)) continue;
-      const readiness = repositoryReadiness(worldOf(state), backupOf(state, volume.id), nodeId, "write");
+      const readiness = repositoryReadiness(worldOf(state), backupRecordOf(state, volume.id), nodeId, "write");
       if (readiness.kind === "proceed" && outdatedNodeOf(state, readiness) === undefined)
         this.jobs.run(`${volume.id} check`, () => this.#checkRepository(readiness));
     }
@@ -176,7 +174,10 @@ export class VolumeBackupController extends Controller {
     const { queue, clock } = this.context;
     const { restic, newPassword, commandContext } = this.#input;
     const { volume } = readiness;
-    const [before, key = ""] = [backupOf(queue.state, volume.id), repositoryCheckKey(queue.state, volume)];
+    const [record, settingsKey = ""] = [
+      backupRecordOf(queue.state, volume.id),
+      repositoryCheckKey(queue.state, volume),
+    ];
     const repository = volume.backup?.repository ?? "";
     let failure: string | undefined;
     try {
@@ -185,14 +186,16 @@ export class VolumeBackupController extends Controller {
       const state = copyState(queue.state);
       if (volume.backup?.password === undefined)
         applyChanges(state, ensureDefaultPassword(state, newPassword(PASSWORD_SECRET), commandContext()).changes);
-      const snapshots = await restic.snapshots(this.#targetOf(readiness, state));
+      const snapshots = await restic.listSnapshots(this.#targetOf(readiness, state));
       const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
-      failure = foreignBackupsRefusal(before, { volume: volume.name, repository }, complete);
+      failure = checkForeignBackups(record, { volume: volume.name, repository }, complete);
     } catch (error) {
-      failure = listingFailure(before, repository, reasonOf(error));
+      failure = listingFailure(record, repository, reasonOf(error));
     }
     if (this.isStopped) return;
-    await queue.commit(recordRepositoryCheck(before, { key, atMs: clock.nowMs(), ...(failure && { failure }) }));
+    await queue.commit(
+      recordRepositoryCheck(record, { settingsKey, atMs: clock.nowMs(), ...(failure && { failure }) }),
+    );
   }
 
   async #attemptRun(id: VolumeId, run: BackupRun, readiness: BackupReadiness): Promise<Retry | undefined> {
@@ -217,14 +220,14 @@ export class VolumeBackupController extends Controller {
     const { restic, commandContext } = this.#input;
     const { id, name } = readiness.volume;
     if (run.kind === "backup") return await this.#backUp(run, readiness);
-    const target = await this.#readTargetOf(readiness, run.source);
+    const target = await this.#findTargetToRead(readiness, run.source);
     if (run.kind === "verify") {
       const verified = await restic.verify(target);
       await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
       return;
     }
     const snapshot = await restic.restore(target, name, run.snapshot ?? "latest", run.mayDeletePrevious);
-    const repository = target.name === name ? target.repositoryText : undefined;
+    const repository = target.sourceVolumeName === name ? target.repositoryAsWritten : undefined;
     const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
     const isConnected = (nodeId: NodeId): boolean => worldOf(queue.state).presence.get(nodeId) === "ready";
     await queue.commit(recordRestoreStaged(staged, { isConnected, worldOf }, commandContext()));
@@ -238,41 +241,46 @@ export class VolumeBackupController extends Controller {
       const value = newPassword(PASSWORD_SECRET);
       await queue.commit((state) => ensureDefaultPassword(state, value, commandContext()));
     }
-    const record = { ...backupOf(queue.state, volume.id), run };
-    const { usedSettings: used, lastBackup } = record;
+    const record = { ...backupRecordOf(queue.state, volume.id), run };
+    const { usedSettings: previousSettings, lastBackup } = record;
     const targetBeforeClaim = this.#targetOf(readiness);
-    const { repositoryText } = targetBeforeClaim;
-    if (used?.repository !== repositoryText) {
-      if (run.isForced !== true) await this.#checkOtherBackupsExist(readiness, repositoryText);
-      await restic.create(targetBeforeClaim, [...queue.state.node.values()]);
+    const { repositoryAsWritten } = targetBeforeClaim;
+    if (previousSettings?.repository !== repositoryAsWritten) {
+      if (run.isForced !== true) await this.#checkOtherBackupsExist(readiness, repositoryAsWritten);
+      await restic.createRepository(targetBeforeClaim, [...queue.state.node.values()]);
     }
-    const existing = await this.#claimRepository(volume, targetBeforeClaim);
-    const existingBytes = existing && (existing.length === 0 ? 0 : (existing.at(-1)?.bytes ?? Infinity));
-    const previous = previousBackupOf(record, existing);
-    const keep = { ...volume.backup?.keep };
-    const isKeepPaused = record.isKeepUnconfirmed === true && run.isForced !== true;
-    const limits = retentionLimits(
+    const existingSnapshots = await this.#claimRepository(volume, targetBeforeClaim);
+    const existingBytes =
+      existingSnapshots && (existingSnapshots.length === 0 ? 0 : (existingSnapshots.at(-1)?.bytes ?? Infinity));
+    const previous = previousBackupOf(record, existingSnapshots);
+    const retention = { ...volume.backup?.keep };
+    const isRetentionPaused = record.isRetentionUnconfirmed === true && run.isForced !== true;
+    const limits = retentionThresholds(
       record,
-      existingBytes === 0 || Object.keys(keep).length === 0 ? undefined : previous,
+      existingBytes === 0 || Object.keys(retention).length === 0 ? undefined : previous,
     );
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
-      keep: isKeepPaused ? {} : keep,
+      retentionPolicy: isRetentionPaused ? {} : retention,
       ...limits,
       previousAtMs: lastBackup?.atMs,
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
     const summary = describeNewData(outcome);
     const description = [summary, ...outcome.notes, ...sameNodeNote(readiness)].join("; ");
-    const usedSettings = repositoryAccess(repositoryText, volume);
+    const usedSettings = repositoryAccess(repositoryAsWritten, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
-    const beforeShrinking = hasLostData(outcome, limits) ? (record.beforeShrinking ?? previous) : undefined;
+    const lastBackupBeforeDataLoss = suggestsDataLoss(outcome, limits)
+      ? (record.lastBackupBeforeDataLoss ?? previous)
+      : undefined;
     const warnings = [
       ...outcome.warnings,
-      ...(beforeShrinking ? [shrinkingWarning(volume.name, beforeShrinking)] : []),
-      ...(isKeepPaused ? [unconfirmedKeepWarning(volume.name)] : []),
+      ...(lastBackupBeforeDataLoss ? [dataLossWarning(volume.name, lastBackupBeforeDataLoss)] : []),
+      ...(isRetentionPaused ? [unconfirmedRetentionWarning(volume.name)] : []),
     ];
-    await queue.commit(recordBackup({ ...finished, ...outcome, usedSettings, description, warnings, beforeShrinking }));
+    await queue.commit(
+      recordBackup({ ...finished, ...outcome, usedSettings, description, warnings, lastBackupBeforeDataLoss }),
+    );
   }
 
   /**
@@ -287,8 +295,8 @@ export class VolumeBackupController extends Controller {
     const other = state.volume.get(newest?.id ?? "");
     if (location.repository.kind !== "node" || other === undefined) return;
     const list = async (): Promise<unknown> =>
-      await this.#input.restic.snapshots(
-        this.#targetOf({ ...location, volume: withReadSettings(other, backupOf(state, other.id)) }),
+      await this.#input.restic.listSnapshots(
+        this.#targetOf({ ...location, volume: withLastUsedBackupSettings(other, backupRecordOf(state, other.id)) }),
       );
     if (!isRepositoryMissing(await list().then(() => "", reasonOf))) return;
     throw new DavitError(
@@ -304,12 +312,12 @@ export class VolumeBackupController extends Controller {
    */
   async #claimRepository({ id, name }: Volume, target: Target): Promise<readonly Snapshot[] | undefined> {
     const { queue } = this.context;
-    const { repositoryText: repository } = target;
-    const before = backupOf(queue.state, id);
-    if (before.usedSettings?.repository === repository && ownsRepository(before, repository)) return undefined;
-    const snapshots = await this.#input.restic.snapshots(target, { withSizes: true });
+    const { repositoryAsWritten: repository } = target;
+    const record = backupRecordOf(queue.state, id);
+    if (record.usedSettings?.repository === repository && ownsRepository(record, repository)) return undefined;
+    const snapshots = await this.#input.restic.listSnapshots(target, { withSizes: true });
     const complete = snapshots.filter(({ isIncomplete }) => isIncomplete !== true);
-    const refusal = foreignBackupsRefusal(before, { volume: name, repository }, complete);
+    const refusal = checkForeignBackups(record, { volume: name, repository }, complete);
     if (refusal !== undefined) throw new DavitError("conflict", refusal, { kind: "backup_refused" });
     await queue.commit(claimRepository(id, repository, complete.at(-1)?.id));
     return complete;
@@ -319,13 +327,13 @@ export class VolumeBackupController extends Controller {
    * Returns the repository to read from. After a configuration change there may be two candidates; the first one that
    * has backups is used.
    */
-  async #readTargetOf(readiness: ReadyBackup, source?: BackupSource): Promise<Target> {
+  async #findTargetToRead(readiness: ReadyBackup, source?: BackupSource): Promise<Target> {
     if (source !== undefined) return this.#sourceTarget(source, readiness, readiness.volume.id);
     const { queue, worldOf } = this.context;
     const volume = queue.state.volume.get(readiness.volume.id) ?? readiness.volume;
     const candidates = readableRepositoryCandidates(
       worldOf(queue.state),
-      backupOf(queue.state, volume.id),
+      backupRecordOf(queue.state, volume.id),
       readiness.node.id,
       volume,
     );
@@ -335,7 +343,7 @@ export class VolumeBackupController extends Controller {
       try {
         if (candidate.kind !== "proceed") throw new Error(candidate.reason);
         const target = this.#targetOf(candidate);
-        if ((await this.#input.restic.snapshots(target)).length > 0) return target;
+        if ((await this.#input.restic.listSnapshots(target)).length > 0) return target;
         reasons.push(`${name}: it has no backups`);
       } catch (error) {
         reasons.push(`${name}: ${reasonOf(error)}`);
@@ -345,7 +353,7 @@ export class VolumeBackupController extends Controller {
   }
 
   #targetOf({ volume, ...location }: ReadyBackup, state = this.context.queue.state): Target {
-    const record = backupOf(state, volume.id);
+    const record = backupRecordOf(state, volume.id);
     const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
     return this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state);
   }
@@ -360,26 +368,26 @@ export class VolumeBackupController extends Controller {
     return {
       node,
       volumeId,
-      name: source.volume,
+      sourceVolumeName: source.volume,
       repository,
-      repositoryText: source.repository,
+      repositoryAsWritten: source.repository,
       repositoryNode,
       failedBackups: failedBackupsOf(state, source.volume),
       hasOldAgent: outdatedNodeOf(state, location) !== undefined,
-      secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.unseal),
+      secrets: backupSecrets(state, { name: source.volume, backup: source }, this.#input.decrypt),
     };
   }
 }
 
 /**
- * `existing` is set before the first backup to a repository. The newest snapshot there counts unless it is the volume's
- * last backup, because a restored volume has no last backup yet.
+ * Returns the backup to compare a new one with: normally `lastBackup`. Before the first backup to a repository, it is
+ * the newest of `existingSnapshots`, because a restored volume has no `lastBackup` yet.
  */
 function previousBackupOf(
   { lastBackup }: VolumeBackup,
-  existing: readonly Snapshot[] = [],
+  existingSnapshots: readonly Snapshot[] = [],
 ): PreviousBackup | undefined {
-  const newest = existing.at(-1);
+  const newest = existingSnapshots.at(-1);
   if (newest?.bytes === undefined || newest.id === lastBackup?.snapshot) return lastBackup;
   return { snapshot: newest.id, atMs: newest.atMs, bytes: newest.bytes };
 }
@@ -397,11 +405,11 @@ function sameNodeNote({ node, repository, repositoryNode }: ReadyBackup): readon
 function failedBackupsOf(state: State, name: string): FailedBackups {
   const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
   if (volume === undefined) return { untaggedSnapshotIds: [] };
-  const record = backupOf(state, volume.id);
+  const record = backupRecordOf(state, volume.id);
   const { lastBackup, inheritedSnapshot, untaggedSnapshotIds = [] } = record;
   return {
-    lastGood: inheritedSnapshot ?? lastBackup?.snapshot,
-    span: failedSpanOf(record, volume.createdAtMs),
+    lastCompleteSnapshotId: inheritedSnapshot ?? lastBackup?.snapshot,
+    span: failurePeriodOf(record, volume.createdAtMs),
     untaggedSnapshotIds,
   };
 }

@@ -1,15 +1,15 @@
 // Measures, exports, imports and moves the data of volumes on nodes, through their agents.
 
-import { PREVIOUS_DATA_DELETED } from "../../core/facts/volume-backups.ts";
+import { PREVIOUS_DATA_DELETED_MESSAGE } from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { parseStagingName, stagingName } from "../../core/model/staging-volume.ts";
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
 import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
-import type { CopyNames, DeletePrevious, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
+import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
 import { listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
 import type { HostStream } from "../agent-client/host-stream.ts";
-import { finish } from "../agent-client/volume-operations.ts";
+import { runToCompletion } from "../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
 import type { NodePipe } from "./legacy/node-pipes.ts";
 
@@ -20,30 +20,29 @@ export type VolumeClient = {
    */
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
   /** Returns the names of the given volumes that do not exist on the node. */
-  readonly missing: (node: Node, names: readonly string[]) => Promise<readonly string[]>;
+  readonly findMissingVolumes: (node: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume as a tar archive. */
-  readonly read: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
+  readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
    * Unpacks an archive into a temporary staging volume, which is deleted on failure. Resolves once all data is on disk.
    * With `deletePrevious`, the volume's current files are deleted if the disk cannot hold both the old and the new
    * data.
    */
-  readonly receive: (
+  readonly importArchive: (
     node: Node,
     volume: Volume,
     archive: AsyncIterable<Uint8Array>,
-    deletePrevious?: DeletePrevious,
+    deletePrevious?: DeletePreviousOptions,
   ) => Promise<ImportedArchive>;
   /**
-   * Runs one copy pass: the first pass copies everything, and later passes copy only the changes. `isLast` means that
+   * Runs one copy pass: the first pass copies everything, and later passes copy only the changes. `isFinalPass` means that
    * nothing writes to the volume any more, so the copy must match it exactly. Rejects with `conflict` if a retry would
    * not help.
    */
-  readonly copy: (from: Node, to: Node, volume: Volume, isLast: boolean, signal?: AbortSignal) => Promise<void>;
+  readonly copy: (from: Node, to: Node, volume: Volume, isFinalPass: boolean, signal?: AbortSignal) => Promise<void>;
   /**
    * Checks both nodes before a move, and rejects with `conflict` if the move would fail. `hasData` returns true if the
-   * target node is known to hold this cluster's data for a volume. The target's agent receives that answer as
-   * `isKnown`.
+   * target node is known to hold this cluster's data for a volume.
    */
   readonly checkMove: (
     from: Node,
@@ -52,7 +51,7 @@ export type VolumeClient = {
     hasData: (volume: Volume) => boolean,
   ) => Promise<void>;
   /** Deletes the volume's staging volume on the node. Never rejects. */
-  readonly discard: (node: Node, volume: Volume) => Promise<void>;
+  readonly discardStaging: (node: Node, volume: Volume) => Promise<void>;
   /** Returns the names of this cluster's staging volumes on a node. */
   readonly listStaging: (node: Node) => Promise<readonly string[]>;
   /** Deletes a staging volume. Returns false if an upload is using it. */
@@ -81,46 +80,47 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     await operations.call(node, "discardStaging", { staging });
     return true;
   };
-  const discard = async (node: Node, volume: Volume): Promise<void> =>
-    void (await removeStaging(node, namesOf(volume).staging).catch(() => undefined));
+  const discardStaging = async (node: Node, volume: Volume): Promise<void> =>
+    void (await removeStaging(node, volumeAndStagingNames(volume).staging).catch(() => undefined));
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
-    missing: async (node, names) => {
+    findMissingVolumes: async (node, names) => {
       const existing = await listVolumes(shell(node));
       return names.filter((name) => !existing.has(name));
     },
-    read: (node, { name }) => withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
-    receive: async (node, volume, archive, deletePrevious) => {
-      const names = namesOf(volume);
+    exportArchive: (node, { name }) =>
+      withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
+    importArchive: async (node, volume, archive, deletePrevious) => {
+      const names = volumeAndStagingNames(volume);
       if (uploads.has(names.staging))
         throw new DavitError("conflict", `cannot import ${volume.name}: another import of it is in progress`, {
           hint: "wait until it has finished",
         });
       uploads.add(names.staging);
       try {
-        return await receive(input, node, { ...names, deletePrevious }, archive);
+        return await importArchive(input, node, { ...names, deletePrevious }, archive);
       } finally {
         uploads.delete(names.staging);
       }
     },
-    copy: async (from, to, volume, isLast, signal) => {
-      const copy = { from, to, names: namesOf(volume), isReplica: false, signal };
-      const { hasChanged, digest } = await runPass(input, copy, isLast);
-      if (isLast && hasChanged) await verifyCopy(input, copy, digest);
+    copy: async (from, to, volume, isFinalPass, signal) => {
+      const copy = { from, to, names: volumeAndStagingNames(volume), isReplica: false, signal };
+      const { hasChanged, digest } = await runPass(input, copy, isFinalPass);
+      if (isFinalPass && hasChanged) await verifyCopy(input, copy, digest);
     },
     checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
-    discard,
+    discardStaging,
     listStaging: async (node) =>
       [...(await listVolumes(shell(node)))].flatMap(([name, owner]) =>
         owner === clusterId && parseStagingName(name) !== undefined ? [name] : [],
       ),
     removeStaging,
     cleanUpSource: async (from, volume) =>
-      void (await operations.call(from, "discardListings", namesOf(volume)).catch(() => undefined)),
+      void (await operations.call(from, "discardListings", volumeAndStagingNames(volume)).catch(() => undefined)),
   };
 }
 
-async function receive(
+async function importArchive(
   { operations }: CopyTransports,
   node: Node,
   request: VolumeRequest<"importArchive">,
@@ -130,12 +130,12 @@ async function receive(
   try {
     // The operation produces output only to report that it deletes the previous data.
     const upload = operations.stream(node, "importArchive", request, { input: archive });
-    return await finish(upload, () => void (progress.isPreviousDataDeleted = true));
+    return await runToCompletion(upload, () => void (progress.isPreviousDataDeleted = true));
   } catch (cause) {
     await operations.call(node, "discardStaging", request).catch(() => undefined);
     if (!progress.isPreviousDataDeleted) throw cause;
     const code = cause instanceof DavitError ? cause.code : "unavailable";
-    throw new DavitError(code, `${reasonOf(cause)}. ${PREVIOUS_DATA_DELETED}`, {
+    throw new DavitError(code, `${reasonOf(cause)}. ${PREVIOUS_DATA_DELETED_MESSAGE}`, {
       hint: "remove the cause and import again. davit status shows how to get the old data back from a second copy or a backup",
       cause,
     });
@@ -153,7 +153,7 @@ async function checkMove(
     const measured = [];
     for (const volume of volumes) {
       const size = await operations.call(from, "checkMoveSource", { volume: volume.name });
-      measured.push({ ...namesOf(volume), size, isKnown: hasData(volume) });
+      measured.push({ ...volumeAndStagingNames(volume), size, isKnown: hasData(volume) });
     }
     await operations.call(to, "checkMoveTarget", { volumes: measured });
   } catch (error) {
@@ -163,6 +163,6 @@ async function checkMove(
   }
 }
 
-function namesOf({ id, name }: Volume): CopyNames {
+function volumeAndStagingNames({ id, name }: Volume): CopyNames {
   return { volume: name, staging: stagingName("incoming", id) };
 }

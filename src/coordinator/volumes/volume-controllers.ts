@@ -30,18 +30,18 @@ export type VolumeControllers = {
 
 export function createVolumeControllers(
   context: ControllerContext,
-  { volumes, replicas, store, restic, deleteOn }: VolumeClients,
+  { volumes, replicas, store, restic, deleteOnNode }: VolumeClients,
   backupInput: Omit<VolumeBackupControllerInput, "restic">,
 ): VolumeControllers {
   const transfers = new VolumeTransferController(context, { client: volumes, store });
   const backups = new VolumeBackupController(context, { ...backupInput, restic });
   const supportsVolumeOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
   const all = [
-    new VolumeDeletionController(context, { deleteOn }),
+    new VolumeDeletionController(context, { deleteOnNode }),
     transfers,
     backups,
     new VolumeReplicaController(context, { client: replicas, store }),
-    new VolumeInventoryController(context, { store, newIds: () => backupInput.commandContext().newId }),
+    new VolumeInventoryController(context, { store, createIdGenerator: () => backupInput.commandContext().newId }),
     new StagingCleanupController(context, { client: volumes, supportsVolumeOperations }),
   ];
   return { transfers, backups, all };

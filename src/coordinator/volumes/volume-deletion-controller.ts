@@ -1,12 +1,12 @@
 // Deletes the data of removed volumes from nodes. A deletion waits until no task uses the data and the node is
-// reachable. Failures are retried with backoff for as long as the node exists. An old copy stays if it has become
-// the last one meanwhile.
+// reachable. Failures are retried with backoff for as long as the node exists. An outdated copy of a volume is kept
+// if it has meanwhile become the only copy.
 
 import {
   recordDataDeleted,
   recordDeletionFailure,
   deletionBlocker,
-  keepLastCopy,
+  cancelDeletionOfLastCopy,
 } from "../../core/commands/volumes/volume-deletions.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -20,7 +20,7 @@ export type VolumeDeletionControllerInput = {
    * volume is deleted only if this cluster created it. Resolves with false if the node had nothing to delete. Rejects
    * if the data could not be deleted.
    */
-  readonly deleteOn: (nodeId: NodeId, volume: string, wasUsed: boolean) => Promise<boolean>;
+  readonly deleteOnNode: (nodeId: NodeId, volume: string, wasUsed: boolean) => Promise<boolean>;
 };
 
 export class VolumeDeletionController extends Controller {
@@ -39,23 +39,30 @@ export class VolumeDeletionController extends Controller {
         const blocker = deletionBlocker(world, volume, target);
         const key = `${target.nodeId}/${volume}`;
         if (blocker === undefined) this.jobs.run(key, () => this.#delete(volume, target));
-        else if (blocker === "last copy" && keepLastCopy(world, volume, target.nodeId).changes.length > 0)
-          this.jobs.run(key, () => this.#keep(volume, target.nodeId));
+        else if (blocker === "last copy" && cancelDeletionOfLastCopy(world, volume, target.nodeId).changes.length > 0)
+          this.jobs.run(key, () => this.#keepLastCopy(volume, target.nodeId));
       }
     }
     return undefined;
   }
 
-  async #keep(volume: string, nodeId: NodeId): Promise<undefined> {
+  async #keepLastCopy(volume: string, nodeId: NodeId): Promise<undefined> {
     const { queue, worldOf } = this.context;
-    await queue.commit((state) => keepLastCopy(worldOf(state), volume, nodeId));
+    await queue.commit((state) => cancelDeletionOfLastCopy(worldOf(state), volume, nodeId));
     return undefined;
   }
 
-  async #delete(volume: string, { nodeId, wasUsed, isOnlyIfCreated }: PendingDataDeletion): Promise<Retry | undefined> {
+  async #delete(
+    volume: string,
+    { nodeId, isKnownToHaveData, requiresClusterOwnership }: PendingDataDeletion,
+  ): Promise<Retry | undefined> {
     const { queue, log } = this.context;
     try {
-      const hadData = await this.#input.deleteOn(nodeId, volume, wasUsed === true && isOnlyIfCreated !== true);
+      const hadData = await this.#input.deleteOnNode(
+        nodeId,
+        volume,
+        isKnownToHaveData === true && requiresClusterOwnership !== true,
+      );
       await queue.commit(recordDataDeleted(volume, nodeId, hadData));
       return undefined;
     } catch (error) {

@@ -10,9 +10,9 @@ import type { IdSource, NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type { AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
-import { type Inventories, type Inventory, inventoryKeys } from "../../core/volume-history/inventory.ts";
-import { pendingRoles } from "../../core/volume-history/pending-roles.ts";
-import { reviewInventories } from "../../core/volume-history/review-inventories.ts";
+import { type Inventories, type Inventory, inventoryCacheKeys } from "../../core/volume-history/inventory.ts";
+import { pendingRoleAssignments } from "../../core/volume-history/pending-roles.ts";
+import { reconcileInventories } from "../../core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
@@ -24,23 +24,27 @@ const REFRESH_INTERVAL_MS = 30_000;
 
 export type VolumeInventoryControllerInput = {
   readonly store: Pick<VolumeStoreClient, "list" | "assignRole">;
-  readonly newIds: () => IdSource;
+  readonly createIdGenerator: () => IdSource;
 };
 
 /**
- * A node's cached inventory, which was requested at `bootMs`. `key` is the node's cache key from `inventoryKeys`. That
- * key changes when the state suggests that the node's volumes have changed, and the reading is then invalid.
+ * `cacheKey` comes from `inventoryCacheKeys`. It changes when the state suggests that the node's volumes have changed, and
+ * the cached inventory is then invalid.
  */
-type Reading = { readonly key: string | undefined; readonly bootMs: number; readonly inventory: Inventory };
+type CachedInventory = {
+  readonly cacheKey: string | undefined;
+  readonly requestedAtBootMs: number;
+  readonly inventory: Inventory;
+};
 
 export class VolumeInventoryController extends Controller {
   readonly #input: VolumeInventoryControllerInput;
-  readonly #readings = new Map<NodeId, Reading>();
+  readonly #cachedInventories = new Map<NodeId, CachedInventory>();
   /**
    * The state's revision when it was last compared with the nodes' inventories. Undefined if an inventory has changed
    * since.
    */
-  #reviewedRevision: number | undefined;
+  #syncedRevision: number | undefined;
 
   constructor(context: ControllerContext, input: VolumeInventoryControllerInput) {
     super(context, {
@@ -53,59 +57,70 @@ export class VolumeInventoryController extends Controller {
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, worldOf } = this.context;
     // These list the nodes and hosts that have not reported their volumes since the coordinator was restored.
-    const { awaitedNodes, uncheckedHosts, keptVolumes } = clusterOf(queue.state);
-    if (queue.state.volume.size === 0 && (awaitedNodes ?? uncheckedHosts ?? keptVolumes) === undefined)
+    const { nodesUnreportedSinceRestore, unreportedHosts, removedVolumesWithData } = clusterOf(queue.state);
+    if (
+      queue.state.volume.size === 0 &&
+      (nodesUnreportedSinceRestore ?? unreportedHosts ?? removedVolumesWithData) === undefined
+    )
       return CHECK_INTERVAL_MS;
     const { presence } = worldOf(queue.state);
-    for (const id of this.#readings.keys()) if (presence.get(id) !== "ready") this.#readings.delete(id);
-    const keys = inventoryKeys(queue.state);
+    for (const id of this.#cachedInventories.keys())
+      if (presence.get(id) !== "ready") this.#cachedInventories.delete(id);
+    const keys = inventoryCacheKeys(queue.state);
     for (const node of queue.state.node.values()) {
-      const reading = this.#readings.get(node.id);
+      const cached = this.#cachedInventories.get(node.id);
       const isDue =
-        reading === undefined ||
-        reading.key !== keys.get(node.id) ||
-        clock.bootMs() - reading.bootMs >= REFRESH_INTERVAL_MS;
+        cached === undefined ||
+        cached.cacheKey !== keys.get(node.id) ||
+        clock.bootMs() - cached.requestedAtBootMs >= REFRESH_INTERVAL_MS;
       if (isDue && presence.get(node.id) === "ready")
         this.jobs.run(node.id, () => this.#read(node, keys.get(node.id)), "read");
     }
-    if (this.#reviewedRevision !== queue.revision) await this.#review();
+    if (this.#syncedRevision !== queue.revision) await this.#syncWithInventories();
     return CHECK_INTERVAL_MS;
   }
 
-  async #review(): Promise<void> {
+  async #syncWithInventories(): Promise<void> {
     const { queue, clock } = this.context;
-    const review = (state: State): ReturnType<typeof reviewInventories> =>
-      reviewInventories(state, this.#inventories(state), { nowMs: clock.nowMs(), newId: this.#input.newIds() });
-    if (review(queue.state).changes.length > 0) {
-      await queue.commit(review);
+    const reconcileCommand = (state: State): ReturnType<typeof reconcileInventories> =>
+      reconcileInventories(state, this.#validInventories(state), {
+        nowMs: clock.nowMs(),
+        newId: this.#input.createIdGenerator(),
+      });
+    if (reconcileCommand(queue.state).changes.length > 0) {
+      await queue.commit(reconcileCommand);
       return this.wake();
     }
-    this.#reviewedRevision = queue.revision;
-    const inventories = this.#inventories(queue.state);
+    this.#syncedRevision = queue.revision;
+    const inventories = this.#validInventories(queue.state);
     for (const node of queue.state.node.values()) {
-      const requests = pendingRoles(queue.state, inventories, node.id);
+      const requests = pendingRoleAssignments(queue.state, inventories, node.id);
       if (requests.length > 0) this.jobs.run(node.id, () => this.#assignRoles(node, requests), "assign");
     }
   }
 
   /** Returns the inventories that are still valid for this state. */
-  #inventories(state: State): Inventories {
-    const keys = inventoryKeys(state);
-    const valid = [...this.#readings].filter(([id, { key }]) => key === keys.get(id));
+  #validInventories(state: State): Inventories {
+    const keys = inventoryCacheKeys(state);
+    const valid = [...this.#cachedInventories].filter(([id, { cacheKey }]) => cacheKey === keys.get(id));
     return new Map(valid.map(([id, { inventory }]) => [id, inventory]));
   }
 
-  async #read(node: Node, key: string | undefined): Promise<Retry | undefined> {
-    const bootMs = this.context.clock.bootMs();
+  async #read(node: Node, cacheKey: string | undefined): Promise<Retry | undefined> {
+    const requestedAtBootMs = this.context.clock.bootMs();
     return await this.#call(node, "cannot list the volumes of a node", async () => {
-      this.#readings.set(node.id, { key, bootMs, inventory: await this.#input.store.list(node) });
+      this.#cachedInventories.set(node.id, {
+        cacheKey,
+        requestedAtBootMs,
+        inventory: await this.#input.store.list(node),
+      });
     });
   }
 
   async #assignRoles(node: Node, requests: readonly AssignRoleRequest[]): Promise<Retry | undefined> {
     return await this.#call(node, "cannot record the history of a volume", async () => {
       for (const request of requests) await this.#input.store.assignRole(node, request);
-      this.#readings.delete(node.id);
+      this.#cachedInventories.delete(node.id);
     });
   }
 
@@ -115,11 +130,11 @@ export class VolumeInventoryController extends Controller {
       return undefined;
     } catch (error) {
       const reason = reasonOf(error);
-      this.#readings.delete(node.id);
+      this.#cachedInventories.delete(node.id);
       this.context.log.warn(failureMessage, { node: node.name, reason });
       return { reason };
     } finally {
-      this.#reviewedRevision = undefined;
+      this.#syncedRevision = undefined;
     }
   }
 }

@@ -5,8 +5,8 @@
 import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { stagingName } from "../../core/model/staging-volume.ts";
-import type { Pause } from "../../core/protocol/volume-transfer-calls.ts";
-import { type Copy, runPass, verifyCopy } from "./copy-passes.ts";
+import type { PausedContainers } from "../../core/protocol/volume-transfer-calls.ts";
+import { type CopyJob, runPass, verifyCopy } from "./copy-passes.ts";
 import { createLegacyReplicaClient } from "./legacy/replica-client.ts";
 import type { VolumeClientInput } from "./volume-client.ts";
 
@@ -17,9 +17,15 @@ export type VolumeReplicaClient = {
   /**
    * Copies the changes since the last sync into the staging volume. The first sync copies everything. Returns false if
    * nothing had changed. `isPaused` means that the volume cannot change during the sync. The target node may already
-   * have a volume with this name. With `isSeparate`, the staging volume shares no files with that volume.
+   * have a volume with this name. With `avoidsHardLinks`, the staging volume shares no files with that volume.
    */
-  readonly sync: (from: Node, to: Node, volume: Volume, isPaused: boolean, isSeparate?: boolean) => Promise<boolean>;
+  readonly sync: (
+    from: Node,
+    to: Node,
+    volume: Volume,
+    isPaused: boolean,
+    avoidsHardLinks?: boolean,
+  ) => Promise<boolean>;
   /** Pauses the containers that use the volumes, for at most MAX_PAUSE_MS. */
   readonly pause: (from: Node, volumes: readonly Volume[]) => Promise<void>;
   /** Resumes the containers. Rejects if the pause of one of them ended before this call. */
@@ -28,12 +34,12 @@ export type VolumeReplicaClient = {
   readonly verify: (from: Node, to: Node, volume: Volume) => Promise<void>;
   /**
    * Replaces the replica with the staging volume, if one exists. `transferId` lets a retry detect that the work is
-   * already done. `replaces` is true if data that the volume already has on this node may be overwritten.
+   * already done. `mayOverwrite` is true if data that the volume already has on this node may be overwritten.
    */
   readonly activate: (
     to: Node,
     volume: Volume,
-    options: { readonly transferId: string; readonly replaces: boolean },
+    options: { readonly transferId: string; readonly mayOverwrite: boolean },
   ) => Promise<void>;
   /** Deletes an incomplete staging volume. Never rejects. */
   readonly discard: (to: Node, id: VolumeId) => Promise<void>;
@@ -48,12 +54,12 @@ export function createVolumeReplicaClient(input: VolumeClientInput): VolumeRepli
    * The current pause of each source node. One per node is enough, because a node is the source of only one sync at a
    * time.
    */
-  const pausesByNode = new Map<string, Pause>();
+  const pausesByNode = new Map<string, PausedContainers>();
   const namesOf = (volumes: readonly Volume[]): readonly string[] => volumes.map(({ name }) => name);
   return {
-    sync: async (from, to, volume, isPaused, isSeparate = false) => {
+    sync: async (from, to, volume, isPaused, avoidsHardLinks = false) => {
       if (![from, to].every(supportsVolumeOperations)) return await legacy.sync(from, to, volume, isPaused);
-      const copy = { ...copyOf(from, to, volume), isReplica: !isSeparate };
+      const copy = { ...replicaCopyJob(from, to, volume), isReplica: !avoidsHardLinks };
       const { hasChanged, digest } = await runPass(input, copy, isPaused);
       digests.set(volume.id, digest);
       return hasChanged;
@@ -71,7 +77,7 @@ export function createVolumeReplicaClient(input: VolumeClientInput): VolumeRepli
     },
     verify: (from, to, volume) =>
       [from, to].every(supportsVolumeOperations)
-        ? verifyCopy(input, copyOf(from, to, volume), digests.get(volume.id))
+        ? verifyCopy(input, replicaCopyJob(from, to, volume), digests.get(volume.id))
         : legacy.verify(from, to, volume),
     activate: legacy.activate,
     discard: async (to, id) => {
@@ -81,6 +87,6 @@ export function createVolumeReplicaClient(input: VolumeClientInput): VolumeRepli
   };
 }
 
-function copyOf(from: Node, to: Node, { id, name }: Volume): Copy {
+function replicaCopyJob(from: Node, to: Node, { id, name }: Volume): CopyJob {
   return { from, to, names: { volume: name, staging: stagingName("copying", id) }, isReplica: true };
 }

@@ -21,10 +21,10 @@ import type { Node, Volume } from "../../core/model/records.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent-features.ts";
-import { lostReplicaVolumes } from "../../core/volume-history/review-inventories.ts";
+import { lostReplicaVolumes } from "../../core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import { activateReplica, namesOfDataToKeep, sourceHistory } from "./activation.ts";
+import { activateReplica, volumesWithDataToKeep, checkedSourceHistory } from "./activation.ts";
 import type { VolumeReplicaClient } from "./volume-replica-client.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 
@@ -131,7 +131,7 @@ export class VolumeReplicaController extends Controller {
         await queue.commit(recordActivationFailure(replica, { reason, nowMs, worldOf }));
         return { reason };
       }
-      await queue.commit(recordReplicaFailure(replica, { reason, isNodeFull: isNoSpaceError(error), nowMs }));
+      await queue.commit(recordReplicaFailure(replica, { reason, isDiskFull: isNoSpaceError(error), nowMs }));
       if (queue.state.volumeReplica.get(replica.id)?.gaveUpAtMs === nowMs)
         for (const { id } of volumes) await this.#input.client.discard(to, id);
       return { reason };
@@ -141,11 +141,12 @@ export class VolumeReplicaController extends Controller {
   /** Syncs the current data into staging volumes, and commits a record that the sync is complete. */
   async #syncToStaging(replica: VolumeReplica, from: Node, to: Node, volumes: readonly Volume[]): Promise<void> {
     const { queue } = this.context;
-    const before = await this.#sourceHistories(from, to, volumes);
-    const separateNames = before === undefined ? [] : await namesOfDataToKeep(this.#input.store, replica, to, before);
-    const atMs = await this.#sync(from, to, volumes, separateNames);
+    const historiesBefore = await this.#sourceHistories(from, to, volumes);
+    const volumeNamesToPreserve =
+      historiesBefore === undefined ? [] : await volumesWithDataToKeep(this.#input.store, replica, to, historiesBefore);
+    const atMs = await this.#sync(from, to, volumes, volumeNamesToPreserve);
     const histories = await this.#sourceHistories(from, to, volumes);
-    if (histories?.some(({ dataId }, index) => dataId !== before?.[index]?.dataId) === true)
+    if (histories?.some(({ dataId }, index) => dataId !== historiesBefore?.[index]?.dataId) === true)
       throw new Error("the source volume's data was replaced during the sync");
     // Once this is committed, the new data is the valid replica, even if the coordinator exits now.
     await queue.commit(recordReplicaStaged(replica, atMs, histories));
@@ -163,7 +164,7 @@ export class VolumeReplicaController extends Controller {
     const { state } = this.context.queue;
     if ([from, to].some(({ id }) => (state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS))
       return undefined;
-    return await Promise.all(volumes.map((volume) => sourceHistory(this.#input.store, state, from, volume)));
+    return await Promise.all(volumes.map((volume) => checkedSourceHistory(this.#input.store, state, from, volume)));
   }
 
   /**
@@ -176,9 +177,9 @@ export class VolumeReplicaController extends Controller {
     if (nodeId !== to.id || copiedAtMs === undefined) return;
     for (const volume of volumes) {
       const source = stagedHistories?.find((history) => history.volume === volume.name);
-      const replaces = state.volumePin.get(volume.id)?.staleNodeIds?.includes(to.id) === true;
+      const mayOverwrite = state.volumePin.get(volume.id)?.staleNodeIds?.includes(to.id) === true;
       await (source === undefined
-        ? this.#input.client.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, replaces })
+        ? this.#input.client.activate(to, volume, { transferId: `${id}/${copiedAtMs}`, mayOverwrite })
         : activateReplica(this.#input.store, state, { volume, to }, { kind: "copy", source, copiedAtMs }));
     }
   }
@@ -188,21 +189,27 @@ export class VolumeReplicaController extends Controller {
     const { queue, clock, worldOf } = this.context;
     const node = queue.state.node.get(replica.nodeId);
     const inventory = node && (await this.#input.store.list(node));
-    const [lost] = lostReplicaVolumes(queue.state, replica, (name) => inventory?.has(name) === false);
-    if (lost !== undefined) return { reason: `${node?.name} no longer has the second copy of ${lost}` };
+    const [lostVolumeName] = lostReplicaVolumes(queue.state, replica, (name) => inventory?.has(name) === false);
+    if (lostVolumeName !== undefined)
+      return { reason: `${node?.name} no longer has the second copy of ${lostVolumeName}` };
     await queue.commit(autoPromote(replica.id, worldOf, clock.nowMs()));
     return undefined;
   }
 
   /**
-   * Syncs the volumes to the replica's node, and returns the time of the snapshot. `separateNames` lists the volumes
-   * whose existing data on that node must be kept, so their new copies must not share files with it.
+   * Syncs the volumes to the replica's node, and returns the time of the snapshot. The existing data of
+   * `volumeNamesToPreserve` on that node must be kept, so their new copies must not share files with it.
    */
-  async #sync(from: Node, to: Node, volumes: readonly Volume[], separateNames: readonly string[]): Promise<number> {
+  async #sync(
+    from: Node,
+    to: Node,
+    volumes: readonly Volume[],
+    volumeNamesToPreserve: readonly string[],
+  ): Promise<number> {
     const { clock } = this.context;
     const { client } = this.#input;
     const sync = (volume: Volume, isPaused: boolean): Promise<boolean> =>
-      client.sync(from, to, volume, isPaused, separateNames.includes(volume.name));
+      client.sync(from, to, volume, isPaused, volumeNamesToPreserve.includes(volume.name));
     for (let pass = 1; pass <= MAX_PASSES; pass++) {
       const [startedMs, atMs] = [clock.bootMs(), clock.nowMs()];
       let hasChanged = false;

@@ -4,7 +4,7 @@
 import type { DataHistory } from "../../core/model/data-history.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
-import { FIRST_PROTOCOL_WITH_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
+import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent-features.ts";
 import type { ActivateRequest, ActivateResponse, AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
 import type { Inventory } from "../../core/volume-history/inventory.ts";
@@ -27,22 +27,22 @@ export type VolumeStoreClient = {
    */
   readonly assignRole: (node: Node, request: AssignRoleRequest) => Promise<DataHistory>;
   /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
-  readonly activate: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
+  readonly swapInStagedData: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
 };
 
-export function createVolumeStoreClient(agents: AgentClient, stateOf: () => State): VolumeStoreClient {
+export function createVolumeStoreClient(agents: AgentClient, getState: () => State): VolumeStoreClient {
   return {
     list: async (node) => {
-      const protocol = stateOf().nodeStatus.get(node.id)?.protocol ?? 1;
+      const protocol = getState().nodeStatus.get(node.id)?.protocol ?? 1;
       if (protocol >= FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) {
-        const { volumes } = await agents.json(node, "listVolumes", {}, TIMEOUT_MS);
+        const { volumes } = await agents.requestJson(node, "listVolumes", {}, TIMEOUT_MS);
         return new Map(volumes.map((volume) => [volume.name, volume]));
       }
-      if (protocol < FIRST_PROTOCOL_WITH_COMMANDS) return undefined;
-      const clusterIds = await listVolumes(createAgentShell(agents, node));
-      return new Map([...clusterIds].map(([name, id]) => [name, { name, labels: { "davit.cluster": id } }]));
+      if (protocol < FIRST_PROTOCOL_WITH_HOST_COMMANDS) return undefined;
+      const clusterIdByVolume = await listVolumes(createAgentShell(agents, node));
+      return new Map([...clusterIdByVolume].map(([name, id]) => [name, { name, labels: { "davit.cluster": id } }]));
     },
-    assignRole: (node, json) => agents.json(node, "assignVolumeRole", { json }, TIMEOUT_MS),
-    activate: (node, json) => agents.json(node, "activateVolume", { json }),
+    assignRole: (node, json) => agents.requestJson(node, "assignVolumeRole", { json }, TIMEOUT_MS),
+    swapInStagedData: (node, json) => agents.requestJson(node, "activateVolume", { json }),
   };
 }

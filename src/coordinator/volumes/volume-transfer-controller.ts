@@ -6,7 +6,7 @@
 // is a transfer without a source node (`from`).
 
 import {
-  endTransfer,
+  cancelTransfer,
   beginCutover,
   nextTransferAction,
   completeTransfer,
@@ -21,7 +21,7 @@ import type { State } from "../../core/model/world.ts";
 import { STAGED_DATA_MISSING_MESSAGE } from "../../core/protocol/volume-store-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import { activateTransfer, type ActivationStore } from "./activation.ts";
+import { activateTransfer, type ActivationClient } from "./activation.ts";
 import type { VolumeClient } from "./volume-client.ts";
 
 /**
@@ -32,8 +32,8 @@ const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
 export type VolumeTransferControllerInput = {
-  readonly client: Pick<VolumeClient, "checkMove" | "copy" | "discard" | "cleanUpSource">;
-  readonly store: ActivationStore;
+  readonly client: Pick<VolumeClient, "checkMove" | "copy" | "discardStaging" | "cleanUpSource">;
+  readonly store: ActivationClient;
 };
 
 export class VolumeTransferController extends Controller {
@@ -42,7 +42,7 @@ export class VolumeTransferController extends Controller {
    * Transfers whose temporary data has not been deleted yet. Their volume records are kept here too, because a volume
    * may be removed from the state before the cleanup.
    */
-  readonly #needingCleanup = new Map<
+  readonly #transfersToCleanUp = new Map<
     string,
     { readonly transfer: VolumeTransfer; readonly volumes: readonly Volume[] }
   >();
@@ -64,15 +64,15 @@ export class VolumeTransferController extends Controller {
       // Only the stages `end` and `unlock` have a reason.
       if (stage === undefined || "reason" in stage) abort.abort(new Error(stage?.reason ?? "the transfer has ended"));
     }
-    for (const [id, { transfer, volumes }] of this.#needingCleanup) {
+    for (const [id, { transfer, volumes }] of this.#transfersToCleanUp) {
       if (state.volumeTransfer.has(id) || this.jobs.isRunning(id)) continue;
       if (!state.node.has(transfer.to) || worldOf(state).presence.get(transfer.to) === "ready")
         this.jobs.run(`clean up ${id}`, () => this.#cleanUp(transfer, volumes));
     }
     for (const transfer of state.volumeTransfer.values()) {
       const { id } = transfer;
-      if (!this.#needingCleanup.has(id))
-        this.#needingCleanup.set(id, { transfer, volumes: volumesOf(state, transfer) });
+      if (!this.#transfersToCleanUp.has(id))
+        this.#transfersToCleanUp.set(id, { transfer, volumes: volumesOf(state, transfer) });
       const stage = nextTransferAction(worldOf(state), transfer);
       if (stage.kind !== "wait" && !this.#overlapsEndedTransfer(transfer))
         this.jobs.run(id, () => this.#runStage(transfer, stage), stage.kind);
@@ -90,7 +90,7 @@ export class VolumeTransferController extends Controller {
 
   /** True while a job of a finished transfer still uses the temporary data of one of these volumes. */
   #overlapsEndedTransfer({ id, volumeIds }: VolumeTransfer): boolean {
-    return [...this.#needingCleanup].some(
+    return [...this.#transfersToCleanUp].some(
       ([otherId, { transfer }]) =>
         otherId !== id &&
         transfer.volumeIds.some((volumeId) => volumeIds.includes(volumeId)) &&
@@ -111,7 +111,7 @@ export class VolumeTransferController extends Controller {
       log.warn("a volume transfer failed", { transfer: id, reason });
       const isDataLost = transfer.from === undefined && reason.includes(STAGED_DATA_MISSING_MESSAGE);
       await queue.commit(
-        isDataLost || isNoSpaceError(error) ? endTransfer(id, reason) : recordTransferFailure(id, reason),
+        isDataLost || isNoSpaceError(error) ? cancelTransfer(id, reason) : recordTransferFailure(id, reason),
       );
       return queue.state.volumeTransfer.has(id) ? { reason } : undefined;
     } finally {
@@ -126,8 +126,8 @@ export class VolumeTransferController extends Controller {
     const { id } = transfer;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     const volumes = volumesOf(state, transfer);
-    if (stage.kind === "end" || to === undefined) {
-      await queue.commit(endTransfer(id, stage.kind === "end" ? stage.reason : "ended"));
+    if (stage.kind === "cancel" || to === undefined) {
+      await queue.commit(cancelTransfer(id, stage.kind === "cancel" ? stage.reason : "ended"));
     } else if (stage.kind === "unlock") {
       // `#runStage` records this error as a failed attempt. That unlocks the volumes, so the services restart.
       throw new Error(stage.reason);
@@ -135,11 +135,13 @@ export class VolumeTransferController extends Controller {
       await this.#copyWhileRunning(id, from, to, volumes, signal);
       // Copying may take hours, so repeat the check that ran when the move was requested.
       const conflict = await this.#conflictOf(transfer);
-      await queue.commit(conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : endTransfer(id, conflict));
+      await queue.commit(
+        conflict === undefined ? beginCutover(id, worldOf, clock.nowMs()) : cancelTransfer(id, conflict),
+      );
     } else {
       if (from !== undefined) for (const volume of volumes) await client.copy(from, to, volume, true, signal);
-      const keptNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
-      await queue.commit(completeTransfer(id, keptNames));
+      const keptVolumeNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
+      await queue.commit(completeTransfer(id, keptVolumeNames));
     }
   }
 
@@ -162,9 +164,9 @@ export class VolumeTransferController extends Controller {
       // A later transfer of the volume may already use the same temporary locations.
       if (from !== undefined && transferOf(state, volume.id)?.from !== from.id)
         await client.cleanUpSource(from, volume);
-      if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await client.discard(to, volume);
+      if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await client.discardStaging(to, volume);
     }
-    this.#needingCleanup.delete(transfer.id);
+    this.#transfersToCleanUp.delete(transfer.id);
   }
 
   async #copyWhileRunning(

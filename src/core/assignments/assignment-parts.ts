@@ -17,9 +17,9 @@ export type SizedSection = {
 
 export type AssignmentsPart = {
   /** The sections that the agent must add or replace. */
-  readonly put: Assignments["sections"];
-  /** The last reported status of the tasks in `put`; empty unless `statusOf` was given. */
-  readonly known: Readonly<Record<string, TaskStatus>>;
+  readonly sections: Assignments["sections"];
+  /** The last reported status of the tasks in `sections`; empty unless `statusOf` was given. */
+  readonly lastKnownStatuses: Readonly<Record<string, TaskStatus>>;
   readonly bytes: number;
   readonly isLast: boolean;
 };
@@ -36,7 +36,7 @@ export function nextAssignmentsPart(
   const ranked = unsentSections.map((sized) => {
     const { content } = sized.section;
     const status = content.kind === "task" ? statusOf?.(content.taskId) : undefined;
-    return { ...sized, status, rank: rankOf(content, status) };
+    return { ...sized, status, rank: sendOrderOf(content, status) };
   });
   const sections: Record<string, Assignments["sections"][string]> = {};
   const knownStatuses: Record<string, TaskStatus> = {};
@@ -44,16 +44,16 @@ export function nextAssignmentsPart(
   for (const { key, section, status, bytes: sectionBytes } of ranked.toSorted((a, b) => a.rank - b.rank)) {
     const addedBytes = key.length + sectionBytes + (status === undefined ? 0 : key.length + jsonBytes(status));
     if (bytes > 0 && bytes + addedBytes > maxBytes)
-      return { put: sections, known: knownStatuses, bytes, isLast: false };
+      return { sections: sections, lastKnownStatuses: knownStatuses, bytes, isLast: false };
     bytes += addedBytes;
     sections[key] = section;
     if (status !== undefined) knownStatuses[status.id] = status;
   }
-  return { put: sections, known: knownStatuses, bytes, isLast: true };
+  return { sections: sections, lastKnownStatuses: knownStatuses, bytes, isLast: true };
 }
 
-/** Lower ranks are sent first. */
-function rankOf(content: AssignmentSection, status: TaskStatus | undefined): number {
+/** Sections with lower values are sent first. */
+function sendOrderOf(content: AssignmentSection, status: TaskStatus | undefined): number {
   // Send the node section last. An agent touches no container until it has this section, so it cannot remove containers
   // whose tasks arrive in a later part.
   if (content.kind === "node") return 3;

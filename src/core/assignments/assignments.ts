@@ -1,10 +1,10 @@
 // Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
 // from committed records and are not stored. Pure.
 
-import { mountedName } from "../facts/per-replica-volumes.ts";
+import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
 import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
-import { isFunction, RUNTIME_VARIABLES } from "../model/function.ts";
+import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import type { NodeId } from "../model/ids.ts";
 import { withTag } from "../model/image.ts";
 import { invariant } from "../model/invariant.ts";
@@ -22,7 +22,7 @@ import {
 import type { NodeAssignment, TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
 import { bindablePorts } from "../model/published-port.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { awaitedPorts } from "./awaited-ports.ts";
+import { readinessPortsOf } from "./readiness-ports.ts";
 import { fillTemplate, type TemplateValues } from "./templates.ts";
 
 /** Returns the key of a task's section. */
@@ -63,7 +63,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     task,
     withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {})),
   );
-  const readinessPorts = awaitedPorts(spec);
+  const readinessPorts = readinessPortsOf(spec);
   return {
     kind: "task",
     taskId: task.id,
@@ -75,8 +75,8 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     specVersion: task.specVersion,
     templateHash: version.templateHash,
     desired: task.desired,
-    ...(task.onlyPrepare === true ? { onlyPrepare: true } : {}),
-    ...(state.service.get(task.serviceId)?.oneOffOf === undefined ? {} : { onlyPrepare: true, isOneOff: true }),
+    ...(task.isPrepareOnly === true ? { onlyPrepare: true } : {}),
+    ...(state.service.get(task.serviceId)?.oneOffSourceId === undefined ? {} : { onlyPrepare: true, isOneOff: true }),
     ...(task.startsAfter === undefined ? {} : { after: task.startsAfter }),
     ...withImageDigest(
       withPerReplicaVolumes(expandPlaceholders(state, task, spec.name, container), task.slot),
@@ -109,8 +109,8 @@ function withFencingToken({ fencingToken }: Task, container: ContainerSpec): Con
  * variables. They make the runtime call the function's `scheduled` handler with the due time.
  */
 function withDueTime(state: State, task: Task, { job }: ServiceSpec, container: ContainerSpec): ContainerSpec {
-  if (job === undefined || !isFunction(container)) return container;
-  const dueAtMs = state.run.get(runKey(task.serviceId, task.run ?? 0))?.tickAtMs ?? task.createdAtMs;
+  if (job === undefined || !isServerlessFunction(container)) return container;
+  const dueAtMs = state.run.get(runKey(task.serviceId, task.run ?? 0))?.scheduledAtMs ?? task.createdAtMs;
   const variables = {
     [RUNTIME_VARIABLES.dueAtMs]: String(dueAtMs),
     [RUNTIME_VARIABLES.cron]: job.schedule?.cron ?? "",
@@ -140,7 +140,7 @@ function withPerReplicaVolumes(container: ContainerSpec, slot: number): Containe
   const mounts = container.mounts.map((mount) => {
     if (mount.kind !== "volume") return mount;
     const { perReplica: _perReplica, ...rest } = mount;
-    return { ...rest, volume: mountedName(mount, slot) };
+    return { ...rest, volume: mountedVolumeName(mount, slot) };
   });
   return { ...container, mounts };
 }
@@ -240,7 +240,7 @@ export function templateValues(
 }
 
 /** Returns the IDs of the configs that these tasks mount, or that initialise their new volumes. */
-export function mountedConfigs(
+export function usedConfigIds(
   tasks: Iterable<{
     readonly container: Pick<ContainerSpec, "mounts">;
     readonly volumes?: readonly Pick<VolumeAssignment, "parts">[];
@@ -260,7 +260,7 @@ export function mountedConfigs(
 /** Lists the volumes that a task mounts. A volume must already exist if it is external or was created on this node. */
 function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTemplate): readonly VolumeAssignment[] {
   const names = new Set<string>();
-  for (const mount of template.container.mounts) if (mount.kind === "volume") names.add(mountedName(mount, slot));
+  for (const mount of template.container.mounts) if (mount.kind === "volume") names.add(mountedVolumeName(mount, slot));
   const volumes: VolumeAssignment[] = [];
   for (const volume of state.volume.values()) {
     if (!names.has(volume.name)) continue;

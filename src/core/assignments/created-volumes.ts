@@ -1,7 +1,7 @@
 // Records on which nodes local volumes have been created and used, so that no later task starts with an empty volume by
 // mistake. Pure.
 
-import { volumeHold } from "../facts/volume-holds.ts";
+import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { mountsVolume } from "../commands/volumes/volume-users.ts";
 import { tiesVolumes } from "../facts/tied-nodes.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -22,7 +22,7 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
   const usedGlobally = new Set<string>();
   for (const task of state.task.values()) {
     if (task.nodeId === undefined || task.volumes.length === 0) continue;
-    if (task.onlyNode !== undefined && task.desired === "running")
+    if (task.boundNodeId !== undefined && task.desired === "running")
       for (const name of task.volumes) usedGlobally.add(name);
     if (state.taskStatus.get(task.id)?.startedAtMs === undefined) continue;
     for (const name of task.volumes) {
@@ -37,7 +37,7 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
     const nodes = (pin.hasReplacedData === true ? runningOn : startedOn).get(volume.name) ?? [];
     const mayLackTie =
       pin.tiedNodeIds === undefined &&
-      (usedGlobally.has(volume.name) || (pin.nodeIds.length > 1 && volumeHold(state, volume) === undefined));
+      (usedGlobally.has(volume.name) || (pin.nodeIds.length > 1 && volumeBlockReason(state, volume) === undefined));
     const recordedNodeIds = pin.createdOnNodeIds ?? [];
     const newNodeIds = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recordedNodeIds.includes(id)).sort();
     if (newNodeIds.length === 0 && !mayLackTie) continue;

@@ -8,8 +8,8 @@ import { jsonBytes } from "../protocol/sizes.ts";
 /** Keeps what a container needs until it has stopped: its stop hooks, its files and secrets, and its DNS settings. */
 export function stoppingAssignment(assignment: TaskAssignment): TaskAssignment {
   const { entrypoint: _entrypoint, command: _command, postStart: _postStart, ...container } = assignment.container;
-  const stopping: TaskAssignment = { ...assignment, container: { ...container, env: {}, labels: {} } };
-  return jsonBytes(stopping) > MAX_SECTION_BYTES ? minimalAssignment(assignment) : stopping;
+  const trimmedAssignment: TaskAssignment = { ...assignment, container: { ...container, env: {}, labels: {} } };
+  return jsonBytes(trimmedAssignment) > MAX_SECTION_BYTES ? minimalAssignment(assignment) : trimmedAssignment;
 }
 
 /**

@@ -3,21 +3,21 @@
 
 import type { Certificate } from "../model/certificate.ts";
 import { DavitError } from "../model/errors.ts";
-import { certificateName, coversHost, hostProblem } from "../model/ingress.ts";
+import { certificateName, coversHost, hostNameError } from "../model/ingress.ts";
 import { allRoutes } from "../facts/ingress.ts";
 import { closestMatch } from "../model/closest-match.ts";
 import type { Service } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet } from "./change-set.ts";
+import { checkRecordVersion, ChangeSet } from "./change-set.ts";
 import { type ValidationError, validationError } from "./checks/validation-error.ts";
 import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
 
 const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 
-export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "sealedPem">;
+export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "encryptedPem">;
 
 /**
  * Stores or replaces a certificate that the user supplies (source "own"). If its name is a host name, it replaces that
@@ -25,7 +25,7 @@ export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBefor
  */
 export function putCertificate(name: string, certificate: SealedCertificate): Command<Certificate> {
   return (state) => {
-    if (!CERTIFICATE_NAME_PATTERN.test(name) && hostProblem(name) !== undefined)
+    if (!CERTIFICATE_NAME_PATTERN.test(name) && hostNameError(name) !== undefined)
       throw new DavitError("invalid_input", `cannot add certificate: '${name.slice(0, 80)}' is not a valid name`, {
         hint: "use a host name, or up to 63 characters of [a-z0-9._-]",
       });
@@ -47,7 +47,7 @@ export function putCertificate(name: string, certificate: SealedCertificate): Co
     if (existing === undefined) changeSet.create("certificate", record);
     else changeSet.replace("certificate", existing, record);
     const message = `certificate ${name} ${existing === undefined ? "added" : "replaced"}: ${certificate.hosts.join(", ")}`;
-    changeSet.event({ type: "certificate.added", subject: { kind: "certificate", id: name, name }, message });
+    changeSet.addEvent({ type: "certificate.added", subject: { kind: "certificate", id: name, name }, message });
     return changeSet.finish({ ...record, index: (existing?.index ?? 0) + 1 });
   };
 }
@@ -56,19 +56,23 @@ export function putCertificate(name: string, certificate: SealedCertificate): Co
 export function removeCertificate(name: string): Command<Certificate> {
   return (state) => {
     const record = findCertificate(state, "remove", name);
-    const usage = routesUsing(state, name).find(({ isExplicit }) => isExplicit);
+    const routeUsingCertificate = routesUsing(state, name).find(({ isExplicit }) => isExplicit);
     if (record.source !== "own")
       throw new DavitError("conflict", `cannot remove certificate ${name}: davit manages it, for ingress routes`, {
         hint: "davit removes it when no route uses it any more. To replace it now: davit certificate renew",
       });
-    if (usage !== undefined)
-      throw new DavitError("in_use", `cannot remove certificate ${name}: ${usage.service} uses it for ${usage.host}`, {
-        hint: "change the route's 'tls' setting first",
-      });
+    if (routeUsingCertificate !== undefined)
+      throw new DavitError(
+        "in_use",
+        `cannot remove certificate ${name}: ${routeUsingCertificate.service} uses it for ${routeUsingCertificate.host}`,
+        {
+          hint: "change the route's 'tls' setting first",
+        },
+      );
     const changeSet = new ChangeSet();
     changeSet.remove("certificate", record);
     const message = `certificate ${name} removed`;
-    changeSet.event({ type: "certificate.removed", subject: { kind: "certificate", id: name, name }, message });
+    changeSet.addEvent({ type: "certificate.removed", subject: { kind: "certificate", id: name, name }, message });
     return changeSet.finish(record);
   };
 }
@@ -87,7 +91,7 @@ export function renewCertificate(name: string): Command<Certificate> {
     const changeSet = new ChangeSet();
     changeSet.replace("certificate", record, { ...record, isRenewalRequested: true });
     const message = `certificate ${name}: renewal requested`;
-    changeSet.event({ type: "certificate.asked", subject: { kind: "certificate", id: name, name }, message });
+    changeSet.addEvent({ type: "certificate.asked", subject: { kind: "certificate", id: name, name }, message });
     return changeSet.finish({ ...record, isRenewalRequested: true, index: record.index + 1 });
   };
 }
@@ -96,7 +100,7 @@ export function renewCertificate(name: string): Command<Certificate> {
 export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): Command<Service> {
   return (state, { nowMs }) => {
     const service = resolveService(state, input.ref);
-    checkIndex(`${service.name} (maintenance)`, service, input.ifMatch);
+    checkRecordVersion(`${service.name} (maintenance)`, service, input.ifMatch);
     if ((service.maintenance === true) === input.isOn) return unchanged(service);
     const spec = state.serviceVersion.get(versionKey(service.id, service.version))?.spec;
     if (input.isOn && (spec?.ingress ?? []).length === 0)
@@ -110,7 +114,7 @@ export function setMaintenance(input: ServiceRef & { readonly isOn: boolean }): 
       updatedAtMs: nowMs,
       ...(input.isOn ? { maintenance: true as const } : {}),
     });
-    changeSet.event(serviceEvent("service.maintenance", next, input.isOn ? "on" : "off"));
+    changeSet.addEvent(serviceEvent("service.maintenance", next, input.isOn ? "on" : "off"));
     return changeSet.finish(next);
   };
 }
@@ -125,7 +129,7 @@ export function validateCertificateReferences(
       if (typeof tls === "string") return [];
       const where = `ingress ${host}${path}`;
       const record = state.certificate.get(tls.certificate);
-      if (record?.sealedPem === undefined) {
+      if (record?.encryptedPem === undefined) {
         const suggestion = closestMatch(tls.certificate, state.certificate.keys());
         const hint = suggestion === undefined ? "add it first: davit certificate add" : `did you mean ${suggestion}?`;
         return [validationError(name, `${where}: there is no certificate '${tls.certificate}'; ${hint}`)];

@@ -43,11 +43,11 @@ export class ChangeSet {
   }
 
   /** Adds a change to a record that has no index. */
-  change(change: Change): void {
+  addChange(change: Change): void {
     this.#changes.push(change);
   }
 
-  event(event: EventDraft): void {
+  addEvent(event: EventDraft): void {
     this.#events.push(event);
   }
 
@@ -60,7 +60,7 @@ export class ChangeSet {
 export type IfMatch = number | "any";
 
 /** Throws `out_of_sequence` if the record has a different index or no longer exists. */
-export function checkIndex(
+export function checkRecordVersion(
   subject: string,
   record: { readonly index: number } | undefined,
   ifMatch: IfMatch | undefined,

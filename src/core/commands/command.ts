@@ -74,7 +74,7 @@ const MAX_AUDIT_MESSAGE_CHARS = 500;
 const MAX_AUDIT_SUBJECT_CHARS = 255;
 
 /** Returns the audit entry with long texts truncated. */
-export function auditEntry(entry: AuditDraft): AuditDraft {
+export function truncateAuditEntry(entry: AuditDraft): AuditDraft {
   return {
     ...entry,
     subject: truncate(entry.subject, MAX_AUDIT_SUBJECT_CHARS),
@@ -101,7 +101,13 @@ export function withAudit<Result>(
     if (outcome.changes.length === 0) return outcome;
     const [first] = outcome.events;
     const message = outcome.events.map((event) => event.message).join("; ");
-    const entry = auditEntry({ actor, action, subject: subject ?? first?.subject.name ?? "", outcome: "ok", message });
+    const entry = truncateAuditEntry({
+      actor,
+      action,
+      subject: subject ?? first?.subject.name ?? "",
+      outcome: "ok",
+      message,
+    });
     return { ...outcome, audit: [...outcome.audit, entry] };
   };
 }

@@ -23,16 +23,16 @@ export function createInvitation(
 ): Command<InvitationResult> {
   return (state, { nowMs }) => {
     const token = resolveToken(state, ref, nowMs);
-    const prefix = `cannot invite '${token.name}'`;
+    const errorPrefix = `cannot invite '${token.name}'`;
     if (lifetimeS > MAX_INVITATION_LIFETIME_S)
-      throw new DavitError("invalid_input", `${prefix}: a link must expire within 30 days`);
+      throw new DavitError("invalid_input", `${errorPrefix}: a link must expire within 30 days`);
     if (!isActiveToken(token, nowMs))
-      throw new DavitError("conflict", `${prefix}: the token was revoked or has expired`, {
+      throw new DavitError("conflict", `${errorPrefix}: the token was revoked or has expired`, {
         hint: "create a new token first",
       });
     const host = dashboardOf(state)?.host;
     if (host === undefined)
-      throw new DavitError("conflict", `${prefix}: the dashboard is disabled`, {
+      throw new DavitError("conflict", `${errorPrefix}: the dashboard is disabled`, {
         hint: "run davit dashboard enable HOST first",
       });
     const expiresAtMs = Math.min(token.expiresAtMs, nowMs + lifetimeS * 1_000);
@@ -46,7 +46,7 @@ export function createInvitation(
 }
 
 /** Returns the token of an invitation that can still be used. */
-export function findInvitedToken(state: State, digest: string, nowMs: number): UserToken | undefined {
+export function findTokenByInvitation(state: State, digest: string, nowMs: number): UserToken | undefined {
   const token = [...state.userToken.values()].find(({ invitation }) => invitation?.digest === digest);
   const isValid = token?.invitation !== undefined && token.invitation.expiresAtMs > nowMs;
   return isValid && isActiveToken(token, nowMs) ? token : undefined;
@@ -54,25 +54,27 @@ export function findInvitedToken(state: State, digest: string, nowMs: number): U
 
 /** Returns the token of a session that has not ended. */
 export function findSessionToken(state: State, digest: string, nowMs: number): UserToken | undefined {
-  const token = [...state.userToken.values()].find(({ sessions }) => sessions?.includes(digest));
+  const token = [...state.userToken.values()].find(({ sessionDigests }) => sessionDigests?.includes(digest));
   return token !== undefined && isActiveToken(token, nowMs) ? token : undefined;
 }
 
 type NewSession = { readonly tokenId: string; readonly digest: string; readonly invitationDigest: string | undefined };
 
 /**
- * Starts a session, and uses up the invitation if there is one. The result is false if the token, the invitation or the
- * dashboard has ended since the caller checked them.
+ * Starts a session, and uses up the invitation if there is one. The result is false if the token or the invitation is
+ * no longer valid, or if the dashboard has been disabled.
  */
 export function startSession({ tokenId, digest, invitationDigest }: NewSession): Command<boolean> {
   return (state, { nowMs }) => {
     const token =
-      invitationDigest === undefined ? state.userToken.get(tokenId) : findInvitedToken(state, invitationDigest, nowMs);
+      invitationDigest === undefined
+        ? state.userToken.get(tokenId)
+        : findTokenByInvitation(state, invitationDigest, nowMs);
     if (token === undefined || !isActiveToken(token, nowMs) || dashboardOf(state) === undefined)
       return unchanged(false);
     const { invitation: _invitation, ...withoutInvitation } = token;
-    const sessions = [...(token.sessions ?? []), digest].slice(-MAX_SESSIONS_PER_TOKEN);
-    const record = { ...(invitationDigest === undefined ? token : withoutInvitation), sessions };
+    const sessionDigests = [...(token.sessionDigests ?? []), digest].slice(-MAX_SESSIONS_PER_TOKEN);
+    const record = { ...(invitationDigest === undefined ? token : withoutInvitation), sessionDigests };
     return { ...storeToken(record), result: true };
   };
 }
@@ -81,7 +83,7 @@ export function endSession(digest: string): Command<undefined> {
   return (state, { nowMs }) => {
     const token = findSessionToken(state, digest, nowMs);
     if (token === undefined) return unchanged(undefined);
-    return storeToken({ ...token, sessions: token.sessions?.filter((other) => other !== digest) ?? [] });
+    return storeToken({ ...token, sessionDigests: token.sessionDigests?.filter((other) => other !== digest) ?? [] });
   };
 }
 

@@ -1,17 +1,17 @@
-// Defines the commands that enable and disable the dashboard at a host name of the ingress. Pure.
+// Defines the commands that enable and disable the dashboard, which the ingress proxy serves at a host name. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { type DashboardSettings, dashboardOf, dashboardRoute } from "../model/dashboard.ts";
 import { DavitError } from "../model/errors.ts";
-import { hostProblem } from "../model/ingress.ts";
+import { hostNameError } from "../model/ingress.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { validateCertificateReferences } from "./certificates.ts";
 import { ChangeSet } from "./change-set.ts";
 import { findDashboardConflicts } from "./checks/check-ingress.ts";
 import { type Command, unchanged } from "./command.ts";
 
-const SUBJECT = { kind: "dashboard", id: "dashboard", name: "dashboard" };
+const EVENT_SUBJECT = { kind: "dashboard", id: "dashboard", name: "dashboard" };
 
 /** Enables the dashboard or changes its settings. Throws `invalid_input` or `conflict`. */
 export function enableDashboard(settings: DashboardSettings): Command<undefined> {
@@ -20,10 +20,14 @@ export function enableDashboard(settings: DashboardSettings): Command<undefined>
     if (deepEqual(previous, settings)) return unchanged(undefined);
     checkSettings(state, settings);
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "cluster", record: { ...clusterOf(state), dashboard: settings } });
+    changeSet.addChange({ op: "put", kind: "cluster", record: { ...clusterOf(state), dashboard: settings } });
     // Browsers still send their cookies to the old host name, which a service may use later.
     if (previous?.host !== settings.host) endAllLogins(state, changeSet);
-    changeSet.event({ type: "dashboard.enabled", subject: SUBJECT, message: `dashboard enabled at ${settings.host}` });
+    changeSet.addEvent({
+      type: "dashboard.enabled",
+      subject: EVENT_SUBJECT,
+      message: `dashboard enabled at ${settings.host}`,
+    });
     return changeSet.finish(undefined);
   };
 }
@@ -34,11 +38,11 @@ export function disableDashboard(): Command<undefined> {
     const { dashboard, ...cluster } = clusterOf(state);
     if (dashboard === undefined) return unchanged(undefined);
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "cluster", record: cluster });
+    changeSet.addChange({ op: "put", kind: "cluster", record: cluster });
     endAllLogins(state, changeSet);
-    changeSet.event({
+    changeSet.addEvent({
       type: "dashboard.disabled",
-      subject: SUBJECT,
+      subject: EVENT_SUBJECT,
       message: `dashboard disabled at ${dashboard.host}`,
     });
     return changeSet.finish(undefined);
@@ -46,21 +50,22 @@ export function disableDashboard(): Command<undefined> {
 }
 
 function checkSettings(state: State, settings: DashboardSettings): void {
-  const prefix = "cannot enable the dashboard";
+  const errorPrefix = "cannot enable the dashboard";
   const problem =
-    hostProblem(settings.host) ??
+    hostNameError(settings.host) ??
     (settings.host.startsWith("*.") ? `'${settings.host}' is a wildcard: write one host name` : undefined) ??
     validateCertificateReferences([{ name: "dashboard", ingress: [dashboardRoute(settings)] }], state)[0]?.message;
-  if (problem !== undefined) throw new DavitError("invalid_input", `${prefix}: ${problem}`);
+  if (problem !== undefined) throw new DavitError("invalid_input", `${errorPrefix}: ${problem}`);
   const specs = [...state.service.values()].flatMap(
     ({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec ?? [],
   );
   const [conflict] = findDashboardConflicts(specs, settings);
   if (conflict !== undefined)
-    throw new DavitError("conflict", `${prefix}: ${conflict.where} ${conflict.message}`, { hint: conflict.hint });
+    throw new DavitError("conflict", `${errorPrefix}: ${conflict.where} ${conflict.message}`, { hint: conflict.hint });
 }
 
 function endAllLogins(state: State, changeSet: ChangeSet): void {
-  for (const { sessions, invitation, ...record } of state.userToken.values())
-    if (sessions !== undefined || invitation !== undefined) changeSet.change({ op: "put", kind: "userToken", record });
+  for (const { sessionDigests, invitation, ...record } of state.userToken.values())
+    if (sessionDigests !== undefined || invitation !== undefined)
+      changeSet.addChange({ op: "put", kind: "userToken", record });
 }

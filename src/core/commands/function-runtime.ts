@@ -4,19 +4,19 @@
 
 import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
-import { isFunction } from "../model/function.ts";
+import { isServerlessFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
 import { desiredReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
-import { serviceEvent, withoutLastChange } from "./services.ts";
+import { serviceEvent, withoutLastChangeFields } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
 /**
  * Records the nodes' function runtimes. Restarts the functions when all nodes have the same new runtime. Ignores lost
- * nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `force` counter.
+ * nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `forceUpdateCount` counter.
  */
 export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome<void> {
   const liveNodes = [...state.nodeStatus.values()].filter(
@@ -26,24 +26,24 @@ export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome
   const cluster = clusterOf(state);
   if (runtimes.length === 0 || deepEqual(runtimes, cluster.functionRuntimes)) return unchanged(undefined);
   const changeSet = new ChangeSet();
-  changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, functionRuntimes: runtimes } });
+  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, functionRuntimes: runtimes } });
   if (runtimes.length > 1 || cluster.functionRuntimes === undefined) return changeSet.finish(undefined);
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
   for (const service of state.service.values()) {
     if (!isRunningFunction(state, service)) continue;
     // Skip a paused update (failed, or paused by a user), because a restart would resume it.
     if (state.rollout.get(service.id)?.state.endsWith("paused") === true) {
-      changeSet.event(serviceEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
+      changeSet.addEvent(serviceEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
       continue;
     }
     const next = {
-      ...withoutLastChange(service),
-      force: service.force + 1,
+      ...withoutLastChangeFields(service),
+      forceUpdateCount: service.forceUpdateCount + 1,
       isRollback: false,
       changeReason,
       updatedAtMs: nowMs,
     };
-    changeSet.event(serviceEvent("service.restarted", changeSet.replace("service", service, next), changeReason));
+    changeSet.addEvent(serviceEvent("service.restarted", changeSet.replace("service", service, next), changeReason));
   }
   return changeSet.finish(undefined);
 }
@@ -54,5 +54,5 @@ export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome
  */
 function isRunningFunction(state: State, service: Service): boolean {
   const { container } = currentVersion(state, service).spec.template;
-  return isFunction(container) && !isJobMode(service.mode) && desiredReplicas(service) !== 0;
+  return isServerlessFunction(container) && !isJobMode(service.mode) && desiredReplicas(service) !== 0;
 }

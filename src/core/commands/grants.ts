@@ -39,11 +39,11 @@ export function changeGrants(stack: string, { add = [], remove = [] }: GrantChan
       });
     const changeSet = new ChangeSet();
     stackGrants.sort((a, b) => (a.stack < b.stack ? -1 : 1));
-    changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, stackGrants } });
+    changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, stackGrants } });
     const subject = { kind: "stack", id: stack, name: stack };
     for (const [verb, changed] of Object.entries({ added, removed: remove }))
       if (changed.length > 0)
-        changeSet.event({
+        changeSet.addEvent({
           type: `grant.${verb}`,
           subject,
           message: `grants of ${stack} ${verb}: ${changed.join(" ")}`,

@@ -6,7 +6,7 @@
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { Service } from "../model/records.ts";
-import { withoutSleep } from "../model/scale.ts";
+import { withoutIdleReplicas } from "../model/scale.ts";
 import type { State, World } from "../model/world.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -39,7 +39,7 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
     if (service === undefined || !canScaleDown(state, service)) continue;
     const min = currentVersion(state, service).spec.scale?.min ?? 0;
     const next = changeSet.replace("service", service, { ...service, idleReplicas: min });
-    changeSet.event(
+    changeSet.addEvent(
       serviceEvent("service.asleep", next, `no connections; ${formatTaskCount(min)} until the next connection`),
     );
   }
@@ -54,10 +54,10 @@ export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: 
   if (sleepingServices.length === 0) return unchanged(undefined);
   const changeSet = new ChangeSet();
   for (const service of sleepingServices) {
-    changeSet.event(
+    changeSet.addEvent(
       serviceEvent(
         "service.woken",
-        changeSet.replace("service", service, withoutSleep(service)),
+        changeSet.replace("service", service, withoutIdleReplicas(service)),
         `connection on ${nodeName}`,
       ),
     );
@@ -69,7 +69,7 @@ function formatTaskCount(count: number): string {
   return count === 0 ? "no task" : count === 1 ? "one task" : `${count} tasks`;
 }
 
-export type ScalePlan = {
+export type ScaleDownPlan = {
   readonly idleServiceIds: readonly ServiceId[];
   /** When to check again (boot time in milliseconds). If undefined, check only after an event. */
   readonly nextCheckMs: number | undefined;
@@ -79,7 +79,11 @@ export type ScalePlan = {
  * Finds the idle services. `lastActivityMs` returns the time of a service's last known connection. All times use the
  * coordinator's boot clock.
  */
-export function planScale(world: World, lastActivityMs: (id: ServiceId) => number, nowMs: number): ScalePlan {
+export function planIdleScaleDown(
+  world: World,
+  lastActivityMs: (id: ServiceId) => number,
+  nowMs: number,
+): ScaleDownPlan {
   const idleServiceIds: ServiceId[] = [];
   let nextCheckMs: number | undefined;
   // Scale down only if all live nodes are connected, because a disconnected node cannot report its traffic.

@@ -1,10 +1,10 @@
 // Implements conditional changes (If-Match), which apply only if the object is unchanged since the caller read it. Each
-// record has its own index. A stack's index is a hash over all its records. Pure.
+// record has an index, a number that changes with it like an ETag. A stack's index is a hash over its records. Pure.
 
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { Command, CommandContext } from "./command.ts";
-import { checkIndex, type IfMatch } from "./change-set.ts";
+import { checkRecordVersion, type IfMatch } from "./change-set.ts";
 
 /**
  * Makes a command fail with `out_of_sequence` if `find` returns no record, or one whose index differs from `ifMatch`.
@@ -16,7 +16,7 @@ export function ifUnchanged<Result>(
   command: Command<Result>,
 ): Command<Result> {
   return (state, context) => {
-    if (ifMatch !== undefined) checkIndex(subject, find(state, context), ifMatch);
+    if (ifMatch !== undefined) checkRecordVersion(subject, find(state, context), ifMatch);
     return command(state, context);
   };
 }
@@ -27,9 +27,14 @@ export function ifStackUnchanged<Result extends object>(
   ifMatch: IfMatch | undefined,
   command: Command<Result>,
 ): Command<Result & { readonly index?: number }> {
-  const checked = ifUnchanged(`stack ${name}`, ifMatch, (state, { hash }) => stackIndex(state, name, hash), command);
+  const conditionalCommand = ifUnchanged(
+    `stack ${name}`,
+    ifMatch,
+    (state, { hash }) => stackIndex(state, name, hash),
+    command,
+  );
   return (state, context) => {
-    const outcome = checked(state, context);
+    const outcome = conditionalCommand(state, context);
     return { ...outcome, result: { ...outcome.result, ...stackIndex(state, name, context.hash, outcome.changes) } };
   };
 }

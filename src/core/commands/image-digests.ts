@@ -1,8 +1,8 @@
 // Decides which image digest a service version uses. The digest is stored outside the specification, so that an
 // unchanged Compose file still matches the deployed specification. Pure.
 
-import { isFunction } from "../model/function.ts";
-import { isClusterImage, normalizeImageName, shortDigest, splitDigest } from "../model/image.ts";
+import { isServerlessFunction } from "../model/function.ts";
+import { isClusterImage, normalizeImageName, withShortDigest, splitDigest } from "../model/image.ts";
 import type { ServiceVersion } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
@@ -15,27 +15,28 @@ import type { CommandContext, CommandOutcome } from "./command.ts";
  * Whether davit resolves the image tag of this specification and records the digest in its versions. It does not for a
  * job with `pull_policy: always`, because each run of the job pulls the tag.
  */
-export function followsTag({ mode, template: { container } }: ServiceSpec): boolean {
+export function shouldResolveTag({ mode, template: { container } }: ServiceSpec): boolean {
   const { image, pullPolicy } = container;
-  if (isFunction(container) || isClusterImage(image) || splitDigest(image).digest !== undefined) return false;
+  if (isServerlessFunction(container) || isClusterImage(image) || splitDigest(image).digest !== undefined) return false;
   return pullPolicy === "missing" || (pullPolicy === "always" && !isJobMode(mode));
 }
 
-/** Returns the digest that a service runs after a change to `spec`. `isForced` is true for a restart. */
+/** Returns the digest that a service runs after a change to `spec`. */
 export function nextImageDigest(
   current: ServiceVersion | undefined,
   spec: ServiceSpec,
   context: CommandContext,
-  isForced = false,
+  isRestart = false,
 ): string | undefined {
-  if (!followsTag(spec)) return undefined;
+  if (!shouldResolveTag(spec)) return undefined;
   const { digests } = context;
   const { image, pullPolicy } = spec.template.container;
   const hasSameTag = normalizeImageName(current?.spec.template.container.image ?? "") === normalizeImageName(image);
   const keptDigest = hasSameTag ? current?.imageDigest : undefined;
   const keepsTasks =
-    current !== undefined && (hasTemplate(current, spec, context) || canResize(current.spec.template, spec.template));
-  const refresh = digests?.pull === true || (pullPolicy === "always" && (isForced || !keepsTasks));
+    current !== undefined &&
+    (hasSameTemplate(current, spec, context) || canResize(current.spec.template, spec.template));
+  const refresh = digests?.pull === true || (pullPolicy === "always" && (isRestart || !keepsTasks));
   if (!refresh && (keptDigest !== undefined || keepsTasks)) return keptDigest;
   return digests?.digestOf({ image, refresh }, keptDigest) ?? keptDigest;
 }
@@ -63,7 +64,7 @@ export function nextTemplateHash(
   imageDigest: string | undefined,
   context: CommandContext,
 ): string {
-  if (current !== undefined && current.imageDigest === imageDigest && hasTemplate(current, spec, context))
+  if (current !== undefined && current.imageDigest === imageDigest && hasSameTemplate(current, spec, context))
     return current.templateHash;
   return templateHashWith(spec, imageDigest, context);
 }
@@ -72,7 +73,7 @@ export function nextTemplateHash(
  * Whether the version has the task template of `spec`. Compares hashes, because a version that was rebuilt after a
  * restore of the coordinator lacks some fields.
  */
-function hasTemplate(version: ServiceVersion, spec: ServiceSpec, context: CommandContext): boolean {
+function hasSameTemplate(version: ServiceVersion, spec: ServiceSpec, context: CommandContext): boolean {
   return [undefined, version.imageDigest].some(
     (digest) => templateHashWith(spec, digest, context) === version.templateHash,
   );
@@ -91,7 +92,7 @@ export function describeDigestChange(
   const { image } = after.spec.template.container;
   if (before.spec.template.container.image !== image || before.imageDigest === after.imageDigest) return [];
   const withDigest = (digest: string | undefined): string =>
-    digest === undefined ? image : shortDigest(`${image}@${digest}`);
+    digest === undefined ? image : withShortDigest(`${image}@${digest}`);
   return [`image ${withDigest(before.imageDigest)} → ${withDigest(after.imageDigest)}`];
 }
 
@@ -107,6 +108,6 @@ export function adoptImageDigest(
   const changeSet = new ChangeSet();
   for (const version of state.serviceVersion.values())
     if (version.serviceId === serviceId && version.templateHash === templateHash && version.imageDigest === undefined)
-      changeSet.change({ op: "put", kind: "serviceVersion", record: { ...version, imageDigest } });
+      changeSet.addChange({ op: "put", kind: "serviceVersion", record: { ...version, imageDigest } });
   return changeSet.finish(undefined);
 }

@@ -6,7 +6,7 @@ import { isImageName } from "../model/image-name.ts";
 import {
   type ImageContent,
   isClusterImage,
-  isReferenceOf,
+  referenceHasName,
   manifestOf,
   normalizeImageName,
   referenceOf,
@@ -20,14 +20,14 @@ import type { State } from "../model/world.ts";
 import type { Command, CommandOutcome } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { validationError, throwIfInvalid } from "./checks/validation-error.ts";
-import { missingImages, resolvingMissing } from "./restore.ts";
+import { missingImages, withMissingItemsResolved } from "./restore.ts";
 import { currentVersion } from "./versions.ts";
 
 /**
  * How long an unused image is kept while it is tagged. This leaves time to deploy a pushed image, or to redeploy a
  * removed stack.
  */
-export const CURRENT_IMAGE_RETENTION_MS = 24 * 3_600_000;
+export const TAGGED_IMAGE_RETENTION_MS = 24 * 3_600_000;
 /** How long an unused image is kept after its tag moved to a newer image. A concurrent deployment may still need it. */
 export const REPLACED_IMAGE_RETENTION_MS = 10 * 60_000;
 /** The maximum length of an image name. Container engines accept 255 characters, including davit's own prefix. */
@@ -45,7 +45,7 @@ export function parseImageName(text: string): string {
 
 /**
  * Records an image whose blobs are already stored. The given name refers to this image from now on. An image is tagged
- * (`isCurrent`) as long as its name refers to it.
+ * (`isTagged`) as long as its name refers to it.
  */
 export function addImage({ name: rawName, stack }: ImageSelector, content: ImageContent): Command<StoredImage> {
   return (state, { hash, nowMs }) => {
@@ -55,7 +55,7 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
     const id = `${stack ?? ""}/${reference}`;
     const changeSet = new ChangeSet();
     for (const other of imagesNamed(state, { name, stack }))
-      if (other.isCurrent && other.id !== id) changeSet.change(putImage({ ...other, isCurrent: false }));
+      if (other.isTagged && other.id !== id) changeSet.addChange(putImage({ ...other, isTagged: false }));
     const image = {
       ...content,
       id,
@@ -63,12 +63,12 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
       ...(stack === undefined ? {} : { stack }),
       reference,
       digest,
-      isCurrent: true,
+      isTagged: true,
       pushedAtMs: nowMs,
     };
-    changeSet.change(putImage(image));
-    changeSet.event(imageEvent("image.pushed", image, "pushed"));
-    return resolvingMissing(state, (item) => isReplacedBy(state, item, image), changeSet.finish(image));
+    changeSet.addChange(putImage(image));
+    changeSet.addEvent(imageEvent("image.pushed", image, "pushed"));
+    return withMissingItemsResolved(state, (item) => isReplacedBy(state, item, image), changeSet.finish(image));
   };
 }
 
@@ -77,7 +77,7 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
  * all stacks share. If the restored state has no image of that name, davit does not know whether it was shared.
  */
 function isReplacedBy(state: State, item: MissingItem, { name, stack }: StoredImage): boolean {
-  if (item.kind !== "image" || !isReferenceOf(item.reference, name)) return false;
+  if (item.kind !== "image" || !referenceHasName(item.reference, name)) return false;
   if (stack === undefined || stack === item.stack) return true;
   return item.stack === undefined && imagesNamed(state, { name }).every((image) => image.stack !== undefined);
 }
@@ -93,56 +93,56 @@ export function removeImage(selector: ImageSelector): Command<readonly StoredIma
       throw new DavitError("not_found", `there is no image '${selector.name}' in the cluster`, {
         hint: "list the images: davit image ls",
       });
-    const users = imageUsers(state);
+    const usedImages = mapImagesToServices(state);
     const changeSet = new ChangeSet();
     const retainedImages: StoredImage[] = [];
     for (const image of images) {
-      const isNeeded = users.has(image.reference);
-      const untaggedImage = { ...image, isCurrent: false };
+      const isNeeded = usedImages.has(image.reference);
+      const untaggedImage = { ...image, isTagged: false };
       if (isNeeded) retainedImages.push(untaggedImage);
-      changeSet.change(isNeeded ? putImage(untaggedImage) : { op: "delete", kind: "image", id: image.id });
-      changeSet.event(imageEvent("image.removed", image, isNeeded ? "untagged; services still need it" : "removed"));
+      changeSet.addChange(isNeeded ? putImage(untaggedImage) : { op: "delete", kind: "image", id: image.id });
+      changeSet.addEvent(imageEvent("image.removed", image, isNeeded ? "untagged; services still need it" : "removed"));
     }
     return changeSet.finish(retainedImages);
   };
 }
 
 /** Records when images become unused, and deletes those that have been unused for long enough. */
-export function collectImages(state: State, nowMs: number): CommandOutcome<void> {
-  const users = imageUsers(state);
+export function pruneUnusedImages(state: State, nowMs: number): CommandOutcome<void> {
+  const usedImages = mapImagesToServices(state);
   const changeSet = new ChangeSet();
   for (const { unusedSinceMs, ...image } of state.image.values()) {
-    if (users.has(image.reference)) {
-      if (unusedSinceMs !== undefined) changeSet.change(putImage(image));
+    if (usedImages.has(image.reference)) {
+      if (unusedSinceMs !== undefined) changeSet.addChange(putImage(image));
     } else if (unusedSinceMs === undefined || unusedSinceMs > nowMs) {
-      changeSet.change(putImage({ ...image, unusedSinceMs: nowMs }));
-    } else if (nowMs - unusedSinceMs >= (image.isCurrent ? CURRENT_IMAGE_RETENTION_MS : REPLACED_IMAGE_RETENTION_MS)) {
-      changeSet.change({ op: "delete", kind: "image", id: image.id });
-      changeSet.event(imageEvent("image.removed", image, "removed: no stored service version needs it"));
+      changeSet.addChange(putImage({ ...image, unusedSinceMs: nowMs }));
+    } else if (nowMs - unusedSinceMs >= (image.isTagged ? TAGGED_IMAGE_RETENTION_MS : REPLACED_IMAGE_RETENTION_MS)) {
+      changeSet.addChange({ op: "delete", kind: "image", id: image.id });
+      changeSet.addEvent(imageEvent("image.removed", image, "removed: no stored service version needs it"));
     }
   }
   return changeSet.finish(undefined);
 }
 
 /** Maps each image reference to the names of the services that use it in a stored version. */
-export function imageUsers(state: State): ReadonlyMap<string, ReadonlySet<string>> {
-  const users = new Map<string, Set<string>>();
+export function mapImagesToServices(state: State): ReadonlyMap<string, ReadonlySet<string>> {
+  const serviceNames = new Map<string, Set<string>>();
   for (const { serviceId, spec } of state.serviceVersion.values()) {
     // A removed service's versions remain until its last container is gone, but they start no new tasks.
     if (!state.service.has(serviceId)) continue;
     const { image } = spec.template.container;
-    if (isClusterImage(image)) users.set(image, (users.get(image) ?? new Set<string>()).add(spec.name));
+    if (isClusterImage(image)) serviceNames.set(image, (serviceNames.get(image) ?? new Set<string>()).add(spec.name));
   }
-  return users;
+  return serviceNames;
 }
 
 /**
  * Returns the image references that nodes should keep. After the coordinator was restored from a backup, services may
  * use images that exist only on nodes.
  */
-export function keptReferences(state: State): ReadonlySet<string> {
+export function imageReferencesToKeep(state: State): ReadonlySet<string> {
   const images = [...state.image.values(), ...missingImages(state)];
-  return new Set([...images.map(({ reference }) => reference), ...imageUsers(state).keys()]);
+  return new Set([...images.map(({ reference }) => reference), ...mapImagesToServices(state).keys()]);
 }
 
 /**
@@ -154,13 +154,13 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   const name = normalizeImageName(container.image);
   const visibleImages = [...state.image.values()].filter(({ stack }) => stack === undefined || stack === spec.stack);
   const matches = visibleImages.filter(
-    (image) => (image.isCurrent && image.name === name) || shortReference(image.reference) === container.image,
+    (image) => (image.isTagged && image.name === name) || shortReference(image.reference) === container.image,
   );
   const image =
     (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference ??
     imageOnlyOnNodes(state, action, spec);
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
-  if (isClusterImage(container.image) && !keptReferences(state).has(container.image)) {
+  if (isClusterImage(container.image) && !imageReferencesToKeep(state).has(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
     throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);
   }
@@ -168,21 +168,22 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
 }
 
 /**
- * Resolves a name whose image was pushed after the backup from which the coordinator was restored. A service keeps such
- * an image. Another service of its stack gets it if the nodes had no other under that name. Otherwise this throws,
- * because davit does not know which one was pushed last, and the registry's image of that name is a different one.
+ * Resolves a name whose image was pushed after the backup from which the coordinator was restored. A service that
+ * already uses such an image keeps it. Other services of the stack get that image only if it is the only one of its
+ * name on the nodes. Otherwise this throws, because davit does not know which image was pushed last, and the registry's
+ * image of that name is a different one.
  */
 function imageOnlyOnNodes(state: State, action: string, spec: ServiceSpec): string | undefined {
   const name = normalizeImageName(spec.template.container.image);
   const missing = missingImages(state)
-    .filter(({ reference, stack }) => isReferenceOf(reference, name) && (stack ?? spec.stack) === spec.stack)
+    .filter(({ reference, stack }) => referenceHasName(reference, name) && (stack ?? spec.stack) === spec.stack)
     .map(({ reference }) => reference);
   const hasRecord = (image: string): boolean => [...state.image.values()].some(({ reference }) => reference === image);
   const imagesInUse = new Map(
     [...state.service.values()]
       .filter(({ stack }) => stack === spec.stack)
       .map((service) => [service.name, currentVersion(state, service).spec.template.container.image] as const)
-      .filter(([, image]) => isReferenceOf(image, name) && (missing.includes(image) || !hasRecord(image))),
+      .filter(([, image]) => referenceHasName(image, name) && (missing.includes(image) || !hasRecord(image))),
   );
   const candidates = new Set([...missing, ...imagesInUse.values()]);
   const image = imagesInUse.get(spec.name) ?? (candidates.size === 1 ? [...imagesInUse.values()][0] : undefined);

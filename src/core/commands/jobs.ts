@@ -6,7 +6,7 @@ import type { Service } from "../model/records.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet } from "./change-set.ts";
+import { checkRecordVersion, ChangeSet } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
 import { type ServiceRef, serviceEvent } from "./services.ts";
 import { currentVersion } from "./versions.ts";
@@ -21,7 +21,7 @@ export function resolveJob(state: State, ref: string): Service {
 }
 
 /**
- * Requests a run by incrementing the job's `requested` counter. Throws `conflict` if another run is active and runs
+ * Requests a run by incrementing the job's `requestedRunCount` counter. Throws `conflict` if another run is active and runs
  * must not overlap.
  */
 export function runJob(input: ServiceRef): Command<Service> {
@@ -41,14 +41,14 @@ export function runJob(input: ServiceRef): Command<Service> {
           hint: `wait until it ends (davit job history ${service.name}), or set 'overlap' to 'allow' or 'replace'`,
         },
       );
-    const job = service.job ?? { suspended: false, requested: 0 };
+    const job = service.job ?? { suspended: false, requestedRunCount: 0 };
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, {
       ...service,
-      job: { ...job, requested: job.requested + 1 },
+      job: { ...job, requestedRunCount: job.requestedRunCount + 1 },
       updatedAtMs: nowMs,
     });
-    changeSet.event(serviceEvent("service.run_requested", next, ""));
+    changeSet.addEvent(serviceEvent("service.run_requested", next, ""));
     return changeSet.finish(next);
   };
 }
@@ -70,16 +70,16 @@ export function cancelJobRuns(input: ServiceRef & { readonly run?: number | unde
     const runsToCancel = activeRuns.filter((run) => selectedRuns.includes(run) || service.runsToCancel?.includes(run));
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, { ...service, runsToCancel, updatedAtMs: nowMs });
-    changeSet.event(serviceEvent("service.cancel_requested", next, `run ${selectedRuns.join(", ")}`));
+    changeSet.addEvent(serviceEvent("service.cancel_requested", next, `run ${selectedRuns.join(", ")}`));
     return changeSet.finish(next);
   };
 }
 
 /** Suspends or resumes a job. An active run continues. */
-export function suspendJob(input: ServiceRef & { readonly suspended: boolean }): Command<Service> {
+export function setJobSuspended(input: ServiceRef & { readonly suspended: boolean }): Command<Service> {
   return (state, { nowMs }) => {
     const service = findJobForUpdate(state, input.suspended ? "suspend" : "resume", input);
-    const job = service.job ?? { suspended: false, requested: 0 };
+    const job = service.job ?? { suspended: false, requestedRunCount: 0 };
     if (job.suspended === input.suspended) return unchanged(service);
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, {
@@ -87,13 +87,13 @@ export function suspendJob(input: ServiceRef & { readonly suspended: boolean }):
       job: { ...job, suspended: input.suspended },
       updatedAtMs: nowMs,
     });
-    changeSet.event(serviceEvent(input.suspended ? "service.suspended" : "service.resumed", next, ""));
+    changeSet.addEvent(serviceEvent(input.suspended ? "service.suspended" : "service.resumed", next, ""));
     return changeSet.finish(next);
   };
 }
 
 function findJobForUpdate(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
   const service = resolveJob(state, ref);
-  checkIndex(`${service.name} (${verb})`, service, ifMatch);
+  checkRecordVersion(`${service.name} (${verb})`, service, ifMatch);
   return service;
 }

@@ -122,11 +122,11 @@ export function setLimits(
     const own = Object.keys(values).length === 0 ? [] : [{ ...(stack === undefined ? {} : { stack }), values }];
     const limits = [...settings.filter((setting) => setting.stack !== stack), ...own];
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "cluster", record: limits.length === 0 ? cluster : { ...cluster, limits } });
+    changeSet.addChange({ op: "put", kind: "cluster", record: limits.length === 0 ? cluster : { ...cluster, limits } });
     const changed = LIMIT_NAMES.filter((name) => before[name] !== values[name]).map(
       (name) => `${name} ${formatAmount(name, limitOf(limits, name, stack))}`,
     );
-    changeSet.event({
+    changeSet.addEvent({
       type: "cluster.limits_changed",
       subject: { kind: "cluster", id: cluster.id, name: cluster.name },
       message: `limits of ${stack === undefined ? "all stacks" : describeScope(stack)} changed: ${changed.join(", ")}`,

@@ -1,7 +1,7 @@
-// Defines the command that changes how long and how much the nodes keep of the logs of removed containers. Pure.
+// Defines the command that changes the age and size limits for the logs of removed containers. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
-import { DEFAULT_LOG_RETENTION, keepsLogs, type LogRetention } from "../model/log-retention.ts";
+import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../model/log-retention.ts";
 import type { State } from "../model/world.ts";
 import { describeSize } from "../protocol/sizes.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -20,12 +20,12 @@ export function setLogRetention(limits: Partial<LogRetention>): Command<LogReten
     const changeSet = new ChangeSet();
     if (logRetention.maxAgeMs === before.maxAgeMs && logRetention.maxBytes === before.maxBytes)
       return changeSet.finish(before);
-    changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, logRetention } });
+    changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, logRetention } });
     const hours = Number((logRetention.maxAgeMs / 3_600_000).toFixed(3));
-    changeSet.event({
+    changeSet.addEvent({
       type: "cluster.log_retention_changed",
       subject: { kind: "cluster", id: cluster.id, name: cluster.name },
-      message: keepsLogs(logRetention)
+      message: isRetentionEnabled(logRetention)
         ? `nodes keep the logs of removed containers for ${hours} h, at most ${describeSize(logRetention.maxBytes)} each`
         : "nodes keep no logs of removed containers",
     });

@@ -9,7 +9,7 @@ import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
+import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -25,8 +25,8 @@ const MAX_LABEL_VALUE_CHARS = 1_024;
  * These two patterns match the IDs and the kinds of generic resources, which are resources that the user defines for a
  * node. A kind is a name such as `gpu` or `NVIDIA-GPU`.
  */
-const GENERIC_ID = /^[a-zA-Z0-9_./:=@+-]{1,128}$/;
-const GENERIC_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
+const GENERIC_RESOURCE_ID = /^[a-zA-Z0-9_./:=@+-]{1,128}$/;
+const GENERIC_RESOURCE_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 
 /** Changes a node's name, availability, labels, address or host keys. Availability `active` also undoes `confirm-dead`. */
 export function updateNode(input: {
@@ -38,7 +38,7 @@ export function updateNode(input: {
 }): Command<Node> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), input.ref);
-    checkIndex(node.name, node, input.ifMatch);
+    checkRecordVersion(node.name, node, input.ifMatch);
     const { patch } = input;
     checkPatch(node, patch, [...state.node.values()]);
     const { confirmedDeadAtMs, index: _index, drainUntilMs, generic: _generic, meshEndpoint, ...rest } = node;
@@ -63,7 +63,7 @@ export function updateNode(input: {
     if (deepEqual(before, next)) return unchanged(node);
     const changeSet = new ChangeSet();
     const record = changeSet.replace("node", node, next);
-    changeSet.event(nodeEvent("node.updated", record, describeNodeChange(node, record, nowMs)));
+    changeSet.addEvent(nodeEvent("node.updated", record, describeNodeChange(node, record, nowMs)));
     return changeSet.finish(record);
   };
 }
@@ -77,49 +77,49 @@ function patchedMeshEndpoint(
 
 /**
  * Confirms that a node will not return, so that its tasks are replaced immediately. Throws `conflict` for a connected
- * node. After a restore from a backup, `formerlyDeadNodeIds` lists the nodes that were dead in the backup. They may
+ * node. After a restore from a backup, `deadInBackupNodeIds` lists the nodes that were dead in the backup. They may
  * have returned since, so a user must confirm them again.
  */
 export function confirmDead(input: { readonly ref: string; readonly isConnected: boolean }): Command<Node> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), input.ref);
     const [cluster] = state.cluster.values();
-    const { formerlyDeadNodeIds = [] } = cluster ?? {};
-    const isFormerlyDead = formerlyDeadNodeIds.includes(node.id);
-    if (node.confirmedDeadAtMs !== undefined && !isFormerlyDead) return unchanged(node);
+    const { deadInBackupNodeIds = [] } = cluster ?? {};
+    const wasDeadInBackup = deadInBackupNodeIds.includes(node.id);
+    if (node.confirmedDeadAtMs !== undefined && !wasDeadInBackup) return unchanged(node);
     if (input.isConnected) {
       throw new DavitError("conflict", `cannot confirm ${node.name} as dead: it is connected`, {
         hint: `to move its tasks to other nodes: davit node drain ${node.name}`,
       });
     }
     const changeSet = new ChangeSet();
-    if (cluster !== undefined && isFormerlyDead) {
-      const others = formerlyDeadNodeIds.filter((id) => id !== node.id);
-      changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, formerlyDeadNodeIds: others } });
+    if (cluster !== undefined && wasDeadInBackup) {
+      const others = deadInBackupNodeIds.filter((id) => id !== node.id);
+      changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, deadInBackupNodeIds: others } });
     }
     const record = changeSet.replace("node", node, { ...node, confirmedDeadAtMs: nowMs });
-    changeSet.event(nodeEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
+    changeSet.addEvent(nodeEvent("node.confirmed_dead", record, "its tasks are replaced at once"));
     return changeSet.finish(record);
   };
 }
 
 /**
  * Confirms that an unknown host will not return. A host is unknown if the coordinator was restored from a backup that
- * was made before the host joined. `uncheckedHosts` lists such hosts, because their volume data has not been checked
+ * was made before the host joined. `unreportedHosts` lists such hosts, because their volume data has not been checked
  * yet. After the confirmation, volumes stop waiting for the host. If it is added again later, its volume data is still
  * compared with the cluster's.
  */
 export function confirmUnknownHostDead(name: string): Command<void> {
   return (state) => {
     const cluster = clusterOf(state);
-    const { uncheckedHosts: hosts = [] } = cluster;
+    const { unreportedHosts: hosts = [] } = cluster;
     const dead = hosts.find((host) => host.name === name);
     if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host named ${name}`);
-    // The host stays in the list, but loses its `isUnknown` flag.
-    const uncheckedHosts = hosts.map((host) => (host === dead ? { name, host: host.host } : host));
+    // The host stays in the list, but loses its `hasJoinedAfterBackup` flag.
+    const unreportedHosts = hosts.map((host) => (host === dead ? { name, host: host.host } : host));
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "cluster", record: { ...cluster, uncheckedHosts } });
-    changeSet.event({
+    changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, unreportedHosts } });
+    changeSet.addEvent({
       type: "node.confirmed_dead",
       subject: { kind: "node", id: name, name },
       message: `host ${name} confirmed dead: volumes no longer wait for it`,
@@ -134,20 +134,20 @@ export function confirmUnknownHostDead(name: string): Command<void> {
  */
 export function removeNode(
   id: NodeId,
-  removal: NodeRemoval = { isCleaned: true, deleted: new Set() },
+  removal: NodeRemoval = { isHostCleaned: true, deletedVolumeNames: new Set() },
 ): Command<{ readonly node: Node; readonly remainingVolumes: readonly Volume[] }> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), id);
     const changeSet = new ChangeSet();
     changeSet.remove("node", node);
-    changeSet.change({ op: "delete", kind: "nodeStatus", id: node.id });
-    changeSet.change({ op: "put", kind: "quarantinedAddress", record: { id: node.subnet } });
+    changeSet.addChange({ op: "delete", kind: "nodeStatus", id: node.id });
+    changeSet.addChange({ op: "put", kind: "quarantinedAddress", record: { id: node.subnet } });
     const remainingVolumes = volumesOnlyOn(state, node.id).filter(
-      ({ name, external }) => external || !removal.deleted.has(name),
+      ({ name, external }) => external || !removal.deletedVolumeNames.has(name),
     );
-    for (const change of nodeRemovalChanges(state, node, removal, nowMs)) changeSet.change(change);
+    for (const change of nodeRemovalChanges(state, node, removal, nowMs)) changeSet.addChange(change);
     const names = remainingVolumes.map(({ name }) => name).join(", ");
-    changeSet.event(nodeEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
+    changeSet.addEvent(nodeEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
     return changeSet.finish({ node, remainingVolumes });
   };
 }
@@ -156,7 +156,7 @@ export function removeNode(
  * Stops trying to clean the host of a removed node, because the host's owner will clean it or it no longer exists.
  * Pending deletions of volume data on the host are dropped. Volumes whose data is on the host stay bound to it.
  */
-export function abandonRemovedNode(ref: string): Command<RemovedNode> {
+export function cancelHostCleanup(ref: string): Command<RemovedNode> {
   return (state) => {
     const removedNode = findByNameOrId("removed node", state.removedNode.values(), ref);
     const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
@@ -165,9 +165,9 @@ export function abandonRemovedNode(ref: string): Command<RemovedNode> {
     if (removedNode.cleanup === undefined && deletions.length === 0) return unchanged(removedNode);
     const { cleanup: _cleanup, ...rest } = removedNode;
     const changeSet = new ChangeSet();
-    for (const change of deletions) changeSet.change(change);
-    changeSet.change({ op: "put", kind: "removedNode", record: rest });
-    changeSet.event({
+    for (const change of deletions) changeSet.addChange(change);
+    changeSet.addChange({ op: "put", kind: "removedNode", record: rest });
+    changeSet.addEvent({
       type: "node.cleanup_given_up",
       subject: { kind: "node", id: removedNode.id, name: removedNode.name },
       message: `the host of removed node ${removedNode.name} will not be cleaned, as requested`,
@@ -208,13 +208,13 @@ function checkPatch(node: Node, patch: NodePatch, allNodes: readonly Node[]): vo
   if (patch.drainDeadlineMs !== undefined && patch.availability !== "drain")
     throw new DavitError("invalid_input", `${prefix}: a deadline can only be set together with availability 'drain'`);
   for (const [kind, ids] of Object.entries(patch.generic ?? {})) {
-    if (!GENERIC_KIND.test(kind))
+    if (!GENERIC_RESOURCE_KIND.test(kind))
       throw new DavitError(
         "invalid_input",
         `${prefix}: '${kind}' is not a valid resource name: 1–63 characters of [a-zA-Z0-9_.-], the first a letter or digit`,
       );
     if (typeof ids !== "object" || ids === null) continue;
-    const invalidId = ids.find((id, index) => !GENERIC_ID.test(id) || ids.indexOf(id) !== index);
+    const invalidId = ids.find((id, index) => !GENERIC_RESOURCE_ID.test(id) || ids.indexOf(id) !== index);
     if (invalidId !== undefined)
       throw new DavitError(
         "invalid_input",

@@ -66,16 +66,16 @@ export function removeNotificationChannel(name: string): Command<NotificationCha
 function saveChannels(
   state: State,
   channels: readonly NotificationChannel[],
-  changed: NotificationChannel,
+  changedChannel: NotificationChannel,
   change: "added" | "replaced" | "removed",
 ): CommandOutcome<NotificationChannel> {
-  const { id, name, kind } = changed;
+  const { id, name, kind } = changedChannel;
   const changeSet = new ChangeSet();
-  changeSet.change({ op: "put", kind: "cluster", record: { ...clusterOf(state), notificationChannels: channels } });
-  changeSet.event({
+  changeSet.addChange({ op: "put", kind: "cluster", record: { ...clusterOf(state), notificationChannels: channels } });
+  changeSet.addEvent({
     type: `channel.${change}`,
     subject: { kind: "channel", id, name },
     message: `notification channel ${name} (${kind}) was ${change}`,
   });
-  return changeSet.finish(changed);
+  return changeSet.finish(changedChannel);
 }

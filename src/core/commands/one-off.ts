@@ -3,7 +3,7 @@
 // traffic. Its container starts only when a user is attached to it. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import { isFunction } from "../model/function.ts";
+import { isServerlessFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
 import type { Constraint, ContainerSpec, ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
@@ -44,11 +44,13 @@ export function createOneOff(ref: string, options: OneOffOptions): Command<Servi
 }
 
 /** Like `createOneOff`, but the service need not be deployed, and a deployed one is not changed. */
-export function createOneOffFrom({ stack, secrets }: OneOffTemplate, options: OneOffOptions): Command<Service> {
+export function createOneOffFromTemplate({ stack, secrets }: OneOffTemplate, options: OneOffOptions): Command<Service> {
   return (state, context) => {
     const prepared = prepareOneOff(stack, secrets)(state, context);
     const spec = prepared.result;
-    const source = [...state.service.values()].find((one) => one.name === spec.name && one.stack === stack.name);
+    const source = [...state.service.values()].find(
+      (service) => service.name === spec.name && service.stack === stack.name,
+    );
     const copy = copyService(spec, source, options)(state, context);
     return {
       ...copy,
@@ -59,47 +61,51 @@ export function createOneOffFrom({ stack, secrets }: OneOffTemplate, options: On
   };
 }
 
-/** `original` is the specification to copy. `source` is the deployed service of that name, if there is one. */
-function copyService(original: ServiceSpec, source: Service | undefined, options: OneOffOptions): Command<Service> {
+/** Creates a one-off service from `sourceSpec`. */
+function copyService(
+  sourceSpec: ServiceSpec,
+  deployedService: Service | undefined,
+  options: OneOffOptions,
+): Command<Service> {
   return (state, context) => {
-    if (isFunction(original.template.container))
+    if (isServerlessFunction(sourceSpec.template.container))
       throw new DavitError(
         "conflict",
-        `cannot run a command for ${original.name}: it is a function, so it has no image`,
+        `cannot run a command for ${sourceSpec.name}: it is a function, so it has no image`,
         { hint: "run the function on your machine with davit function dev" },
       );
     const id = context.newId<"service">();
-    const name = `${original.name.slice(0, MAX_BASE_NAME_CHARS)}-run-${id.slice(-ID_SUFFIX_CHARS)}`;
-    const spec = oneOffSpec(name, original, options, avoidOldAgents(state, original.name));
-    checkService(`run ${original.name}`, spec, context);
+    const name = `${sourceSpec.name.slice(0, MAX_BASE_NAME_CHARS)}-run-${id.slice(-ID_SUFFIX_CHARS)}`;
+    const spec = oneOffSpec(name, sourceSpec, options, constraintsExcludingOldAgents(state, sourceSpec.name));
+    checkService(`run ${sourceSpec.name}`, spec, context);
     const record = {
       id,
       name,
-      ...(original.stack === undefined ? {} : { stack: original.stack }),
+      ...(sourceSpec.stack === undefined ? {} : { stack: sourceSpec.stack }),
       createdAtMs: context.nowMs,
       updatedAtMs: context.nowMs,
       mode: spec.mode,
       version: 1,
-      force: 0,
+      forceUpdateCount: 0,
       isRollback: false,
       changeReason: "created",
-      job: { suspended: false, requested: 0 },
-      oneOffOf: source?.oneOffOf ?? source?.id ?? id,
+      job: { suspended: false, requestedRunCount: 0 },
+      oneOffSourceId: deployedService?.oneOffSourceId ?? deployedService?.id ?? id,
     };
     const changeSet = new ChangeSet();
     changeSet.create("service", record);
     // If the deployed service has the same image tag, reuse its digest. The container then runs the same code as the
     // service's tasks.
-    const deployed = source && currentVersion(state, source);
-    const hasSameImage = deployed?.spec.template.container.image === original.template.container.image;
+    const deployed = deployedService && currentVersion(state, deployedService);
+    const hasSameImage = deployed?.spec.template.container.image === sourceSpec.template.container.image;
     const imageDigest = hasSameImage ? deployed.imageDigest : undefined;
     const version = { ...versionRecord(id, 1, spec, "created", context), ...(imageDigest && { imageDigest }) };
-    changeSet.change({ op: "put", kind: "serviceVersion", record: version });
+    changeSet.addChange({ op: "put", kind: "serviceVersion", record: version });
     // Arguments may contain passwords, so only the program is recorded.
     const program =
       programOf(options.entrypoint ?? options.command ?? []) ??
       (options.command ? "a command" : "the service's command");
-    changeSet.event(serviceEvent("service.created", record, `runs ${program} once`));
+    changeSet.addEvent(serviceEvent("service.created", record, `runs ${program} once`));
     return changeSet.finish({ ...record, index: 1 });
   };
 }
@@ -159,14 +165,14 @@ function withoutStrategy({ strategy: _strategy, ...policy }: ServiceSpec["update
 }
 
 /** Returns the nodes whose agents cannot run one-off containers. */
-export function nodesWithoutOneOffs(state: State): readonly { readonly id: string; readonly name: string }[] {
+export function nodesWithoutOneOffSupport(state: State): readonly { readonly id: string; readonly name: string }[] {
   return [...state.node.values()].filter(
     ({ id }) => (state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_ONE_OFFS,
   );
 }
 
-function avoidOldAgents(state: State, name: string): readonly Constraint[] {
-  const oldNodes = nodesWithoutOneOffs(state);
+function constraintsExcludingOldAgents(state: State, name: string): readonly Constraint[] {
+  const oldNodes = nodesWithoutOneOffSupport(state);
   if (oldNodes.length > 0 && oldNodes.length === state.node.size)
     throw new DavitError("not_supported", `cannot run a command for ${name}: the agents of all nodes are too old`, {
       hint: "run davit upgrade, then try again",
@@ -179,7 +185,7 @@ export function removeOneOffs(state: State, ids: readonly string[]): CommandOutc
   const changeSet = new ChangeSet();
   for (const service of ids.flatMap((id) => state.service.get(id) ?? [])) {
     changeSet.remove("service", service);
-    changeSet.event(serviceEvent("service.removed", service, "its command has ended"));
+    changeSet.addEvent(serviceEvent("service.removed", service, "its command has ended"));
   }
   return changeSet.finish(undefined);
 }

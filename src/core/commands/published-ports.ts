@@ -5,7 +5,7 @@
 
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import { DavitError } from "../model/errors.ts";
-import { isPublishedBy, type PublishedPort, singlePort } from "../model/published-port.ts";
+import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../model/published-port.ts";
 import { DEFAULT_MESH_PORT, type Listener } from "../model/records.ts";
 import { type Cidr, contains, parseCidr } from "../model/subnets.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
@@ -13,7 +13,7 @@ import type { State } from "../model/world.ts";
 import { bindingOf } from "../place/node-usage.ts";
 
 /** A port that is in use. `usage` describes who uses it, and `node` is the host on which a program listens on it. */
-type UsedPort = HostPortBinding & { readonly usage: string; readonly node?: string; readonly hint?: string };
+type UsedPort = HostPortBinding & { readonly usedByText: string; readonly node?: string; readonly hint?: string };
 
 /**
  * Returns the assigned ports, keyed by full service name. Throws `conflict` if another service or a program uses a
@@ -35,9 +35,9 @@ export function assignPublishedPorts(
       const currentByTarget = Map.groupBy(currentPorts.get(name) ?? [], ({ target }) => target);
       const assigned = assignedPorts.get(name) ?? [];
       for (const spec of template.ports) {
-        if (spec.mode !== "ingress" || isSingle(spec) !== isSinglePortPass) continue;
+        if (spec.mode !== "ingress" || isSinglePort(spec) !== isSinglePortPass) continue;
         const currentNumbers = (currentByTarget.get(spec.target) ?? [])
-          .filter((port) => isPublishedBy(port, spec))
+          .filter((port) => matchesPortSpec(port, spec))
           .map((port) => port.published);
         // A service keeps its current port even if a program listens on it, because connections are already routed to
         // the service.
@@ -46,8 +46,8 @@ export function assignPublishedPorts(
           return owners.length > 0 || currentNumbers.includes(port.published) ? owners : listeners.ownersOf(port);
         };
         const port = firstFreePort(spec, { ownersOf }, currentNumbers);
-        if ("owners" in port) throw portConflictError(name, spec, port.owners);
-        usedPorts.add({ ...port, usage: `also published by ${name}` });
+        if ("conflicts" in port) throw portConflictError(name, spec, port.conflicts);
+        usedPorts.add({ ...port, usedByText: `also published by ${name}` });
         assigned.push(port);
       }
       if (assigned.length > 0) assignedPorts.set(name, assigned);
@@ -57,7 +57,7 @@ export function assignPublishedPorts(
 }
 
 function usedByService(port: PublishedPort, name: string): UsedPort {
-  return { ...port, usage: `already published by ${name}` };
+  return { ...port, usedByText: `already published by ${name}` };
 }
 
 function otherStacksPorts(state: State, stack: string): readonly UsedPort[] {
@@ -77,8 +77,8 @@ function stackHostPorts(specs: readonly ServiceSpec[]): readonly UsedPort[] {
   return specs.flatMap(({ name, template }) =>
     template.ports
       .filter(({ mode }) => mode === "host")
-      .flatMap(singlePort)
-      .map((port) => ({ ...port, usage: `also published by ${name}` })),
+      .flatMap(portUnlessRange)
+      .map((port) => ({ ...port, usedByText: `also published by ${name}` })),
   );
 }
 
@@ -92,7 +92,7 @@ function hostListenerPorts({ cluster: clusters, node, nodeStatus }: State): read
   const mesh: UsedPort = {
     published: cluster?.meshPort ?? DEFAULT_MESH_PORT,
     protocol: "udp",
-    usage: "used by the network between the nodes",
+    usedByText: "used by the network between the nodes",
     hint: "publish another port",
   };
   const nodePorts = [...node.values()].flatMap(({ id, name, confirmedDeadAtMs }) => {
@@ -101,7 +101,7 @@ function hostListenerPorts({ cluster: clusters, node, nodeStatus }: State): read
       .filter((listener) => !isInAddressPool(listener, pool))
       .map((listener): UsedPort => {
         const process = listener.process === undefined ? "" : ` by ${listener.process}`;
-        return { ...bindingOf(listener), usage: `in use on ${name}${process}`, node: name };
+        return { ...bindingOf(listener), usedByText: `in use on ${name}${process}`, node: name };
       });
   });
   return [mesh, ...nodePorts];
@@ -118,7 +118,9 @@ function isInAddressPool({ address }: Listener, pool: Cidr | undefined): boolean
 /** `owners` are the services or programs that use the last port that was tried. */
 function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPort[]): DavitError {
   const { from, to } = spec.published;
-  const subject = isSingle(spec) ? `port ${from}/${spec.protocol} is` : `all ports ${from}–${to}/${spec.protocol} are`;
+  const subject = isSinglePort(spec)
+    ? `port ${from}/${spec.protocol} is`
+    : `all ports ${from}–${to}/${spec.protocol} are`;
   const [first] = owners;
   const hosts = [...new Set(owners.flatMap(({ node }) => node ?? []))];
   const hostList = hosts.length > 3 ? `${hosts.length} hosts` : hosts.join(" and ");
@@ -126,13 +128,13 @@ function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPo
     first?.node === undefined
       ? (first?.hint ?? "publish another port. A published port answers on every node, so only one service can have it")
       : `stop that program on ${hostList}, or publish another port. A published port answers on every node, so davit would intercept the program's connections`;
-  const message = `${subject} ${first?.usage ?? "taken"}`;
+  const message = `${subject} ${first?.usedByText ?? "taken"}`;
   return new DavitError("conflict", `cannot publish the ports of ${name}: ${message}`, {
     hint,
     details: [{ where: name, message }],
   });
 }
 
-function isSingle({ published }: PortSpec): boolean {
+function isSinglePort({ published }: PortSpec): boolean {
   return published.from === published.to;
 }

@@ -46,7 +46,12 @@ export function rebalance(input: {
  * `isExclusive`, so each waits until no other task of the service is changing. The result is false if nothing moves,
  * for example because the tasks have already moved.
  */
-export function spreadOut(world: World, nowMs: number, id: ServiceId, reason: string): CommandOutcome<boolean> {
+export function spreadServiceTasks(
+  world: World,
+  nowMs: number,
+  id: ServiceId,
+  reason: string,
+): CommandOutcome<boolean> {
   const { state } = world;
   const service = state.service.get(id);
   const { moves } = planRebalance(world, nowMs, id);
@@ -95,5 +100,5 @@ function saveMoves(
   const moves = views.map(({ taskId, nodeId }): Move => ({ taskId: asId(taskId), nodeId: asId(nodeId), ...options }));
   const next = changeSet.replace("service", service, { ...service, moves });
   const summary = views.map(({ task, from, to }) => `${task} from ${from} to ${to}`).join(", ");
-  changeSet.event(serviceEvent("service.rebalancing", next, `${messagePrefix}${summary}`));
+  changeSet.addEvent(serviceEvent("service.rebalancing", next, `${messagePrefix}${summary}`));
 }

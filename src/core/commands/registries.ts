@@ -36,7 +36,7 @@ export function putRegistryLogin(input: {
     const existing = state.registryLogin.get(id);
     if (existing === undefined) changeSet.create("registryLogin", { id, username, sealedPassword });
     else changeSet.replace("registryLogin", existing, { id, username, sealedPassword });
-    changeSet.event({
+    changeSet.addEvent({
       type: "registry.login",
       subject: { kind: "registry", id, name: id },
       message: `login to ${id} as ${username}`,
@@ -56,7 +56,7 @@ export function removeRegistryLogin(host: string): Command<RegistryLogin> {
       });
     const changeSet = new ChangeSet();
     changeSet.remove("registryLogin", existing);
-    changeSet.event({
+    changeSet.addEvent({
       type: "registry.logout",
       subject: { kind: "registry", id, name: id },
       message: `login to ${id} removed`,

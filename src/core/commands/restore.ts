@@ -1,5 +1,5 @@
-// Maintains the list of what the state lacks since the coordinator was restored. Deployments, pushes and new values of
-// secrets remove their entries, and the user can dismiss the rest. Pure.
+// Maintains the list of items that are missing after the coordinator was restored from a backup. A deployment, an image
+// push or a new secret value removes the matching entry, and the user can dismiss the rest. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
@@ -8,22 +8,22 @@ import type { State } from "../model/world.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { Command, CommandOutcome } from "./command.ts";
 
-export function missingItems(state: State): readonly MissingItem[] {
+export function itemsMissingAfterRestore(state: State): readonly MissingItem[] {
   const [cluster] = state.cluster.values();
   return cluster?.restore?.missing ?? [];
 }
 
 export function missingImages(state: State): readonly MissingImage[] {
-  return missingItems(state).filter((item) => item.kind === "image");
+  return itemsMissingAfterRestore(state).filter((item) => item.kind === "image");
 }
 
 /** Adds to a command's outcome the removal of the entries that the command resolves. */
-export function resolvingMissing<Result>(
+export function withMissingItemsResolved<Result>(
   state: State,
   isResolved: (item: MissingItem) => boolean,
   outcome: CommandOutcome<Result>,
 ): CommandOutcome<Result> {
-  if (!missingItems(state).some(isResolved)) return outcome;
+  if (!itemsMissingAfterRestore(state).some(isResolved)) return outcome;
   // The command may have changed the cluster's record too.
   const cluster =
     outcome.changes
@@ -35,7 +35,7 @@ export function resolvingMissing<Result>(
 }
 
 /** Deletes the record of the last restore, and returns the entries that were not resolved. Throws `not_found`. */
-export function dismissRestore(): Command<readonly MissingItem[]> {
+export function dismissRestoreWarnings(): Command<readonly MissingItem[]> {
   return (state) => {
     const { restore, ...cluster } = clusterOf(state);
     if (restore === undefined)
@@ -43,8 +43,8 @@ export function dismissRestore(): Command<readonly MissingItem[]> {
         hint: "list the cluster's problems: davit status",
       });
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "cluster", record: cluster });
-    changeSet.event({
+    changeSet.addChange({ op: "put", kind: "cluster", record: cluster });
+    changeSet.addEvent({
       type: "coordinator.restore_dismissed",
       subject: { kind: "cluster", id: cluster.id, name: cluster.name },
       message: "the warnings of the last restore were dismissed",

@@ -10,7 +10,7 @@ import type { ChangeSet } from "./change-set.ts";
 /**
  * Resumes a failed rollout whose target is the service's current version. Returns the updated service and the failure
  * message, or undefined if there is nothing to retry. `service.rolloutRequest` counts the user's requests.
- * `rollout.handledRequests` counts the requests that were already handled. `force` counts the forced restarts.
+ * `rollout.handledRequests` counts the requests that were already handled. `forceUpdateCount` counts the forced restarts.
  */
 export function retryFailedRollout(
   state: State,
@@ -20,7 +20,11 @@ export function retryFailedRollout(
 ): { readonly updatedService: Service; readonly failure: string } | undefined {
   const rollout = state.rollout.get(service.id);
   const { resumes, promotions } = service.rolloutRequest ?? { resumes: 0, promotions: 0 };
-  if (rollout?.toVersion !== service.version || rollout.force !== service.force || !isPausedByFailure(rollout))
+  if (
+    rollout?.toVersion !== service.version ||
+    rollout.forceUpdateCount !== service.forceUpdateCount ||
+    !isPausedByFailure(rollout)
+  )
     return undefined;
   if (resumes > (rollout.handledRequests?.resumes ?? 0)) return undefined;
   const request = { paused: false, promotions, resumes: resumes + 1 };
@@ -29,7 +33,7 @@ export function retryFailedRollout(
     rolloutRequest: request,
     updatedAtMs: nowMs,
   });
-  changeSet.event({
+  changeSet.addEvent({
     type: "service.rollout_resumed",
     subject: { kind: "service", id: service.id, name: service.name },
     message: `service ${service.name} rollout resumed: it was deployed again`,

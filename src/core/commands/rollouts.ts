@@ -9,7 +9,7 @@ import type { Rollout, RolloutRequest } from "../model/rollout.ts";
 import type { State } from "../model/world.ts";
 import { isPausable } from "../plan/rollout/start-and-pause.ts";
 import { type Command, unchanged } from "./command.ts";
-import { checkIndex, ChangeSet } from "./change-set.ts";
+import { checkRecordVersion, ChangeSet } from "./change-set.ts";
 import { resolveService } from "./resolve.ts";
 import { revertToVersion, serviceEvent, type ServiceRef } from "./services.ts";
 
@@ -123,11 +123,11 @@ export function promoteRollout(input: ServiceRef): Command<Service> {
 
 /**
  * Returns the service and its current rollout. Throws `conflict` unless the rollout matches the service's version and
- * its number of forced restarts (`force`).
+ * its number of forced restarts (`forceUpdateCount`).
  */
 function findRollout(state: State, verb: string, { ref, ifMatch }: ServiceRef): { service: Service; rollout: Rollout } {
   const service = resolveService(state, ref);
-  checkIndex(`${service.name} (${verb} its rollout)`, service, ifMatch);
+  checkRecordVersion(`${service.name} (${verb} its rollout)`, service, ifMatch);
   const rollout = state.rollout.get(service.id);
   if (rollout === undefined)
     throw rolloutConflictError(
@@ -136,7 +136,7 @@ function findRollout(state: State, verb: string, { ref, ifMatch }: ServiceRef): 
       service.job === undefined ? "there is none yet" : "jobs have no rollouts",
       historyHint(service),
     );
-  if (rollout.toVersion !== service.version || rollout.force !== service.force)
+  if (rollout.toVersion !== service.version || rollout.forceUpdateCount !== service.forceUpdateCount)
     throw rolloutConflictError(
       verb,
       service,
@@ -155,7 +155,7 @@ function saveRolloutRequest(
   const request = { ...(service.rolloutRequest ?? { paused: false, promotions: 0, resumes: 0 }), ...update };
   const changeSet = new ChangeSet();
   const next = changeSet.replace("service", service, { ...service, rolloutRequest: request, updatedAtMs: nowMs });
-  changeSet.event(serviceEvent(eventType, next, ""));
+  changeSet.addEvent(serviceEvent(eventType, next, ""));
   return changeSet.finish(next);
 }
 

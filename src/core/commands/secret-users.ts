@@ -23,7 +23,7 @@ export function ownerOfSecret(state: State, { name, stack }: Secret): string | u
  * True if the volume's backups are encrypted with this secret, so they cannot be read without it. `usedSettings` holds
  * the settings with which the existing backups were made.
  */
-export function isEncryptedWith(state: State, { id }: Volume, secret: string): boolean {
+export function hasBackupsEncryptedWith(state: State, { id }: Volume, secret: string): boolean {
   return state.volumeBackup.get(id)?.usedSettings?.password === secret;
 }
 
@@ -31,6 +31,8 @@ export function isEncryptedWith(state: State, { id }: Volume, secret: string): b
 export function volumesUsingSecret(state: State, secret: string): readonly Volume[] {
   return [...state.volume.values()].filter((volume) => {
     const { password, secretEnv = {}, sshKey } = volume.backup ?? {};
-    return [password, sshKey, ...Object.values(secretEnv)].includes(secret) || isEncryptedWith(state, volume, secret);
+    return (
+      [password, sshKey, ...Object.values(secretEnv)].includes(secret) || hasBackupsEncryptedWith(state, volume, secret)
+    );
   });
 }

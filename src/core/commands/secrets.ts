@@ -11,10 +11,10 @@ import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import { findByNameOrId } from "./resolve.ts";
-import { missingItems, resolvingMissing } from "./restore.ts";
-import { isEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
+import { itemsMissingAfterRestore, withMissingItemsResolved } from "./restore.ts";
+import { hasBackupsEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
 import { applySpec, restartDependents, serviceEvent } from "./services.ts";
-import { secretNamed, storeSecret, secretValueLookup, withSecretValues } from "./stacks/stack-secrets.ts";
+import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } from "./stacks/stack-secrets.ts";
 import { specOf } from "./versions.ts";
 
 /**
@@ -24,7 +24,7 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
   return (state, context) => {
     const { name } = newSecret;
     throwIfInvalid(`create secret ${name}`, validateSecretName(name, name));
-    const existing = secretNamed(state, name);
+    const existing = findSecretByName(state, name);
     if (existing !== undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
         hint: "change the file, variable or command that the Compose file reads it from, and deploy the stack; or choose another name",
@@ -33,7 +33,9 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {
         hint: `to change its value and update the services that use it: davit secret create --replace ${name}`,
       });
-    const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, name));
+    const encryptedVolumes = [...state.volume.values()].filter((volume) =>
+      hasBackupsEncryptedWith(state, volume, name),
+    );
     if (existing !== undefined && existing.value !== newSecret.value.id && encryptedVolumes.length > 0)
       throw new DavitError(
         "in_use",
@@ -42,38 +44,43 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
       );
     const changeSet = new ChangeSet();
     const plannedChange = storeSecret(state, newSecret, undefined, context, changeSet);
-    const isResolved = (item: MissingItem): boolean => item.kind === "secret" && item.name === name;
-    if (plannedChange.kind === "unchanged" && existing !== undefined && !missingItems(state).some(isResolved))
+    const isThisSecret = (item: MissingItem): boolean => item.kind === "secret" && item.name === name;
+    if (
+      plannedChange.kind === "unchanged" &&
+      existing !== undefined &&
+      !itemsMissingAfterRestore(state).some(isThisSecret)
+    )
       return unchanged(existing);
     updateServices(state, newSecret, context, changeSet);
     const outcome = changeSet.finish(undefined);
     const stored = outcome.changes.find((change) => change.op === "put" && change.kind === "secret");
     const result = (stored as { readonly record: Secret } | undefined)?.record ?? existing;
     invariant(result !== undefined, `secret ${name} was not stored`);
-    return resolvingMissing(state, isResolved, { ...outcome, result });
+    return withMissingItemsResolved(state, isThisSecret, { ...outcome, result });
   };
 }
 
 function updateServices(state: State, newSecret: IncomingSecret, context: CommandContext, changeSet: ChangeSet): void {
   // After a restore of the coordinator, a service may already have this value, and newer values of other secrets.
   const isOutdated = (name: string): boolean =>
-    name !== newSecret.name && missingItems(state).some((item) => item.kind === "secret" && item.name === name);
+    name !== newSecret.name &&
+    itemsMissingAfterRestore(state).some((item) => item.kind === "secret" && item.name === name);
   const storedValueOf = secretValueLookup(state, [newSecret]);
   const valueOf: typeof storedValueOf = (name) => (isOutdated(name) ? undefined : storedValueOf(name));
-  const users = servicesUsingSecret(state, newSecret.name).filter((service) =>
+  const servicesToUpdate = servicesUsingSecret(state, newSecret.name).filter((service) =>
     secretUses(specOf(state, service).template.container).some(
       ({ secret, value }) => secret === newSecret.name && value !== newSecret.value.id,
     ),
   );
   throwIfInvalid(
     `change secret ${newSecret.name}`,
-    users.flatMap((service) => validateSecretVariables(specOf(state, service), valueOf)),
+    servicesToUpdate.flatMap((service) => validateSecretVariables(specOf(state, service), valueOf)),
   );
   const reason = `secret ${newSecret.name} changed`;
-  const updatedServices = users.map((service) => {
+  const updatedServices = servicesToUpdate.map((service) => {
     const spec = withSecretValues(specOf(state, service), valueOf);
-    const next = applySpec(state, changeSet, service, spec, { isNew: true, force: false, reason }, context);
-    changeSet.event(serviceEvent("service.updated", next, reason));
+    const next = applySpec(state, changeSet, service, spec, { createsVersion: true, force: false, reason }, context);
+    changeSet.addEvent(serviceEvent("service.updated", next, reason));
     return next;
   });
   restartDependents(state, changeSet, updatedServices, context);
@@ -83,18 +90,18 @@ function updateServices(state: State, newSecret: IncomingSecret, context: Comman
 export function removeSecret(ref: string): Command<Secret> {
   return (state) => {
     const secret = findByNameOrId("secret", state.secret.values(), ref);
-    const users = [...servicesUsingSecret(state, secret.name), ...volumesUsingSecret(state, secret.name)].map(
+    const dependentNames = [...servicesUsingSecret(state, secret.name), ...volumesUsingSecret(state, secret.name)].map(
       ({ name }) => name,
     );
-    if (users.length > 0)
+    if (dependentNames.length > 0)
       throw new DavitError(
         "in_use",
-        `cannot remove secret ${secret.name}: ${users.join(", ")} ${users.length === 1 ? "uses" : "use"} it`,
+        `cannot remove secret ${secret.name}: ${dependentNames.join(", ")} ${dependentNames.length === 1 ? "uses" : "use"} it`,
         { hint: "first deploy without the secret, or remove the services and volumes that use it" },
       );
     const changeSet = new ChangeSet();
     changeSet.remove("secret", secret);
-    changeSet.event({
+    changeSet.addEvent({
       type: "secret.removed",
       subject: { kind: "secret", id: secret.id, name: secret.name },
       message: `secret ${secret.name} removed`,

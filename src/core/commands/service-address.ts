@@ -18,7 +18,7 @@ export function needsVirtualAddress({ mode, template, reach }: ServiceSpec): boo
 
 /** Releases a service's address. It stays reserved until no node routes to it any more. */
 export function releaseAddress(changeSet: ChangeSet, { address }: Service): void {
-  if (address !== undefined) changeSet.change({ op: "put", kind: "quarantinedAddress", record: { id: address } });
+  if (address !== undefined) changeSet.addChange({ op: "put", kind: "quarantinedAddress", record: { id: address } });
 }
 
 /** Returns a function that allocates the next free address. That function throws `conflict` if none is left. */

@@ -2,12 +2,12 @@
 // service's `index` (its revision number) once, or changes nothing. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import { isFunction } from "../model/function.ts";
+import { isServerlessFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 import { specHashes } from "../model/spec-hash.ts";
 import type { ServicePatch } from "../../contract/services.ts";
-import { withoutSleep, desiredReplicas } from "../model/scale.ts";
+import { withoutIdleReplicas, desiredReplicas } from "../model/scale.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { dependentsToRestart } from "./checks/check-dependencies.ts";
 import { dashboardOf } from "../model/dashboard.ts";
@@ -15,8 +15,8 @@ import { findDashboardConflicts } from "./checks/check-ingress.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import { definitePortConflict, checkReplicas, checkService } from "./checks/check-spec.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
-import { describeMode, describeSpecChange, joinDifferences } from "./stacks/describe-change.ts";
-import { checkIndex, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
+import { describeModeChange, describeSpecChange, joinDifferences } from "./stacks/describe-change.ts";
+import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { describeDigestChange, nextImageDigest, nextTemplateHash } from "./image-digests.ts";
 import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
@@ -61,11 +61,11 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
     const change = `replicas ${desiredReplicas(service)} → ${input.replicas}`;
     const changeSet = new ChangeSet();
     const next = changeSet.replace("service", service, {
-      ...withoutStop(withoutSleep(service)),
+      ...withoutStoppedFlag(withoutIdleReplicas(service)),
       mode: { kind: "replicated", replicas: input.replicas },
       updatedAtMs: nowMs,
     });
-    changeSet.event(serviceEvent("service.scaled", next, change));
+    changeSet.addEvent(serviceEvent("service.scaled", next, change));
     return changeSet.finish(next);
   };
 }
@@ -83,12 +83,12 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
     const spec =
       patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec);
     checkService(`update ${service.name}`, spec, context);
-    const modeChange = describeMode(service.mode, spec.mode);
+    const modeChange = describeModeChange(service.mode, spec.mode);
     const imageDigest = nextImageDigest(current, spec, context, patch.force === true);
-    const isNew = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
+    const needsNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
     const differences = [
       ...describeDigestChange(current, { spec, imageDigest }),
-      ...(isNew ? describeSpecChange(current.spec, spec) : []),
+      ...(needsNewVersion ? describeSpecChange(current.spec, spec) : []),
       ...(modeChange === undefined ? [] : [modeChange]),
       ...(patch.force === true ? ["all tasks replaced (--force)"] : []),
     ];
@@ -102,10 +102,10 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
       changeSet,
       service,
       spec,
-      { isNew, force: patch.force === true, reason: joinDifferences(differences) },
+      { createsVersion: needsNewVersion, force: patch.force === true, reason: joinDifferences(differences) },
       context,
     );
-    changeSet.event(serviceEvent("service.updated", next, joinDifferences(differences)));
+    changeSet.addEvent(serviceEvent("service.updated", next, joinDifferences(differences)));
     const templateHash = nextTemplateHash(current, spec, imageDigest, context);
     if (patch.force === true || templateHash !== current.templateHash)
       restartDependents(state, changeSet, [next], context);
@@ -129,9 +129,9 @@ export function restartService(input: ServiceRef): Command<Service> {
     // With `pull_policy: always`, the tag may have a new digest, which makes a new version.
     const imageDigest = nextImageDigest(current, spec, context, true);
     const reason = joinDifferences(["restarted by request", ...describeDigestChange(current, { spec, imageDigest })]);
-    const change = { isNew: imageDigest !== current.imageDigest, force: true, reason };
-    const next = applySpec(state, changeSet, withoutStop(service), spec, change, context);
-    changeSet.event(serviceEvent("service.restarted", next, "its tasks are replaced as in an update"));
+    const change = { createsVersion: imageDigest !== current.imageDigest, force: true, reason };
+    const next = applySpec(state, changeSet, withoutStoppedFlag(service), spec, change, context);
+    changeSet.addEvent(serviceEvent("service.restarted", next, "its tasks are replaced as in an update"));
     restartDependents(state, changeSet, [next], context);
     return changeSet.finish(next);
   };
@@ -199,7 +199,7 @@ export function applyRollback(
 ): Service {
   const change = `version ${service.version} → ${targetVersion}${isAbort ? " (rollout aborted)" : ""}`;
   const next = changeSet.replace("service", service, {
-    ...withoutLastChange(service),
+    ...withoutLastChangeFields(service),
     version: targetVersion,
     previousVersion: service.version,
     isRollback: true,
@@ -207,26 +207,26 @@ export function applyRollback(
     changeReason: `rolled back by request: ${change}`,
     updatedAtMs: context.nowMs,
   });
-  changeSet.event(serviceEvent("service.rolled_back", next, change));
+  changeSet.addEvent(serviceEvent("service.rolled_back", next, change));
   return next;
 }
 
 /** Returns the service without its `stopped` field, so that it has tasks again. */
-export function withoutStop({ stopped: _stopped, ...rest }: Service): Service {
+export function withoutStoppedFlag({ stopped: _stopped, ...rest }: Service): Service {
   return rest;
 }
 
 /**
  * Returns the service without the fields that apply only to its last change, such as the user's rollout requests. If
- * the service was scaled down while idle, `withoutSleep` also scales it up again.
+ * the service was scaled down while idle, `withoutIdleReplicas` also scales it up again.
  */
-export function withoutLastChange({
+export function withoutLastChangeFields({
   rolloutRequest: _rolloutRequests,
   isAutoRollback: _isAuto,
   isAborted: _isAborted,
   ...rest
 }: Service): Service {
-  return withoutSleep(rest);
+  return withoutIdleReplicas(rest);
 }
 
 /** Removes a service. The scheduler stops its tasks afterwards. */
@@ -236,14 +236,14 @@ export function removeService(input: ServiceRef): Command<Service> {
     const changeSet = new ChangeSet();
     changeSet.remove("service", service);
     releaseAddress(changeSet, service);
-    changeSet.event(serviceEvent("service.removed", service, "its tasks stop"));
+    changeSet.addEvent(serviceEvent("service.removed", service, "its tasks stop"));
     return changeSet.finish(service);
   };
 }
 
 export function findServiceForUpdate(state: State, verb: string, { ref, ifMatch }: ServiceRef): Service {
   const service = resolveService(state, ref);
-  checkIndex(`${service.name} (${verb})`, service, ifMatch);
+  checkRecordVersion(`${service.name} (${verb})`, service, ifMatch);
   return service;
 }
 
@@ -266,38 +266,38 @@ export function restartDependents(
   for (const service of others.filter(({ name, mode }) => names.has(name) && !isJobMode(mode))) {
     const dependencyNames = changedDependencies.flatMap(({ name, stack }) => (stack === service.stack ? name : []));
     const changeReason = `restarted with ${dependencyNames.join(", ")}, which it depends on`;
-    const { force } = service;
+    const { forceUpdateCount } = service;
     const restartedService = {
-      ...withoutLastChange(service),
-      force: force + 1,
+      ...withoutLastChangeFields(service),
+      forceUpdateCount: forceUpdateCount + 1,
       isRollback: false,
       changeReason,
       updatedAtMs: nowMs,
     };
-    changeSet.event(
+    changeSet.addEvent(
       serviceEvent("service.restarted", changeSet.replace("service", service, restartedService), changeReason),
     );
   }
 }
 
-/** Applies a specification to a service. A new version is created only if `change.isNew` is set. */
+/** Applies a specification to a service. */
 export function applySpec(
   state: State,
   changeSet: ChangeSet,
   service: Service,
   spec: ServiceSpec,
-  change: { readonly isNew: boolean; readonly force: boolean; readonly reason: string },
+  change: { readonly createsVersion: boolean; readonly force: boolean; readonly reason: string },
   context: Parameters<Command<Service>>[1],
 ): Service {
-  const rolloutFields = change.isNew || change.force ? { isRollback: false, changeReason: change.reason } : {};
+  const rolloutFields = change.createsVersion || change.force ? { isRollback: false, changeReason: change.reason } : {};
   // Requests for the previous rollout do not apply to a new one.
   const next: Unindexed<"service"> = {
-    ...(change.isNew || change.force ? withoutLastChange(service) : withoutSleep(service)),
+    ...(change.createsVersion || change.force ? withoutLastChangeFields(service) : withoutIdleReplicas(service)),
     mode: spec.mode,
     updatedAtMs: context.nowMs,
   };
-  const force = change.force ? { force: service.force + 1 } : {};
-  const version = change.isNew
+  const force = change.force ? { forceUpdateCount: service.forceUpdateCount + 1 } : {};
+  const version = change.createsVersion
     ? {
         version: addVersion(state, changeSet, service, spec, change.reason, context, change.force).version,
         previousVersion: service.version,
@@ -344,7 +344,7 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
       `cannot update ${spec.name}: it is ${spec.mode.kind}, so it has no number of replicas`,
     );
   }
-  if (isFunction(container) && (patch.image ?? patch.command) !== undefined)
+  if (isServerlessFunction(container) && (patch.image ?? patch.command) !== undefined)
     throw new DavitError(
       "conflict",
       `cannot update ${spec.name}: it is a function, so it has no image and no command`,

@@ -2,10 +2,10 @@
 // ports, but has no tasks: connections do not wake it, and a job starts no runs. Pure.
 
 import type { Service } from "../model/records.ts";
-import { withoutSleep } from "../model/scale.ts";
+import { withoutIdleReplicas } from "../model/scale.ts";
 import { ChangeSet } from "./change-set.ts";
 import { type Command, unchanged } from "./command.ts";
-import { findServiceForUpdate, type ServiceRef, serviceEvent, withoutStop } from "./services.ts";
+import { findServiceForUpdate, type ServiceRef, serviceEvent, withoutStoppedFlag } from "./services.ts";
 
 /** Stops all tasks of a service, and cancels the active runs of a job. */
 export function stopService(input: ServiceRef): Command<Service> {
@@ -13,8 +13,12 @@ export function stopService(input: ServiceRef): Command<Service> {
     const service = findServiceForUpdate(state, "stop", input);
     if (service.stopped === true) return unchanged(service);
     const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, { ...withoutSleep(service), stopped: true, updatedAtMs: nowMs });
-    changeSet.event(serviceEvent("service.stopped", next, ""));
+    const next = changeSet.replace("service", service, {
+      ...withoutIdleReplicas(service),
+      stopped: true,
+      updatedAtMs: nowMs,
+    });
+    changeSet.addEvent(serviceEvent("service.stopped", next, ""));
     return changeSet.finish(next);
   };
 }
@@ -28,8 +32,11 @@ export function startService(input: ServiceRef): Command<Service> {
     const service = findServiceForUpdate(state, "start", input);
     if (service.stopped !== true && service.idleReplicas === undefined) return unchanged(service);
     const changeSet = new ChangeSet();
-    const next = changeSet.replace("service", service, { ...withoutStop(withoutSleep(service)), updatedAtMs: nowMs });
-    changeSet.event(serviceEvent("service.started", next, ""));
+    const next = changeSet.replace("service", service, {
+      ...withoutStoppedFlag(withoutIdleReplicas(service)),
+      updatedAtMs: nowMs,
+    });
+    changeSet.addEvent(serviceEvent("service.started", next, ""));
     return changeSet.finish(next);
   };
 }

@@ -57,7 +57,7 @@ export function createToken(request: TokenRequest): Command<UserToken> {
       ...(confined && { confined }),
     };
     changeSet.create("userToken", record);
-    changeSet.event(
+    changeSet.addEvent(
       tokenEvent(
         "token.created",
         record,
@@ -93,7 +93,7 @@ export function revokeToken(ref: string): Command<UserToken> {
     if (token.revokedAtMs !== undefined) return unchanged(token);
     const changeSet = new ChangeSet();
     const record = changeSet.replace("userToken", token, { ...token, revokedAtMs: nowMs });
-    changeSet.event(tokenEvent("token.revoked", token, ""));
+    changeSet.addEvent(tokenEvent("token.revoked", token, ""));
     return changeSet.finish(record);
   };
 }

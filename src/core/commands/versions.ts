@@ -39,16 +39,16 @@ export function rollbackTarget(state: State, { id, previousVersion = 0 }: Servic
   return versionsOf(state, id).findLast(({ version, stable }) => stable && version < previous.version) ?? previous;
 }
 
-/** Builds the record of a new version. `current` is the version before it. `isForced` is true for a restart. */
+/** Builds the record of a new version. `current` is the version before it. */
 export function versionRecord(
   serviceId: Service["id"],
   version: number,
   spec: ServiceSpec,
   reason: string,
   context: CommandContext,
-  { current, isForced }: { readonly current?: ServiceVersion; readonly isForced?: boolean } = {},
+  { current, isForced: isRestart }: { readonly current?: ServiceVersion; readonly isForced?: boolean } = {},
 ): ServiceVersion {
-  const imageDigest = nextImageDigest(current, spec, context, isForced);
+  const imageDigest = nextImageDigest(current, spec, context, isRestart);
   return {
     id: versionKey(serviceId, version),
     serviceId,
@@ -60,7 +60,7 @@ export function versionRecord(
     createdAtMs: context.nowMs,
     stable: false,
     reason,
-    ...(context.actor === undefined ? {} : { by: context.actor }),
+    ...(context.actor === undefined ? {} : { createdBy: context.actor }),
     ...(context.source === undefined ? {} : { source: context.source }),
   };
 }
@@ -73,16 +73,16 @@ export function addVersion(
   spec: ServiceSpec,
   reason: string,
   context: CommandContext,
-  isForced: boolean,
+  isRestart: boolean,
 ): ServiceVersion {
   const versions = versionsOf(state, service.id);
   const record = versionRecord(service.id, (versions.at(-1)?.version ?? service.version) + 1, spec, reason, context, {
     current: currentVersion(state, service),
-    isForced,
+    isForced: isRestart,
   });
-  changeSet.change({ op: "put", kind: "serviceVersion", record });
+  changeSet.addChange({ op: "put", kind: "serviceVersion", record });
   for (const id of versionsToDelete(state, service, versions))
-    changeSet.change({ op: "delete", kind: "serviceVersion", id });
+    changeSet.addChange({ op: "delete", kind: "serviceVersion", id });
   return record;
 }
 

@@ -1,7 +1,7 @@
 // Gives every setting of a container its verdict for confined tokens. A setting is allowed if it affects only the
 // container itself, or only restricts it. Pure.
 
-import { isFunction } from "../model/function.ts";
+import { isServerlessFunction } from "../model/function.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
 import { registryOf } from "../model/registry-key.ts";
 import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
@@ -61,7 +61,7 @@ function fileMode(mode: number): readonly Need[] {
 }
 
 function imageNeeds(image: string, scope: StackScope): readonly Need[] {
-  if (isFunction({ image })) return [];
+  if (isServerlessFunction({ image })) return [];
   if (IMAGE_ID.test(image)) return refused(`names its image by the ID ${image}`);
   const stored = isClusterImage(image);
   const name = normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");

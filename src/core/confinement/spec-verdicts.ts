@@ -219,9 +219,9 @@ export const volumeNeeds = fields<Volume>({
   createdAtMs: "allowed",
   expiresAtMs: "allowed",
   replica: fields({ templateName: "allowed", slot: "allowed" }),
-  settingsStack: "allowed",
+  configuredByStack: "allowed",
   originalName: "allowed",
-  isKeptCopy: "allowed",
+  isKeptAfterDataLoss: "allowed",
   isUnclaimed: "allowed",
 });
 

@@ -85,7 +85,7 @@ function ownerEntries(state: State, kind: NamedKind): readonly (readonly [string
   // A new volume would get the data that an earlier volume of that name has left on a node.
   const [cluster] = state.cluster.values();
   const leftData = [
-    ...(cluster?.keptVolumes ?? []),
+    ...(cluster?.removedVolumesWithData ?? []),
     ...[...state.volumeDeletion.values()].map(({ id, ...deletion }) => ({ ...deletion, name: id })),
   ].map(entryOf);
   const leftByReplicas = leftData.map(([name, stack]) => [name.replace(/\.\d+$/, ""), stack] as const);

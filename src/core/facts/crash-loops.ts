@@ -20,12 +20,14 @@ export function withFailureHistory(stored: TaskStatus | undefined, reported: Tas
   const newFailures = failedAttempts(status) - failedAttempts(stored);
   if (newFailures <= 0) return history === undefined ? status : { ...status, failureHistory: history };
   // Reports are batched, so the next attempt may be running already. Its status no longer has the failure's reason.
-  const failed = [status, stored].find((candidate) => candidate?.state !== "running" && candidate?.reason);
-  const { reason = "", lastOutput } = failed ?? history ?? {};
-  const cause = (failed === undefined ? history?.cause : failureCauseOf(failed)) ?? "exit";
+  const failedStatus = [status, stored].find((candidate) => candidate?.state !== "running" && candidate?.reason);
+  const { reason = "", lastOutput } = failedStatus ?? history ?? {};
+  const cause = (failedStatus === undefined ? history?.cause : failureCauseOf(failedStatus)) ?? "exit";
   // A rejected attempt had no container, so it is not a crash.
-  const crashes = status.state === "rejected" ? 0 : Math.min(newFailures, CRASH_LOOP_FAILURES);
-  const atMs = [...(history?.atMs ?? []), ...Array.from({ length: crashes }, () => nowMs)].slice(-CRASH_LOOP_FAILURES);
+  const newCrashCount = status.state === "rejected" ? 0 : Math.min(newFailures, CRASH_LOOP_FAILURES);
+  const atMs = [...(history?.atMs ?? []), ...Array.from({ length: newCrashCount }, () => nowMs)].slice(
+    -CRASH_LOOP_FAILURES,
+  );
   return { ...status, failureHistory: { atMs, cause, reason, ...(lastOutput === undefined ? {} : { lastOutput }) } };
 }
 
@@ -47,15 +49,17 @@ export function findCrashLoop(
   { tasks, hasEmptySlot }: { readonly tasks: readonly Task[]; readonly hasEmptySlot: boolean },
   nowMs: number,
 ): CrashLoop | undefined {
-  // A slot is the position of one replica. Failures from before an update or a forced restart (`force`) count apart.
-  const slots = Map.groupBy(tasks, (task) => [task.slot, task.onlyNode, task.specVersion, task.force].join("/"));
+  // A slot is the position of one replica. Failures before and after an update or forced restart are counted separately.
+  const slots = Map.groupBy(tasks, (task) =>
+    [task.slot, task.boundNodeId, task.specVersion, task.forceUpdateCount].join("/"),
+  );
   for (const slotTasks of slots.values()) {
     const sortedTasks = slotTasks.toSorted((a, b) => a.createdAtMs - b.createdAtMs);
     const task = sortedTasks.at(-1);
     if (task === undefined) continue;
     if (task.desired !== "running" && !(hasEmptySlot && awaitsReplacement(state, service, task))) continue;
     const statuses = sortedTasks.flatMap(({ id }) => state.taskStatus.get(id) ?? []);
-    if (!isLooping(statuses.flatMap(failureTimesOf), nowMs)) continue;
+    if (!isCrashLooping(statuses.flatMap(failureTimesOf), nowMs)) continue;
     const { reason = "", cause = "exit" } = statuses.findLast((status) => status.failureHistory)?.failureHistory ?? {};
     return { task, reason, cause };
   }
@@ -63,7 +67,11 @@ export function findCrashLoop(
 }
 
 function awaitsReplacement(state: State, service: Service, task: Task): boolean {
-  return task.specVersion === service.version && task.force === service.force && hasExhaustedRetries(state, task);
+  return (
+    task.specVersion === service.version &&
+    task.forceUpdateCount === service.forceUpdateCount &&
+    hasExhaustedRetries(state, task)
+  );
 }
 
 /** A status that was stored by davit 0.2.0 has no history. Its failures count as having happened at its last start. */
@@ -73,8 +81,8 @@ function failureTimesOf(status: TaskStatus): readonly number[] {
   return Array.from({ length: Math.min(failedAttempts(status), CRASH_LOOP_FAILURES) }, () => status.stateAtMs);
 }
 
-/** A loop ends when twice its longest interval passes without a failure, so that a slow loop is one problem too. */
-function isLooping(failureTimesMs: readonly number[], nowMs: number): boolean {
+/** A crash loop ends after twice its longest interval without a failure, so a slow loop is not reported repeatedly. */
+function isCrashLooping(failureTimesMs: readonly number[], nowMs: number): boolean {
   const timesMs = failureTimesMs.toSorted((a, b) => a - b).slice(-CRASH_LOOP_FAILURES);
   const [firstMs, lastMs] = [Math.min(...timesMs), Math.max(...timesMs)];
   if (timesMs.length < CRASH_LOOP_FAILURES || lastMs - firstMs > CRASH_LOOP_WINDOW_MS) return false;

@@ -8,7 +8,7 @@ import { desiredReplicas } from "../model/scale.ts";
 import { type Dependency, isJobMode } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { deploymentKey, runsOf } from "./jobs.ts";
-import { hasFailed, isCurrent, isCompleted, isHealthy } from "./tasks.ts";
+import { hasFailed, isTaskUpToDate, isCompleted, isHealthy } from "./tasks.ts";
 
 /** A dependency that blocks a service, and the reason. */
 export type UnmetDependency = { readonly blocker: Service; readonly reason: string };
@@ -35,8 +35,8 @@ export function unmetDependency(
   const isFirstDeployment =
     world.state.rollout.get(service.id)?.fromVersion === undefined && service.previousVersion === undefined;
   for (const dependency of dependsOn) {
-    const blocker = serviceNamed(world, dependency.service);
-    if (blocker === undefined || (!isFirstDeployment && !isChanging(world, blocker))) continue;
+    const blocker = findServiceByName(world, dependency.service);
+    if (blocker === undefined || (!isFirstDeployment && !isBeingUpdated(world, blocker))) continue;
     const reason = checkDependency(world, blocker, dependency);
     if (reason !== undefined) return { blocker, reason: `waiting for its dependency ${blocker.name}: ${reason}` };
   }
@@ -46,25 +46,31 @@ export function unmetDependency(
 /**
  * Whether this version has started: one of its tasks was placed on a node or, for a job, a run was created. The service
  * then does not wait for its dependencies again, even if the task's node is gone. A job's `deploymentKey` field
- * identifies the last deployment that started a run, and `force` counts a service's forced restarts.
+ * identifies the last deployment that started a run, and `forceUpdateCount` counts a service's forced restarts.
  */
 function hasVersionStarted(world: World, service: Service, version: ServiceVersion, tasks: readonly Task[]): boolean {
   if (isJobMode(service.mode))
     return world.state.job.get(service.id)?.deploymentKey === deploymentKey(service, version);
   const rollout = world.state.rollout.get(service.id);
-  const isCurrentRollout = rollout?.toVersion === service.version && rollout.force === service.force;
+  const isCurrentRollout =
+    rollout?.toVersion === service.version && rollout.forceUpdateCount === service.forceUpdateCount;
   if (isCurrentRollout && (rollout.progress?.done ?? 0) > 0) return true;
-  return tasks.some((task) => task.nodeId !== undefined && isCurrent(world.state, service, version, task));
+  return tasks.some((task) => task.nodeId !== undefined && isTaskUpToDate(world.state, service, version, task));
 }
 
 /**
  * Whether a dependency is being updated too. A job always counts as being updated. During an update, a service waits
  * only for such dependencies.
  */
-function isChanging(world: World, service: Service): boolean {
+function isBeingUpdated(world: World, service: Service): boolean {
   if (isJobMode(service.mode)) return true;
   const rollout = world.state.rollout.get(service.id);
-  if (rollout === undefined || rollout.toVersion !== service.version || rollout.force !== service.force) return true;
+  if (
+    rollout === undefined ||
+    rollout.toVersion !== service.version ||
+    rollout.forceUpdateCount !== service.forceUpdateCount
+  )
+    return true;
   return !SETTLED_STATES.has(rollout.state);
 }
 
@@ -102,8 +108,8 @@ function checkJobDependency(
   const lastRun = runs.at(-1);
   // After one successful run of this version, later failed runs do not matter.
   const deploymentRunNumber = runs.findLast(({ cause }) => cause === "deployed")?.number ?? 0;
-  const isDone = runs.some(({ number, state }) => number >= deploymentRunNumber && state === "succeeded");
-  if (lastRun === undefined || isDone || condition === "service_started") return undefined;
+  const hasSucceeded = runs.some(({ number, state }) => number >= deploymentRunNumber && state === "succeeded");
+  if (lastRun === undefined || hasSucceeded || condition === "service_started") return undefined;
   if (lastRun.state === "running") return { reason: `its run ${lastRun.number} is under way`, hasFailed: false };
   const detail = lastRun.message === "" ? "" : `: ${lastRun.message}`;
   return { reason: `its run ${lastRun.number} ${lastRun.state}${detail}`, hasFailed: true };
@@ -119,7 +125,8 @@ function checkServiceDependency(
   const replicas = desiredReplicas(target);
   if (replicas === 0) return undefined;
   const tasks = [...state.task.values()].filter(
-    (task) => task.serviceId === target.id && task.desired === "running" && isCurrent(state, target, version, task),
+    (task) =>
+      task.serviceId === target.id && task.desired === "running" && isTaskUpToDate(state, target, version, task),
   );
   const rollout = state.rollout.get(target.id);
   const isPaused = rollout?.state === "paused" || rollout?.state === "rollback_paused";
@@ -137,7 +144,7 @@ function checkServiceDependency(
         : { reason: "none of its tasks is healthy yet", hasFailed: isStuck };
     case "service_completed_successfully": {
       const completedSlots = new Set(
-        tasks.filter((task) => isCompleted(state, task)).map((task) => task.onlyNode ?? task.slot),
+        tasks.filter((task) => isCompleted(state, task)).map((task) => task.boundNodeId ?? task.slot),
       );
       const requiredCount = replicas ?? Math.max(1, tasks.length);
       if (completedSlots.size >= requiredCount) return undefined;
@@ -146,7 +153,7 @@ function checkServiceDependency(
   }
 }
 
-export function serviceNamed(world: World, name: string): Service | undefined {
+export function findServiceByName(world: World, name: string): Service | undefined {
   for (const service of world.state.service.values()) if (service.name === name) return service;
   return undefined;
 }

@@ -12,9 +12,9 @@ export function runsOf(world: World, service: Pick<Service, "id">): readonly Job
 }
 
 /**
- * Returns a key that identifies a deployment. It changes with the task template and with each forced update (which
- * `force` counts), but not with the service's labels.
+ * Returns a key that identifies a deployment. It changes with the task template and with each forced update, but
+ * not with the service's labels.
  */
 export function deploymentKey(service: Service, version: ServiceVersion): string {
-  return `${service.force}/${version.templateHash}`;
+  return `${service.forceUpdateCount}/${version.templateHash}`;
 }

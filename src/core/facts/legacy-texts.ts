@@ -26,7 +26,7 @@ export function legacySupersedeCause(message: string): SupersedeCause {
 }
 
 /** Whether the version was adopted: a restored coordinator has reconstructed it from what it found on the nodes. */
-export function isLegacyAdoption({ reason }: ServiceVersion): boolean {
+export function hasLegacyAdoptionReason({ reason }: ServiceVersion): boolean {
   return reason === "found on the nodes when the coordinator was restored";
 }
 

@@ -21,15 +21,13 @@ export function isLost(world: World, nodeId: NodeId): boolean {
   return presence === "lost" || world.state.nodeStatus.get(nodeId)?.lastSeenAtMs !== undefined;
 }
 
-/**
- * Returns the node's engine condition. It is set while the agent reports that the container engine is not responding.
- */
-export function engineCondition(state: State, nodeId: NodeId | undefined): NodeCondition | undefined {
+/** Returns undefined unless the agent reports that the container engine is not responding. */
+export function engineDownCondition(state: State, nodeId: NodeId | undefined): NodeCondition | undefined {
   return nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.conditions?.engine;
 }
 
 /** Whether any node is not responding but does not count as lost yet. An unplaced task may fit on such a node soon. */
-export function isAnyNodeSilent(world: World): boolean {
+export function isAnyNodeUnresponsive(world: World): boolean {
   for (const { id } of world.state.node.values()) {
     if (world.presence.get(id) !== "ready" && !isLost(world, id)) return true;
   }
@@ -45,10 +43,10 @@ export function isAnyWatchdogUntested({ state, presence }: World): boolean {
  * Returns the nodes that are not lost and have not applied this generation (version number) of the routes, sorted by
  * name.
  */
-export function nodesBehind(world: World, generation: number): readonly Node[] {
+export function nodesWithOutdatedRoutes(world: World, generation: number): readonly Node[] {
   if (generation === 0) return [];
   return [...world.state.node.values()]
-    .filter(({ id }) => !isLost(world, id) && (world.progress.get(id)?.routesApplied ?? 0) < generation)
+    .filter(({ id }) => !isLost(world, id) && (world.appliedGenerations.get(id)?.routesApplied ?? 0) < generation)
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
@@ -57,7 +55,9 @@ export function nodesBehind(world: World, generation: number): readonly Node[] {
  * count.
  */
 export function oldestAppliedGeneration(world: World): number {
-  const appliedGenerations = [...world.state.node.keys()].map((id) => world.progress.get(asId(id))?.routesApplied ?? 0);
+  const appliedGenerations = [...world.state.node.keys()].map(
+    (id) => world.appliedGenerations.get(asId(id))?.routesApplied ?? 0,
+  );
   return Math.min(Infinity, ...appliedGenerations);
 }
 

@@ -8,7 +8,7 @@ import type { TaskTemplate, VolumeSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 
 /** Returns the full name of the volume that a task in this slot mounts. */
-export function mountedName({ volume, perReplica }: VolumeMount, slot: number): string {
+export function mountedVolumeName({ volume, perReplica }: VolumeMount, slot: number): string {
   return perReplica === true ? `${volume}.${slot}` : volume;
 }
 
@@ -16,7 +16,7 @@ export function mountedName({ volume, perReplica }: VolumeMount, slot: number): 
  * Returns the name that services use to mount a volume. For a per-replica volume, that is the name of its template
  * (`replica.templateName`).
  */
-export function declaredName({ name, replica }: Pick<Volume, "name" | "replica">): string {
+export function declaredVolumeName({ name, replica }: Pick<Volume, "name" | "replica">): string {
   return replica?.templateName ?? name;
 }
 
@@ -30,7 +30,7 @@ export function perReplicaVolumesOf({ volume }: State, { name, perReplica }: Vol
 }
 
 /** Returns all volumes except those that are only the template of existing per-replica volumes. */
-export function volumesWithData(state: State): readonly Volume[] {
+export function nonTemplateVolumes(state: State): readonly Volume[] {
   return [...state.volume.values()].filter((volume) => perReplicaVolumesOf(state, volume).length === 0);
 }
 
@@ -54,7 +54,7 @@ export function missingPerReplicaVolumes(
   const byName = new Map([...volume.values()].map((existing) => [existing.name, existing]));
   return perReplicaMounts.flatMap((mount) => {
     const templateVolume = byName.get(mount.volume);
-    const name = mountedName(mount, slot);
+    const name = mountedVolumeName(mount, slot);
     if (templateVolume === undefined || byName.has(name)) return [];
     const { id: _id, index: _index, createdAtMs: _created, ...spec } = templateVolume;
     return [perReplicaVolumeFor(spec, slot)];

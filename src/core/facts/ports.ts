@@ -18,14 +18,14 @@ export function parsePort(text: string): HostPortBinding {
 }
 
 /**
- * Returns the first of the used ports (`claims`) that conflicts with the requested one, or undefined if that port is
+ * Returns the first of the used ports that conflicts with the requested one, or undefined if that port is
  * free.
  */
-export function portOwner<Claim extends HostPortBinding>(
+export function findConflictingBinding<Binding extends HostPortBinding>(
   requested: HostPortBinding,
-  claims: Iterable<Claim>,
-): Claim | undefined {
-  for (const claim of claims) if (bindingsConflict(claim, requested)) return claim;
+  usedPorts: Iterable<Binding>,
+): Binding | undefined {
+  for (const usedPort of usedPorts) if (bindingsConflict(usedPort, requested)) return usedPort;
   return undefined;
 }
 
@@ -50,27 +50,27 @@ export class PortClaims<Claim extends HostPortBinding> {
 
   /** Returns the claims that conflict with the requested port, in the order in which they were added. */
   ownersOf(requested: HostPortBinding): readonly Claim[] {
-    return this.#byNumber.get(requested.published)?.filter((claim) => bindingsConflict(claim, requested)) ?? [];
+    return this.#byNumber.get(requested.published)?.filter((usedPort) => bindingsConflict(usedPort, requested)) ?? [];
   }
 }
 
 /**
  * Returns the first free port in the specification's range, trying `preferred` ports first. If none is free, returns
- * all claims on the last port of the range.
+ * all bindings that conflict with the last port of the range.
  */
-export function firstFreePort<Claim extends HostPortBinding>(
+export function firstFreePort<Binding extends HostPortBinding>(
   spec: PortSpec,
-  claims: Pick<PortClaims<Claim>, "ownersOf">,
+  claims: Pick<PortClaims<Binding>, "ownersOf">,
   preferred: readonly number[] = [],
-): PublishedPort | { readonly owners: readonly Claim[] } {
+): PublishedPort | { readonly conflicts: readonly Binding[] } {
   const { target, protocol, hostIp } = spec;
   const { from, to } = spec.published;
   const address = hostIp === undefined ? {} : { hostIp };
   const portAt = (published: number): PublishedPort => ({ published, target, protocol, ...address });
-  const ownersAt = (published: number): readonly Claim[] => claims.ownersOf(portAt(published));
+  const ownersAt = (published: number): readonly Binding[] => claims.ownersOf(portAt(published));
   const isFree = (published: number): boolean => ownersAt(published).length === 0;
   const freePreferred = preferred.find(isFree);
   if (freePreferred !== undefined) return portAt(freePreferred);
   for (let published = from; published <= to; published++) if (isFree(published)) return portAt(published);
-  return { owners: ownersAt(to) };
+  return { conflicts: ownersAt(to) };
 }

@@ -29,7 +29,7 @@ export function isPausedByFailure(rollout: Rollout): boolean {
 /** Returns the rollout's state or, if it is paused, the state before the pause. */
 export function phaseOf(rollout: Rollout): RolloutState {
   if (!isPaused(rollout)) return rollout.state;
-  return rollout.paused?.from ?? (rollout.state === "paused" ? "updating" : "rolling_back");
+  return rollout.paused?.previousState ?? (rollout.state === "paused" ? "updating" : "rolling_back");
 }
 
 /**
@@ -73,16 +73,16 @@ export function parallelismOf({ parallelism, parallelismPercent }: UpdatePolicy,
 }
 
 /**
- * Resolves a task count or a percentage to a number of at most `count`. A percentage is rounded down, but not below
+ * Resolves a task count or a percentage to a number of at most `total`. A percentage is rounded down, but not below
  * one.
  */
-export function resolveCount(amount: CountOrPercent, count: number): number {
-  const requested = "tasks" in amount ? amount.tasks : Math.max(1, Math.floor((amount.percent * count) / 100));
-  return Math.min(requested, count);
+export function resolveCount(amount: CountOrPercent, total: number): number {
+  const requested = "tasks" in amount ? amount.tasks : Math.max(1, Math.floor((amount.percent * total) / 100));
+  return Math.min(requested, total);
 }
 
 /** Returns how many slots get a new task during the canary or blue-green preview phase. */
-export function trialCount(strategy: UpdateStrategy | undefined, slotCount: number): number {
+export function trialSlotCount(strategy: UpdateStrategy | undefined, slotCount: number): number {
   if (strategy === undefined) return 0;
   return strategy.kind === "canary" ? resolveCount(strategy.canaries, slotCount) : slotCount;
 }
@@ -92,7 +92,7 @@ export function progressDeadlineMs(policy: UpdatePolicy): number {
 }
 
 /** Formats a duration, for example "10 min" or "90 s". */
-export function formatSpan(ms: number): string {
+export function formatRoundedDuration(ms: number): string {
   if (ms >= 7_200_000) return `${Math.round(ms / 3_600_000)} h`;
   return ms >= 120_000 ? `${Math.round(ms / 60_000)} min` : `${ms / 1_000} s`;
 }
@@ -134,7 +134,7 @@ export function manualRollbackVersion(state: State, serviceId: string, rollout: 
  * Returns the changes that save a rollout's state as the outcome of its version. A version that is superseded during
  * its rollout also gets its outcome here.
  */
-export function versionOutcomes(rollout: Rollout, atMs: number, state: State): readonly Change[] {
+export function versionOutcomeChanges(rollout: Rollout, atMs: number, state: State): readonly Change[] {
   const putOutcome = (number: number, outcome: ServiceVersion["outcome"] & object): readonly Change[] => {
     const version = state.serviceVersion.get(versionKey(rollout.id, number));
     return version === undefined ? [] : [{ op: "put", kind: "serviceVersion", record: { ...version, outcome } }];

@@ -11,7 +11,10 @@ export type RunningContainer = {
 };
 
 /** Returns the containers by service ID. */
-export function runningContainers({ state, presence }: World): ReadonlyMap<string, readonly RunningContainer[]> {
+export function runningContainersByService({
+  state,
+  presence,
+}: World): ReadonlyMap<string, readonly RunningContainer[]> {
   const containers = [...state.task.values()].flatMap(({ id, nodeId, serviceId, specVersion, desired }) => {
     const status = state.taskStatus.get(id);
     const version = state.serviceVersion.get(versionKey(serviceId, specVersion));

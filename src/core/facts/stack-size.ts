@@ -1,11 +1,11 @@
 // Measures the quantities of a stack that have a limit. The result depends only on what users have asked for, not on
 // what runs at the moment, so stopping, sleeping or losing a node changes nothing. Pure.
 
-import { mountedConfigs } from "../assignments/assignments.ts";
+import { usedConfigIds } from "../assignments/assignments.ts";
 import { blobsOf, totalBytes } from "../model/image.ts";
 import type { LimitName } from "../model/limits.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
-import { secretValuesOf } from "../model/secret.ts";
+import { secretValueIdsOf } from "../model/secret.ts";
 import type { ServiceMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { jsonBytes } from "../protocol/sizes.ts";
@@ -41,9 +41,11 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
   const selected = <Item extends { readonly stack?: string }>(items: ReadonlyMap<string, Item>): readonly Item[] =>
     [...items.values()].filter(({ stack }) => isSelected(stack));
   // The containers of `davit run` end with their connection, and the number of connections has its own limit.
-  const services = selected(state.service).flatMap(({ id, version, mode, oneOffOf }) => {
+  const services = selected(state.service).flatMap(({ id, version, mode, oneOffSourceId }) => {
     const current = state.serviceVersion.get(versionKey(id, version));
-    return current === undefined || oneOffOf !== undefined ? [] : [{ ...current, tasks: taskCountOf(mode, state) }];
+    return current === undefined || oneOffSourceId !== undefined
+      ? []
+      : [{ ...current, tasks: taskCountOf(mode, state) }];
   });
   // Data that an import or a restore has replaced does not count, so that no limit can prevent a recovery.
   const volumes = selected(state.volume).filter(({ originalName }) => originalName === undefined);
@@ -67,7 +69,7 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
     images: totalBytes([...blobs.values()]),
     history:
       sum(versions, ({ spec }) => sizeOf(spec)) +
-      sizeOfRecords(state.secretValue, secretValuesOf(versions.map(({ spec }) => spec.template.container))) +
+      sizeOfRecords(state.secretValue, secretValueIdsOf(versions.map(({ spec }) => spec.template.container))) +
       sizeOfRecords(state.configFile, configsOf(versions, [])) +
       images.length * IMAGE_RECORD_BYTES,
   };
@@ -103,7 +105,7 @@ function volumeCopies(
 function configsOf(versions: readonly ServiceVersion[], volumes: readonly Volume[]): ReadonlySet<string> {
   const initialFiles = volumes.map(({ folder }) => ({ parts: folder?.parts ?? [] }));
   const templates = versions.map(({ spec }) => spec.template);
-  return mountedConfigs([...templates, { container: { mounts: [] }, volumes: initialFiles }]);
+  return usedConfigIds([...templates, { container: { mounts: [] }, volumes: initialFiles }]);
 }
 
 function sizeOfRecords(records: ReadonlyMap<string, object>, ids: Iterable<string>): number {

@@ -30,10 +30,11 @@ export function ownedStagingNames(
  * Like `ownedStagingNames`, but leaves out the names for volume replicas whose last sync was complete. Those replicas
  * have no staging volume.
  */
-export function filledStagingNames(state: State, nodeId: NodeId): readonly string[] {
+export function stagingNamesWithData(state: State, nodeId: NodeId): readonly string[] {
   const unusedNames = [...state.volumeReplica.values()]
     .filter(
-      ({ snapshotAtMs, stagedAtMs, failure }) => snapshotAtMs !== undefined && (stagedAtMs ?? failure) === undefined,
+      ({ snapshotAtMs, stagedAtMs, lastError }) =>
+        snapshotAtMs !== undefined && (stagedAtMs ?? lastError) === undefined,
     )
     .flatMap(({ volumeIds }) => volumeIds.map((id) => stagingName("copying", id)));
   return ownedStagingNames(state, nodeId).filter((name) => !unusedNames.includes(name));

@@ -11,7 +11,7 @@ import type { Service, ServiceVersion, Task, TaskState, TaskStatus } from "../mo
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey, type World } from "../model/world.ts";
 import { legacyTaskFailureCause } from "./legacy-texts.ts";
-import { engineCondition, isLost } from "./nodes.ts";
+import { engineDownCondition, isLost } from "./nodes.ts";
 
 /** Returns the task template of the task's service version. */
 export function templateOf(state: State, task: Task): TaskTemplate | undefined {
@@ -46,26 +46,27 @@ export function taskReplacementDelayMs({ state }: World, task: Task): number {
  * Whether the task's container is created but may start only when the coordinator says so. A task with `startsAfter`
  * does not count, because its agent starts it as soon as those other tasks have ended.
  */
-export function isOnlyPrepared({ onlyPrepare, startsAfter }: Task): boolean {
-  return onlyPrepare === true && startsAfter === undefined;
+export function awaitsStartOrder({ isPrepareOnly, startsAfter }: Task): boolean {
+  return isPrepareOnly === true && startsAfter === undefined;
 }
 
 /**
- * Whether the task's node is lost, so that the task's last status may be wrong. Also true for a stranded task (see
- * `isStranded`), because its node cannot restart it either.
+ * Whether the task's node is lost, so that the task's last status may be wrong. Also true if the task is down during
+ * an outage of the container engine, because its node cannot restart it either.
  */
 export function isOnLostNode(world: World, task: Task): boolean {
-  return task.nodeId !== undefined && (isLost(world, task.nodeId) || isStranded(world, task));
+  return task.nodeId !== undefined && (isLost(world, task.nodeId) || isDownDuringEngineOutage(world, task));
 }
 
 /**
  * Whether the task is down and cannot be restarted because its node's container engine is not responding, although the
- * node is connected. `outage` is a failure that was detected while the engine was down. A task with a task lease is
- * never stranded, because it may be replaced only after the engine has responded.
+ * node is connected. `outage` is a failure that was detected while the engine was down. Always false for a task with
+ * a task lease, because it may be replaced only after the engine has responded.
  */
-export function isStranded(world: World, task: Task): boolean {
+export function isDownDuringEngineOutage(world: World, task: Task): boolean {
   const { nodeId } = task;
-  if (nodeId === undefined || engineCondition(world.state, nodeId) === undefined || isLost(world, nodeId)) return false;
+  if (nodeId === undefined || engineDownCondition(world.state, nodeId) === undefined || isLost(world, nodeId))
+    return false;
   const status = world.state.taskStatus.get(task.id);
   if (hasTerminated(status) || hasTaskLease(world, task)) return false;
   return status?.state !== "running" || status.outage !== undefined;
@@ -75,13 +76,13 @@ export function isStranded(world: World, task: Task): boolean {
  * Returns the task state to display. If the process has exited while the engine is down, the stored state stays
  * `running` until the engine reports the exit.
  */
-export function shownState({ desired }: Task, { state, outage }: TaskStatus): TaskState {
+export function displayStateOf({ desired }: Task, { state, outage }: TaskStatus): TaskState {
   if (state !== "running" || outage !== "exited") return state;
   return desired === "running" ? "failed" : "shutdown";
 }
 
 /** Whether the host of the task's node is shutting down. */
-export function isOnLeavingNode({ shuttingDown }: World, { nodeId }: Task): boolean {
+export function isOnShuttingDownNode({ shuttingDown }: World, { nodeId }: Task): boolean {
   return nodeId !== undefined && shuttingDown?.has(nodeId) === true;
 }
 
@@ -108,7 +109,7 @@ export function isHealthy(world: World, task: Task): boolean {
  * the task's stored status may be outdated. False if the task has terminated, or if its node is still expected to
  * connect.
  */
-export function isOnSilentNode(world: World, { id, nodeId }: Task): boolean {
+export function isUnreachableWithoutFailover(world: World, { id, nodeId }: Task): boolean {
   if (!world.failoverSuspended || nodeId === undefined || world.connecting?.has(nodeId) === true) return false;
   return world.presence.get(nodeId) !== "ready" && !hasTerminated(world.state.taskStatus.get(id));
 }
@@ -156,7 +157,7 @@ export function isCompleted(state: State, task: Task): boolean {
  * Whether a completed task was not meant to end: it has a published port or an ingress route, or it was stopped outside
  * davit.
  */
-export function hasEndedEarly(state: State, task: Task): boolean {
+export function hasCompletedUnexpectedly(state: State, task: Task): boolean {
   if (!isCompleted(state, task)) return false;
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
   const isServer = spec !== undefined && spec.template.ports.length + (spec.ingress ?? []).length > 0;
@@ -188,10 +189,10 @@ export function isResizeRefused(state: State, task: Task): boolean {
 
 /**
  * Whether the task is up to date: it has the service's current template, and no restart was forced since its creation.
- * `force` counts the service's forced restarts, and a task keeps the count from its creation.
+ * `forceUpdateCount` counts the service's forced restarts, and a task keeps the count from its creation.
  */
-export function isCurrent(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
-  if (task.force < service.force || isResizeRefused(state, task)) return false;
+export function isTaskUpToDate(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
+  if (task.forceUpdateCount < service.forceUpdateCount || isResizeRefused(state, task)) return false;
   if (task.specVersion === version.version) return true;
   const taskVersion = state.serviceVersion.get(versionKey(service.id, task.specVersion));
   if (taskVersion?.templateHash !== version.templateHash) return false;
@@ -243,14 +244,14 @@ export function serviceNameOf({ serviceId, specVersion }: Task, state: State): s
 /** Returns the display name of a task, such as "shop_web.2" or "shop_api.n1". */
 export function taskName(task: Task, state: State): string {
   const service = serviceNameOf(task, state);
-  const nodeId = task.onlyNode ?? task.nodeId;
+  const nodeId = task.boundNodeId ?? task.nodeId;
   const node = nodeId === undefined ? undefined : state.node.get(nodeId);
   const run = task.run === undefined ? "" : `.run-${task.run}`;
   return `${service}${run}.${task.slot === 0 ? (node?.name ?? nodeId ?? "?") : task.slot}`;
 }
 
 /** Whether the task should run or has not terminated yet. All other tasks are only kept as history. */
-export function isPresent(state: State, task: Task): boolean {
+export function isDesiredOrNotTerminated(state: State, task: Task): boolean {
   if (task.desired === "running") return true;
   const status = state.taskStatus.get(task.id);
   return task.desired === "shutdown" && status !== undefined && !hasTerminated(status);

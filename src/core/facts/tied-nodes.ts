@@ -13,7 +13,7 @@ export function isGlobalService({ mode }: Pick<Service, "mode">): boolean {
 
 /** Whether the service's first task ties its volumes to a node. A container of `davit run` only visits them. */
 export function tiesVolumes(service: Service): boolean {
-  return !isGlobalService(service) && service.oneOffOf === undefined;
+  return !isGlobalService(service) && service.oneOffSourceId === undefined;
 }
 
 /** Returns the nodes to which the volume's services are tied. Empty if only global services have used the volume. */

@@ -26,7 +26,7 @@ export const DAMAGE_ADVICE =
   "new backups in this repository can be damaged too, because restic does not store the same data twice. Back up to another repository (x-davit.backup.repository, or --to) and verify that backup; restic check --read-data lists the damage";
 
 /** The text appended to the error message if an import fails after `--delete-previous` has deleted the old data. */
-export const PREVIOUS_DATA_DELETED = "The previous data was deleted to make space, so the volume is empty";
+export const PREVIOUS_DATA_DELETED_MESSAGE = "The previous data was deleted to make space, so the volume is empty";
 
 /**
  * The text appended to the error message if a restore with `--delete-previous` fails. Any of the restore's attempts may
@@ -39,7 +39,7 @@ export function isRepositoryMissing(resticError: string): boolean {
   return resticError.includes("unable to open config file");
 }
 
-export function isRepositoryDamage(message: string): boolean {
+export function indicatesRepositoryDamage(message: string): boolean {
   return DAMAGE_PATTERN.test(message);
 }
 
@@ -47,12 +47,12 @@ export function isRepositoryDamage(message: string): boolean {
  * Returns the period in which backups have failed since the last successful one. Records from davit 0.2.0 have only the
  * time of the last failure. For these records, the period starts at the last successful backup.
  */
-export function failedSpanOf(
-  { failedSpan, lastFailures, lastBackup }: VolumeBackup,
+export function failurePeriodOf(
+  { failurePeriod, lastFailures, lastBackup }: VolumeBackup,
   createdAtMs: number,
 ): TimeSpan | undefined {
-  if (failedSpan !== undefined || lastFailures?.backup === undefined || lastFailures.backup.madeNoSnapshot)
-    return failedSpan;
+  if (failurePeriod !== undefined || lastFailures?.backup === undefined || lastFailures.backup.madeNoSnapshot)
+    return failurePeriod;
   return { fromMs: lastBackup?.atMs ?? createdAtMs, untilMs: lastFailures.backup.atMs };
 }
 
@@ -64,9 +64,9 @@ export function failedSpanOf(
  */
 export function failedSnapshotIds(
   snapshots: readonly { readonly id: string; readonly atMs: number }[],
-  { lastGood, span, untaggedSnapshotIds }: FailedBackups,
+  { lastCompleteSnapshotId, span, untaggedSnapshotIds }: FailedBackups,
 ): readonly string[] {
-  const lastGoodIndex = snapshots.findIndex(({ id }) => id === lastGood);
+  const lastGoodIndex = snapshots.findIndex(({ id }) => id === lastCompleteSnapshotId);
   const isInSpan = (atMs: number): boolean =>
     span !== undefined && atMs >= span.fromMs - CLOCK_TOLERANCE_MS && atMs <= span.untilMs + CLOCK_TOLERANCE_MS;
   return snapshots
@@ -82,11 +82,11 @@ type BackupResults = { readonly lastAt?: string; readonly verifiedAt?: string };
  * backup. If it revealed a damaged repository, it is reported until a test restore succeeds. `lastAt` is the time of
  * the last backup, and `verifiedAt` is the time of the last successful test restore.
  */
-export function isCurrentFailure(
+export function isUnresolvedFailure(
   { kind, at, message }: Failure,
   { lastAt = "", verifiedAt = "" }: BackupResults,
 ): boolean {
-  return kind !== "restore" || (isRepositoryDamage(message) ? verifiedAt : lastAt) <= at;
+  return kind !== "restore" || (indicatesRepositoryDamage(message) ? verifiedAt : lastAt) <= at;
 }
 
 /**
@@ -95,7 +95,7 @@ export function isCurrentFailure(
  */
 export function withoutExpiredFailure(record: VolumeBackup, nowMs: number): VolumeBackup {
   const { lastFailures: { restore, ...others } = {}, ...rest } = record;
-  if (restore === undefined || isRepositoryDamage(restore.message)) return record;
+  if (restore === undefined || indicatesRepositoryDamage(restore.message)) return record;
   if (nowMs - restore.atMs < FAILED_RESTORE_RETENTION_MS) return record;
   return Object.keys(others).length === 0 ? rest : { ...rest, lastFailures: others };
 }
@@ -105,12 +105,12 @@ export function isSameSnapshot(a: string, b: string): boolean {
   return a.startsWith(b) || b.startsWith(a);
 }
 
-export function emptyVolumeRefusal(volume: string): string {
+export function emptyVolumeErrorMessage(volume: string): string {
   return `the volume is empty, but its last backup is not, and empty backups could push that backup out of the repository. To get the data back, first look in davit volume ls: a second copy is kept as ${volume}.replaced-ID, may be newer than the backup, and can be brought back with 'davit volume use'. Otherwise: davit volume restore ${volume}. To back up the empty volume: davit volume backup ${volume} --force`;
 }
 
-/** What a new backup must have so that it may remove old ones. */
-export type RetentionLimits = { readonly minBytesForRetention: number; readonly minUnchangedFiles: number };
+/** The minimums that a new backup must reach before the retention policy may remove old backups. */
+export type RetentionThresholds = { readonly minBytesForRetention: number; readonly minUnchangedFiles: number };
 
 /** The backup with which a new one is compared. */
 export type PreviousBackup = NonNullable<VolumeBackup["lastBackup"]>;
@@ -118,32 +118,32 @@ export type PreviousBackup = NonNullable<VolumeBackup["lastBackup"]>;
 /**
  * Returns the limits below which a new backup must not remove old ones. A volume that was emptied and then written
  * again would otherwise push out the backups that have its data. The size alone does not show that, because a database
- * creates large files when it starts on an empty volume. A volume whose files were all rewritten before the previous
- * backup too is judged by its size only.
+ * creates large files when it starts on an empty volume. If the previous backup also found nearly all files rewritten,
+ * only the size is checked.
  */
-export function retentionLimits(
-  { run, beforeShrinking }: VolumeBackup,
+export function retentionThresholds(
+  { run, lastBackupBeforeDataLoss }: VolumeBackup,
   previous: PreviousBackup | undefined,
-): RetentionLimits {
+): RetentionThresholds {
   if (run?.isForced === true || previous === undefined) return { minBytesForRetention: 0, minUnchangedFiles: 0 };
   return {
-    minBytesForRetention: beforeShrinking === undefined ? previous.bytes / 2 : Infinity,
+    minBytesForRetention: lastBackupBeforeDataLoss === undefined ? previous.bytes / 2 : Infinity,
     minUnchangedFiles: previous.isRewritten === true ? 0 : minUnchangedFilesOf(previous.files ?? 0),
   };
 }
 
-export function hasLostData(
+export function suggestsDataLoss(
   { bytes, unchangedFiles = Infinity }: { readonly bytes: number; readonly unchangedFiles?: number },
-  { minBytesForRetention, minUnchangedFiles }: RetentionLimits,
+  { minBytesForRetention, minUnchangedFiles }: RetentionThresholds,
 ): boolean {
   return bytes < minBytesForRetention || unchangedFiles < minUnchangedFiles;
 }
 
-export function shrinkingWarning(volume: string, { snapshot }: SnapshotSize): string {
+export function dataLossWarning(volume: string, { snapshot }: SnapshotSize): string {
   return `old backups are not removed, because most of the volume's data was deleted or rewritten after backup ${snapshot}. If data is missing, look for a newer copy in davit volume ls, or run davit volume restore ${volume} --snapshot ${snapshot}. If the data is right, run davit volume backup ${volume} --force`;
 }
 
-export function unconfirmedKeepWarning(volume: string): string {
+export function unconfirmedRetentionWarning(volume: string): string {
   return `old backups are not removed, because the coordinator was restored and may have an outdated keep. Deploy the stack again, or run davit volume backup ${volume} --force`;
 }
 

@@ -27,13 +27,13 @@ export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): read
 }
 
 /** Whether the node's data of this volume is stale data or the volume replica. */
-export function hasOnlyOtherCopy({ volumePin }: State, { id }: Volume, nodeId: NodeId): boolean {
+export function hasOnlyStaleOrReplicaData({ volumePin }: State, { id }: Volume, nodeId: NodeId): boolean {
   const { nodeIds = [], staleNodeIds = [] } = volumePin.get(id) ?? {};
   return staleNodeIds.includes(nodeId) && !nodeIds.includes(nodeId);
 }
 
 /**
- * Throws `conflict` if `--delete-previous` of an import or a restore would delete another copy than the current data.
+ * Throws `conflict` if `--delete-previous` of an import or a restore would delete a replica or stale data.
  * After the loss of a node, that copy may be the newest data that is left.
  */
 export function checkDeletesOnlyCurrentData(
@@ -41,7 +41,7 @@ export function checkDeletesOnlyCurrentData(
   { volume, node }: { readonly volume: Volume; readonly node: Node },
   prefix: string,
 ): void {
-  if (!hasOnlyOtherCopy(state, volume, node.id)) return;
+  if (!hasOnlyStaleOrReplicaData(state, volume, node.id)) return;
   const copy = volumeReplicaOf(state, volume.id)?.nodeId === node.id ? "the second copy" : "an old copy";
   throw new DavitError(
     "conflict",

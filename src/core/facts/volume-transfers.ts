@@ -1,7 +1,7 @@
 // Derives facts about transfers of volume data to a node: which volumes are locked, still in use, or cannot be copied.
 // Pure.
 
-import { isPinnedVolume, type VolumeSpec } from "../model/service-spec.ts";
+import { isNodeLocalVolume, type VolumeSpec } from "../model/service-spec.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
@@ -36,7 +36,7 @@ export function transferOf({ volumeTransfer }: State, id: VolumeId): VolumeTrans
 }
 
 /** Whether a task on the source or target node may still write to the volumes of a transfer. */
-export function isInUse(state: State, { volumeIds, from, to }: VolumeTransfer): boolean {
+export function areVolumesInUse(state: State, { volumeIds, from, to }: VolumeTransfer): boolean {
   const names = new Set(volumeIds.map((id) => state.volume.get(id)?.name));
   return [...state.task.values()].some(
     (task) =>
@@ -66,7 +66,7 @@ export function upgradeWaitReason(state: State, { from, to }: VolumeTransfer): s
 export function uncopyableReason(volume: VolumeSpec): string | undefined {
   const { driver, driverOpts } = volume;
   if (driver !== "local") return `its driver ${driver} keeps the data`;
-  if (!isPinnedVolume(volume)) return `it is on a file server that every node can reach`;
+  if (!isNodeLocalVolume(volume)) return `it is on a file server that every node can reach`;
   const { device } = driverOpts;
   return device === undefined ? undefined : `it is backed by ${device} on its host`;
 }
@@ -78,10 +78,15 @@ export function transferInProgressError(prefix: string): DavitError {
 }
 
 /** Throws `conflict` while a restore fills the volume's staging volume on this node, which a move or an import would use too. */
-export function checkNoRestore({ volumeBackup }: State, { id, name }: Volume, nodeId: NodeId, prefix: string): void {
+export function checkNoRestore(
+  { volumeBackup }: State,
+  { id, name }: Volume,
+  nodeId: NodeId,
+  errorPrefix: string,
+): void {
   const { run } = volumeBackup.get(id) ?? {};
   if (run?.kind !== "restore" || run.nodeId !== nodeId) return;
-  throw new DavitError("conflict", `${prefix}: a restore of ${name} is in progress`, {
+  throw new DavitError("conflict", `${errorPrefix}: a restore of ${name} is in progress`, {
     hint: `wait until it finishes: davit volume inspect ${name}`,
   });
 }

@@ -6,8 +6,8 @@ import type { Change, EventDraft } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { type RequiredCertificate, retryDelayMs } from "./plan-certificates.ts";
 
-export type SealedCertificate = Pick<Certificate, "issuer" | "notBeforeMs" | "notAfterMs"> & {
-  readonly sealedPem: string;
+export type EncryptedCertificate = Pick<Certificate, "issuer" | "notBeforeMs" | "notAfterMs"> & {
+  readonly encryptedPem: string;
 };
 
 type CertificateChangeSet = {
@@ -17,16 +17,16 @@ type CertificateChangeSet = {
 };
 
 /** Records an issued or renewed certificate. */
-export function certificateIssued(
+export function recordIssuedCertificate(
   state: State,
   request: RequiredCertificate,
-  issuedCertificate: SealedCertificate,
+  issuedCertificate: EncryptedCertificate,
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
   // Keep a certificate that a user has supplied in the meantime (source "own").
   if (existingRecord?.source === "own") return { changes: [], events: [], result: undefined };
   const record: Certificate = { ...emptyRecord(existingRecord, request), ...issuedCertificate };
-  const message = `certificate ${request.name} ${existingRecord?.sealedPem === undefined ? "issued" : "renewed"} by ${issuedCertificate.issuer ?? "its authority"}`;
+  const message = `certificate ${request.name} ${existingRecord?.encryptedPem === undefined ? "issued" : "renewed"} by ${issuedCertificate.issuer ?? "its authority"}`;
   return {
     changes: [putChange(record)],
     events: [certificateEvent("certificate.issued", request.name, message)],
@@ -39,14 +39,14 @@ const MAX_RETRY_MS = 7 * 86_400_000;
 
 /**
  * Records a failed attempt, with its error in `lastError`. An existing certificate stays in use. The retry delay grows
- * with each failure and is at least `waitMs`, the delay that the server requested.
+ * with each failure and is at least `retryAfterMs`, the delay that the server requested.
  */
-export function certificateFailed(
+export function recordCertificateFailure(
   state: State,
   request: RequiredCertificate,
   reason: string,
   nowMs: number,
-  waitMs = 0,
+  retryAfterMs = 0,
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
   if (existingRecord?.source === "own") return { changes: [], events: [], result: undefined };
@@ -55,7 +55,7 @@ export function certificateFailed(
     ...recordKeepingCertificate(existingRecord, request),
     failures,
     lastError: reason,
-    nextTryAtMs: nowMs + Math.max(retryDelayMs(failures), Math.min(waitMs, MAX_RETRY_MS)),
+    nextTryAtMs: nowMs + Math.max(retryDelayMs(failures), Math.min(retryAfterMs, MAX_RETRY_MS)),
   };
   return {
     changes: [putChange(record)],
@@ -65,10 +65,10 @@ export function certificateFailed(
 }
 
 /** Records a started ACME challenge, so that every node can answer the certificate authority. */
-export function challengeStarted(
+export function recordChallenge(
   state: State,
   request: RequiredCertificate,
-  { token, answer }: { readonly token: string; readonly answer: string },
+  { token, keyAuthorization }: { readonly token: string; readonly keyAuthorization: string },
 ): CertificateChangeSet {
   const existingRecord = state.certificate.get(request.name);
   const { failures, lastError } = existingRecord ?? {};
@@ -76,7 +76,7 @@ export function challengeStarted(
     ...recordKeepingCertificate(existingRecord, request),
     ...(failures === undefined ? {} : { failures }),
     ...(lastError === undefined ? {} : { lastError }),
-    challenges: [{ token, answer }],
+    challenges: [{ token, answer: keyAuthorization }],
   };
   return { changes: [putChange(record)], events: [], result: undefined };
 }
@@ -85,7 +85,7 @@ export function challengeStarted(
  * Removes certificates that no route uses any more. A certificate is kept if its record has changed in the meantime,
  * which a different `index` shows.
  */
-export function certificatesRemoved(state: State, certificates: readonly Certificate[]): CertificateChangeSet {
+export function removeCertificateRecords(state: State, certificates: readonly Certificate[]): CertificateChangeSet {
   const removableCertificates = certificates.filter(({ id, index }) => state.certificate.get(id)?.index === index);
   return {
     changes: removableCertificates.map(({ id }) => ({ op: "delete", kind: "certificate", id })),
@@ -103,10 +103,10 @@ export function certificatesRemoved(state: State, certificates: readonly Certifi
 export function classifyCertificate({
   isRenewalRequested,
   source,
-  sealedPem,
+  encryptedPem,
 }: Certificate): "renewalRequested" | "own" | "issued" | "pending" {
   if (isRenewalRequested === true) return "renewalRequested";
-  return source === "own" ? "own" : sealedPem === undefined ? "pending" : "issued";
+  return source === "own" ? "own" : encryptedPem === undefined ? "pending" : "issued";
 }
 
 function emptyRecord(existingRecord: Certificate | undefined, { name, source }: RequiredCertificate): Certificate {
@@ -118,7 +118,7 @@ function emptyRecord(existingRecord: Certificate | undefined, { name, source }: 
  * if another source is now requested, because any certificate is better than none.
  */
 function recordKeepingCertificate(existingRecord: Certificate | undefined, request: RequiredCertificate): Certificate {
-  if (existingRecord?.sealedPem === undefined) return emptyRecord(existingRecord, request);
+  if (existingRecord?.encryptedPem === undefined) return emptyRecord(existingRecord, request);
   const {
     challenges: _challenges,
     isRenewalRequested: _isRenewalRequested,

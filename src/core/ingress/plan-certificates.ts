@@ -85,16 +85,16 @@ function dueAt(
   renewalWindowOf: RenewalWindowLookup,
 ): number {
   if (record === undefined || record.isRenewalRequested === true) return 0;
-  const retryMs = record.nextTryAtMs ?? 0;
+  const retryAtMs = record.nextTryAtMs ?? 0;
   const { notBeforeMs, notAfterMs } = record;
-  if (record.source !== requirement.source || notBeforeMs === undefined || notAfterMs === undefined) return retryMs;
+  if (record.source !== requirement.source || notBeforeMs === undefined || notAfterMs === undefined) return retryAtMs;
   const renewalWindow = renewalWindowOf(record);
   const suggestedMs =
     renewalWindow === undefined
       ? undefined
       : renewalWindow.fromMs + (renewalWindow.untilMs - renewalWindow.fromMs) * jitter;
   const latestMs = notBeforeMs + (notAfterMs - notBeforeMs) * LATEST_RENEWAL_FRACTION;
-  return Math.max(Math.min(suggestedMs ?? renewalAt(notBeforeMs, notAfterMs, jitter), latestMs), retryMs);
+  return Math.max(Math.min(suggestedMs ?? renewalAt(notBeforeMs, notAfterMs, jitter), latestMs), retryAtMs);
 }
 
 /** Returns the default renewal time of a certificate. */

@@ -8,19 +8,19 @@ import type { Node } from "../model/records.ts";
 
 /**
  * A node's latest vote on this coordinator since the coordinator started. A node that was never reached has no vote.
- * `unproven`: it refuses, but should have proven that another coordinator exists. That counts like no vote.
+ * `refusesWithoutProof`: the node refuses without the required proof that another coordinator exists. This counts as no vote.
  */
-export type NodeVote = "accepts" | "refuses" | "unproven";
+export type NodeVote = "accepts" | "refuses" | "refusesWithoutProof";
 
 export type Acceptance = {
   /** `undecided`: some nodes refuse, and neither side has a majority. */
   readonly verdict: "accepted" | "undecided" | "refused";
   /** The number of voting nodes that accept the coordinator. */
-  readonly accepting: number;
+  readonly acceptingCount: number;
   /** The sorted names of the voting nodes that refuse the coordinator. */
-  readonly refusing: readonly string[];
+  readonly refusingNodeNames: readonly string[];
   /** The total number of voting nodes. */
-  readonly counted: number;
+  readonly voterCount: number;
 };
 
 /**
@@ -33,10 +33,10 @@ export type CoordinatorPause = { readonly reason: string; readonly isAcceptedByN
 export function evaluateAcceptance(nodes: readonly Node[], votes: ReadonlyMap<NodeId, NodeVote>): Acceptance {
   const liveNodes = nodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
   const voters = liveNodes.length === 0 ? nodes : liveNodes;
-  const accepting = voters.filter(({ id }) => votes.get(id) === "accepts").length;
-  const refusing = voters.flatMap(({ id, name }) => (votes.get(id) === "refuses" ? [name] : [])).toSorted();
-  const counts = { accepting, refusing, counted: voters.length };
-  if (refusing.length * 2 > voters.length) return { ...counts, verdict: "refused" };
-  const isAccepted = refusing.length === 0 || accepting * 2 > voters.length;
+  const acceptingCount = voters.filter(({ id }) => votes.get(id) === "accepts").length;
+  const refusingNodeNames = voters.flatMap(({ id, name }) => (votes.get(id) === "refuses" ? [name] : [])).toSorted();
+  const counts = { acceptingCount, refusingNodeNames, voterCount: voters.length };
+  if (refusingNodeNames.length * 2 > voters.length) return { ...counts, verdict: "refused" };
+  const isAccepted = refusingNodeNames.length === 0 || acceptingCount * 2 > voters.length;
   return { ...counts, verdict: isAccepted ? "accepted" : "undecided" };
 }

@@ -18,7 +18,7 @@ export const INDIRECT_PROBE_AFTER_MS = HEARTBEAT_INTERVAL_MS * 1.5;
  * A node that is silent for this long counts towards suspending failover. Nodes that disconnect together must be
  * counted together, although their last heartbeats differ by up to one interval.
  */
-export const MASS_SILENCE_MS = HEARTBEAT_INTERVAL_MS * 1.75;
+export const SUSPEND_FAILOVER_SILENCE_MS = HEARTBEAT_INTERVAL_MS * 1.75;
 /** An indirect probe that has not finished this long after the lease expired counts as failed. */
 export const INDIRECT_PROBE_GRACE_MS = 1_000;
 
@@ -26,7 +26,7 @@ export type IndirectProbe = "none" | "pending" | "failed";
 
 export type NodeLease = {
   /** When the lease began: the time of the last heartbeat, or the time at which the node was given a full lease. */
-  readonly receivedMs: number;
+  readonly renewedAtMs: number;
   /** The node has sent a heartbeat since the coordinator started, and its session is open. */
   readonly isConnected: boolean;
   readonly indirectProbe: IndirectProbe;
@@ -44,7 +44,7 @@ export type LeaseTick = {
   readonly table: LeaseTable;
   readonly presence: ReadonlyMap<NodeId, Presence>;
   /** Silent nodes that are due for a probe through another node. */
-  readonly toProbe: readonly NodeId[];
+  readonly nodesToProbe: readonly NodeId[];
   /** Nodes whose first heartbeat is still expected. A node stays in this set for at most one lease duration. */
   readonly connecting: ReadonlySet<NodeId>;
 };
@@ -58,27 +58,27 @@ export function startLeases(nodeIds: Iterable<NodeId>, bootMs: number): LeaseTab
 
 /** Returns a full lease for a node that is not connected yet. The node gets no new tasks until its first heartbeat. */
 function initialLease(bootMs: number): NodeLease {
-  return { receivedMs: bootMs, isConnected: false, indirectProbe: "none", isConnecting: true };
+  return { renewedAtMs: bootMs, isConnected: false, indirectProbe: "none", isConnecting: true };
 }
 
 /** Renews a node's lease after a heartbeat. */
 export function heartbeatReceived(table: LeaseTable, id: NodeId, bootMs: number): LeaseTable {
-  return withNode(table, id, { receivedMs: bootMs, isConnected: true, indirectProbe: "none" });
+  return setLease(table, id, { renewedAtMs: bootMs, isConnected: true, indirectProbe: "none" });
 }
 
 /** Records that a node's session has ended. The lease continues, but the node gets no new tasks until it reconnects. */
-export function contactLost(table: LeaseTable, id: NodeId): LeaseTable {
+export function recordDisconnect(table: LeaseTable, id: NodeId): LeaseTable {
   const lease = table.nodes.get(id);
-  return lease === undefined ? table : withNode(table, id, { ...lease, isConnected: false });
+  return lease === undefined ? table : setLease(table, id, { ...lease, isConnected: false });
 }
 
 /** Records that a node could not be reached through another node either. */
 export function indirectProbeFailed(table: LeaseTable, id: NodeId): LeaseTable {
   const lease = table.nodes.get(id);
-  return lease?.indirectProbe === "pending" ? withNode(table, id, { ...lease, indirectProbe: "failed" }) : table;
+  return lease?.indirectProbe === "pending" ? setLease(table, id, { ...lease, indirectProbe: "failed" }) : table;
 }
 
-function withNode(table: LeaseTable, id: NodeId, lease: NodeLease): LeaseTable {
+function setLease(table: LeaseTable, id: NodeId, lease: NodeLease): LeaseTable {
   table.nodes.set(id, lease);
   return table;
 }
@@ -109,35 +109,35 @@ export function tickLeases(
     nodes.set(id, stalled ? initialLease(bootMs) : lease);
   }
 
-  const failoverSuspended = areMostSilent(nodes, deadNodeIds, bootMs);
-  if (previousTable.failoverSuspended && !failoverSuspended) renewSilentLeases(nodes, bootMs);
+  const failoverSuspended = areMostUnresponsive(nodes, deadNodeIds, bootMs);
+  if (previousTable.failoverSuspended && !failoverSuspended) renewUnresponsiveLeases(nodes, bootMs);
 
   const presence = new Map<NodeId, Presence>();
-  const toProbe: NodeId[] = [];
+  const nodesToProbe: NodeId[] = [];
   const connecting = new Set<NodeId>();
   for (const [id, lease] of nodes) {
-    const unresponsiveMs = bootMs - lease.receivedMs;
+    const unresponsiveMs = bootMs - lease.renewedAtMs;
     if (lease.isConnecting === true && unresponsiveMs < LEASE_MS && !deadNodeIds.has(id)) connecting.add(id);
     if (unresponsiveMs >= INDIRECT_PROBE_AFTER_MS && lease.indirectProbe === "none") {
-      toProbe.push(id);
+      nodesToProbe.push(id);
       nodes.set(id, { ...lease, indirectProbe: "pending" });
     }
     presence.set(id, presenceOf(nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended));
   }
-  return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, toProbe, connecting };
+  return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, nodesToProbe, connecting };
 }
 
 /**
  * Returns how long a node has been silent in milliseconds, or 0 for an unknown node. The time since the last tick is
  * capped at one tick interval, because a longer gap may be a stall in which no heartbeat could arrive.
  */
-export function silenceOf(
+export function unresponsiveMsOf(
   { nodes, lastTickMs }: LeaseTable,
   id: NodeId,
   bootMs: number,
   tickIntervalMs: number,
 ): number {
-  const receivedMs = nodes.get(id)?.receivedMs;
+  const receivedMs = nodes.get(id)?.renewedAtMs;
   return receivedMs === undefined ? 0 : Math.max(0, Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs);
 }
 
@@ -148,23 +148,23 @@ function presenceOf(lease: NodeLease, unresponsiveMs: number, failoverSuspended:
   return isProbePending ? "silent" : "lost";
 }
 
-function areMostSilent(
+function areMostUnresponsive(
   nodes: ReadonlyMap<NodeId, NodeLease>,
   deadNodeIds: ReadonlySet<NodeId>,
   bootMs: number,
 ): boolean {
   let totalCount = 0;
-  let silentCount = 0;
+  let unresponsiveCount = 0;
   for (const [id, lease] of nodes) {
     if (deadNodeIds.has(id)) continue;
     totalCount += 1;
-    if (bootMs - lease.receivedMs >= MASS_SILENCE_MS) silentCount += 1;
+    if (bootMs - lease.renewedAtMs >= SUSPEND_FAILOVER_SILENCE_MS) unresponsiveCount += 1;
   }
-  return silentCount * 2 > totalCount;
+  return unresponsiveCount * 2 > totalCount;
 }
 
-function renewSilentLeases(nodes: Map<NodeId, NodeLease>, bootMs: number): void {
+function renewUnresponsiveLeases(nodes: Map<NodeId, NodeLease>, bootMs: number): void {
   for (const [id, lease] of nodes) {
-    if (bootMs - lease.receivedMs >= MASS_SILENCE_MS) nodes.set(id, initialLease(bootMs));
+    if (bootMs - lease.renewedAtMs >= SUSPEND_FAILOVER_SILENCE_MS) nodes.set(id, initialLease(bootMs));
   }
 }

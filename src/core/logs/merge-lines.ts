@@ -6,7 +6,7 @@ import type { AttemptLog, LineLimits } from "../protocol/log-calls.ts";
 import { toLogTime } from "./line-filter.ts";
 
 /** A log line with its time, in the format of `toLogTime`. */
-type Timed = { readonly at: string };
+type TimestampedLine = { readonly at: string };
 
 /** A sorted sequence of lines. It is opened only when the merge reaches `notBefore`, so few are open at once. */
 export type LineSource<Line> = {
@@ -26,7 +26,7 @@ type OpenSource<Line> = { readonly batches: AsyncIterator<readonly Line[]>; line
  * Yields the lines of all logs, sorted by time. `tail` keeps the newest lines of each task, and `last` keeps the newest
  * lines of all tasks together.
  */
-export async function* mergeLogs<Line extends Timed>(
+export async function* mergeLogs<Line extends TimestampedLine>(
   logs: readonly AttemptLog[],
   read: ReadLog<Line>,
   { tail, last }: LineLimits,
@@ -47,7 +47,7 @@ export async function* mergeLogs<Line extends Timed>(
 }
 
 /** Reads the newest logs first, and skips archived logs that end before the lines that were found. */
-async function newestLines<Line extends Timed>(
+async function newestLines<Line extends TimestampedLine>(
   logs: readonly AttemptLog[],
   read: ReadLog<Line>,
   count: number,
@@ -86,30 +86,32 @@ function lastOf<Line>(lines: readonly Line[], count: number): Line[] {
 }
 
 /** Holds one batch of each open source. It yields the lines up to the time that every source has reached. */
-export async function* mergeByTime<Line extends Timed>(
+export async function* mergeByTime<Line extends TimestampedLine>(
   sources: readonly LineSource<Line>[],
 ): AsyncGenerator<readonly Line[]> {
-  const waiting = sources.toSorted((a, b) => compare(b.notBefore, a.notBefore));
-  let open: OpenSource<Line>[] = [];
+  const unopenedSources = sources.toSorted((a, b) => compare(b.notBefore, a.notBefore));
+  let openSources: OpenSource<Line>[] = [];
   try {
-    while (open.length > 0 || waiting.length > 0) {
-      const [reached = ""] = open.flatMap(({ lines }) => lines.at(-1)?.at ?? []).sort();
-      const next = waiting.at(-1);
-      if (next !== undefined && (open.length === 0 || next.notBefore <= reached)) {
-        const due = takeDue(waiting, next.notBefore);
-        open.push(...due.map((source) => ({ batches: source.open()[Symbol.asyncIterator](), lines: [] })));
-      } else yield open.flatMap((source) => takeUpTo(source, reached)).sort(byTime);
-      await Promise.all(open.map(refill));
-      open = open.filter(({ lines }) => lines.length > 0);
+    while (openSources.length > 0 || unopenedSources.length > 0) {
+      const [allReadUpTo = ""] = openSources.flatMap(({ lines }) => lines.at(-1)?.at ?? []).sort();
+      const next = unopenedSources.at(-1);
+      if (next !== undefined && (openSources.length === 0 || next.notBefore <= allReadUpTo)) {
+        const sourcesToOpen = takeSourcesStartingAt(unopenedSources, next.notBefore);
+        openSources.push(
+          ...sourcesToOpen.map((source) => ({ batches: source.open()[Symbol.asyncIterator](), lines: [] })),
+        );
+      } else yield openSources.flatMap((source) => takeUpTo(source, allReadUpTo)).sort(byTime);
+      await Promise.all(openSources.map(refill));
+      openSources = openSources.filter(({ lines }) => lines.length > 0);
     }
   } finally {
-    await Promise.all(open.map(async ({ batches }) => await batches.return?.()));
+    await Promise.all(openSources.map(async ({ batches }) => await batches.return?.()));
   }
 }
 
 /** Removes the sources that start at this time from the end of the list. They are opened together. */
-function takeDue<Line>(waiting: LineSource<Line>[], at: string): readonly LineSource<Line>[] {
-  return waiting.splice(waiting.findLastIndex(({ notBefore }) => notBefore > at) + 1);
+function takeSourcesStartingAt<Line>(unopenedSources: LineSource<Line>[], at: string): readonly LineSource<Line>[] {
+  return unopenedSources.splice(unopenedSources.findLastIndex(({ notBefore }) => notBefore > at) + 1);
 }
 
 /** Fetches the next lines if none are left. Afterwards, a source without lines has ended. */
@@ -121,14 +123,14 @@ async function refill<Line>(source: OpenSource<Line>): Promise<void> {
   }
 }
 
-function takeUpTo<Line extends Timed>(source: OpenSource<Line>, at: string): readonly Line[] {
+function takeUpTo<Line extends TimestampedLine>(source: OpenSource<Line>, at: string): readonly Line[] {
   const count = source.lines.findLastIndex((line) => line.at <= at) + 1;
   const taken = source.lines.slice(0, count);
   source.lines = source.lines.slice(count);
   return taken;
 }
 
-function byTime(a: Timed, b: Timed): number {
+function byTime(a: TimestampedLine, b: TimestampedLine): number {
   return compare(a.at, b.at);
 }
 

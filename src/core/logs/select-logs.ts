@@ -1,7 +1,7 @@
 // Decides which logs a request for logs reads, and which nodes it asks. Nodes also keep logs of tasks and services
 // that the coordinator has deleted, so the rules use the descriptions that the nodes send. Pure.
 
-import { isPresent } from "../facts/tasks.ts";
+import { isDesiredOrNotTerminated } from "../facts/tasks.ts";
 import type { Node, Service, Task } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
 import type { AttemptLog } from "../protocol/log-calls.ts";
@@ -17,7 +17,7 @@ export type LogSelection = {
   readonly run?: { readonly serviceId?: string; readonly number: number };
   readonly attempt?: number;
   /** Selects all logs that the nodes keep. Otherwise, only the last attempts of the newest tasks are selected. */
-  readonly isHistory: boolean;
+  readonly includesHistory: boolean;
 };
 
 /** A log with its node and the name of its task. */
@@ -52,14 +52,14 @@ export function currentLogOf(state: State, task: Task): NodeLog | undefined {
 }
 
 /**
- * Whether the log belongs to a selected task. Containers of `davit run` (their service has `oneOffOf`) are selected
+ * Whether the log belongs to a selected task. Containers of `davit run` (their service has `oneOffSourceId`) are selected
  * only if the selection names a service or a task.
  */
-export function isOfSelectedTask(state: State, selection: LogSelection, log: NodeLog): boolean {
+export function belongsToSelectedTask(state: State, selection: LogSelection, log: NodeLog): boolean {
   const { stack, services, taskRefs, run } = selection;
-  const isNamed = services !== undefined || taskRefs.length > 0;
+  const hasServiceOrTaskFilter = services !== undefined || taskRefs.length > 0;
   return (
-    (isNamed || state.service.get(log.serviceId)?.oneOffOf === undefined) &&
+    (hasServiceOrTaskFilter || state.service.get(log.serviceId)?.oneOffSourceId === undefined) &&
     (stack === undefined || log.stack === stack) &&
     (services?.includes(log.service) ?? true) &&
     taskRefs.every((ref) => log.task === ref || (ref.length >= 4 && log.taskId.startsWith(ref))) &&
@@ -72,7 +72,7 @@ export function selectedTaskLogs(state: State, selection: LogSelection): readonl
   return [...state.task.values()]
     .filter((task) => state.taskStatus.has(task.id))
     .flatMap((task) => currentLogOf(state, task) ?? [])
-    .filter((log) => isOfSelectedTask(state, selection, log));
+    .filter((log) => belongsToSelectedTask(state, selection, log));
 }
 
 /** Like `selectedTaskLogs`, but returns only the current tasks of each slot, or else its newest ended task. */
@@ -85,13 +85,13 @@ export function recentTaskLogs(state: State, selection: LogSelection): readonly 
 
 export function isCurrentTask(state: State, taskId: string): boolean {
   const task = state.task.get(taskId);
-  return task !== undefined && isPresent(state, task);
+  return task !== undefined && isDesiredOrNotTerminated(state, task);
 }
 
 /** Whether the selection can include tasks that the coordinator has deleted. Their logs can be on any node. */
 export function needsAllNodes(state: State, selection: LogSelection): boolean {
   if (selection.taskRefs.some((ref) => state.task.has(ref))) return false;
-  if (selection.isHistory) return true;
+  if (selection.includesHistory) return true;
   const names = selection.services ?? servicesOf(state, selection).map(({ name }) => name);
   const namesWithTasks = new Set(selectedTaskLogs(state, selection).map(({ service }) => service));
   return names.length === 0 || names.some((name) => !namesWithTasks.has(name));
@@ -100,21 +100,23 @@ export function needsAllNodes(state: State, selection: LogSelection): boolean {
 /** Chooses among the logs that the nodes have listed. */
 export function selectLogs(state: State, selection: LogSelection, listed: readonly NodeLog[]): readonly NodeLog[] {
   const logs = listed.filter(
-    (log) => isOfSelectedTask(state, selection, log) && log.attempt === (selection.attempt ?? log.attempt),
+    (log) => belongsToSelectedTask(state, selection, log) && log.attempt === (selection.attempt ?? log.attempt),
   );
-  if (selection.isHistory) return logs;
+  if (selection.includesHistory) return logs;
   const recent = recentTaskLogs(state, selection);
-  const taskIds = new Set([...recent, ...lastDeletedTasks(state, selection, logs, recent)].map(({ taskId }) => taskId));
+  const taskIds = new Set(
+    [...recent, ...lastDeletedTaskLogs(state, selection, logs, recent)].map(({ taskId }) => taskId),
+  );
   return [...Map.groupBy(logs, ({ taskId }) => taskId)].flatMap(([taskId, attempts]) =>
     taskIds.has(taskId) ? attempts.toSorted((a, b) => b.attempt - a.attempt).slice(0, RECENT_ATTEMPTS) : [],
   );
 }
 
 /**
- * Returns the last task of each slot, for services without tasks, such as sleeping ones. A removed service counts only
+ * Returns the newest log of each slot, for services without tasks, such as sleeping ones. A removed service counts only
  * if it is named or its whole stack is removed, and only if no new service has its name.
  */
-function lastDeletedTasks(
+function lastDeletedTaskLogs(
   state: State,
   selection: LogSelection,
   logs: readonly NodeLog[],
@@ -122,18 +124,18 @@ function lastDeletedTasks(
 ): readonly NodeLog[] {
   const services = servicesOf(state, selection);
   const includesRemoved = selection.services !== undefined || (selection.stack !== undefined && services.length === 0);
-  return [...Map.groupBy(logs, ({ service }) => service)].flatMap(([name, ofName]) => {
+  return [...Map.groupBy(logs, ({ service }) => service)].flatMap(([name, logsWithName]) => {
     if (recent.some(({ service }) => service === name)) return [];
-    const removedId = includesRemoved ? newest(ofName)[0]?.serviceId : undefined;
+    const removedId = includesRemoved ? newest(logsWithName)[0]?.serviceId : undefined;
     const serviceId = services.find((service) => service.name === name)?.id ?? removedId;
-    const ofService = ofName.filter((log) => log.serviceId === serviceId);
-    return [...Map.groupBy(ofService, slotKey).values()].flatMap((ofSlot) => newest(ofSlot));
+    const serviceLogs = logsWithName.filter((log) => log.serviceId === serviceId);
+    return [...Map.groupBy(serviceLogs, slotKey).values()].flatMap((slotLogs) => newest(slotLogs));
   });
 }
 
 function servicesOf(state: State, { stack }: LogSelection): readonly Service[] {
   return [...state.service.values()].filter(
-    (service) => service.oneOffOf === undefined && (stack === undefined || service.stack === stack),
+    (service) => service.oneOffSourceId === undefined && (stack === undefined || service.stack === stack),
   );
 }
 

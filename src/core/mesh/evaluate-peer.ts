@@ -35,27 +35,27 @@ const GOOD: PeerEvaluation = { verdict: "good", problem: "", hint: "" };
 const MAX_TOLERATED_LOSS = 0.1;
 
 /** Rates the connection from a node to a peer, and describes any problem in one sentence. */
-export function evaluatePeer(from: string, measurement: PeerMeasurement): PeerEvaluation {
+export function evaluatePeer(sourceName: string, measurement: PeerMeasurement): PeerEvaluation {
   const { small: smallPackets, full: largePackets, name } = measurement;
-  if (smallPackets.back === 0) return diagnoseUnreachablePeer(from, measurement);
+  if (smallPackets.back === 0) return diagnoseUnreachablePeer(sourceName, measurement);
   if (largePackets.back === 0)
     return {
       verdict: "bad",
-      problem: `large packets (${largePackets.bytes} bytes) from ${from} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
+      problem: `large packets (${largePackets.bytes} bytes) from ${sourceName} to ${name} are lost, small ones arrive: something between them has a smaller MTU`,
       hint: `lower the MTU of the hosts' links (ip link set dev LINK mtu 1400 on both hosts, and the same in their network configuration); the mesh adjusts its own MTU within a minute`,
     };
   const lossRate = 1 - smallPackets.back / smallPackets.sent;
   if (lossRate > MAX_TOLERATED_LOSS)
     return {
       verdict: "poor",
-      problem: `${Math.round(lossRate * 100)} % of the packets from ${from} to ${name} are lost`,
-      hint: `check the connection between them: ping -f ${measurement.endpoint.replace(/:\d+$/, "")} on ${from}`,
+      problem: `${Math.round(lossRate * 100)} % of the packets from ${sourceName} to ${name} are lost`,
+      hint: `check the connection between them: ping -f ${measurement.endpoint.replace(/:\d+$/, "")} on ${sourceName}`,
     };
   return GOOD;
 }
 
 function diagnoseUnreachablePeer(
-  from: string,
+  sourceName: string,
   { name, endpoint, encryption, hasKey, handshakeAgoS, hostAnswers: respondsToPing }: PeerMeasurement,
 ): PeerEvaluation {
   const host = endpoint.replace(/:\d+$/, "");
@@ -69,18 +69,18 @@ function diagnoseUnreachablePeer(
   if (respondsToPing === false)
     return {
       verdict: "bad",
-      problem: `${name} does not answer ${from} at ${host}, neither through the mesh nor outside of it`,
+      problem: `${name} does not answer ${sourceName} at ${host}, neither through the mesh nor outside of it`,
       hint: `if davit node ls shows ${name} as connected, a firewall drops the packets: allow UDP port ${port} in the hosts' firewalls and security groups. Otherwise check that ${name} is running at ${host} (davit node inspect ${name})`,
     };
   if (encryption === "wireguard" && handshakeAgoS === undefined)
     return {
       verdict: "bad",
-      problem: `there was never a WireGuard handshake between ${from} and ${name}: packets to UDP ${endpoint} or their replies are lost`,
+      problem: `there was never a WireGuard handshake between ${sourceName} and ${name}: packets to UDP ${endpoint} or their replies are lost`,
       hint: `open UDP port ${port} in both directions, in the hosts' firewalls, security groups and routers. A host behind NAT needs a public endpoint (davit node update --endpoint)`,
     };
   return {
     verdict: "bad",
-    problem: `${from} gets no answer from ${name} through the mesh${handshakeAgoS === undefined ? "" : `, although there was a handshake ${Math.round(handshakeAgoS)} s ago`}`,
+    problem: `${sourceName} gets no answer from ${name} through the mesh${handshakeAgoS === undefined ? "" : `, although there was a handshake ${Math.round(handshakeAgoS)} s ago`}`,
     hint: `check on ${name} that davit-agent is running, and that no other firewall drops packets from davit-wg (nft list ruleset)`,
   };
 }

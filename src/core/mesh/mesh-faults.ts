@@ -8,7 +8,7 @@ import type { World } from "../model/world.ts";
 const MAX_NAMES_SHOWN = 3;
 
 /**
- * Returns the reason for each node whose mesh does not work. Only connected nodes whose agents check the mesh count.
+ * Returns the reason for each node whose mesh does not work. Considers only connected nodes that check the mesh.
  * A broken link is attributed to the end that has more broken links, or else to the end that cannot be reached.
  */
 export function findMeshFaults({ state, presence }: Pick<World, "state" | "presence">): ReadonlyMap<NodeId, string> {
@@ -16,15 +16,15 @@ export function findMeshFaults({ state, presence }: Pick<World, "state" | "prese
     ({ id, meshCheck }) => meshCheck !== undefined && presence.get(id) === "ready",
   );
   const links = brokenLinks(statuses);
-  const peersByNode = new Map<NodeId, Set<NodeId>>(statuses.map(({ id }) => [id, new Set()]));
+  const brokenPeersByNode = new Map<NodeId, Set<NodeId>>(statuses.map(({ id }) => [id, new Set()]));
   for (const [from, to] of links) {
-    peersByNode.get(from)?.add(to);
-    peersByNode.get(to)?.add(from);
+    brokenPeersByNode.get(from)?.add(to);
+    brokenPeersByNode.get(to)?.add(from);
   }
-  const countOf = (id: NodeId): number => peersByNode.get(id)?.size ?? 0;
+  const brokenLinkCount = (id: NodeId): number => brokenPeersByNode.get(id)?.size ?? 0;
   const faults = new Map<NodeId, string>();
-  for (const id of new Set(links.map(([from, to]) => (countOf(from) > countOf(to) ? from : to)))) {
-    const names = [...(peersByNode.get(id) ?? [])].map((peer) => state.node.get(peer)?.name ?? peer).sort();
+  for (const id of new Set(links.map(([from, to]) => (brokenLinkCount(from) > brokenLinkCount(to) ? from : to)))) {
+    const names = [...(brokenPeersByNode.get(id) ?? [])].map((peer) => state.node.get(peer)?.name ?? peer).sort();
     faults.set(id, `connections with ${formatNames(names)} over the mesh fail`);
   }
   for (const { id, meshCheck } of statuses)

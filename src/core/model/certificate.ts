@@ -12,7 +12,7 @@ export type Certificate = {
   /** The host names that the certificate is valid for. */
   readonly hosts: readonly string[];
   /** The certificate, its chain and its private key as encrypted PEM. Absent until the certificate is issued. */
-  readonly sealedPem?: string;
+  readonly encryptedPem?: string;
   readonly issuer?: string;
   readonly notBeforeMs?: number;
   readonly notAfterMs?: number;
@@ -34,15 +34,15 @@ export type Certificate = {
 /**
  * An account with an ACME server. Its ID is the URL of the server's directory. Written by the certificate controller.
  */
-export type AcmeAccount = { readonly id: string; readonly url: string; readonly sealedKey: string };
+export type AcmeAccount = { readonly id: string; readonly url: string; readonly encryptedKey: string };
 
 /**
  * The cluster's own certificate authority (CA). There is one record, with the ID "internal". Written by the certificate
  * controller.
  */
-export type Authority = {
+export type CertificateAuthority = {
   readonly id: string;
   readonly certificatePem: string;
-  readonly sealedKey: string;
+  readonly encryptedKey: string;
   readonly notAfterMs: number;
 };

@@ -6,9 +6,9 @@
  * asks the user.
  */
 const MAX_SUPERSEDED_GENERATIONS = 100;
-const MIN_UNCHANGED_SHARE = 0.1;
-/** Many programs rewrite all of their few files in normal operation. */
-const MIN_FILES_FOR_REWRITE = 20;
+const MIN_UNCHANGED_FRACTION = 0.1;
+/** Smaller volumes are not checked, because a program with few files often rewrites all of them in normal operation. */
+const MIN_FILES_FOR_DATA_LOSS_CHECK = 20;
 
 /**
  * A generation and its predecessors. A new generation begins whenever a volume's tasks switch to other data. That
@@ -51,7 +51,7 @@ export type DataHistory = {
   readonly keptBytes?: number;
 };
 
-/** Returns the lineage of a new generation that supersedes all of the given ones. */
+/** Returns the data version of a new generation that supersedes all of the given ones. */
 export function nextLineage(generation: string, ...earlier: readonly (Lineage | undefined)[]): Lineage {
   const lineages = earlier.filter((lineage) => lineage !== undefined);
   const generations = new Set([
@@ -62,12 +62,12 @@ export function nextLineage(generation: string, ...earlier: readonly (Lineage | 
   return { generation, supersedes: [...generations].slice(0, MAX_SUPERSEDED_GENERATIONS) };
 }
 
-/** Whether the lineage is at this generation or supersedes it. */
+/** Whether the version is at this generation or supersedes it. */
 export function includesGeneration(lineage: Lineage | undefined, generation: string): boolean {
   return lineage !== undefined && (lineage.generation === generation || lineage.supersedes.includes(generation));
 }
 
-/** Returns the lineages in a history: the data's own, and the one that superseded it. */
+/** Returns the data versions in a history: the data's own, and the one that superseded it. */
 export function lineagesOf({ lineage, supersededBy }: DataHistory): readonly Lineage[] {
   return supersededBy === undefined ? [lineage] : [lineage, supersededBy.lineage];
 }
@@ -88,8 +88,8 @@ export function mayUseData(history: DataHistory, assigned: Lineage | undefined):
 
 /**
  * Returns how many of a volume's files must stay unchanged, so that a later copy or backup does not count as a loss of
- * data. A program that initialises an emptied volume again creates files with the old names and similar sizes.
+ * data. Names and sizes are not enough: a program that reinitialises an emptied volume creates similar files.
  */
-export function minUnchangedFilesOf(files: number): number {
-  return files < MIN_FILES_FOR_REWRITE ? 0 : files * MIN_UNCHANGED_SHARE;
+export function minUnchangedFilesOf(fileCount: number): number {
+  return fileCount < MIN_FILES_FOR_DATA_LOSS_CHECK ? 0 : fileCount * MIN_UNCHANGED_FRACTION;
 }

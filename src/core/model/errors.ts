@@ -52,7 +52,7 @@ export class DavitError extends Error {
 
 export type ConnectionFailure = NonNullable<NodeView["connectionFailure"]>;
 
-/** Thrown when a node cannot be reached, and the cause has a remedy of its own. It rewords the error `cause`. */
+/** Thrown when a node cannot be reached, for a known reason (`failure`). Wraps `cause` with a clearer message. */
 export class NodeConnectionError extends DavitError {
   readonly failure: ConnectionFailure;
 

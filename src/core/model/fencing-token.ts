@@ -6,7 +6,7 @@ export const FENCING_TOKEN_VARIABLE = "DAVIT_FENCING_TOKEN";
 /** Leaves room for nine million epochs in a signed 64-bit integer. */
 const REVISION_DIGITS = 12;
 
-/** The epoch comes first, because a restore sets the revision back. */
+/** The epoch (the number of the coordinator's run) comes first, because restoring a backup lowers the revision. */
 export function fencingToken(epoch: number, revision: number): string {
   return `${epoch}${String(revision).padStart(REVISION_DIGITS, "0")}`;
 }

@@ -61,8 +61,8 @@ function isEntry(value: unknown): value is FolderEntry {
   if (typeof value !== "object" || value === null) return false;
   const { kind, path, data, to, mode, uid = 0, gid = 0 } = value as Readonly<Record<string, unknown>>;
   if (!isPathString(path)) return false;
-  const isInside = !path.split("/").some((part) => ["", ".", ".."].includes(part));
-  if (!isInside && (path !== FOLDER_ROOT || kind !== "directory")) return false;
+  const isInsideFolder = !path.split("/").some((part) => ["", ".", ".."].includes(part));
+  if (!isInsideFolder && (path !== FOLDER_ROOT || kind !== "directory")) return false;
   if (kind === "link") return isPathString(to);
   const hasValidPermissions =
     isIntegerUpTo(mode, MAX_MODE) && isIntegerUpTo(uid, MAX_OWNER_ID) && isIntegerUpTo(gid, MAX_OWNER_ID);

@@ -22,7 +22,7 @@ export const SCHEDULED_SUFFIX = "-scheduled";
  * The first argument that makes the davit binary act as the function runtime. The second argument is the bundle's
  * folder.
  */
-export const RUNTIME_ROLE = "run-function";
+export const RUNTIME_SUBCOMMAND = "run-function";
 
 /** Environment variables that configure the runtime. */
 export const RUNTIME_VARIABLES = {
@@ -45,11 +45,11 @@ export const RUNTIME_VARIABLES = {
 const RUNTIME_REVISION = 1;
 
 /** Identifies the runtime version. When it changes on the nodes, the tasks of all functions are replaced. */
-export function runtimeName(bunVersion: string): string {
+export function runtimeVersion(bunVersion: string): string {
   return `Bun ${bunVersion}, revision ${RUNTIME_REVISION}`;
 }
 
-export function isFunction({ image }: { readonly image: string }): boolean {
+export function isServerlessFunction({ image }: { readonly image: string }): boolean {
   return image === FUNCTION_IMAGE;
 }
 

@@ -30,7 +30,7 @@ export type RemovedNode = {
     readonly abortReason?: string;
   };
   /** Set if the host joined again but no longer had the data of its volumes. */
-  readonly isWithoutData?: true;
+  readonly hasRejoinedWithoutData?: true;
 };
 
 /**
@@ -50,9 +50,9 @@ export type VolumeDeletion = {
 export type PendingDataDeletion = {
   readonly nodeId: NodeId;
   /** Set if a task used the volume on this node. If absent, the volume is deleted only if davit created it. */
-  readonly wasUsed?: true;
+  readonly isKnownToHaveData?: true;
   /** Set if the Docker volume is deleted only if this cluster has created it, even though a task has used it. */
-  readonly isOnlyIfCreated?: true;
+  readonly requiresClusterOwnership?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
 };

@@ -15,7 +15,7 @@ const DIGEST_CHARS = 32;
 const MAX_TAG_CHARS = 128;
 const REFERENCE_DIGEST_SUFFIX = /:[\w.-]+-([0-9a-f]{32})$/;
 
-export const DIGEST = /^sha256:[0-9a-f]{64}$/;
+export const DIGEST_PATTERN = /^sha256:[0-9a-f]{64}$/;
 /** The maximum number of layers in an image. Container engines accept only about half as many. */
 export const MAX_LAYERS = 256;
 /** Limit for the uncompressed size. Images with large models are tens of GiB. */
@@ -42,7 +42,7 @@ export type StoredImage = ImageContent & {
   /** The digest of the manifest. */
   readonly digest: string;
   /** False once the name has been reassigned or removed. */
-  readonly isCurrent: boolean;
+  readonly isTagged: boolean;
   readonly pushedAtMs: number;
   /**
    * The time at which the image became unused, meaning that no stored service version uses it. Absent while it is in
@@ -81,18 +81,18 @@ export function referenceOf(name: string, digest: string): string {
   const colon = name.lastIndexOf(":");
   const path = name.slice(0, colon).split("/").map(toPathComponent).join("/");
   const tag = name.slice(colon + 1, colon + MAX_TAG_CHARS - DIGEST_CHARS);
-  return `${CLUSTER_IMAGE_PREFIX}${path}:${tag}-${hexOf(digest).slice(0, DIGEST_CHARS)}`;
+  return `${CLUSTER_IMAGE_PREFIX}${path}:${tag}-${digestHex(digest).slice(0, DIGEST_CHARS)}`;
 }
 
 /** Whether the reference belongs to an image that was stored under this normalised name. */
-export function isReferenceOf(reference: string, name: string): boolean {
+export function referenceHasName(reference: string, name: string): boolean {
   const digest = REFERENCE_DIGEST_SUFFIX.exec(reference)?.[1];
   return digest !== undefined && referenceOf(name, digest) === reference;
 }
 
 /** Whether the reference refers to the manifest with this digest. */
-export function isDigestOf(reference: string, digest: string): boolean {
-  return REFERENCE_DIGEST_SUFFIX.exec(reference)?.[1] === hexOf(digest).slice(0, DIGEST_CHARS);
+export function referenceHasDigest(reference: string, digest: string): boolean {
+  return REFERENCE_DIGEST_SUFFIX.exec(reference)?.[1] === digestHex(digest).slice(0, DIGEST_CHARS);
 }
 
 /**
@@ -111,11 +111,11 @@ export function splitDigest(image: string): { readonly name: string; readonly di
 }
 
 /** Shortens a registry's digest as `shortReference` does for stored images: "team/app:1@0a1b2c3d4e5f". */
-export function shortDigest(image: string): string {
+export function withShortDigest(image: string): string {
   return image.replace(/@sha256:([0-9a-f]{12})[0-9a-f]{52}$/, "@$1");
 }
 
-export function hexOf(digest: string): string {
+export function digestHex(digest: string): string {
   return digest.slice(digest.indexOf(":") + 1);
 }
 

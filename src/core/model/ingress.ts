@@ -17,18 +17,18 @@ export const MAX_PAGE_BYTES = 8_192;
 export const MAX_ROUTES_PER_SERVICE = 100;
 
 const MAX_HOST_LENGTH = 253;
-const LABEL = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/;
+const HOST_LABEL_PATTERN = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/;
 /**
  * Matches a literal request path without a query. Percent escapes are not allowed, because they could be decoded twice.
  * `DOT_SEGMENT` finds the segments `.` and `..`.
  */
-const PATH = /^(\/[A-Za-z0-9._~!$&()+,;=:@-]+)+$|^\/$/;
+const PATH_PATTERN = /^(\/[A-Za-z0-9._~!$&()+,;=:@-]+)+$|^\/$/;
 const DOT_SEGMENT = /(^|\/)\.{1,2}(\/|$)/;
 /** Names for which no public CA may issue a certificate (RFC 2606, 6761, 6762, 8375, and the reserved `internal`). */
 const PRIVATE_DOMAIN = /(^|\.)(localhost|local|internal|intranet|lan|home\.arpa|test|example|invalid|onion)$/;
 
 /** Returns an error message if the host name is invalid, otherwise undefined. */
-export function hostProblem(host: string): string | undefined {
+export function hostNameError(host: string): string | undefined {
   const truncated = host.length > 60 ? `${host.slice(0, 60)}…` : host;
   if (host === "") return "is empty: write shop.example.com";
   if (host.length > MAX_HOST_LENGTH)
@@ -47,7 +47,7 @@ export function hostProblem(host: string): string | undefined {
     (!host.startsWith("*.") || labels.length < 2 || labels.some((label) => label.includes("*")))
   )
     return `'${truncated}' has a * that is not exactly the first label: write *.example.com`;
-  if (!labels.every((label) => LABEL.test(label)))
+  if (!labels.every((label) => HOST_LABEL_PATTERN.test(label)))
     return `'${truncated}' is not a host name: labels of a–z, 0–9 and -, at most 63 each, separated by dots`;
   return undefined;
 }
@@ -58,7 +58,7 @@ export function pathProblem(path: string): string | undefined {
   if (path.length > 1_024) return `'${truncated}' has ${path.length} characters: at most 1024`;
   if (!path.startsWith("/")) return `'${truncated}' must begin with /`;
   if (DOT_SEGMENT.test(path)) return `'${truncated}' has a '.' or '..' segment: write the resolved path`;
-  return PATH.test(path)
+  return PATH_PATTERN.test(path)
     ? undefined
     : `'${truncated}' is not a valid path: use letters, digits and -._~!$&()+,;=:@ without a query`;
 }
@@ -74,7 +74,7 @@ const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;
 const DAY_MS = 86_400_000;
 /** The maximum tunnel timeout. The proxy stores timeouts as 31-bit milliseconds. */
-const MAX_TUNNEL_MS = 24 * DAY_MS;
+const MAX_TUNNEL_TIMEOUT_MS = 24 * DAY_MS;
 
 /** Returns an error message for each invalid option of a route. */
 export function optionsProblems(options: IngressOptions): readonly string[] {
@@ -91,7 +91,7 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
           ],
     ),
     ...rangeProblems("timeout", options.responseTimeoutMs, 10, DAY_MS),
-    ...rangeProblems("tunnel_timeout", options.tunnelTimeoutMs, 10, MAX_TUNNEL_MS),
+    ...rangeProblems("tunnel_timeout", options.tunnelTimeoutMs, 10, MAX_TUNNEL_TIMEOUT_MS),
     ...rangeProblems("rate_limit.per", options.rateLimit?.perMs, 100, DAY_MS),
     ...rangeProblems("rate_limit.requests", options.rateLimit?.requests, 1, 1_000_000),
     ...rangeProblems("max_body", options.maxBodyBytes, 0, Number.MAX_SAFE_INTEGER),
@@ -192,7 +192,7 @@ export function certificateName({ host, tls }: Pick<IngressSpec, "host" | "tls">
  * Drops error pages whose key is not a supported status. Earlier releases stored any key, and keys become part of the
  * proxy's configuration.
  */
-export function withKnownPages(route: IngressSpec): IngressSpec {
+export function withSupportedErrorPages(route: IngressSpec): IngressSpec {
   const pages = Object.entries(route.errorPages ?? {});
   const supportedPages = pages.filter(([status]) => ERROR_PAGE_STATUSES.includes(status));
   return supportedPages.length === pages.length ? route : { ...route, errorPages: Object.fromEntries(supportedPages) };
@@ -207,7 +207,7 @@ export function optionsOf(route: IngressSpec): IngressOptions {
   return options;
 }
 
-/** Whether nodes must reload their proxy to apply the route. */
+/** Whether the route has options of its own. Nodes must reload their proxy to apply such a route. */
 export function needsReload(route: IngressSpec): boolean {
   return Object.keys(optionsOf(route)).length > 0;
 }

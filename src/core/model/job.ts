@@ -38,11 +38,11 @@ export type JobRun = {
   readonly createdAtMs: number;
   readonly endedAtMs?: number;
   /**
-   * `tickAtMs` is the scheduled time of the run. `missed` counts the earlier scheduled times that passed without a run,
+   * `scheduledAtMs` is the scheduled time of the run. `missedRunCount` counts the earlier scheduled times that passed without a run,
    * up to MAX_MISSED_COUNT.
    */
-  readonly tickAtMs?: number;
-  readonly missed?: number;
+  readonly scheduledAtMs?: number;
+  readonly missedRunCount?: number;
   /** For a global job: the nodes of the run, fixed when the run was created. */
   readonly nodeIds?: readonly NodeId[];
   /** A message about how the run ended. Empty while it runs and after a normal success. */
@@ -60,12 +60,12 @@ export type JobState = {
   /** Number of the last run that succeeded; 0 for none. */
   readonly lastSucceededRun: number;
   /** The last value of `Service.job.requested` that was handled. */
-  readonly requested: number;
-  /** The deployment key (force counter and template hash) of the last deployment that started a run. */
+  readonly requestedRunCount: number;
+  /** The deployment key (count of forced updates and template hash) of the last deployment that started a run. */
   readonly deploymentKey: string;
-  /** Identifies the schedule from which `nextTickAtMs`, the next scheduled time, was calculated. */
+  /** Identifies the schedule from which `nextScheduledAtMs`, the next scheduled time, was calculated. */
   readonly scheduleKey: string;
-  readonly nextTickAtMs?: number;
+  readonly nextScheduledAtMs?: number;
   /**
    * Has an entry for each job in this job's `after` list. A successful run of a listed job triggers this job. The value
    * is the number of the last run that did so.

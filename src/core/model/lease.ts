@@ -4,7 +4,7 @@
 /** Identifies one period of a coordinator's operation. Each start, restore or takeover begins a new epoch. */
 export type Epoch = { readonly epoch: number; readonly nonce: string };
 /** All epochs, oldest first. Each start of a coordinator stores a new epoch on disk before it grants any lease. */
-export type EpochChain = readonly Epoch[];
+export type EpochHistory = readonly Epoch[];
 
 /**
  * Duration of a node's lease. Until it expires, none of the node's tasks is replaced on another node.

@@ -5,6 +5,6 @@ export type LogRetention = { readonly maxAgeMs: number; readonly maxBytes: numbe
 
 export const DEFAULT_LOG_RETENTION: LogRetention = { maxAgeMs: 7 * 86_400_000, maxBytes: 200 * 1024 * 1024 };
 
-export function keepsLogs({ maxAgeMs, maxBytes }: LogRetention): boolean {
+export function isRetentionEnabled({ maxAgeMs, maxBytes }: LogRetention): boolean {
   return maxAgeMs > 0 && maxBytes > 0;
 }

@@ -4,7 +4,7 @@ import { DavitError } from "./errors.ts";
 
 export type MeshEndpoint = { readonly host: string; readonly port?: number };
 
-const HOST = /^(?=.{1,253}$)[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?$/;
+const HOST_PATTERN = /^(?=.{1,253}$)[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?$/;
 
 /** Parses HOST or HOST:PORT. Throws `invalid_input` if the text is invalid. */
 export function parseMeshEndpoint(text: string): MeshEndpoint {
@@ -20,7 +20,7 @@ export function parseMeshEndpoint(text: string): MeshEndpoint {
 
 /** Returns an error message if the endpoint is invalid, otherwise undefined. */
 export function meshEndpointProblem({ host, port }: MeshEndpoint): string | undefined {
-  if (!HOST.test(host)) return `'${host.slice(0, 80)}' is not an IPv4 address or a name`;
+  if (!HOST_PATTERN.test(host)) return `'${host.slice(0, 80)}' is not an IPv4 address or a name`;
   if (/^[\d.]+$/.test(host) && !isIpv4(host)) return `'${host}' is not an IPv4 address`;
   if (port !== undefined && !(Number.isSafeInteger(port) && port >= 1 && port <= 65_535))
     return `port ${port} is not from 1 to 65535`;

@@ -9,43 +9,43 @@ const LOWEST_PRIORITY_EFFECT = "the node is the last choice for new tasks";
 
 /**
  * The texts for each condition. `label` is the node's state in lists, `effect` is its consequence for the node,
- * `remedy` is the advice for the user, and `recovery` is the event message when the condition ends.
+ * `remedy` is the advice for the user, and `recoveryMessage` is used in the event when the condition ends.
  */
-export const CONDITIONS = {
+export const CONDITION_TEXTS = {
   engine: {
     label: "engine down",
     effect: "the node takes no new tasks",
     remedy: "run 'systemctl status docker' on its host",
-    recovery: "Docker answers again",
+    recoveryMessage: "Docker answers again",
   },
   disk: {
     label: "disk full",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy: "delete files on its host or enlarge the disk; 'df -h', 'df -i' and 'docker system df' show the usage",
-    recovery: "its disk can be written to again",
+    recoveryMessage: "its disk can be written to again",
   },
   memory: {
     label: "memory low",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy: "give its services memory limits and reservations, or add memory",
-    recovery: "memory is available again",
+    recoveryMessage: "memory is available again",
   },
   mesh: {
     label: "mesh down",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy:
       "run 'davit node check'; firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0",
-    recovery: "the mesh reports no fault any more",
+    recoveryMessage: "the mesh reports no fault any more",
   },
   ingress: {
     label: "ingress down",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy: "keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
-    recovery: "its ingress works again",
+    recoveryMessage: "its ingress works again",
   },
 } as const;
 
-export type ConditionName = keyof typeof CONDITIONS;
+export type ConditionName = keyof typeof CONDITION_TEXTS;
 export const CONDITION_NAMES: readonly ConditionName[] = NODE_CONDITIONS;
 
 export type NodeCondition = {
@@ -61,7 +61,7 @@ export type NodeCondition = {
 export type NodeConditions = { readonly [Name in ConditionName]?: NodeCondition };
 
 const READ_ONLY_DISK = {
-  ...CONDITIONS.disk,
+  ...CONDITION_TEXTS.disk,
   label: "disk read-only",
   remedy: "look for disk errors with 'dmesg' on its host, repair the file system, and mount it for writing",
 } as const;
@@ -70,7 +70,7 @@ export function conditionTexts(
   name: ConditionName,
   { isReadOnly }: NodeCondition,
 ): Readonly<Record<"label" | "effect" | "remedy", string>> {
-  return isReadOnly === true ? READ_ONLY_DISK : CONDITIONS[name];
+  return isReadOnly === true ? READ_ONLY_DISK : CONDITION_TEXTS[name];
 }
 
 /** Formats a condition's reason, effect and remedy as one message for users. */
@@ -96,6 +96,6 @@ export function mapConditions(
 export function conditionLabels(conditions: readonly (NodeCondition & { readonly name: ConditionName })[]): string {
   // A newer coordinator may report conditions that this version does not know.
   return conditions
-    .map(({ name, ...condition }) => (name in CONDITIONS ? conditionTexts(name, condition).label : name))
+    .map(({ name, ...condition }) => (name in CONDITION_TEXTS ? conditionTexts(name, condition).label : name))
     .join(", ");
 }

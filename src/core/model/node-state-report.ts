@@ -1,7 +1,7 @@
 // Defines the report that a node sends before it accepts a coordinator that was restored from a backup. The node may
 // have newer data than the backup, so it reports its epochs, tasks and routes. Types only.
 
-import type { EpochChain } from "./lease.ts";
+import type { EpochHistory } from "./lease.ts";
 import type { TaskStatus } from "./records.ts";
 import type { RoutesSection } from "./routes.ts";
 import type { TaskAssignment } from "./assignments.ts";
@@ -11,7 +11,7 @@ export type NodeStateReport = {
    * The coordinator epochs that the node has stored, oldest first. The last is the newest that it accepted. Empty if it
    * never accepted a coordinator.
    */
-  readonly chain: EpochChain;
+  readonly epochHistory: EpochHistory;
   /** True if another coordinator is connected and renews the node's lease. */
   readonly hasCoordinator: boolean;
   readonly tasks: readonly TaskAssignment[];

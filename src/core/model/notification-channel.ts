@@ -1,5 +1,5 @@
 // Defines a notification channel: a destination to which davit reports problems, or a URL that it pings. Channels are
-// stored in the cluster's record, which earlier releases keep unchanged, so they survive a downgrade. Pure.
+// stored in the cluster's record. Earlier releases preserve that field, so channels survive a downgrade. Pure.
 
 import type { NotificationChannelKind } from "../../contract/constants.ts";
 import type { WallMs } from "./ids.ts";
@@ -10,9 +10,9 @@ export type NotificationChannel = {
   /** Unique. */
   readonly name: string;
   readonly kind: NotificationChannelKind;
-  /** "Sealed" means encrypted. */
-  readonly sealedAddress: string;
+  /** The destination's address, encrypted. */
+  readonly encryptedAddress: string;
   /** Webhooks only. */
-  readonly sealedSigningSecret?: string;
+  readonly encryptedSigningSecret?: string;
   readonly createdAtMs: WallMs;
 };

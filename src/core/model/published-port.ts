@@ -13,7 +13,7 @@ export type PublishedPort = {
 };
 
 /** Whether the published port satisfies the specification. */
-export function isPublishedBy(port: PublishedPort, spec: PortSpec): boolean {
+export function matchesPortSpec(port: PublishedPort, spec: PortSpec): boolean {
   return (
     port.target === spec.target &&
     port.protocol === spec.protocol &&
@@ -34,11 +34,11 @@ export function publishedPortsOf(
   const byTarget = Map.groupBy(allocated, ({ target }) => target);
   return specs
     .filter(({ mode }) => mode === "ingress")
-    .flatMap((spec) => byTarget.get(spec.target)?.find((port) => isPublishedBy(port, spec)) ?? singlePort(spec));
+    .flatMap((spec) => byTarget.get(spec.target)?.find((port) => matchesPortSpec(port, spec)) ?? portUnlessRange(spec));
 }
 
 /** Returns the port of a specification that names exactly one published port, or nothing for a range. */
-export function singlePort({ target, published, protocol, hostIp }: PortSpec): readonly PublishedPort[] {
+export function portUnlessRange({ target, published, protocol, hostIp }: PortSpec): readonly PublishedPort[] {
   if (published.from !== published.to) return [];
   return [{ published: published.from, target, protocol, ...(hostIp === undefined ? {} : { hostIp }) }];
 }

@@ -5,7 +5,7 @@
 
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
 import type { VersionSource } from "../../contract/service-spec.ts";
-import type { AcmeAccount, Authority, Certificate } from "./certificate.ts";
+import type { AcmeAccount, CertificateAuthority, Certificate } from "./certificate.ts";
 import type { QuarantinedAddress } from "./quarantined-address.ts";
 import type { ClusterId, NetworkId, NodeId, ServiceId, TaskId, TokenId, VolumeId, WallMs } from "./ids.ts";
 import type { StoredImage } from "./image.ts";
@@ -34,7 +34,7 @@ import type { VolumeBackup } from "./volume-backup.ts";
 import type { VolumeReplica } from "./volume-replica.ts";
 import type { StagingLeftover } from "./staging-volume.ts";
 import type { DashboardSettings, Invitation } from "./dashboard.ts";
-import type { KeptVolume, UncheckedHost, VolumePin } from "./volume-pin.ts";
+import type { RemovedVolumeWithData, UnreportedHost, VolumePin } from "./volume-pin.ts";
 import type { VolumeTransfer } from "./volume-transfer.ts";
 import type { LogRetention } from "./log-retention.ts";
 import type { LimitSetting } from "./limits.ts";
@@ -67,18 +67,18 @@ export type Cluster = {
    * The names of the nodes that have not reported their volumes since the coordinator was restored. Absent once all
    * have reported.
    */
-  readonly awaitedNodes?: readonly string[];
+  readonly nodesUnreportedSinceRestore?: readonly string[];
   /**
-   * Set together with `awaitedNodes`: the nodes that the backup lists as dead. They may have returned since with newer
+   * Set together with `nodesUnreportedSinceRestore`: the nodes that the backup lists as dead. They may have returned since with newer
    * data, so they are awaited until a user confirms them dead again.
    */
-  readonly formerlyDeadNodeIds?: readonly NodeId[];
+  readonly deadInBackupNodeIds?: readonly NodeId[];
   /** The hosts that have not reported their volumes since a restore: dead nodes, and hosts that the backup lacks. */
-  readonly uncheckedHosts?: readonly UncheckedHost[];
+  readonly unreportedHosts?: readonly UnreportedHost[];
   /** Present from a restore of the coordinator until the user dismisses its warnings. */
   readonly restore?: RestoreRecord;
-  /** The volumes that were removed without their data. */
-  readonly keptVolumes?: readonly KeptVolume[];
+  /** The volumes that were removed while their data stayed on the nodes. */
+  readonly removedVolumesWithData?: readonly RemovedVolumeWithData[];
   /** Staging volumes (temporary volumes that receive copied data) that still have to be deleted. */
   readonly stagingLeftovers?: readonly StagingLeftover[];
   /** Sorted by name. */
@@ -109,15 +109,15 @@ export type Service = {
   /**
    * Incremented by `update --force`. Tasks created with a lower value are replaced even if their template is unchanged.
    */
-  readonly force: number;
+  readonly forceUpdateCount: number;
   /** True if the change to `version` was a rollback. A rollback is never rolled back automatically. */
   readonly isRollback: boolean;
   /** Set if davit started the rollback automatically because the change failed. */
   readonly isAutoRollback?: true;
   /** Set if the rollback was caused by a user who aborted the rollout. */
   readonly isAborted?: true;
-  /** Jobs only. A suspended job starts no runs automatically. `requested` counts the runs that users have requested. */
-  readonly job?: { readonly suspended: boolean; readonly requested: number };
+  /** Jobs only. A suspended job starts no runs automatically. `requestedRunCount` counts the runs that users have requested. */
+  readonly job?: { readonly suspended: boolean; readonly requestedRunCount: number };
   /** Jobs only. The numbers of the runs that a user has asked to cancel. */
   readonly runsToCancel?: readonly number[];
   /** Set by `davit stop`. The service has no tasks until it is started, restarted, scaled or deployed. */
@@ -126,7 +126,7 @@ export type Service = {
    * Set if this is the temporary job that `davit run` creates as a copy of a service. The value is the ID of that
    * service, or the job's own ID if that service is not deployed. Lists of services omit such jobs.
    */
-  readonly oneOffOf?: ServiceId;
+  readonly oneOffSourceId?: ServiceId;
   /** The reason for the last change, shown in updateStatus. */
   readonly changeReason: string;
   /** Unfinished moves of tasks to other nodes, planned by a rebalance. Absent if there are none. */
@@ -175,8 +175,8 @@ export type ServiceVersion = {
   readonly createdAtMs: WallMs;
   /** Set by the control loop when the version has converged and its monitor period has passed without a failure. */
   readonly stable: boolean;
-  /** `by` is the user who created the version, and `reason` says why. Absent for versions from earlier releases. */
-  readonly by?: string;
+  /** `createdBy` is the user who created the version, and `reason` says why. Absent for versions from earlier releases. */
+  readonly createdBy?: string;
   readonly reason?: string;
   /** The Git commit that the version was deployed from. */
   readonly source?: VersionSource;
@@ -189,7 +189,7 @@ export type ServiceVersion = {
     readonly supersededBy?: SupersedeCause;
   };
   /** Set if the version was rebuilt from the tasks on the nodes when the coordinator was restored. */
-  readonly isAdopted?: true;
+  readonly isRebuiltFromTasks?: true;
   /** Set if a confined token changed the stack while this version needed more grants. The planner never returns to it. */
   readonly lacksGrants?: true;
 };
@@ -228,13 +228,13 @@ export type Task = {
   readonly run?: number;
   readonly specVersion: number;
   /** The value of `Service.force` when the task was created. */
-  readonly force: number;
+  readonly forceUpdateCount: number;
   readonly desired: DesiredState;
   /** The reason for `desired`, such as "replaced: n2 is lost" or "scaled to 2". */
   readonly desiredReason: string;
   readonly createdAtMs: WallMs;
   /** For a task of a global service: the only node on which it may run. */
-  readonly onlyNode?: NodeId;
+  readonly boundNodeId?: NodeId;
   /** Absent while the task cannot be placed. */
   readonly nodeId?: NodeId;
   readonly assignedAtMs?: WallMs;
@@ -282,9 +282,9 @@ export type Task = {
   /** The task that this one replaces, if any. */
   readonly replaces?: TaskId;
   /** The node creates the container but does not start it yet, because the replaced task must stop first. */
-  readonly onlyPrepare?: true;
+  readonly isPrepareOnly?: true;
   /**
-   * While `onlyPrepare` is set: tasks on the same node that are being stopped. The agent starts this task as soon as
+   * While `isPrepareOnly` is set: tasks on the same node that are being stopped. The agent starts this task as soon as
    * they have ended.
    */
   readonly startsAfter?: readonly TaskId[];
@@ -481,14 +481,14 @@ export type Volume = VolumeSpec & {
    * The stack whose Compose file set the volume's `backup` and `copy` options (`copy` keeps a second copy on another
    * node). Set only if that stack does not own the volume.
    */
-  readonly settingsStack?: string;
+  readonly configuredByStack?: string;
   /**
    * Set if this volume preserves the old data that an import or a restore replaced. It is the name of the volume that
    * the data came from.
    */
   readonly originalName?: string;
   /** Set if that old data is a second copy which was kept because the original volume had lost most of its data. */
-  readonly isKeptCopy?: true;
+  readonly isKeptAfterDataLoss?: true;
   /** Set if the volume belongs to a preview (a stack deployed with --expires): the time at which it is deleted. */
   readonly expiresAtMs?: WallMs;
   /**
@@ -523,21 +523,21 @@ export type UserToken = {
   /** The unused invitation link to the dashboard. */
   readonly invitation?: Invitation;
   /** The digests of the token's dashboard sessions, oldest first. */
-  readonly sessions?: readonly string[];
+  readonly sessionDigests?: readonly string[];
 };
 
 /** One of the cluster's signing keys. The private key is stored encrypted. The record's ID is the JWK's `kid`. */
 export type IssuerKey = {
   readonly id: string;
   readonly publicJwk: string;
-  readonly sealedPrivateJwk: string;
+  readonly encryptedPrivateJwk: string;
   readonly createdAtMs: WallMs;
   /** After this time the key signs no new tokens. It still verifies existing tokens until they have all expired. */
   readonly retiredAtMs?: WallMs;
 };
 
 /** The cluster's SSH key pair, used after the join. There is one record, with the ID "cluster". */
-export type ClusterKey = { readonly id: string; readonly publicKey: string; readonly sealedPrivateKey: string };
+export type ClusterKey = { readonly id: string; readonly publicKey: string; readonly encryptedPrivateKey: string };
 
 /** Maps the name of each record kind, as used in changes and in the store, to its type. */
 export type RecordKinds = {
@@ -574,7 +574,7 @@ export type RecordKinds = {
   readonly issuerKey: IssuerKey;
   readonly certificate: Certificate;
   readonly acmeAccount: AcmeAccount;
-  readonly authority: Authority;
+  readonly authority: CertificateAuthority;
   readonly clusterKey: ClusterKey;
 };
 export type RecordKind = keyof RecordKinds;

@@ -1,5 +1,5 @@
-// Defines the record of the last restore of the coordinator: what the nodes knew and the restored state lacks. It is
-// stored, because the nodes forget it as soon as the restored coordinator connects. Types only.
+// Defines the record of the last restore of the coordinator: the items that the nodes had but the backup lacks.
+// It is stored, because the nodes drop that data as soon as the restored coordinator connects. Types only.
 
 import type { ServiceId } from "./ids.ts";
 

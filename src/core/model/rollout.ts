@@ -12,7 +12,7 @@ export type Rollout = {
   readonly fromVersion?: number;
   readonly toVersion: number;
   /** The service's counter of forced restarts. This is the value of the counter that the rollout applies. */
-  readonly force: number;
+  readonly forceUpdateCount: number;
   readonly state: RolloutState;
   readonly startedAtMs: WallMs;
   readonly completedAtMs?: WallMs;
@@ -28,7 +28,7 @@ export type Rollout = {
   /** How many of the failed tasks are ignored because a user resumed the rollout. */
   readonly ignoredFailures?: number;
   /** The number of unhealthy tasks when the rollout completed. Absent means 0. */
-  readonly unhealthy?: number;
+  readonly unhealthyCount?: number;
   /**
    * `done` is the highest number of updated slots so far, `total` is the total number of slots, and `atMs` is when
    * `done` last increased. The progress deadline is measured from `atMs`.
@@ -39,7 +39,7 @@ export type Rollout = {
   /** When the canary or preview phase ended with a promotion. */
   readonly promotedAtMs?: WallMs;
   /** Set while paused: the previous state, the time of the pause, and whether a user paused it. */
-  readonly paused?: { readonly from: RolloutState; readonly atMs: WallMs; readonly isManual: boolean };
+  readonly paused?: { readonly previousState: RolloutState; readonly atMs: WallMs; readonly isManual: boolean };
   /** How many promote and resume requests have been handled. Absent means none. */
   readonly handledRequests?: Omit<RolloutRequest, "paused">;
 };

@@ -17,7 +17,7 @@ export function desiredReplicas(service: Pick<Service, "mode" | "idleReplicas" |
 }
 
 /** Returns the service without its `idleReplicas` field, so that it has its configured number of replicas again. */
-export function withoutSleep<Kind extends Pick<Service, "idleReplicas">>({
+export function withoutIdleReplicas<Kind extends Pick<Service, "idleReplicas">>({
   idleReplicas: _asleep,
   ...rest
 }: Kind): Omit<Kind, "idleReplicas"> {

@@ -42,7 +42,7 @@ export function secretValueProblem(bytes: Uint8Array): string | undefined {
 }
 
 /** Whether the value is valid in an environment variable: UTF-8 without NUL bytes. */
-export function isVariableText(bytes: Uint8Array): boolean {
+export function isValidEnvValue(bytes: Uint8Array): boolean {
   if (bytes.includes(0)) return false;
   try {
     new TextDecoder("utf-8", { fatal: true }).decode(bytes);
@@ -64,7 +64,9 @@ export function secretUses({
 }
 
 /** Returns the ids of the secret values that the containers use. */
-export function secretValuesOf(containers: Iterable<Pick<ContainerSpec, "mounts" | "secretEnv">>): ReadonlySet<string> {
+export function secretValueIdsOf(
+  containers: Iterable<Pick<ContainerSpec, "mounts" | "secretEnv">>,
+): ReadonlySet<string> {
   const ids = new Set<string>();
   for (const container of containers)
     for (const { value } of secretUses(container)) if (value !== undefined) ids.add(value);

@@ -33,7 +33,7 @@ export function isJobMode(mode: ServiceMode): boolean {
  * Whether the volume is on one node's disk, so that its tasks must run there. NFS and CIFS volumes can be mounted on
  * any node.
  */
-export function isPinnedVolume(volume: {
+export function isNodeLocalVolume(volume: {
   readonly driver: string;
   readonly driverOpts: Readonly<Record<string, string>>;
 }): boolean {

@@ -2,20 +2,20 @@
 
 import { DavitError } from "./errors.ts";
 
-export type Cidr = { readonly base: number; readonly bits: number };
+export type Cidr = { readonly base: number; readonly prefixLength: number };
 
 /** Parses "10.210.0.0/16". Throws `invalid_input`. */
 export function parseCidr(text: string): Cidr {
   const match = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})\/(\d{1,2})$/.exec(text);
   const numbers = (match ?? []).slice(1).map(Number);
-  const [a = 256, b = 256, c = 256, d = 256, bits = 33] = numbers;
-  if ([a, b, c, d].some((part) => part > 255) || bits > 32) {
+  const [a = 256, b = 256, c = 256, d = 256, prefixLength = 33] = numbers;
+  if ([a, b, c, d].some((part) => part > 255) || prefixLength > 32) {
     throw new DavitError("invalid_input", `'${text}' is not an IPv4 network`, {
       hint: "write it like 10.210.0.0/16",
     });
   }
   const address = ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;
-  return { base: networkAddress(address, bits), bits };
+  return { base: networkAddress(address, prefixLength), prefixLength };
 }
 
 function networkAddress(address: number, bits: number): number {
@@ -25,12 +25,12 @@ function networkAddress(address: number, bits: number): number {
 /** Whether the address is inside the network. Returns false if it is not an IPv4 address. */
 export function contains(cidr: Cidr, address: string): boolean {
   if (!/^\d+\.\d+\.\d+\.\d+$/.test(address)) return false;
-  return networkAddress(parseCidr(`${address}/32`).base, cidr.bits) === cidr.base;
+  return networkAddress(parseCidr(`${address}/32`).base, cidr.prefixLength) === cidr.base;
 }
 
 /** Formats a network, such as "10.210.3.0/24". */
 export function renderCidr(cidr: Cidr): string {
-  return `${renderAddress(cidr.base)}/${cidr.bits}`;
+  return `${renderAddress(cidr.base)}/${cidr.prefixLength}`;
 }
 
 /** Formats a 32-bit number as an address, such as "10.210.3.10". */
@@ -44,7 +44,7 @@ export function renderAddress(address: number): string {
 export const NODE_SUBNET_BITS = 24;
 
 /** Service addresses use the last 1/2^3 (one eighth) of the pool. */
-const SERVICE_SHARE_BITS = 3;
+const SERVICE_POOL_EXTRA_PREFIX_BITS = 3;
 /** The highest node number. It must fit in one byte, because firewall marks and link addresses are derived from it. */
 const MAX_NODE_NUMBER = 254;
 
@@ -52,12 +52,12 @@ const MAX_NODE_NUMBER = 254;
  * Parses an address pool and checks its size: it must hold several node subnets and the service range, and be no larger
  * than a private range (/8). Throws `invalid_input`.
  */
-export function checkPool(text: string): Cidr {
+export function parseAddressPool(text: string): Cidr {
   const pool = parseCidr(text);
-  const maxBits = NODE_SUBNET_BITS - SERVICE_SHARE_BITS;
-  if (pool.bits > maxBits || pool.bits < 8) {
+  const maxBits = NODE_SUBNET_BITS - SERVICE_POOL_EXTRA_PREFIX_BITS;
+  if (pool.prefixLength > maxBits || pool.prefixLength < 8) {
     throw new DavitError("invalid_input", `address pool ${text}: must be between /8 and /${maxBits}`, {
-      hint: `each node takes a /${NODE_SUBNET_BITS} of the pool, and services take its last eighth: a /16 has room for ${lastNodeNumber({ base: 0, bits: 16 })} nodes, a /${maxBits} for ${lastNodeNumber({ base: 0, bits: maxBits })}`,
+      hint: `each node takes a /${NODE_SUBNET_BITS} of the pool, and services take its last eighth: a /16 has room for ${lastNodeNumber({ base: 0, prefixLength: 16 })} nodes, a /${maxBits} for ${lastNodeNumber({ base: 0, prefixLength: maxBits })}`,
     });
   }
   return pool;
@@ -65,14 +65,17 @@ export function checkPool(text: string): Cidr {
 
 /** Returns the part of the pool that is used for service addresses. No node subnet overlaps it. */
 export function servicePool(pool: Cidr): Cidr {
-  const size = 2 ** (32 - pool.bits);
-  const partCount = 2 ** SERVICE_SHARE_BITS;
-  return { base: pool.base + (size / partCount) * (partCount - 1), bits: pool.bits + SERVICE_SHARE_BITS };
+  const size = 2 ** (32 - pool.prefixLength);
+  const partCount = 2 ** SERVICE_POOL_EXTRA_PREFIX_BITS;
+  return {
+    base: pool.base + (size / partCount) * (partCount - 1),
+    prefixLength: pool.prefixLength + SERVICE_POOL_EXTRA_PREFIX_BITS,
+  };
 }
 
 function lastNodeNumber(pool: Cidr): number {
-  const partCount = 2 ** SERVICE_SHARE_BITS;
-  const count = (2 ** (NODE_SUBNET_BITS - pool.bits) / partCount) * (partCount - 1);
+  const partCount = 2 ** SERVICE_POOL_EXTRA_PREFIX_BITS;
+  const count = (2 ** (NODE_SUBNET_BITS - pool.prefixLength) / partCount) * (partCount - 1);
   return Math.min(count - 1, MAX_NODE_NUMBER);
 }
 
@@ -90,7 +93,7 @@ export function meshAddress(pool: Cidr, subnet: string): string {
 export function nextSubnet(pool: Cidr, usedSubnets: ReadonlySet<string>): string | undefined {
   const size = 2 ** (32 - NODE_SUBNET_BITS);
   for (let index = 1; index <= lastNodeNumber(pool); index++) {
-    const subnet = renderCidr({ base: pool.base + index * size, bits: NODE_SUBNET_BITS });
+    const subnet = renderCidr({ base: pool.base + index * size, prefixLength: NODE_SUBNET_BITS });
     if (!usedSubnets.has(subnet)) return subnet;
   }
   return undefined;
@@ -105,8 +108,8 @@ export function nextServiceAddress(
   usedAddresses: ReadonlySet<string>,
   lastAddress: string | undefined,
 ): string | undefined {
-  const { base, bits } = servicePool(pool);
-  const size = 2 ** (32 - bits);
+  const { base, prefixLength } = servicePool(pool);
+  const size = 2 ** (32 - prefixLength);
   // the loop skips the network address and the broadcast address
   const startOffset = lastAddress === undefined ? 0 : parseCidr(`${lastAddress}/32`).base - base;
   for (let step = 1; step <= size; step++) {

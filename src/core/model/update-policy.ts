@@ -5,7 +5,7 @@ import type { UpdatePolicy } from "../../contract/update-policy.ts";
 export type * from "../../contract/update-policy.ts";
 
 /** The policy of a service whose Compose file has no update settings. */
-export const DEFAULT_UPDATE: UpdatePolicy = {
+export const DEFAULT_UPDATE_POLICY: UpdatePolicy = {
   parallelism: 1,
   delayMs: 0,
   order: "stop-first",

@@ -32,7 +32,7 @@ export type Snapshot = {
 export type BackupRun = {
   readonly id: Id<"backupRun">;
   readonly kind: BackupOperation;
-  readonly sinceMs: number;
+  readonly requestedAtMs: number;
   readonly isScheduled?: true;
   /** The node that has the data or is to receive it. If absent, the only node that has the data is used. */
   readonly nodeId?: NodeId;
@@ -57,7 +57,7 @@ export type BackupRun = {
   /** The last error, or the reason for waiting. */
   readonly message?: string;
   /** Set once the overdue event has been emitted. */
-  readonly isOverdue?: true;
+  readonly wasReportedOverdue?: true;
 };
 
 /** The next run time of a schedule. `atMs` is absent if the schedule has no further runs. */
@@ -88,10 +88,10 @@ export type TimeSpan = { readonly fromMs: number; readonly untilMs: number };
  */
 export type FailedBackups = {
   /** The ID of the last complete snapshot. */
-  readonly lastGood?: string | undefined;
+  readonly lastCompleteSnapshotId?: string | undefined;
   /** The period in which backups have failed since that snapshot. */
   readonly span?: TimeSpan | undefined;
-  /** The IDs of incomplete snapshots from before `lastGood` that are not yet tagged as incomplete in the repository. */
+  /** The IDs of incomplete snapshots from before `lastCompleteSnapshotId` that are not yet tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds: readonly string[];
 };
 
@@ -110,7 +110,7 @@ export type VolumeBackup = {
   readonly usedSettings?: Pick<BackupSpec, "repository" | "secretEnv" | "sshKey"> & { readonly password: string };
   readonly run?: BackupRun;
   /** The repositories whose backups belong to this volume, as opposed to an earlier volume with the same name. */
-  readonly ownRepositories?: readonly string[];
+  readonly ownedRepositories?: readonly string[];
   /** The newest snapshot that the repository had before the volume's first backup there. */
   readonly inheritedSnapshot?: string;
   /**
@@ -133,17 +133,17 @@ export type VolumeBackup = {
    * The last backup before the volume lost most of its data. While it is set, the retention policy removes nothing. A
    * forced backup clears it.
    */
-  readonly beforeShrinking?: SnapshotSize;
+  readonly lastBackupBeforeDataLoss?: SnapshotSize;
   /**
-   * Set by a restore of the coordinator, because the user may have lengthened the retention policy since. While it is
+   * Set when the coordinator is restored from a backup, which may have an older and shorter retention policy. While
    * set, the policy removes nothing. A deployment of the backup settings or a forced backup clears it.
    */
-  readonly isKeepUnconfirmed?: true;
+  readonly isRetentionUnconfirmed?: true;
   /**
    * The period in which backups have failed since `lastBackup`: from the start of the first failed attempt to the end
    * of the last.
    */
-  readonly failedSpan?: TimeSpan;
+  readonly failurePeriod?: TimeSpan;
   /**
    * The IDs of snapshots before `lastBackup` that could not be marked as incomplete in the repository, for example
    * because it was locked.
@@ -153,8 +153,8 @@ export type VolumeBackup = {
   readonly lastVerification?: { readonly atMs: number; readonly files: number; readonly bytes: number };
   /** The error of each operation whose last run failed. */
   readonly lastFailures?: Readonly<Partial<Record<BackupOperation, RunFailure>>>;
-  /** The last check of the repository. `key` identifies the settings and secrets that it was made with. */
-  readonly repositoryCheck?: { readonly key: string; readonly atMs: number; readonly failure?: string };
+  /** The last check of the repository. `settingsKey` identifies the settings and secrets that it was made with. */
+  readonly repositoryCheck?: { readonly settingsKey: string; readonly atMs: number; readonly failure?: string };
   /** The next scheduled backup and verification. */
   readonly nextRuns?: Readonly<Partial<Record<"backup" | "verify", NextScheduledRun>>>;
 };

@@ -45,7 +45,7 @@ export type VolumePin = {
    * Set if a user has let the volume start empty, so that its stale data is all that is left of the earlier contents.
    * Cleared when other data takes the volume's place, or when the stale data is deleted.
    */
-  readonly isForgotten?: true;
+  readonly wasResetToEmpty?: true;
   /** Set while davit cannot tell which copy is the newest. */
   readonly conflict?: DataConflict;
   /**
@@ -71,15 +71,19 @@ export type DataConflict = {
  * A host that has not reported its volumes since the coordinator was restored from a backup. `name` is its node name,
  * and `host` is its address.
  */
-export type UncheckedHost = {
+export type UnreportedHost = {
   readonly name: string;
   readonly host: string;
   /**
    * Set if the host joined after the backup was made, so the restored state has no record of it. Otherwise the host is
    * a node that was confirmed dead.
    */
-  readonly isUnknown?: true;
+  readonly hasJoinedAfterBackup?: true;
 };
 
 /** A volume that was removed without its data. `nodeIds` lists the nodes that have data, those with the newest first. */
-export type KeptVolume = { readonly name: string; readonly stack?: string; readonly nodeIds: readonly NodeId[] };
+export type RemovedVolumeWithData = {
+  readonly name: string;
+  readonly stack?: string;
+  readonly nodeIds: readonly NodeId[];
+};

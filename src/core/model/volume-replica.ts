@@ -31,16 +31,16 @@ export type VolumeReplica = {
    * Set if the replica was synced by a davit version that also copies empty volumes. It does not mean that any volume
    * is empty. Version 0.2.0 omitted empty volumes, so a replica without this flag is synced immediately.
    */
-  readonly hasEmptyVolumes?: true;
+  readonly syncsEmptyVolumes?: true;
   /**
    * Set if a user has abandoned the replica's source data. The replica is no longer synced. It can still be promoted to
    * the primary copy until a task creates new data; after that it counts as stale data.
    */
-  readonly isAbandoned?: true;
+  readonly isSourceAbandoned?: true;
   /** The error of the last attempt. */
-  readonly failure?: string;
+  readonly lastError?: string;
   /** The number of failed attempts of the current sync. Absent means 0. */
-  readonly failedTries?: number;
+  readonly failedAttempts?: number;
   /** When davit stopped retrying the last sync. Absent if a sync has succeeded since. */
   readonly gaveUpAtMs?: WallMs;
   /** The nodes that had no space for the first sync. The replica is placed on another node if possible. */

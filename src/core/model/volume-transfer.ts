@@ -17,19 +17,19 @@ export type VolumeTransfer = {
    * Set if the transfer undoes an import or a restore by bringing back the volume's old data. The value is the name of
    * the volume that holds the old data. That volume is on the node `to`.
    */
-  readonly sourceVolume?: string;
-  /** With `sourceVolume`: the node that had the volume's current data when the transfer was requested. */
+  readonly undoFromVolume?: string;
+  /** With `undoFromVolume`: the node that had the volume's current data when the transfer was requested. */
   readonly replacedNodeId?: NodeId;
   /** Set if the transfer puts an empty volume in the place of an old copy, for `davit volume forget`. */
-  readonly isEmpty?: true;
+  readonly replacesWithEmptyVolume?: true;
   readonly startedAtMs: number;
   /**
-   * Set while the volumes are locked: no task may use them until the data is in place. Before that, their services keep
-   * running while most of the data is copied.
+   * Set while the volumes are locked: no task may use them until the data is in place. Until the lock is set, their
+   * services keep running while most of the data is copied.
    */
   readonly isLocked?: true;
   /** The error of the last attempt. */
-  readonly failure?: string;
+  readonly lastError?: string;
   /** The number of failed attempts. Absent means 0. */
-  readonly failedTries?: number;
+  readonly failedAttempts?: number;
 };

@@ -32,8 +32,8 @@ export type NodeMetrics = {
 };
 
 /** The generations of routes and assignments that a node has applied. */
-export type NodeProgress = {
-  /** A planned stop of a task waits until nodes have applied the routes without it. */
+export type AppliedGenerations = {
+  /** The generation of routes that the node has applied. A planned task stop waits for routes that omit the task. */
   readonly routesApplied: number;
   /** The generation of assignments that the node has applied. */
   readonly assignmentsApplied: number;
@@ -44,7 +44,7 @@ export type World = {
   readonly presence: ReadonlyMap<NodeId, Presence>;
   /** The latest metrics of each node. */
   readonly metrics: ReadonlyMap<NodeId, NodeMetrics>;
-  readonly progress: ReadonlyMap<NodeId, NodeProgress>;
+  readonly appliedGenerations: ReadonlyMap<NodeId, AppliedGenerations>;
   /**
    * Nodes that have not connected since the coordinator started and are still in their grace period. Absent if there
    * are none.
@@ -61,7 +61,7 @@ export type World = {
   readonly failoverSuspended: boolean;
   /** The generation of the newest routes, or 0 if there are none yet. */
   readonly routesGeneration: number;
-  /** The number of this start of the coordinator. */
+  /** A sequence number that increases with each start of the coordinator. */
   readonly epoch: number;
 };
 

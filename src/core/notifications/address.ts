@@ -13,7 +13,7 @@ const EXAMPLE_BY_KIND: Readonly<Record<NotificationChannelKind, string>> = {
   email: "'smtp://USER:PASSWORD@HOST:587?from=davit@example.org&to=you@example.org'",
   ping: "https://hc-ping.com/UUID",
 };
-const MAILBOX_PATTERN = /^[^\s\p{Cc}@<>(),;:"\\[\]]+@[\p{L}\p{N}.-]+$/u;
+const EMAIL_ADDRESS_PATTERN = /^[^\s\p{Cc}@<>(),;:"\\[\]]+@[\p{L}\p{N}.-]+$/u;
 
 type Credentials = { readonly user: string; readonly password: string };
 
@@ -54,16 +54,16 @@ export function parseHttpAddress(kind: NotificationChannelKind, address: string)
 
 export function parseSmtpAddress(address: string): SmtpAddress {
   const url = parseUrl("email", address, ["smtp", "smtps"]);
-  // In a mailbox, a plus sign does not stand for a space.
+  // In an e-mail address, a plus sign does not stand for a space.
   const parameters = new URLSearchParams(url.search.replaceAll("+", "%2B"));
   if (url.pathname.length > 1 || [...parameters.keys()].some((key) => !["from", "to", "tls"].includes(key)))
     throw invalidAddress("email", "has a path, or other parameters than from, to and tls");
-  const mailboxes = (key: string): readonly string[] => {
+  const readEmailAddresses = (key: string): readonly string[] => {
     const values = parameters.getAll(key).flatMap((list) => list.split(","));
-    if (values.length > 0 && values.every((value) => MAILBOX_PATTERN.test(value))) return values;
+    if (values.length > 0 && values.every((value) => EMAIL_ADDRESS_PATTERN.test(value))) return values;
     throw invalidAddress("email", `needs an e-mail address in the parameter '${key}'`);
   };
-  const [from = "", ...otherSenders] = mailboxes("from");
+  const [from = "", ...otherSenders] = readEmailAddresses("from");
   if (otherSenders.length > 0) throw invalidAddress("email", "has more than one sender");
   const isImplicitTls = url.protocol === "smtps:";
   const tls = parameters.get("tls");
@@ -76,7 +76,7 @@ export function parseSmtpAddress(address: string): SmtpAddress {
     tls: isImplicitTls ? "implicit" : (tls ?? (credentials === undefined ? "optional" : "required")),
     credentials,
     from,
-    to: mailboxes("to"),
+    to: readEmailAddresses("to"),
   };
 }
 

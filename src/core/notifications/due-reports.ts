@@ -1,17 +1,17 @@
-// Decides which problems, and which ends of problems, are due for a message. The rules prevent false alarms and floods:
+// Decides which ongoing and resolved problems are due for a notification. The rules prevent false alarms and floods:
 // a problem must last, the consequences of a node's problem are listed under it, and a problem that comes and goes is
-// reported at most three times an hour. They use typed fields only, never texts. Pure.
+// reported at most three times an hour. The rules read only typed fields, never message texts. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
-import { HOUR_MS, MINUTE_MS, ownDurationMs, type TrackedProblem } from "./tracked-problems.ts";
+import { HOUR_MS, MINUTE_MS, durationWithoutNodeFailureMs, type TrackedProblem } from "./tracked-problems.ts";
 
 /**
- * How long a problem must last before it is reported, and be gone before its end is reported. A failover takes much
- * less.
+ * How long a problem must last before it is reported, and be gone before it is reported as resolved. A failover takes
+ * much less time, so it triggers no report.
  */
 const DEFAULT_DELAY_MS = MINUTE_MS;
 const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
-  // These are results, which waiting does not change.
+  // These are final results, so they are reported at once.
   job_failed: 0,
   service_rolled_back: 0,
   volume_backup_failed: 0,
@@ -20,7 +20,7 @@ const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
   node_agent_outdated: HOUR_MS,
 };
 /** How long a flapping problem must be gone before its end is reported. */
-const FLAPPING_END_DELAY_MS = 10 * MINUTE_MS;
+const FLAPPING_RESOLVED_DELAY_MS = 10 * MINUTE_MS;
 /** A problem that is always too short for a message is flapping if it has occurred this often. */
 const MIN_FLAPPING_OCCURRENCES = 3;
 /** A flapping problem that lasts this long without a break is reported as a lasting one. */
@@ -40,7 +40,7 @@ export type Report = {
   readonly consequences: readonly TrackedProblem[];
 };
 
-/** Returns the reports that are due, problems before ends. */
+/** Returns the reports that are due. Resolved problems come last. */
 export function dueReports(tracked: readonly TrackedProblem[], nowMs: number): readonly Report[] {
   const causes = findCauses(tracked);
   const causeOf = ({ isPresent, problem, reported }: TrackedProblem): TrackedProblem | undefined =>
@@ -50,14 +50,14 @@ export function dueReports(tracked: readonly TrackedProblem[], nowMs: number): r
     const kind = dueKind(entry, nowMs);
     const cause = causeOf(entry);
     if (kind === undefined) return [];
-    const isIndependent = entry.reported === undefined && hasLastedByItself(entry, nowMs);
-    if (cause !== undefined && !isIndependent && !isLateOutage(entry, cause)) return [];
+    const isIndependent = entry.reported === undefined && hasPersistedIndependently(entry, nowMs);
+    if (cause !== undefined && !isIndependent && !isUnreportedErrorConsequence(entry, cause)) return [];
     const consequences = consequencesByCause.get(entry) ?? [];
     return [{ kind, entry, consequences: consequences.filter(({ isPresent }) => isPresent !== (kind === "resolved")) }];
   });
-  const listed = new Set(reports.flatMap(({ consequences }) => consequences));
+  const listedConsequences = new Set(reports.flatMap(({ consequences }) => consequences));
   return reports
-    .filter(({ entry }) => !listed.has(entry))
+    .filter(({ entry }) => !listedConsequences.has(entry))
     .sort((a, b) => Number(a.kind === "resolved") - Number(b.kind === "resolved"));
 }
 
@@ -75,12 +75,15 @@ function findCauses(tracked: readonly TrackedProblem[]): ReadonlyMap<string, Tra
 }
 
 /** A problem that has lasted without a node's failure has its own cause, even if its node then fails as well. */
-function hasLastedByItself(entry: TrackedProblem, nowMs: number): boolean {
-  return entry.isPresent && ownDurationMs(entry, nowMs) >= DEFAULT_DELAY_MS;
+function hasPersistedIndependently(entry: TrackedProblem, nowMs: number): boolean {
+  return entry.isPresent && durationWithoutNodeFailureMs(entry, nowMs) >= DEFAULT_DELAY_MS;
 }
 
 /** Whether a consequence is an error that began after its cause was reported, so that no message has mentioned it. */
-function isLateOutage({ isPresent, problem, reported }: TrackedProblem, cause: TrackedProblem): boolean {
+function isUnreportedErrorConsequence(
+  { isPresent, problem, reported }: TrackedProblem,
+  cause: TrackedProblem,
+): boolean {
   return (
     isPresent && problem.severity === "error" && reported?.severity !== "error" && cause.reported?.isFlapping === false
   );
@@ -93,7 +96,7 @@ function isMuted({ problem }: TrackedProblem): boolean {
 
 function dueKind(entry: TrackedProblem, nowMs: number): ReportKind | undefined {
   const { isPresent, reported } = entry;
-  if (reported !== undefined && !isPresent) return isEndDue(entry, nowMs) ? "resolved" : undefined;
+  if (reported !== undefined && !isPresent) return isResolvedReportDue(entry, nowMs) ? "resolved" : undefined;
   if (isMuted(entry)) return undefined;
   if (reported === undefined) return firstReportKind(entry, nowMs);
   const isLasting = nowMs - entry.sinceMs >= FLAPPING_BECOMES_LASTING_MS;
@@ -106,7 +109,7 @@ function dueKind(entry: TrackedProblem, nowMs: number): ReportKind | undefined {
 }
 
 function delayMsOf(problem: ClusterProblem): number {
-  // Whatever a node causes may heal with the node.
+  // A problem caused by a node may disappear when the node recovers.
   if (problem.causedByNode !== undefined) return DEFAULT_DELAY_MS;
   if (problem.kind === "service_degraded" && problem.hasFailedUpdate === true) return 0;
   return DELAY_MS_BY_KIND[problem.kind] ?? DEFAULT_DELAY_MS;
@@ -122,11 +125,11 @@ function firstReportKind(entry: TrackedProblem, nowMs: number): ReportKind | und
 }
 
 /**
- * An end is reported only as the first or second message of an hour. That leaves the third one for the problem's
- * return, so the limit of three never delays bad news.
+ * A resolution is reported only as the first or second message of an hour. That leaves the third for a recurrence, so
+ * the hourly limit never delays the report of a problem.
  */
-function isEndDue({ sinceMs, reported, recentReportsMs }: TrackedProblem, nowMs: number): boolean {
-  const delayMs = reported?.isFlapping === true ? FLAPPING_END_DELAY_MS : DEFAULT_DELAY_MS;
+function isResolvedReportDue({ sinceMs, reported, recentReportsMs }: TrackedProblem, nowMs: number): boolean {
+  const delayMs = reported?.isFlapping === true ? FLAPPING_RESOLVED_DELAY_MS : DEFAULT_DELAY_MS;
   return nowMs - sinceMs >= delayMs && recentReportsMs.length < MAX_REPORTS_PER_HOUR - 1;
 }
 
@@ -138,8 +141,8 @@ export function markReported(
 ): readonly TrackedProblem[] {
   const updated = new Map<TrackedProblem, TrackedProblem>();
   for (const { kind, entry, consequences } of reports) {
-    const isCounted = kind === "new" || kind === "flapping" || kind === "resolved";
-    const recentReportsMs = isCounted ? [...entry.recentReportsMs, nowMs] : entry.recentReportsMs;
+    const countsTowardHourlyLimit = kind === "new" || kind === "flapping" || kind === "resolved";
+    const recentReportsMs = countsTowardHourlyLimit ? [...entry.recentReportsMs, nowMs] : entry.recentReportsMs;
     updated.set(entry, { ...afterReport(entry, kind, nowMs), recentReportsMs });
     for (const consequence of consequences)
       updated.set(consequence, afterReport(consequence, kind === "resolved" ? kind : "new", nowMs));
@@ -157,7 +160,7 @@ function afterReport(entry: TrackedProblem, kind: ReportKind, nowMs: number): Tr
       summary: problem.summary,
       severity: reported?.severity === "error" ? "error" : problem.severity,
       isFlapping: kind === "flapping" || (kind === "changed" && reported?.isFlapping === true),
-      causeNodeId: hasLastedByItself(entry, nowMs) ? undefined : problem.causedByNode?.id,
+      causeNodeId: hasPersistedIndependently(entry, nowMs) ? undefined : problem.causedByNode?.id,
     },
   };
 }

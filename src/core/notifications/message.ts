@@ -1,5 +1,5 @@
 // Writes the message for a list of reports. It is plain text and fits every channel, so all channels get the same
-// words. What does not fit is counted at the end. Pure.
+// text. A last line says how many reports did not fit. Pure.
 
 import type { NotificationView } from "../../contract/notifications.ts";
 import type { FailureCause } from "../../contract/services.ts";
@@ -19,7 +19,7 @@ const MAX_CONSEQUENCES_BYTES = 1_000;
 /** Room for the words that mark a message as delayed. */
 const DELAY_NOTE_BYTES = 100;
 /** Room for the line that counts what was left out. */
-const OMISSION_BYTES = 60;
+const OMITTED_COUNT_LINE_BYTES = 60;
 /** Standard Webhooks recommends bodies below 20 kB. */
 const MAX_PROBLEM_LIST_BYTES = 14_000;
 
@@ -44,7 +44,7 @@ type ProblemUpdate = Pick<ClusterProblem, "id" | "kind" | "severity" | "subject"
 };
 
 export type Envelope = Pick<NotificationView, "id" | "createdAt"> & {
-  /** The host name of the coordinator's machine. It tells clusters apart that share a channel. */
+  /** The host name of the coordinator's machine. It distinguishes clusters that share a channel. */
   readonly coordinator: string;
 };
 
@@ -76,55 +76,69 @@ export function testMessage(envelope: Envelope): Message {
 /** `reports` must not be empty, and the most important one must come first. */
 export function composeMessage(envelope: Envelope, reports: readonly Report[]): Message {
   const updates = reports.flatMap(problemUpdates);
-  const open = updates.filter(({ status }) => status !== "resolved");
+  const unresolved = updates.filter(({ status }) => status !== "resolved");
   const more = reports.length > 1 ? ` (and ${reports.length - 1} more)` : "";
   const title = `${senderPrefix(envelope)}${reports.slice(0, 1).map(reportHeadline).join("")}${more}`;
   const problems = takeWhileFits(updates, MAX_PROBLEM_LIST_BYTES, (update) => JSON.stringify(update));
   return {
     ...envelope,
-    kind: open.length === 0 ? "resolved" : "problem",
-    severity: open.some(({ severity }) => severity === "error") ? "error" : open.length > 0 ? "warning" : "info",
+    kind: unresolved.length === 0 ? "resolved" : "problem",
+    severity: unresolved.some(({ severity }) => severity === "error")
+      ? "error"
+      : unresolved.length > 0
+        ? "warning"
+        : "info",
     title,
-    text: composeText(reports, MAX_MESSAGE_BYTES - byteLength(title) - OMISSION_BYTES - DELAY_NOTE_BYTES),
+    text: composeText(reports, MAX_MESSAGE_BYTES - byteLength(title) - OMITTED_COUNT_LINE_BYTES - DELAY_NOTE_BYTES),
     problems,
     omittedProblems: updates.length - problems.length,
   };
 }
 
-/** Describes the first reports in full, and gives the others a line each as far as there is room. */
+/** Describes the first reports in full, then adds the headlines of as many others as fit. */
 function composeText(reports: readonly Report[], maxBytes: number): string {
   const headlines = reports.map(reportHeadline);
   const roomForHeadlines = Math.min(byteLength(headlines.slice(1).join("\n\n")), maxBytes / 4);
   const described = reports.map((report) => describeReport(report, maxBytes - roomForHeadlines));
-  const full = described.slice(0, Math.max(1, takeWhileFits(described, maxBytes - roomForHeadlines, String).length));
-  const short = takeWhileFits(headlines.slice(full.length), maxBytes - byteLength(full.join("\n\n")), String);
-  const omitted = reports.length - full.length - short.length;
-  const rest = [...short, ...(omitted === 0 ? [] : [`and ${omitted} more: run davit status`])];
-  return [...full, ...(rest.length === 0 ? [] : [rest.join("\n")])].join("\n\n");
+  const fullDescriptions = described.slice(
+    0,
+    Math.max(1, takeWhileFits(described, maxBytes - roomForHeadlines, String).length),
+  );
+  const shownHeadlines = takeWhileFits(
+    headlines.slice(fullDescriptions.length),
+    maxBytes - byteLength(fullDescriptions.join("\n\n")),
+    String,
+  );
+  const omitted = reports.length - fullDescriptions.length - shownHeadlines.length;
+  const rest = [...shownHeadlines, ...(omitted === 0 ? [] : [`and ${omitted} more: run davit status`])];
+  return [...fullDescriptions, ...(rest.length === 0 ? [] : [rest.join("\n")])].join("\n\n");
 }
 
 function describeReport(report: Report, maxBytes: number): string {
-  const { kind, entry, consequences } = report;
-  const { reason, remedy } = entry.problem;
-  const began = formatTime(entry.startedAt);
+  const { kind, entry: trackedProblem, consequences } = report;
+  const { reason, remedy } = trackedProblem.problem;
+  const startTime = formatTime(trackedProblem.startedAt);
   const lines =
     kind === "resolved"
       ? [
           reportHeadline(report),
-          `This is over. It lasted from ${began} to ${formatTime(entry.endedAt ?? entry.startedAt)}.`,
-          ...logsHint(entry),
+          `This is over. It lasted from ${startTime} to ${formatTime(trackedProblem.endedAt ?? trackedProblem.startedAt)}.`,
+          ...logsHint(trackedProblem),
         ]
       : [
           reportHeadline(report),
-          `Since: ${began}`,
+          `Since: ${startTime}`,
           ...(reason === "" ? [] : [`Reason: ${oneLine(reason, MAX_DETAIL_BYTES)}`]),
           `Remedy: ${oneLine(remedy, MAX_DETAIL_BYTES)}`,
-          ...logsHint(entry),
-          ...(kind === "flapping" ? [flappingNote(entry)] : []),
+          ...logsHint(trackedProblem),
+          ...(kind === "flapping" ? [flappingNote(trackedProblem)] : []),
         ];
   if (consequences.length === 0) return lines.join("\n");
   lines.push(kind === "resolved" ? "These have ended, too:" : "As a result (davit status has their remedies):");
-  const roomBytes = Math.min(MAX_CONSEQUENCES_BYTES, maxBytes - byteLength(lines.join("\n")) - OMISSION_BYTES);
+  const roomBytes = Math.min(
+    MAX_CONSEQUENCES_BYTES,
+    maxBytes - byteLength(lines.join("\n")) - OMITTED_COUNT_LINE_BYTES,
+  );
   const listed = takeWhileFits(
     consequences.map(({ problem }) => `- ${headline(problem)}`),
     roomBytes,

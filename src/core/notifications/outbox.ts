@@ -1,5 +1,5 @@
 // Keeps the latest messages with their delivery to each channel, and decides when to try again. A channel gets its
-// messages in order, so the end of a problem never arrives before the problem. Pure.
+// messages in order, so a "resolved" message never arrives before the report of its problem. Pure.
 
 import type { NotificationChannelView, NotificationView } from "../../contract/notifications.ts";
 import type { NotificationChannel } from "../model/notification-channel.ts";
@@ -15,8 +15,8 @@ const MAX_RETRY_AFTER_MS = HOUR_MS;
 /** The wait between two messages to a channel. It is the slowest rate of all channels, that of ntfy.sh. */
 const MESSAGE_INTERVAL_MS = 5_000;
 const PING_INTERVAL_MS = MINUTE_MS;
-/** One or two failures in a row are no problem, because the message is sent again within seconds. */
-const MIN_FAILURES = 3;
+/** A channel counts as failing after this many failures in a row. Earlier failures are retried within seconds. */
+const FAILURE_THRESHOLD = 3;
 
 export type SendFailure = {
   /** Never contains the address, or text from the receiver, which may repeat the address. */
@@ -24,7 +24,7 @@ export type SendFailure = {
   /** How long the receiver asks davit to wait. */
   readonly retryAfterMs?: number | undefined;
   /** Set if the receiver may have refused this message only, and may accept others. */
-  readonly isRejected?: boolean;
+  readonly isMessageRejected?: boolean;
   /** Set if the message must not be sent again. */
   readonly isPermanent?: boolean;
   /** Set if some recipients got the message. Another attempt would repeat it to them. */
@@ -55,7 +55,7 @@ export type Attempt = {
   readonly message: Message | undefined;
   readonly failure: SendFailure | undefined;
   readonly nowMs: number;
-  readonly now: string;
+  readonly nowIso: string;
 };
 
 export function enqueue(
@@ -80,12 +80,13 @@ export function enqueue(
 }
 
 /** Gives up on deliveries that are too old or whose channel was removed, and forgets removed channels. */
-export function expire(outbox: Outbox, channels: readonly NotificationChannel[], nowMs: number): Outbox {
-  const receivers = new Set(channels.filter(({ kind }) => kind !== "ping").map(({ name }) => name));
+export function expireDeliveries(outbox: Outbox, channels: readonly NotificationChannel[], nowMs: number): Outbox {
+  const messageChannelNames = new Set(channels.filter(({ kind }) => kind !== "ping").map(({ name }) => name));
   const entries = outbox.entries.map((entry) =>
     updateDeliveries(entry, (delivery) => {
       if (delivery.state !== "pending") return delivery;
-      if (!receivers.has(delivery.channel)) return { ...delivery, state: "failed", error: "the channel was removed" };
+      if (!messageChannelNames.has(delivery.channel))
+        return { ...delivery, state: "failed", error: "the channel was removed" };
       return nowMs - entry.queuedMs < MAX_PENDING_MS ? delivery : { ...delivery, state: "failed" };
     }),
   );
@@ -104,7 +105,7 @@ export function pendingMessages({ entries }: Outbox, { name }: NotificationChann
     .map(({ message }) => message);
 }
 
-/** Records an attempt. A test is not repeated, and its failure makes the channel a problem at once. */
+/** Records an attempt. A test message is not retried, and its failure marks the channel as failing at once. */
 export function recordAttempt(outbox: Outbox, attempt: Attempt, isTest = false): Outbox {
   const { channel, message, failure } = attempt;
   const isBlockingOthers = pendingMessages(outbox, channel).length > 1;
@@ -114,12 +115,11 @@ export function recordAttempt(outbox: Outbox, attempt: Attempt, isTest = false):
     if (failure === undefined) return { channel: channel.name, state: "delivered", attempts };
     if (failure.isPartial === true)
       return { channel: channel.name, state: "delivered", attempts, error: failure.reason };
-    // `isFinal` means that the message is not sent to this channel again.
-    const isFinal =
+    const isLastAttempt =
       isTest ||
       failure.isPermanent === true ||
-      (failure.isRejected === true && isBlockingOthers && attempts >= MIN_FAILURES);
-    return { channel: channel.name, state: isFinal ? "failed" : "pending", attempts, error: failure.reason };
+      (failure.isMessageRejected === true && isBlockingOthers && attempts >= FAILURE_THRESHOLD);
+    return { channel: channel.name, state: isLastAttempt ? "failed" : "pending", attempts, error: failure.reason };
   };
   return {
     entries: outbox.entries.map((entry) =>
@@ -130,24 +130,24 @@ export function recordAttempt(outbox: Outbox, attempt: Attempt, isTest = false):
 }
 
 function healthAfter(previous: ChannelHealth | undefined, attempt: Attempt, isTest: boolean): ChannelHealth {
-  const { channel, failure, nowMs, now } = attempt;
+  const { channel, failure, nowMs, nowIso } = attempt;
   const isPing = channel.kind === "ping";
   if (failure === undefined)
     return {
       failures: 0,
       nextAttemptMs: nowMs + (isPing ? PING_INTERVAL_MS : MESSAGE_INTERVAL_MS),
-      lastDeliveredAt: now,
+      lastDeliveredAt: nowIso,
     };
-  const count = (previous?.failures ?? 0) + 1;
-  const backoffMs = RETRY_DELAYS_MS[Math.min(count, RETRY_DELAYS_MS.length) - 1] ?? 0;
+  const failureCount = (previous?.failures ?? 0) + 1;
+  const backoffMs = RETRY_DELAYS_MS[Math.min(failureCount, RETRY_DELAYS_MS.length) - 1] ?? 0;
   const waitMs = Math.max(
     isPing ? Math.min(backoffMs, PING_INTERVAL_MS) : backoffMs,
     Math.min(failure.retryAfterMs ?? 0, MAX_RETRY_AFTER_MS),
   );
-  const failures = isTest || failure.isPermanent === true ? Math.max(count, MIN_FAILURES) : count;
-  // The recipients who get the messages must not wait for one who does not.
+  const failures = isTest || failure.isPermanent === true ? Math.max(failureCount, FAILURE_THRESHOLD) : failureCount;
+  // No backoff after a partial failure, so that one failing recipient does not delay the others.
   if (failure.isPartial === true)
-    return { failures, nextAttemptMs: nowMs + MESSAGE_INTERVAL_MS, error: failure.reason, lastDeliveredAt: now };
+    return { failures, nextAttemptMs: nowMs + MESSAGE_INTERVAL_MS, error: failure.reason, lastDeliveredAt: nowIso };
   return { ...previous, failures, nextAttemptMs: nowMs + waitMs, error: failure.reason };
 }
 
@@ -162,5 +162,5 @@ export function channelStatus(outbox: Outbox, channel: NotificationChannel): Cha
   const health = outbox.health[channel.id];
   if (health === undefined) return { state: "unused", pending };
   const { failures, nextAttemptMs: _nextAttemptMs, ...details } = health;
-  return { state: failures === 0 ? "ok" : failures < MIN_FAILURES ? "retrying" : "failing", ...details, pending };
+  return { state: failures === 0 ? "ok" : failures < FAILURE_THRESHOLD ? "retrying" : "failing", ...details, pending };
 }

@@ -2,7 +2,7 @@
 // reported about it. `due-reports.ts` decides from these entries when to send a message. Pure.
 //
 // All times in this folder that end in `Ms` are running time, which advances only while the coordinator runs. So
-// neither a restart nor a clock that is set makes a short problem look long.
+// neither a restart nor a clock adjustment makes a short problem look long.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 
@@ -34,12 +34,12 @@ export type TrackedProblem = {
   /** The recent occurrences that have ended. */
   readonly occurrences: readonly { readonly endedMs: number; readonly durationMs: number }[];
   /** Set from the first message about the problem until the message about its end. */
-  readonly reported?: Reported | undefined;
+  readonly reported?: SentReport | undefined;
   /** When its beginning or its end was reported in the last hour. */
   readonly recentReportsMs: readonly number[];
 };
 
-type Reported = {
+type SentReport = {
   readonly atMs: number;
   /** The highest severity that was reported. */
   readonly severity: ClusterProblem["severity"];
@@ -85,9 +85,9 @@ function markPresent(
   { nowMs, now, logsSince }: Observation,
 ): TrackedProblem {
   const errorSinceMs = problem.severity === "error" ? (entry?.errorSinceMs ?? nowMs) : undefined;
-  const isCaused = problem.causedByNode !== undefined;
+  const isCausedByNode = problem.causedByNode !== undefined;
   const fresh = {
-    causedSinceMs: isCaused ? nowMs : undefined,
+    causedSinceMs: isCausedByNode ? nowMs : undefined,
     problem,
     isPresent: true,
     sinceMs: nowMs,
@@ -100,29 +100,35 @@ function markPresent(
     const isContinued = entry.reported !== undefined || entry.occurrences.length > 0;
     return { ...entry, ...fresh, ...(isContinued ? { startedAt: entry.startedAt, logsSince: entry.logsSince } : {}) };
   }
-  if (isCaused) return { ...entry, problem, errorSinceMs, causedSinceMs: entry.causedSinceMs ?? nowMs };
-  return { ...entry, problem, errorSinceMs, sinceMs: nowMs - ownDurationMs(entry, nowMs), causedSinceMs: undefined };
+  if (isCausedByNode) return { ...entry, problem, errorSinceMs, causedSinceMs: entry.causedSinceMs ?? nowMs };
+  return {
+    ...entry,
+    problem,
+    errorSinceMs,
+    sinceMs: nowMs - durationWithoutNodeFailureMs(entry, nowMs),
+    causedSinceMs: undefined,
+  };
 }
 
 /** Returns how long a present problem has lasted, without the time in which a node caused it. */
-export function ownDurationMs({ sinceMs, causedSinceMs }: TrackedProblem, nowMs: number): number {
+export function durationWithoutNodeFailureMs({ sinceMs, causedSinceMs }: TrackedProblem, nowMs: number): number {
   return (causedSinceMs ?? nowMs) - sinceMs;
 }
 
 function markAbsent(entry: TrackedProblem, { nowMs, now, problems }: Observation): TrackedProblem {
   if (!entry.isPresent) return entry;
-  const durationMs = ownDurationMs(entry, nowMs);
+  const durationMs = durationWithoutNodeFailureMs(entry, nowMs);
   // An occurrence is not recorded here if a node's failure caused all of it. It counts as that node's problem.
-  const ended =
+  const newOccurrences =
     durationMs > 0 && !isSideEffect(entry.problem, durationMs, problems) ? [{ endedMs: nowMs, durationMs }] : [];
-  const occurrences = [...entry.occurrences, ...ended].slice(-MAX_OCCURRENCES);
+  const occurrences = [...entry.occurrences, ...newOccurrences].slice(-MAX_OCCURRENCES);
   return { ...entry, isPresent: false, sinceMs: nowMs, endedAt: now, errorSinceMs: undefined, occurrences };
 }
 
 /** Whether a problem that has just ended was probably no fault of its node, so that it must not count as flapping. */
 function isSideEffect(ended: ClusterProblem, durationMs: number, currentProblems: readonly ClusterProblem[]): boolean {
   if (durationMs > MAX_SIDE_EFFECT_MS) return false;
-  // After each start of the coordinator, all nodes are silent until they have connected.
+  // After each start of the coordinator, all nodes appear unresponsive until they have connected.
   if (ended.kind === "node_down") return ended.presence === "silent";
   // When a node dies, the mesh of its peers can seem faulty until that node is known to be down.
   return ended.kind === "node_mesh_down" && currentProblems.some(({ kind }) => kind === "node_down");

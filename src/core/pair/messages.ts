@@ -1,11 +1,11 @@
 // Defines the messages between the two members of a pair. The primary sends requests, one at a time on each of two
 // streams: one for heartbeats and one for data. Each request gets one reply with the same `seq`. A standby may be newer
-// than its primary, so names never change.
+// than its primary, so the serialized names must never change.
 
 import type { NodeId } from "../model/ids.ts";
-import type { EpochChain } from "../model/lease.ts";
-import type { Head } from "./row.ts";
-import type { Reach } from "./witness-choice.ts";
+import type { EpochHistory } from "../model/lease.ts";
+import type { DatabaseHead } from "./pair-record.ts";
+import type { NodeReachability } from "./witness-choice.ts";
 
 /** Data is sent in parts of this many characters, so that a slow link still shows progress. */
 export const DATA_PART_CHARS = 512 * 1024;
@@ -17,10 +17,10 @@ export type DiskState = "untested" | "ok" | "full" | "failed" | "hung";
 
 export type PairHeartbeat = {
   readonly type: "heartbeat";
-  readonly head: Head;
+  readonly head: DatabaseHead;
   /** The primary's boot clock. With it, the standby continues the stored timers after a takeover. */
   readonly clock: { readonly bootId: string; readonly bootMs: number };
-  /** Asks the standby to try all nodes now, because the primary looks for a witness. */
+  /** Asks the standby to connect to all nodes now, because the primary is looking for a witness. */
   readonly needsWitness: boolean;
 };
 
@@ -30,43 +30,43 @@ export type PairHeartbeat = {
  */
 export type DataPart = {
   readonly type: "data";
-  readonly head: Head;
-  readonly base?: Head;
+  readonly head: DatabaseHead;
+  readonly base?: DatabaseHead;
   readonly offset: number;
   readonly length: number;
   readonly text: string;
 };
 
-export type PairCall =
+export type PairRequestBody =
   | PairHeartbeat
   | DataPart
   /** Asks what the standby has on its disk. */
   | { readonly type: "head" }
-  /** The primary has stopped acting. `given` lists the votes on its disk that it has given to the standby. */
+  /** The sender has stepped down as primary. `given` lists the votes on its disk that it granted to the standby. */
   | { readonly type: "handOver"; readonly given: readonly string[] };
 
 /** `to` is the member that the sender means to reach. */
-export type PairRequest = PairCall & { readonly seq: number; readonly pair: string; readonly to: NodeId };
+export type PairRequest = PairRequestBody & { readonly seq: number; readonly pair: string; readonly to: NodeId };
 
-export type HeartbeatAnswer = {
+export type HeartbeatReply = {
   readonly type: "alive";
-  readonly head: Head;
-  /** The standby promises not to ask for the votes during the primary's lease. */
+  readonly head: DatabaseHead;
+  /** The standby promises not to attempt a takeover during the primary's lease. */
   readonly isGranted: boolean;
   readonly disk: DiskState;
   /** The newest schema that this member's davit can open. */
   readonly newestSchema: number;
-  readonly reach: Reach;
+  readonly reach: NodeReachability;
   /** The epochs of a member that `davit takeover` has overruled. Nodes may have accepted them. */
-  readonly epochs?: EpochChain;
+  readonly epochs?: EpochHistory;
 };
 
-export type PairAnswer =
-  | HeartbeatAnswer
+export type PairReplyBody =
+  | HeartbeatReply
   /** The request was carried out, and `head` is on the disk. */
-  | { readonly type: "done"; readonly head: Head }
-  /** The machine is not that member of that pair, for example because it has lost its data. */
+  | { readonly type: "done"; readonly head: DatabaseHead }
+  /** The receiver is not the member that `pair` and `to` address, for example because it has lost its data. */
   | { readonly type: "stranger" }
   | { readonly type: "failed"; readonly message: string };
 
-export type PairReply = PairAnswer & { readonly seq: number };
+export type PairReply = PairReplyBody & { readonly seq: number };

@@ -1,7 +1,7 @@
-// Defines what the primary tells the program that installs or removes a standby on a node. That program is the agent's
-// binary, run as `davit standby-host add` or `rm`, with this as JSON on standard input.
+// Defines the JSON input and output of `davit standby-host add` and `rm`, which install or remove a standby coordinator
+// on a node. The primary coordinator runs these commands with the agent's binary, and sends the JSON on standard input.
 
-export type StandbySetUp = {
+export type StandbySetup = {
   readonly clusterId: string;
   /** The content of `secret.key`, in base64. */
   readonly secretKey: string;
@@ -12,7 +12,7 @@ export type StandbySetUp = {
 };
 
 /** The last line of the output of `add`, as JSON. */
-export type StandbySetUpResult = {
+export type StandbySetupResult = {
   /** The folder for the binaries of other architectures. Absent if the Debian package provides them. */
   readonly binaryFolder?: string;
   /** Sentences for the user. */

@@ -1,54 +1,57 @@
-// Decides where the vote of a pair lies, from what both members can reach. A vote is replaced in two writes: first the
-// row names the old and the new one, then only the new one. Pure.
+// Chooses the witness: the node that stores the tie-breaking vote of a primary and its standby. The choice depends on
+// which nodes both can reach. A vote is replaced in two writes: first the pair's record lists the old and the new vote,
+// then only the new one. Pure.
 
 import type { NodeId } from "../model/ids.ts";
-import type { PairRow } from "./row.ts";
+import type { PairRecord } from "./pair-record.ts";
 
 /** What one member knows about the nodes' agents. */
-export type Reach = {
+export type NodeReachability = {
   /** The nodes that answer now and can be a witness, sorted by name. */
   readonly witnesses: readonly NodeId[];
-  /** The witnesses in the row that have not answered for WITNESS_WAIT_MS. */
+  /** The witnesses in the row that have not answered for WITNESS_TIMEOUT_MS. */
   readonly lost: readonly NodeId[];
   /** The nodes to which the last connection failed. */
   readonly unreached: readonly NodeId[];
 };
 
-export type WitnessFacts = {
-  readonly row: PairRow;
-  readonly primary: Reach;
-  readonly standby: Reach;
-  /** The witness has given the newest vote away, or does not know it. */
-  readonly isVoteSpent: boolean;
+export type WitnessChoiceInput = {
+  readonly pairRecord: PairRecord;
+  readonly primary: NodeReachability;
+  readonly standby: NodeReachability;
+  /** The witness has already granted the newest vote, or has no record of that vote. */
+  readonly isVoteUnusable: boolean;
 };
 
 export type VoteStep = { readonly kind: "dropOld" } | { readonly kind: "create"; readonly witness: NodeId };
 
-/** Returns the next change of the votes, if one is needed. Call it only when the standby has confirmed the row. */
-export function nextVoteStep(facts: WitnessFacts): VoteStep | undefined {
-  const { row, primary, standby, isVoteSpent } = facts;
-  if (row.votes.length > 1) return { kind: "dropOld" };
-  const candidates = commonWitnesses(facts);
-  const best = candidates.find((id) => id === row.preferredWitness) ?? candidates[0];
-  const create = { kind: "create", witness: best ?? row.primary } as const;
-  const current = row.votes[0]?.witness;
-  if (current === undefined || isVoteSpent) return create;
-  if (current === row.primary) return best === undefined ? undefined : create;
-  const lostCount = [primary, standby].filter(({ lost }) => lost.includes(current)).length;
+/** Returns the next change of the votes, if one is needed. Call it only when the standby has confirmed `row`. */
+export function nextVoteStep(input: WitnessChoiceInput): VoteStep | undefined {
+  const { pairRecord, primary, standby, isVoteUnusable } = input;
+  if (pairRecord.votes.length > 1) return { kind: "dropOld" };
+  const candidates = commonWitnesses(input);
+  const best = candidates.find((id) => id === pairRecord.preferredWitness) ?? candidates[0];
+  const createVoteStep = { kind: "create", witness: best ?? pairRecord.primary } as const;
+  const currentWitness = pairRecord.votes[0]?.witness;
+  if (currentWitness === undefined || isVoteUnusable) return createVoteStep;
+  if (currentWitness === pairRecord.primary) return best === undefined ? undefined : createVoteStep;
+  const lostCount = [primary, standby].filter(({ lost }) => lost.includes(currentWitness)).length;
   // A witness that one member still reaches is better than none.
-  if (best === undefined) return lostCount === 2 ? create : undefined;
-  const isBetter = lostCount > 0 || best === row.preferredWitness;
-  return isBetter && best !== current ? create : undefined;
+  if (best === undefined) return lostCount === 2 ? createVoteStep : undefined;
+  const isBetter = lostCount > 0 || best === pairRecord.preferredWitness;
+  return isBetter && best !== currentWitness ? createVoteStep : undefined;
 }
 
 /** Whether either member could get the vote now. */
-export function isVoteAvailable(facts: WitnessFacts): boolean {
-  const [vote, second] = facts.row.votes;
+export function isVoteAvailable(input: WitnessChoiceInput): boolean {
+  const [vote, second] = input.pairRecord.votes;
   return (
-    vote !== undefined && second === undefined && !facts.isVoteSpent && commonWitnesses(facts).includes(vote.witness)
+    vote !== undefined && second === undefined && !input.isVoteUnusable && commonWitnesses(input).includes(vote.witness)
   );
 }
 
-function commonWitnesses({ row, primary, standby }: WitnessFacts): readonly NodeId[] {
-  return primary.witnesses.filter((id) => id !== row.primary && id !== row.standby && standby.witnesses.includes(id));
+function commonWitnesses({ pairRecord, primary, standby }: WitnessChoiceInput): readonly NodeId[] {
+  return primary.witnesses.filter(
+    (id) => id !== pairRecord.primary && id !== pairRecord.standby && standby.witnesses.includes(id),
+  );
 }

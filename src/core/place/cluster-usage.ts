@@ -6,7 +6,7 @@ import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/ta
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";
 import type { Node, NodeStatus, ServiceVersion, Task, Volume } from "../model/records.ts";
-import { isPinnedVolume, type ResourceAmounts } from "../model/service-spec.ts";
+import { isNodeLocalVolume, type ResourceAmounts } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { templateKeyOf, type NodeUsage, type PinnedVolume } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
@@ -24,7 +24,7 @@ export type RankedNodes = {
 
 export class ClusterUsage {
   readonly #state: State;
-  readonly #hasRoutes: boolean;
+  readonly #routesByAddress: boolean;
   readonly #usages = new Map<NodeId, NodeUsage>();
   readonly #pins = new Map<string, PinnedVolume>();
   /** Names of the volumes that this plan creates. */
@@ -43,18 +43,18 @@ export class ClusterUsage {
   /** Nodes whose allocations changed since the last ranking. The code that updates the ranking clears this set. */
   readonly changedNodes = new Set<NodeUsage>();
 
-  /** `hasRoutes` means that nodes route by address, so an address is free only after all nodes have dropped it. */
-  constructor(state: State, hasRoutes: boolean) {
+  /** With `routesByAddress`, an address is free only after all nodes have dropped it from their routes. */
+  constructor(state: State, routesByAddress: boolean) {
     this.#state = state;
-    this.#hasRoutes = hasRoutes;
+    this.#routesByAddress = routesByAddress;
     for (const node of state.node.values()) this.#usages.set(node.id, emptyUsage(node, state.nodeStatus.get(node.id)));
     for (const volume of state.volume.values()) {
-      if (!isPinnedVolume(volume) || volume.perReplica === true) continue;
+      if (!isNodeLocalVolume(volume) || volume.perReplica === true) continue;
       const { nodeIds = [], tiedNodeIds, staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
       this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds, ...(tiedNodeIds && { tiedNodeIds }) });
     }
     for (const task of state.task.values()) if (task.nodeId !== undefined) this.allocate(task, task.nodeId);
-    if (hasRoutes) this.#reserveQuarantinedAddresses();
+    if (routesByAddress) this.#reserveQuarantinedAddresses();
   }
 
   /** All nodes with their allocations. */
@@ -67,7 +67,7 @@ export class ClusterUsage {
   }
 
   /** Finds a service by its full name. */
-  serviceNamed(name: string): ServiceId | undefined {
+  findServiceIdByName(name: string): ServiceId | undefined {
     this.#serviceIdsByName ??= new Map([...this.#state.service.values()].map((service) => [service.name, service.id]));
     return this.#serviceIdsByName.get(name);
   }
@@ -82,12 +82,12 @@ export class ClusterUsage {
   }
 
   /** Returns the nodes that have non-terminating tasks of a service, placed by this plan or earlier. */
-  nodesWith(id: ServiceId): Iterable<NodeUsage> {
+  nodesWithService(id: ServiceId): Iterable<NodeUsage> {
     return this.#nodesByService.get(id) ?? [];
   }
 
   /** Returns the tasks that a slot had before this plan. */
-  tasksOf(id: ServiceId, slot: number): readonly Task[] {
+  tasksInSlot(id: ServiceId, slot: number): readonly Task[] {
     this.#tasksBySlot ??= Map.groupBy(this.#state.task.values(), (task) => `${task.serviceId}/${task.slot}`);
     return this.#tasksBySlot.get(`${id}/${slot}`) ?? [];
   }
@@ -134,9 +134,9 @@ export class ClusterUsage {
 
   /** Reserves quarantined addresses, because some node may still route to them. */
   #reserveQuarantinedAddresses(): void {
-    const bySubnet = new Map([...this.#usages.values()].map((usage) => [prefixOf(usage.node.subnet), usage]));
+    const bySubnet = new Map([...this.#usages.values()].map((usage) => [subnetPrefixOf(usage.node.subnet), usage]));
     for (const { id, generation = Infinity } of this.#state.quarantinedAddress.values()) {
-      const usage = bySubnet.get(prefixOf(id));
+      const usage = bySubnet.get(subnetPrefixOf(id));
       if (usage === undefined) continue;
       recordAddressUse(usage, id, true, 0);
       usage.quarantinedAddresses.set(id, generation);
@@ -152,7 +152,7 @@ export class ClusterUsage {
     if (usage === undefined) return;
     this.changedNodes.add(usage);
     const holdsResources = !hasReleasedResources(this.#state, task);
-    const isRouted = this.#hasRoutes && task.isAddressReleased !== true;
+    const isRouted = this.#routesByAddress && task.isAddressReleased !== true;
     if (task.address !== undefined) recordAddressUse(usage, task.address, holdsResources || isRouted, task.createdAtMs);
     if (!holdsResources) return;
     this.#countTask(usage, task, 1);
@@ -183,7 +183,7 @@ export class ClusterUsage {
   }
 
   /** Calls `query` as if this task were not on its node, to check whether a replacement would fit there. */
-  without<Result>(task: Task, query: () => Result): Result {
+  withoutTask<Result>(task: Task, query: () => Result): Result {
     const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
     if (usage === undefined || hasReleasedResources(this.#state, task)) return query();
     this.changedNodes.add(usage);
@@ -203,8 +203,8 @@ export class ClusterUsage {
   }
 
   /** Calls `query` as if none of these tasks were on their nodes. */
-  withoutAll<Result>(tasks: readonly Task[], query: () => Result): Result {
-    return tasks.reduce((rest, task) => () => this.without(task, rest), query)();
+  withoutTasks<Result>(tasks: readonly Task[], query: () => Result): Result {
+    return tasks.reduce((rest, task) => () => this.withoutTask(task, rest), query)();
   }
 
   /**
@@ -221,11 +221,11 @@ export class ClusterUsage {
     if (!this.#hasTerminated(task)) this.#countResources(usage, task, version, sign);
     if (task.desired !== "running") return;
     if (this.#predecessorOnSameNode(task)?.desired !== "running") {
-      usage.tasks += sign;
-      usage.byService.set(task.serviceId, (usage.byService.get(task.serviceId) ?? 0) + sign);
+      usage.taskCount += sign;
+      usage.taskCountByService.set(task.serviceId, (usage.taskCountByService.get(task.serviceId) ?? 0) + sign);
     }
-    const templateKey = templateKeyOf(task.serviceId, version?.templateHash ?? "", task.force);
-    usage.byTemplate.set(templateKey, (usage.byTemplate.get(templateKey) ?? 0) + sign);
+    const templateKey = templateKeyOf(task.serviceId, version?.templateHash ?? "", task.forceUpdateCount);
+    usage.taskCountByTemplate.set(templateKey, (usage.taskCountByTemplate.get(templateKey) ?? 0) + sign);
     if (!this.isTerminating(task)) this.#countAffinity(usage, task, version, sign);
   }
 
@@ -233,8 +233,8 @@ export class ClusterUsage {
    * For a prepared task (one that is created but not started yet), returns the task that it replaces, if both are on
    * the same node. The two count as one until the old task has terminated.
    */
-  #predecessorOnSameNode({ onlyPrepare, replaces, nodeId }: Task): Task | undefined {
-    const predecessor = onlyPrepare === true ? this.#state.task.get(replaces ?? "") : undefined;
+  #predecessorOnSameNode({ isPrepareOnly, replaces, nodeId }: Task): Task | undefined {
+    const predecessor = isPrepareOnly === true ? this.#state.task.get(replaces ?? "") : undefined;
     return predecessor?.nodeId === nodeId && predecessor !== undefined && !this.#hasTerminated(predecessor)
       ? predecessor
       : undefined;
@@ -275,8 +275,8 @@ export class ClusterUsage {
     }
     for (const { service, required } of version?.spec.template.placement.antiAffinity ?? []) {
       if (!required || version === undefined) continue;
-      const countsByService = usage.excludedBy.get(service) ?? new Map<string, number>();
-      usage.excludedBy.set(
+      const countsByService = usage.antiAffinityByTarget.get(service) ?? new Map<string, number>();
+      usage.antiAffinityByTarget.set(
         service,
         countsByService.set(version.spec.name, (countsByService.get(version.spec.name) ?? 0) + sign),
       );
@@ -308,7 +308,7 @@ export class ClusterUsage {
    * Returns the pinned volumes among `names`, with the nodes that hold their data. A volume is pinned if it is on a
    * node's local disk, so that its tasks must run there.
    */
-  pinsOf(names: readonly string[]): readonly PinnedVolume[] {
+  pinnedVolumesOf(names: readonly string[]): readonly PinnedVolume[] {
     if (names.length === 0) return [];
     return names.flatMap((name) => this.#pins.get(name) ?? []);
   }
@@ -323,7 +323,7 @@ export class ClusterUsage {
   ): readonly NodeId[] {
     const nodeIds = dataNodesOf(pin);
     if (slot === undefined || (pin.tiedNodeIds?.length ?? 0) < 2) return nodeIds;
-    const previous = this.tasksOf(serviceId, slot)
+    const previous = this.tasksInSlot(serviceId, slot)
       .filter(({ nodeId, volumes }) => volumes.includes(pin.volume.name) && nodeIds.some((id) => id === nodeId))
       .sort((a, b) => b.createdAtMs - a.createdAtMs)[0];
     return previous?.nodeId === undefined ? nodeIds : [previous.nodeId];
@@ -339,7 +339,7 @@ export class ClusterUsage {
   addVolume(volume: Volume): boolean {
     if (this.#createdVolumes.has(volume.name)) return false;
     this.#createdVolumes.add(volume.name);
-    if (isPinnedVolume(volume)) this.#pins.set(volume.name, { volume, nodeIds: [], staleNodeIds: [] });
+    if (isNodeLocalVolume(volume)) this.#pins.set(volume.name, { volume, nodeIds: [], staleNodeIds: [] });
     return true;
   }
 
@@ -376,17 +376,17 @@ function indexAntiAffinity({ service, serviceVersion }: State): ReadonlyMap<stri
   return index;
 }
 
-function recordAddressUse(usage: NodeUsage, address: string, isInUse: boolean, sinceMs: number): void {
-  const before = usage.addresses.get(address) ?? { holders: 0, sinceMs: 0 };
-  if (isInUse && before.holders === 0) usage.usedAddressCount += 1;
+function recordAddressUse(usage: NodeUsage, address: string, isInUse: boolean, taskCreatedAtMs: number): void {
+  const before = usage.addresses.get(address) ?? { reservationCount: 0, lastAssignedAtMs: 0 };
+  if (isInUse && before.reservationCount === 0) usage.usedAddressCount += 1;
   usage.addresses.set(address, {
-    holders: before.holders + (isInUse ? 1 : 0),
-    sinceMs: Math.max(before.sinceMs, sinceMs),
+    reservationCount: before.reservationCount + (isInUse ? 1 : 0),
+    lastAssignedAtMs: Math.max(before.lastAssignedAtMs, taskCreatedAtMs),
   });
 }
 
 /** Returns the first three octets of an address or subnet, such as "10.210.3". */
-function prefixOf(address: string): string {
+function subnetPrefixOf(address: string): string {
   return address.slice(0, address.lastIndexOf("."));
 }
 
@@ -398,12 +398,12 @@ function emptyUsage(node: Node, status: NodeStatus | undefined): NodeUsage {
     memoryBytes: 0,
     generic: new Map(),
     usedGenericIds: new Map(),
-    tasks: 0,
-    byService: new Map(),
+    taskCount: 0,
+    taskCountByService: new Map(),
     activeByService: new Map(),
     completedByService: new Map(),
-    excludedBy: new Map(),
-    byTemplate: new Map(),
+    antiAffinityByTarget: new Map(),
+    taskCountByTemplate: new Map(),
     ports: [],
     addresses: new Map(),
     usedAddressCount: 0,

@@ -44,9 +44,9 @@ function compilePredicate({ attribute, operator, value }: Constraint): Predicate
     case "!=":
       return not(isOneOf([value]));
     case "in":
-      return isOneOf(valuesIn(value));
+      return isOneOf(parseValueList(value));
     case "notin":
-      return not(isOneOf(valuesIn(value)));
+      return not(isOneOf(parseValueList(value)));
     case "exists":
       return (actual) => actual !== undefined;
     case "!exists":
@@ -71,7 +71,7 @@ function not(predicate: Predicate): Predicate {
 /**
  * Describes why a node fails a constraint, such as "lacks label disk=ssd" or "has label gpu", in singular and plural.
  */
-export function describeUnmet({ attribute, operator, value }: Constraint): {
+export function describeUnmetConstraint({ attribute, operator, value }: Constraint): {
   readonly singular: string;
   readonly plural: string;
 } {
@@ -92,7 +92,7 @@ export function requiredLabel({ attribute, operator, value }: Constraint): NodeL
 }
 
 /** Whether a node can run one of the platforms, such as "linux/amd64". An empty list allows any platform. */
-export function runsPlatform(platforms: readonly string[], status: NodeStatus | undefined): boolean {
+export function supportsAnyPlatform(platforms: readonly string[], status: NodeStatus | undefined): boolean {
   if (platforms.length === 0) return true;
   return platforms.some((platform) => {
     const [os = "", architecture = ""] = platform.split("/");
@@ -141,7 +141,7 @@ function parseSyntax(text: string): ParsedConstraint {
     return toParsedConstraint(
       setMatch[1],
       setMatch[2] === "in" ? "in" : "notin",
-      valuesIn(setMatch[3] ?? "")
+      parseValueList(setMatch[3] ?? "")
         .toSorted()
         .join(", "),
     );
@@ -164,7 +164,7 @@ function toParsedConstraint(attribute = "", operator: ConstraintOperator, value:
 }
 
 /** Returns the distinct values of an `in` or `notin` list. */
-function valuesIn(value: string): readonly string[] {
+function parseValueList(value: string): readonly string[] {
   return [...new Set(value.split(",").map((item) => item.trim()))].filter((item) => item !== "");
 }
 
@@ -193,7 +193,7 @@ export function constraintProblem(constraint: Constraint): string | undefined {
         : `'${text}': '${value}' is not a number: ${operator} compares numbers, such as 500 or 1.5`;
     case "in":
     case "notin": {
-      const values = valuesIn(value);
+      const values = parseValueList(value);
       if (values.length === 0) return `'${text}': there are no values: write ${attribute} ${operator} (a, b)`;
       const [valueError] = values.flatMap((item) => patternProblem(attribute, item) ?? []);
       return valueError === undefined ? undefined : `'${text}': ${valueError}`;
@@ -280,7 +280,7 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
   )
     return `'${pattern}' is not a role: every node is a worker`;
   if (attribute !== "node.ip" || !pattern.includes("/")) return undefined;
-  return networkOf(pattern) === undefined ? `'${pattern}' is not an IPv4 network: write 10.0.0.0/8` : undefined;
+  return tryParseCidr(pattern) === undefined ? `'${pattern}' is not an IPv4 network: write 10.0.0.0/8` : undefined;
 }
 
 /**
@@ -288,9 +288,9 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
  * architectures.
  */
 export function matcherOf(attribute: string, pattern: string): (value: string) => boolean {
-  const network = attribute === "node.ip" && pattern.includes("/") ? networkOf(pattern) : undefined;
+  const network = attribute === "node.ip" && pattern.includes("/") ? tryParseCidr(pattern) : undefined;
   if (network !== undefined) {
-    return (value) => networkOf(`${value}/${network.bits}`)?.base === network.base;
+    return (value) => tryParseCidr(`${value}/${network.prefixLength}`)?.base === network.base;
   }
   const normalize = attribute === "node.platform.arch" ? normalizeArchitecture : (text: string): string => text;
   const expected = normalize(pattern.toLowerCase());
@@ -312,7 +312,7 @@ const ARCHITECTURE_NAMES: Readonly<Record<string, string>> = {
   i686: "386",
 };
 
-function networkOf(text: string): { readonly base: number; readonly bits: number } | undefined {
+function tryParseCidr(text: string): { readonly base: number; readonly prefixLength: number } | undefined {
   try {
     return parseCidr(text);
   } catch {
@@ -348,17 +348,17 @@ function matchesParts(parts: readonly PatternPart[], value: string): boolean {
   const characters = Array.from(value);
   let partIndex = 0;
   let charIndex = 0;
-  let star: { readonly partIndex: number; charIndex: number } | undefined;
+  let lastStar: { readonly partIndex: number; charIndex: number } | undefined;
   while (charIndex < characters.length) {
     const expected = parts[partIndex];
-    if (expected === ANY_CHARACTERS) star = { partIndex: partIndex++, charIndex };
+    if (expected === ANY_CHARACTERS) lastStar = { partIndex: partIndex++, charIndex };
     else if (expected === ONE_CHARACTER || expected === characters[charIndex]) {
       partIndex += 1;
       charIndex += 1;
-    } else if (star !== undefined) {
-      star.charIndex += 1;
-      partIndex = star.partIndex + 1;
-      charIndex = star.charIndex;
+    } else if (lastStar !== undefined) {
+      lastStar.charIndex += 1;
+      partIndex = lastStar.partIndex + 1;
+      charIndex = lastStar.charIndex;
     } else return false;
   }
   return parts.slice(partIndex).every((rest) => rest === ANY_CHARACTERS);

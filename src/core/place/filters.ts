@@ -3,14 +3,20 @@
 // exclude nodes that cannot or must not run the task. A node that is merely a worse choice gets a lower rank instead
 // (ranking.ts). Pure.
 
-import { engineCondition } from "../facts/nodes.ts";
-import { volumeHold } from "../facts/volume-holds.ts";
+import { engineDownCondition } from "../facts/nodes.ts";
+import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { FIRST_PROTOCOL_WITH_FOLDERS, findUnsupportedFeature } from "../protocol/agent-features.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
-import { describeUnmet, meetsConstraint, type NodeLabel, requiredLabel, runsPlatform } from "./constraint.ts";
+import {
+  describeUnmetConstraint,
+  meetsConstraint,
+  type NodeLabel,
+  requiredLabel,
+  supportsAnyPlatform,
+} from "./constraint.ts";
 import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 
 /** The reason why a node is not eligible, phrased for one node and for several. */
@@ -48,14 +54,14 @@ export function filterFailure(context: SchedulingContext, usage: NodeUsage): Fil
  * Whether a node that is still connecting will be eligible once it has connected. Returns false for a node that is
  * recorded as lost. `lastSeenAtMs` is set only on such nodes.
  */
-export function isFeasibleOnceConnected(context: SchedulingContext, usage: NodeUsage): boolean {
+export function isEligibleOnceConnected(context: SchedulingContext, usage: NodeUsage): boolean {
   const { world } = context;
   if (world.connecting?.has(usage.node.id) !== true || usage.status?.lastSeenAtMs !== undefined) return false;
   return firstFailure(FILTERS_IGNORING_CONNECTION, context, usage) === undefined;
 }
 
 /** Whether the node would be eligible if it had no other tasks. */
-export function isFeasibleIfEmpty(context: SchedulingContext, usage: NodeUsage): boolean {
+export function isEligibleIfEmpty(context: SchedulingContext, usage: NodeUsage): boolean {
   return firstFailure(FILTERS_IGNORING_CAPACITY, context, usage) === undefined;
 }
 
@@ -91,7 +97,7 @@ function checkConnection({ world }: SchedulingContext, { node, status }: NodeUsa
 }
 
 function checkEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
-  if (engineCondition(world.state, node.id) === undefined) return undefined;
+  if (engineDownCondition(world.state, node.id) === undefined) return undefined;
   return failure("gets no answer from Docker", "get no answer from Docker");
 }
 
@@ -118,7 +124,7 @@ function checkVolumes(
   for (const pin of pins) {
     const { volume, staleNodeIds } = pin;
     const nodeIds = cluster.dataNodesFor(pin, request);
-    if (volumeHold(world.state, volume) !== undefined)
+    if (volumeBlockReason(world.state, volume) !== undefined)
       return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
     if (nodeIds.length === 0 && staleNodeIds.includes(node.id))
       return failure(`has an old copy of volume ${volume.name}`, `have an old copy of volume ${volume.name}`);
@@ -134,12 +140,12 @@ function checkConstraints({ request }: SchedulingContext, { node, status }: Node
   );
   if (unmetConstraint === undefined) return undefined;
   const missingLabel = requiredLabel(unmetConstraint);
-  return { ...describeUnmet(unmetConstraint), ...(missingLabel && { missingLabel }) };
+  return { ...describeUnmetConstraint(unmetConstraint), ...(missingLabel && { missingLabel }) };
 }
 
 function checkPlatform({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {
   const { platforms } = request.template.placement;
-  if (runsPlatform(platforms, status)) return undefined;
+  if (supportsAnyPlatform(platforms, status)) return undefined;
   return failure(`cannot run ${platforms.join(" or ")}`, `cannot run ${platforms.join(" or ")}`);
 }
 
@@ -163,17 +169,20 @@ function checkWatchdog({ request }: SchedulingContext, { status }: NodeUsage): F
   return failure(`has ${detail}`, `have ${detail}`);
 }
 
-function checkAffinity({ world, cluster, rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
-  if (rules.affinity.length === 0) return undefined;
-  const unmetTerm = unmetAffinity(rules, world, cluster, usage);
+function checkAffinity(
+  { world, cluster, affinityRules }: SchedulingContext,
+  usage: NodeUsage,
+): FilterFailure | undefined {
+  if (affinityRules.affinity.length === 0) return undefined;
+  const unmetTerm = unmetAffinity(affinityRules, world, cluster, usage);
   return unmetTerm === undefined
     ? undefined
     : failure(`has no task of ${unmetTerm.name}`, `have no task of ${unmetTerm.name}`);
 }
 
-function checkAntiAffinity({ rules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
-  if (rules.antiAffinity.length === 0 && usage.excludedBy.size === 0) return undefined;
-  const conflictingService = violatedAntiAffinity(rules, usage);
+function checkAntiAffinity({ affinityRules }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+  if (affinityRules.antiAffinity.length === 0 && usage.antiAffinityByTarget.size === 0) return undefined;
+  const conflictingService = violatedAntiAffinity(affinityRules, usage);
   if (conflictingService === undefined) return undefined;
   return failure(
     `runs ${conflictingService}, which anti-affinity excludes`,
@@ -183,10 +192,10 @@ function checkAntiAffinity({ rules }: SchedulingContext, usage: NodeUsage): Filt
 
 function checkMaxPerNode(
   { request }: SchedulingContext,
-  { byService, completedByService }: NodeUsage,
+  { taskCountByService, completedByService }: NodeUsage,
 ): FilterFailure | undefined {
   const { maxPerNode } = request.template.placement;
-  const count = (byService.get(request.serviceId) ?? 0) - (completedByService.get(request.serviceId) ?? 0);
+  const count = (taskCountByService.get(request.serviceId) ?? 0) - (completedByService.get(request.serviceId) ?? 0);
   if (maxPerNode === 0 || count < maxPerNode) return undefined;
   return failure(
     `has its maximum of ${maxPerNode} of the service`,
@@ -223,11 +232,15 @@ function checkFreeAddress({ world }: SchedulingContext, usage: NodeUsage): Filte
  * Returns the nodes for a global service, sorted by ID: those that meet its placement rules and accept tasks. A paused
  * node is included only if it already has a task of the service.
  */
-export function eligibleNodes(world: World, version: ServiceVersion, tasks: readonly Task[]): readonly NodeId[] {
+export function nodesForGlobalService(
+  world: World,
+  version: ServiceVersion,
+  tasks: readonly Task[],
+): readonly NodeId[] {
   const { placement } = version.spec.template;
   const { state, presence } = world;
   const nodesWithTask = new Set(
-    tasks.filter((task) => task.desired === "running").map((task) => task.onlyNode ?? task.nodeId),
+    tasks.filter((task) => task.desired === "running").map((task) => task.boundNodeId ?? task.nodeId),
   );
   return [...state.node.values()]
     .filter((node) => {
@@ -236,14 +249,14 @@ export function eligibleNodes(world: World, version: ServiceVersion, tasks: read
       if (status === undefined && !nodesWithTask.has(node.id)) return false;
       if (
         !placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)) ||
-        !runsPlatform(placement.platforms, status)
+        !supportsAnyPlatform(placement.platforms, status)
       )
         return false;
       const acceptsTasks =
         node.availability === "active" &&
         presence.get(node.id) === "ready" &&
         world.shuttingDown?.has(node.id) !== true;
-      return nodesWithTask.has(node.id) || (acceptsTasks && engineCondition(state, node.id) === undefined);
+      return nodesWithTask.has(node.id) || (acceptsTasks && engineDownCondition(state, node.id) === undefined);
     })
     .map((node) => node.id)
     .sort();

@@ -1,7 +1,7 @@
 // Computes the allocated and free resources of one node: CPUs, memory, generic resources, addresses and host ports. The
 // addresses of a node's subnet are assigned in rotation, so that each is reused as late as possible. Pure.
 
-import { nodesBehind } from "../facts/nodes.ts";
+import { nodesWithOutdatedRoutes } from "../facts/nodes.ts";
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
@@ -10,10 +10,10 @@ import { parseCidr, renderAddress } from "../model/subnets.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
- * `holders` counts the tasks and quarantine records that reserve an address. `sinceMs` is the creation time of the
- * newest task that has had this address.
+ * Both tasks and quarantine records reserve an address. `lastAssignedAtMs` is the creation time of the newest task
+ * that has had the address.
  */
-type AddressUsage = { readonly holders: number; readonly sinceMs: number };
+type AddressUsage = { readonly reservationCount: number; readonly lastAssignedAtMs: number };
 
 /**
  * Identifies the tasks of one service that have the same template and the same number of forced restarts. A rollout
@@ -21,8 +21,8 @@ type AddressUsage = { readonly holders: number; readonly sinceMs: number };
  */
 export type TemplateKey = string;
 
-export function templateKeyOf(serviceId: ServiceId, templateHash: string, force: number): TemplateKey {
-  return `${serviceId}/${force}/${templateHash}`;
+export function templateKeyOf(serviceId: ServiceId, templateHash: string, forceUpdateCount: number): TemplateKey {
+  return `${serviceId}/${forceUpdateCount}/${templateHash}`;
 }
 
 /** One node with its allocations. */
@@ -34,8 +34,8 @@ export type NodeUsage = {
   readonly generic: Map<string, number>;
   /** IDs of the generic resources that tasks use. */
   readonly usedGenericIds: Map<string, Set<string>>;
-  tasks: number;
-  readonly byService: Map<ServiceId, number>;
+  taskCount: number;
+  readonly taskCountByService: Map<ServiceId, number>;
   /** Number of non-terminating tasks by service. They count for affinity. */
   readonly activeByService: Map<ServiceId, number>;
   /** Number of completed tasks by service. They do not count for anti-affinity. */
@@ -44,8 +44,8 @@ export type NodeUsage = {
    * Maps a service name to the services on this node that have a mandatory anti-affinity rule against that service,
    * with their task counts.
    */
-  readonly excludedBy: Map<string, Map<string, number>>;
-  readonly byTemplate: Map<TemplateKey, number>;
+  readonly antiAffinityByTarget: Map<string, Map<string, number>>;
+  readonly taskCountByTemplate: Map<TemplateKey, number>;
   readonly ports: { readonly port: HostPort; readonly taskId: TaskId; readonly serviceId: ServiceId }[];
   readonly addresses: Map<string, AddressUsage>;
   usedAddressCount: number;
@@ -109,11 +109,11 @@ export function pickGenericIds(
 
 /** Returns a node's amount of a generic resource. A value set by a user overrides the one that the agent detected. */
 export function genericCapacityOf(node: Node, status: NodeStatus | undefined, kind: string): number {
-  return countOf(node.generic?.[kind] ?? status?.resources.generic[kind] ?? 0);
+  return genericResourceCount(node.generic?.[kind] ?? status?.resources.generic[kind] ?? 0);
 }
 
 /** Returns the amount of a generic resource that is given as a number or as a list of IDs. */
-export function countOf(amount: number | readonly string[]): number {
+export function genericResourceCount(amount: number | readonly string[]): number {
   return typeof amount === "number" ? amount : amount.length;
 }
 
@@ -127,8 +127,8 @@ export function reservedFraction({ status, cpus, memoryBytes }: NodeUsage): numb
  * The range of host numbers for task addresses. Lower numbers belong to the bridge and the node's own services; higher
  * ones are spare.
  */
-export const FIRST_HOST = 10;
-export const LAST_HOST = 250;
+export const FIRST_HOST_NUMBER = 10;
+export const LAST_HOST_NUMBER = 250;
 
 /** Whether a node has a free address. */
 export function hasFreeAddress(world: World, usage: NodeUsage): boolean {
@@ -136,7 +136,7 @@ export function hasFreeAddress(world: World, usage: NodeUsage): boolean {
 }
 
 function hasUnreservedAddress({ usedAddressCount }: NodeUsage): boolean {
-  return usedAddressCount < LAST_HOST - FIRST_HOST + 1;
+  return usedAddressCount < LAST_HOST_NUMBER - FIRST_HOST_NUMBER + 1;
 }
 
 /**
@@ -145,13 +145,16 @@ function hasUnreservedAddress({ usedAddressCount }: NodeUsage): boolean {
  */
 export function nextAddress(world: World, usage: NodeUsage): string | undefined {
   const { base } = parseCidr(usage.node.subnet);
-  let oldest: { readonly address: string; readonly sinceMs: number } | undefined;
-  for (let host = FIRST_HOST; host <= LAST_HOST; host++) {
+  let oldest: { readonly address: string; readonly lastAssignedAtMs: number } | undefined;
+  for (let host = FIRST_HOST_NUMBER; host <= LAST_HOST_NUMBER; host++) {
     const address = renderAddress(base + host);
     const addressUsage = usage.addresses.get(address);
     if (addressUsage === undefined) return address;
-    if (addressUsage.holders === 0 && (oldest === undefined || addressUsage.sinceMs < oldest.sinceMs)) {
-      oldest = { address, sinceMs: addressUsage.sinceMs };
+    if (
+      addressUsage.reservationCount === 0 &&
+      (oldest === undefined || addressUsage.lastAssignedAtMs < oldest.lastAssignedAtMs)
+    ) {
+      oldest = { address, lastAssignedAtMs: addressUsage.lastAssignedAtMs };
     }
   }
   return oldest?.address ?? oldestQuarantinedAddress(world, usage);
@@ -163,12 +166,12 @@ export function nextAddress(world: World, usage: NodeUsage): string | undefined 
  * routes as soon as it returns.
  */
 function oldestQuarantinedAddress(world: World, { quarantinedAddresses, addresses }: NodeUsage): string | undefined {
-  // The quarantine record itself is one holder. A second holder is a task.
-  const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.holders ?? 0) < 2);
+  // The quarantine record itself is one reservation. A second one belongs to a task.
+  const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.reservationCount ?? 0) < 2);
   const [oldest] = unused.sort(([a, generationA], [b, generationB]) => generationA - generationB || (a < b ? -1 : 1));
   if (oldest === undefined) return undefined;
   const [address, generation] = oldest;
-  return nodesBehind(world, generation).length === 0 ? address : undefined;
+  return nodesWithOutdatedRoutes(world, generation).length === 0 ? address : undefined;
 }
 
 /** Finds a free host port for each port in host mode, or returns the first port that is taken. */
@@ -179,33 +182,33 @@ export function hostPortsFor(
   serviceId: ServiceId,
 ): readonly HostPort[] | { readonly takenPort: PortSpec; readonly owner: string } {
   const chosenPorts: HostPort[] = [];
-  let claims: PortClaims<Claim> | undefined;
+  let claims: PortClaims<PortClaim> | undefined;
   for (const spec of specs) {
     if (spec.mode !== "host") continue;
-    claims ??= new PortClaims(claimsOn(state, usage, serviceId));
+    claims ??= new PortClaims(portClaimsOn(state, usage, serviceId));
     const port = firstFreePort(spec, claims);
-    if ("owners" in port) return { takenPort: spec, owner: port.owners[0]?.owner ?? "" };
+    if ("conflicts" in port) return { takenPort: spec, owner: port.conflicts[0]?.owner ?? "" };
     chosenPorts.push(port);
     claims.add({ ...port, owner: "the task itself" });
   }
   return chosenPorts;
 }
 
-type Claim = HostPortBinding & { readonly owner: string };
+type PortClaim = HostPortBinding & { readonly owner: string };
 
 /** Yields the claims on a node's ports that can block a task of the service, with the most useful reason first. */
-function* claimsOn(state: State, usage: NodeUsage, serviceId: ServiceId): Iterable<Claim> {
+function* portClaimsOn(state: State, usage: NodeUsage, serviceId: ServiceId): Iterable<PortClaim> {
   // A published port is claimed on every node, because each node forwards its connections to the service.
   for (const { name, ports = [] } of state.service.values())
     for (const port of ports) yield { ...port, owner: `${name}, on every node` };
   for (const allocation of usage.ports)
-    yield { ...allocation.port, owner: holderName(state, allocation.serviceId, serviceId) };
+    yield { ...allocation.port, owner: describePortOwner(state, allocation.serviceId, serviceId) };
   for (const port of listeningPorts(usage.status)) yield { ...port, owner: "something outside davit" };
 }
 
-function holderName({ service }: State, holder: ServiceId, requester: ServiceId): string {
-  if (holder === requester) return "another task of the service";
-  return service.get(holder)?.name ?? "a task that is stopping";
+function describePortOwner({ service }: State, ownerId: ServiceId, requester: ServiceId): string {
+  if (ownerId === requester) return "another task of the service";
+  return service.get(ownerId)?.name ?? "a task that is stopping";
 }
 
 function listeningPorts(status: NodeStatus | undefined): readonly HostPortBinding[] {

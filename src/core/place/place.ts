@@ -2,8 +2,8 @@
 // next task of the same service, because a placement changes only one node. Placing a thousand tasks therefore costs
 // little more than a thousand single-node checks. Pure.
 
-import { engineCondition } from "../facts/nodes.ts";
-import { volumeHold } from "../facts/volume-holds.ts";
+import { engineDownCondition } from "../facts/nodes.ts";
+import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { lockedVolumes } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
 import { LEASE_MS } from "../model/lease.ts";
@@ -11,7 +11,7 @@ import type { GenericResourceIds, HostPort, Node } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import { type SchedulingContext, schedulingContext, colocatedTask } from "./scheduling-context.ts";
 import type { NodeLabel } from "./constraint.ts";
-import { isFeasibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
+import { isEligibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
 import type { ClusterUsage, RankedNodes } from "./cluster-usage.ts";
 import { hostPortsFor, pickGenericIds, nextAddress, type NodeUsage } from "./node-usage.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
@@ -27,15 +27,14 @@ export type Allocation = {
 export type Placement =
   | { readonly placed: Allocation }
   /**
-   * The reason why the task is not placed. `isSoon` means that the task only waits for possibly eligible nodes that are
-   * about to connect.
+   * The reason why the task is not placed. `isWaitingForNodes` is set if possibly eligible nodes are about to connect.
    */
-  | { readonly reason: string; readonly isSoon?: true };
+  | { readonly reason: string; readonly isWaitingForNodes?: true };
 
 /** Returns the node for a task, or the reason why there is none. */
 export function place(world: World, cluster: ClusterUsage, nowMs: number, request: PlacementRequest): Placement {
   const context = schedulingContext(world, cluster, nowMs, request);
-  if (shouldWaitForNodes(context)) return { reason: CONNECTING_REASON, isSoon: true };
+  if (shouldWaitForNodes(context)) return { reason: CONNECTING_REASON, isWaitingForNodes: true };
   const bestNode = canReuseRanking(context) ? bestFromRanking(context) : undefined;
   const placed = bestNode === undefined ? undefined : allocationOn(bestNode, context);
   return placed === undefined ? scanAllNodes(context) : { placed };
@@ -53,15 +52,15 @@ const CONNECTING_REASON = `more nodes may connect within ${LEASE_MS / 1_000} s, 
  */
 function shouldWaitForNodes(context: SchedulingContext): boolean {
   if ((context.world.connecting?.size ?? 0) === 0) return false;
-  const fixedNode = fixedNodeOf(context);
+  const fixedNode = fixedNodeOrReason(context);
   if (typeof fixedNode === "string") return false;
-  return [...(fixedNode?.usages ?? context.cluster.nodes)].some((usage) => isFeasibleOnceConnected(context, usage));
+  return [...(fixedNode?.usages ?? context.cluster.nodes)].some((usage) => isEligibleOnceConnected(context, usage));
 }
 
 /** Finds the best node by checking every node, without the cached ranking. */
 function scanAllNodes(context: SchedulingContext): Placement {
   const { world, cluster, request } = context;
-  const fixedNode = fixedNodeOf(context);
+  const fixedNode = fixedNodeOrReason(context);
   if (typeof fixedNode === "string") return { reason: fixedNode };
   const failures: FilterFailure[] = [];
   const isBetter = nodeComparator(scoresOf(context));
@@ -73,7 +72,7 @@ function scanAllNodes(context: SchedulingContext): Placement {
   }
   const placed = bestNode === undefined ? undefined : allocationOn(bestNode, context);
   if (placed !== undefined) return { placed };
-  return { reason: unavailableVolumeReason(world, cluster, request) ?? summarise(failures, fixedNode?.name) };
+  return { reason: unavailableVolumeReason(world, cluster, request) ?? summariseFailures(failures, fixedNode?.name) };
 }
 
 function allocationOn(usage: NodeUsage, { world, request }: SchedulingContext): Allocation | undefined {
@@ -95,11 +94,11 @@ export function planPreemption(
   request: PlacementRequest,
 ): Preemption | undefined {
   const { priority = 0, preempt = false } = request.template.placement;
-  // `request.avoid` lists the nodes on which the task has just failed. Such a task may not preempt: it would probably
+  // A task that has just failed on some nodes may not preempt: it would probably
   // fail again, and the other tasks would have been stopped in vain.
-  if (!preempt || priority === 0 || request.avoid.size > 0) return undefined;
+  if (!preempt || priority === 0 || request.nodesToAvoid.size > 0) return undefined;
   const context = schedulingContext(world, cluster, nowMs, request);
-  const fixedNode = fixedNodeOf(context);
+  const fixedNode = fixedNodeOrReason(context);
   if (typeof fixedNode === "string") return undefined;
   const preemption = findPreemption(context, fixedNode === undefined ? cluster.nodes : fixedNode.usages);
   const usage = preemption === undefined ? undefined : cluster.usageOf(preemption.nodeId);
@@ -116,25 +115,26 @@ export function findBetterNode(
   cluster: ClusterUsage,
   nowMs: number,
   request: PlacementRequest,
-  from: NodeId | undefined,
-): { readonly placed: Allocation; readonly reason: string } | undefined {
+  currentNodeId: NodeId | undefined,
+): { readonly allocation: Allocation; readonly reason: string } | undefined {
   const placement = place(world, cluster, nowMs, request);
-  const currentNode = from === undefined ? undefined : cluster.usageOf(from);
-  if (!("placed" in placement) || currentNode === undefined || placement.placed.nodeId === from) return undefined;
+  const currentNode = currentNodeId === undefined ? undefined : cluster.usageOf(currentNodeId);
+  if (!("placed" in placement) || currentNode === undefined || placement.placed.nodeId === currentNodeId)
+    return undefined;
   const candidateNode = cluster.usageOf(placement.placed.nodeId);
   if (candidateNode === undefined) return undefined;
   for (const { name, scoreOf } of scoresOf(schedulingContext(world, cluster, nowMs, request))) {
     const [currentScore, candidateScore] = [scoreOf(currentNode), scoreOf(candidateNode)];
     if (currentScore === candidateScore) continue;
     const reason = `${name}: ${currentScore} on ${currentNode.node.name} (not counting this task), ${candidateScore} on ${candidateNode.node.name}`;
-    return candidateScore < currentScore ? { placed: placement.placed, reason } : undefined;
+    return candidateScore < currentScore ? { allocation: placement.placed, reason } : undefined;
   }
   return undefined;
 }
 
 /**
- * Returns the node for a task that replaces a task on node `from`. The caller must exclude the old task from the
- * cluster usage. The new task stays on `from` unless another node is clearly better. If both tasks are on one node, its
+ * Returns the node for a task that replaces a task on `currentNodeId`. The caller must exclude the old task from the
+ * cluster usage. The new task stays on that node unless another is clearly better. If both tasks are on one node, its
  * agent can stop one and start the other without waiting for the coordinator.
  */
 export function placeReplacement(
@@ -142,13 +142,13 @@ export function placeReplacement(
   cluster: ClusterUsage,
   nowMs: number,
   request: PlacementRequest,
-  from: NodeId,
+  currentNodeId: NodeId,
 ): Placement {
   const placement = place(world, cluster, nowMs, request);
-  const hasFixedNode = request.onlyNode !== undefined || request.template.placement.with !== undefined;
-  if (!("placed" in placement) || placement.placed.nodeId === from || hasFixedNode) return placement;
-  const sameNodePlacement = place(world, cluster, nowMs, { ...request, onlyNode: from });
-  const [currentNode, candidateNode] = [cluster.usageOf(from), cluster.usageOf(placement.placed.nodeId)];
+  const hasFixedNode = request.boundNodeId !== undefined || request.template.placement.with !== undefined;
+  if (!("placed" in placement) || placement.placed.nodeId === currentNodeId || hasFixedNode) return placement;
+  const sameNodePlacement = place(world, cluster, nowMs, { ...request, boundNodeId: currentNodeId });
+  const [currentNode, candidateNode] = [cluster.usageOf(currentNodeId), cluster.usageOf(placement.placed.nodeId)];
   if (!("placed" in sameNodePlacement) || currentNode === undefined || candidateNode === undefined) return placement;
   const scores = scoresOf(schedulingContext(world, cluster, nowMs, request));
   // A difference in a score that changes often (`isVolatile`) does not make a node clearly better.
@@ -163,24 +163,28 @@ export function placeReplacement(
  * Returns the only node on which a task may run, with its name for messages. Returns a reason if that node does not
  * exist, or undefined if the task can run on any node.
  */
-function fixedNodeOf({ world, cluster, request }: SchedulingContext): FixedNode | string | undefined {
+function fixedNodeOrReason({ world, cluster, request }: SchedulingContext): FixedNode | string | undefined {
   const usagesOf = (id: NodeId): readonly NodeUsage[] => [cluster.usageOf(id)].filter((usage) => usage !== undefined);
   const nameOf = (id: NodeId): string => world.state.node.get(id)?.name ?? "a removed node";
-  if (request.onlyNode !== undefined) return { usages: usagesOf(request.onlyNode), name: nameOf(request.onlyNode) };
-  const { with: partner } = request.template.placement;
-  if (partner === undefined || request.slot === undefined) return undefined;
-  const task = colocatedTask(world, cluster, partner, request.slot);
+  if (request.boundNodeId !== undefined)
+    return { usages: usagesOf(request.boundNodeId), name: nameOf(request.boundNodeId) };
+  const { with: colocatedService } = request.template.placement;
+  if (colocatedService === undefined || request.slot === undefined) return undefined;
+  const task = colocatedTask(world, cluster, colocatedService, request.slot);
   if (typeof task === "string") return task;
   if (task.nodeId === undefined) return undefined;
-  return { usages: usagesOf(task.nodeId), name: `${nameOf(task.nodeId)}, where ${partner}.${request.slot} is,` };
+  return {
+    usages: usagesOf(task.nodeId),
+    name: `${nameOf(task.nodeId)}, where ${colocatedService}.${request.slot} is,`,
+  };
 }
 
 type FixedNode = { readonly usages: readonly NodeUsage[]; readonly name: string };
 
 export type NodeExplanation = {
   readonly node: Node;
-  /** Whether the node can take the task, that is, whether it is eligible. If not, `reason` explains why. */
-  readonly takes: boolean;
+  /** Whether the node can take the task. If not, `reason` explains why. */
+  readonly isEligible: boolean;
   readonly reason: string;
   readonly missingLabel?: NodeLabel;
   /** The rank of an eligible node, starting at 1. */
@@ -190,14 +194,14 @@ export type NodeExplanation = {
 };
 
 /** Explains for each node whether it is eligible. Eligible nodes come first, by rank, then the others by name. */
-export function explain(
+export function explainPlacement(
   world: World,
   cluster: ClusterUsage,
   nowMs: number,
   request: PlacementRequest,
 ): readonly NodeExplanation[] {
   const context = schedulingContext(world, cluster, nowMs, request);
-  const fixedNode = fixedNodeOf(context);
+  const fixedNode = fixedNodeOrReason(context);
   const scores = scoresOf(context);
   const isBetter = nodeComparator(scores);
   const reasonFor = (usage: NodeUsage): Pick<NodeExplanation, "reason" | "missingLabel"> => {
@@ -214,7 +218,7 @@ export function explain(
     .sort((a, b) => compare(a.usage.node.name, b.usage.node.name));
   return [...eligible, ...ineligible].map(({ usage, reason, missingLabel }, index) => ({
     node: usage.node,
-    takes: reason === "",
+    isEligible: reason === "",
     reason,
     ...(missingLabel && { missingLabel }),
     ...(reason === "" ? { rank: index + 1 } : {}),
@@ -226,7 +230,7 @@ export function explain(
  * Summarises filter failures, most frequent first: "2 nodes lack label disk=ssd; 1 node is draining". The second
  * argument names the only possible node, if there is one.
  */
-function summarise(failures: readonly FilterFailure[], fixedNodeName: string | undefined): string {
+function summariseFailures(failures: readonly FilterFailure[], fixedNodeName: string | undefined): string {
   const [first] = failures;
   if (fixedNodeName !== undefined) return `${fixedNodeName} ${first?.singular ?? "is gone"}`;
   if (first === undefined) return "there are no nodes; add one with davit node add user@host";
@@ -256,11 +260,11 @@ export function unavailableVolumeReason(
   const names = volumeNames(template, slot);
   const lockedVolume = lockedVolumes(world.state).find(({ volume }) => names.includes(volume));
   if (lockedVolume !== undefined) return lockedVolume.reason;
-  for (const pin of cluster.pinsOf(names)) {
+  for (const pin of cluster.pinnedVolumesOf(names)) {
     const { volume } = pin;
     const nodeIds = cluster.dataNodesFor(pin, request);
-    const hold = volumeHold(world.state, volume);
-    if (hold !== undefined) return `volume ${volume.name}: ${hold.reason}`;
+    const blockReason = volumeBlockReason(world.state, volume);
+    if (blockReason !== undefined) return `volume ${volume.name}: ${blockReason.reason}`;
     if (nodeIds.length === 0) continue;
     const nodes = nodeIds.flatMap((id) => world.state.node.get(id) ?? []);
     if (nodes.length === 0) return `volume ${volume.name}: ${describeDataOnRemovedNodes(world, volume.name, nodeIds)}`;
@@ -278,7 +282,7 @@ function describeDataOnRemovedNodes({ state }: World, volume: string, ids: reado
   const removedNodes = ids.map((id) => state.removedNode.get(id));
   const names = removedNodes.map((node, index) => node?.name ?? ids[index]).join(", ");
   const command = `'davit volume forget ${volume}' starts with an empty one`;
-  return removedNodes.every((node) => node?.isWithoutData === true)
+  return removedNodes.every((node) => node?.hasRejoinedWithoutData === true)
     ? `its data was on ${names}, which was removed, and the host joined again without it; ${command}`
     : `its data is on ${names}, which was removed; 'davit node add' brings the host back, ${command}`;
 }
@@ -292,7 +296,7 @@ function unavailabilityOf(world: World, node: Node): string | undefined {
   const presence = world.presence.get(node.id);
   if (presence === "lost" || (presence !== "ready" && isRecordedAsLost(world, node))) return "down";
   if (presence !== "ready") return "silent";
-  if (engineCondition(world.state, node.id) !== undefined) return "waiting for Docker to answer";
+  if (engineDownCondition(world.state, node.id) !== undefined) return "waiting for Docker to answer";
   if (node.availability === "drain") return "draining";
   return node.availability === "pause" ? "paused" : undefined;
 }
@@ -364,16 +368,16 @@ function insertionIndex({ nodes, isBetter }: RankedNodes, usage: NodeUsage): num
  * affinity rules, pinned volumes and fixed nodes.
  */
 function canReuseRanking(context: SchedulingContext): boolean {
-  const { request, pins, rules } = context;
-  const { spreadOver, with: partner } = request.template.placement;
+  const { request, pins, affinityRules } = context;
+  const { spreadOver, with: colocatedService } = request.template.placement;
   return (
-    request.avoid.size === 0 &&
-    request.onlyNode === undefined &&
-    partner === undefined &&
+    request.nodesToAvoid.size === 0 &&
+    request.boundNodeId === undefined &&
+    colocatedService === undefined &&
     spreadOver.length === 0 &&
     pins.length === 0 &&
-    rules.affinity.length === 0 &&
-    rules.antiAffinity.length === 0 &&
+    affinityRules.affinity.length === 0 &&
+    affinityRules.antiAffinity.length === 0 &&
     constrainedServices(context).length === 0
   );
 }

@@ -1,6 +1,6 @@
 // Defines a placement request: a task's template, its slot, and the nodes to use or avoid, as plain data. Pure.
 
-import { mountedName } from "../facts/per-replica-volumes.ts";
+import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { ServiceMode, TaskTemplate } from "../model/service-spec.ts";
@@ -17,30 +17,34 @@ export type PlacementRequest = {
   readonly template: TaskTemplate;
   readonly mode: ServiceMode;
   /** Nodes on which the task has just failed. They are used only if no other node is eligible. */
-  readonly avoid: ReadonlySet<NodeId>;
+  readonly nodesToAvoid: ReadonlySet<NodeId>;
   /** Absent if the request is not for a particular slot. Co-location (`x-davit.with`) then does not apply. */
   readonly slot?: number;
   /** The node to which a task of a global service is bound. */
-  readonly onlyNode?: NodeId;
+  readonly boundNodeId?: NodeId;
 };
 
 /** Builds the placement request for a task. The slot matters only for replicated services. */
 export function placementRequest(
   { id: serviceId, mode }: Service,
   { version, spec: { template }, templateHash }: ServiceVersion,
-  task: { readonly force: number; readonly slot: number | undefined; readonly onlyNode?: NodeId | undefined },
-  avoid: ReadonlySet<NodeId>,
+  task: {
+    readonly forceUpdateCount: number;
+    readonly slot: number | undefined;
+    readonly boundNodeId?: NodeId | undefined;
+  },
+  nodesToAvoid: ReadonlySet<NodeId>,
 ): PlacementRequest {
-  const templateKey = templateKeyOf(serviceId, templateHash, task.force);
+  const templateKey = templateKeyOf(serviceId, templateHash, task.forceUpdateCount);
   return {
     serviceId,
     version,
     templateKey,
     template,
     mode,
-    avoid,
+    nodesToAvoid,
     ...(task.slot === undefined || task.slot === 0 ? {} : { slot: task.slot }),
-    ...(task.onlyNode === undefined ? {} : { onlyNode: task.onlyNode }),
+    ...(task.boundNodeId === undefined ? {} : { boundNodeId: task.boundNodeId }),
   };
 }
 
@@ -51,7 +55,7 @@ export function placementRequest(
 export function volumeNames(template: TaskTemplate, slot?: number): readonly string[] {
   const names = template.container.mounts.flatMap((mount) => {
     if (mount.kind !== "volume" || (mount.perReplica === true && slot === undefined)) return [];
-    return [mountedName(mount, slot ?? 0)];
+    return [mountedVolumeName(mount, slot ?? 0)];
   });
   return names.length < 2 ? names : [...new Set(names)];
 }

@@ -7,7 +7,7 @@ import type { Task } from "../model/records.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
 import type { SchedulingContext } from "./scheduling-context.ts";
-import { isFeasibleIfEmpty, filterFailure } from "./filters.ts";
+import { isEligibleIfEmpty, filterFailure } from "./filters.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import type { NodeUsage } from "./node-usage.ts";
 import { nodeComparator, scoresOf } from "./ranking.ts";
@@ -37,7 +37,7 @@ export function findPreemption(context: SchedulingContext, usages: Iterable<Node
   const isBetterNode = nodeComparator(scoresOf(context));
   let best: PreemptionCandidate | undefined;
   for (const usage of usages) {
-    if (!isFeasibleIfEmpty(context, usage)) continue;
+    if (!isEligibleIfEmpty(context, usage)) continue;
     const candidate = candidateOn(context, usage);
     if (candidate !== undefined && (best === undefined || isBetter(candidate, best, isBetterNode))) best = candidate;
   }
@@ -73,7 +73,7 @@ function fits(
   usage: NodeUsage,
   excludedTasks: readonly Task[],
 ): boolean {
-  return cluster.withoutAll(excludedTasks, () => filterFailure(context, usage) === undefined);
+  return cluster.withoutTasks(excludedTasks, () => filterFailure(context, usage) === undefined);
 }
 
 function isTerminating({ world, cluster }: SchedulingContext, task: Task): boolean {

@@ -6,18 +6,18 @@ import { lockedVolumes } from "../facts/volume-transfers.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
-import { isFeasibleIfEmpty } from "./filters.ts";
+import { isEligibleIfEmpty } from "./filters.ts";
 import { place } from "./place.ts";
 import { placementRequest, volumeNames } from "./placement-request.ts";
 import { schedulingContext } from "./scheduling-context.ts";
 
 /**
  * Returns why no node is eligible for the service's first task, or undefined if one is. Temporary obstacles, such as a
- * locked volume or nodes that are still connecting (`isSoon`), are ignored.
+ * locked volume or nodes that are still connecting, are ignored.
  */
-export function firstTaskObstacle(
+export function firstTaskPlacementFailure(
   world: World,
-  cluster: ClusterUsage,
+  clusterUsage: ClusterUsage,
   nowMs: number,
   { service, version }: { readonly service: Service; readonly version: ServiceVersion },
 ): string | undefined {
@@ -28,13 +28,13 @@ export function firstTaskObstacle(
   // one.
   const { with: _with, affinity: _affinity, ...placement } = template.placement;
   const request = {
-    ...placementRequest(service, version, { force: service.force, slot: 1 }, new Set()),
+    ...placementRequest(service, version, { forceUpdateCount: service.forceUpdateCount, slot: 1 }, new Set()),
     template: { ...template, placement },
   };
-  const result = place(world, cluster, nowMs, request);
-  if ("placed" in result || result.isSoon === true) return undefined;
-  const context = schedulingContext(world, cluster, nowMs, request);
+  const result = place(world, clusterUsage, nowMs, request);
+  if ("placed" in result || result.isWaitingForNodes === true) return undefined;
+  const context = schedulingContext(world, clusterUsage, nowMs, request);
   const mayPreempt =
-    placement.preempt === true && [...cluster.nodes].some((usage) => isFeasibleIfEmpty(context, usage));
+    placement.preempt === true && [...clusterUsage.nodes].some((usage) => isEligibleIfEmpty(context, usage));
   return mayPreempt ? undefined : result.reason;
 }

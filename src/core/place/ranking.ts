@@ -6,9 +6,9 @@
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";
 import { versionKey, type World } from "../model/world.ts";
-import { type SchedulingContext, schedulingContext, hasTasksOf, unmetPreferences } from "./scheduling-context.ts";
+import { type SchedulingContext, schedulingContext, hasTasksOf, countUnmetPreferences } from "./scheduling-context.ts";
 import { attributeOf } from "./constraint.ts";
-import { isFeasibleIfEmpty } from "./filters.ts";
+import { isEligibleIfEmpty } from "./filters.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { type NodeUsage, reservedFraction } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
@@ -37,14 +37,14 @@ const BUSY_THRESHOLD = 0.9;
 
 /** Returns the scores for a task, the most important first. */
 export function scoresOf(context: SchedulingContext): readonly Score[] {
-  const { request, rules, cluster, nowMs } = context;
+  const { request, affinityRules, cluster, nowMs } = context;
   const { placement } = request.template;
   const failingNodeIds = cluster.failingNodes(request.serviceId, request.version, nowMs);
   const failureScore: Score = {
     name: "failed there",
-    scoreOf: ({ node }) => (request.avoid.has(node.id) || failingNodeIds.has(node.id) ? 1 : 0),
+    scoreOf: ({ node }) => (request.nodesToAvoid.has(node.id) || failingNodeIds.has(node.id) ? 1 : 0),
   };
-  const hasPreferences = [...rules.affinity, ...rules.antiAffinity].some(({ required }) => !required);
+  const hasPreferences = [...affinityRules.affinity, ...affinityRules.antiAffinity].some(({ required }) => !required);
   const servicesNeedingNodes = constrainedServices(context);
   return [
     failureScore,
@@ -53,12 +53,17 @@ export function scoresOf(context: SchedulingContext): readonly Score[] {
       ? [
           {
             name: "services without another node",
-            scoreOf: (usage: NodeUsage): number => blockedServices(servicesNeedingNodes, usage),
+            scoreOf: (usage: NodeUsage): number => countBlockedServices(servicesNeedingNodes, usage),
           },
         ]
       : []),
     ...(hasPreferences
-      ? [{ name: "preferences not met", scoreOf: (usage: NodeUsage): number => unmetPreferences(rules, usage) }]
+      ? [
+          {
+            name: "preferences not met",
+            scoreOf: (usage: NodeUsage): number => countUnmetPreferences(affinityRules, usage),
+          },
+        ]
       : []),
     ...spreadScores(context),
     ...STRATEGIES[placement.strategy ?? "spread"](context),
@@ -86,7 +91,7 @@ export function nodeComparator(scores: readonly Score[]): (a: NodeUsage, b: Node
 }
 
 /** Returns a node's measured CPU or memory load as a fraction, whichever is larger. Returns 0 without metrics. */
-function busyFraction({ metrics: metricsByNode }: World, { node, status }: NodeUsage): number {
+function loadFraction({ metrics: metricsByNode }: World, { node, status }: NodeUsage): number {
   const metrics = metricsByNode.get(node.id);
   if (metrics === undefined) return 0;
   const memory = metrics.memoryUsedBytes / (status?.resources.memoryBytes || Number.POSITIVE_INFINITY);
@@ -101,14 +106,20 @@ function busyFraction({ metrics: metricsByNode }: World, { node, status }: NodeU
  */
 function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] {
   return [
-    { name: "tasks of the same version", scoreOf: ({ byTemplate }) => byTemplate.get(request.templateKey) ?? 0 },
-    { name: "tasks of the service", scoreOf: ({ byService }) => byService.get(request.serviceId) ?? 0 },
+    {
+      name: "tasks of the same version",
+      scoreOf: ({ taskCountByTemplate }) => taskCountByTemplate.get(request.templateKey) ?? 0,
+    },
+    {
+      name: "tasks of the service",
+      scoreOf: ({ taskCountByService }) => taskCountByService.get(request.serviceId) ?? 0,
+    },
     // Spreading the service matters more than avoiding flapping nodes: if all its tasks ran on the one stable node,
     // they could fail together.
     flappingScore(nowMs),
     { name: "tenths reserved", scoreOf: (usage) => Math.floor(reservedFraction(usage) * 10) },
-    { name: "quarters busy", scoreOf: (usage) => Math.floor(busyFraction(world, usage) * 4), isVolatile: true },
-    { name: "tasks", scoreOf: ({ tasks }) => tasks, isVolatile: true },
+    { name: "quarters busy", scoreOf: (usage) => Math.floor(loadFraction(world, usage) * 4), isVolatile: true },
+    { name: "tasks", scoreOf: ({ taskCount }) => taskCount, isVolatile: true },
   ];
 }
 
@@ -118,10 +129,10 @@ function binpack({ world, nowMs }: SchedulingContext): readonly Score[] {
     flappingScore(nowMs),
     {
       name: "busy",
-      scoreOf: (usage) => (busyFraction(world, usage) >= BUSY_THRESHOLD ? 1 : 0),
+      scoreOf: (usage) => (loadFraction(world, usage) >= BUSY_THRESHOLD ? 1 : 0),
     },
     { name: "hundredths not reserved", scoreOf: (usage) => 100 - Math.floor(reservedFraction(usage) * 100) },
-    { name: "fewer tasks", scoreOf: ({ tasks }) => -tasks },
+    { name: "fewer tasks", scoreOf: ({ taskCount }) => -taskCount },
   ];
 }
 
@@ -151,7 +162,7 @@ function spreadScores({ cluster, request }: SchedulingContext): readonly Score[]
   for (const usage of cluster.nodes) {
     const nodeGroups = groupsOf(usage, spreadOver, groupsByPath);
     groups.set(usage, nodeGroups);
-    const count = usage.byTemplate.get(request.templateKey) ?? 0;
+    const count = usage.taskCountByTemplate.get(request.templateKey) ?? 0;
     for (const group of nodeGroups) group.count += count;
   }
   return spreadOver.map((attribute, level) => ({
@@ -189,10 +200,12 @@ export function constrainedServices({
   cluster,
   nowMs,
   request,
-  rules,
+  affinityRules,
 }: SchedulingContext): readonly ConstrainedService[] {
-  const avoidedIds = rules.antiAffinity.flatMap(({ required, id }) => (required && id !== undefined ? [id] : []));
-  const ids = new Set([...avoidedIds, ...cluster.servicesAvoiding(rules.name)]);
+  const avoidedIds = affinityRules.antiAffinity.flatMap(({ required, id }) =>
+    required && id !== undefined ? [id] : [],
+  );
+  const ids = new Set([...avoidedIds, ...cluster.servicesAvoiding(affinityRules.serviceName)]);
   ids.delete(request.serviceId);
   return [...ids].flatMap((id) => {
     const service = world.state.service.get(id);
@@ -204,17 +217,17 @@ export function constrainedServices({
       world,
       cluster,
       nowMs,
-      placementRequest(service, version, { force: 0, slot: undefined }, new Set()),
+      placementRequest(service, version, { forceUpdateCount: 0, slot: undefined }, new Set()),
     );
     const feasibleNodes = [...cluster.nodes].filter(
-      (usage) => !hasTasksOf(service, usage) && isFeasibleIfEmpty(context, usage),
+      (usage) => !hasTasksOf(service, usage) && isEligibleIfEmpty(context, usage),
     );
     return [{ neededNodeCount, feasibleNodes: new Set(feasibleNodes) }];
   });
 }
 
 /** Counts the services that would have too few nodes left if the task were placed on this node. */
-function blockedServices(servicesNeedingNodes: readonly ConstrainedService[], usage: NodeUsage): number {
+function countBlockedServices(servicesNeedingNodes: readonly ConstrainedService[], usage: NodeUsage): number {
   return servicesNeedingNodes.filter(
     ({ neededNodeCount: needed, feasibleNodes }) => feasibleNodes.has(usage) && feasibleNodes.size <= needed,
   ).length;
@@ -227,10 +240,10 @@ function blockedServices(servicesNeedingNodes: readonly ConstrainedService[], us
 function nodesNeeded(cluster: ClusterUsage, service: Service, { spec }: ServiceVersion): number {
   const { mode } = service;
   if (mode.kind === "global" || mode.kind === "global-job") return Number.POSITIVE_INFINITY;
-  const tasks = mode.kind === "replicated" ? mode.replicas : mode.concurrency;
+  const taskCount = mode.kind === "replicated" ? mode.replicas : mode.concurrency;
   const { maxPerNode, antiAffinity = [] } = spec.template.placement;
   const avoidsItself = antiAffinity.some((term) => term.required && term.service === spec.name);
-  const perNode = avoidsItself ? 1 : maxPerNode || tasks;
+  const perNode = avoidsItself ? 1 : maxPerNode || taskCount;
   const usedNodeCount = [...cluster.nodes].filter((usage) => hasTasksOf(service, usage)).length;
-  return tasks === 0 ? 0 : Math.ceil(tasks / perNode) - usedNodeCount;
+  return taskCount === 0 ? 0 : Math.ceil(taskCount / perNode) - usedNodeCount;
 }

@@ -3,11 +3,11 @@
 // the placement. It also finds services whose tasks all run on one node and would fail together, and checks whether
 // another node has room for them. Pure.
 
-import { declaredName } from "../facts/per-replica-volumes.ts";
+import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { isHealthy } from "../facts/tasks.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
-import { isJobMode, isPinnedVolume, type TaskTemplate } from "../model/service-spec.ts";
+import { isJobMode, isNodeLocalVolume, type TaskTemplate } from "../model/service-spec.ts";
 import { copyState, type MutableState, type State, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
 import { findBetterNode } from "./place.ts";
@@ -73,21 +73,19 @@ function skipReason(world: World, service: Service, version: ServiceVersion): st
   if (placement.with !== undefined) return `it follows ${placement.with}`;
   // Binpack fills nodes while rebalancing empties them, so they would undo each other.
   if (placement.strategy === "binpack") return "its strategy is binpack";
-  const immovableCause = immovableReason(state, version.spec.template) ?? immovableFollowerReason(state, service);
+  const immovableCause =
+    immovableReason(state, version.spec.template) ?? immovableColocatedServiceReason(state, service);
   if (immovableCause !== undefined) return immovableCause;
   const rollout = state.rollout.get(service.id);
   const isSettled = rollout?.state === "completed" || rollout?.state === "rolled_back" || rollout?.state === "watching";
-  if (!isSettled || rollout.toVersion !== service.version || rollout.force !== service.force)
+  if (!isSettled || rollout.toVersion !== service.version || rollout.forceUpdateCount !== service.forceUpdateCount)
     return "it is being updated";
   const unhealthyTask = activeTasksOf(world, service.id).find((task) => !isHealthy(world, task));
   return unhealthyTask === undefined ? undefined : "not all of its tasks are healthy";
 }
 
-/**
- * Returns a reason if a follower cannot move with this service. A follower is a service that is co-located with this
- * one (`x-davit.with`).
- */
-function immovableFollowerReason(state: State, { name }: Service): string | undefined {
+/** Returns a reason if a service that must run next to this one (`x-davit.with`) cannot move with it. */
+function immovableColocatedServiceReason(state: State, { name }: Service): string | undefined {
   for (const { id, version } of state.service.values()) {
     const spec = state.serviceVersion.get(versionKey(id, version))?.spec;
     if (spec?.template.placement.with !== name) continue;
@@ -118,13 +116,18 @@ function simulatePass(
   let hasMoved = false;
   const initialUsage = new ClusterUsage(state, world.routesGeneration > 0);
   const nodeTaskCount = ({ nodeId }: Task): number =>
-    nodeId === undefined ? 0 : (initialUsage.usageOf(nodeId)?.tasks ?? 0);
+    nodeId === undefined ? 0 : (initialUsage.usageOf(nodeId)?.taskCount ?? 0);
   for (const task of activeTasksOf(world, service.id).toSorted((a, b) => nodeTaskCount(b) - nodeTaskCount(a))) {
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
-    const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-    const betterNode = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
+    const request = placementRequest(
+      service,
+      version,
+      { forceUpdateCount: task.forceUpdateCount, slot: task.slot },
+      new Set(),
+    );
+    const betterNode = cluster.withoutTask(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
     if (betterNode === undefined) continue;
-    state.task.set(task.id, { ...task, ...betterNode.placed });
+    state.task.set(task.id, { ...task, ...betterNode.allocation });
     hasMoved = true;
   }
   return hasMoved;
@@ -138,8 +141,13 @@ function describeMove(world: World, nowMs: number, state: MutableState, task: Ta
   const nodeId = movedTask?.nodeId ?? "";
   if (service === undefined || version === undefined) return { task, nodeId, reason: "" };
   const cluster = new ClusterUsage(world.state, world.routesGeneration > 0);
-  const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-  const betterNode = cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
+  const request = placementRequest(
+    service,
+    version,
+    { forceUpdateCount: task.forceUpdateCount, slot: task.slot },
+    new Set(),
+  );
+  const betterNode = cluster.withoutTask(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId));
   return { task, nodeId, reason: betterNode?.reason ?? "makes room for others" };
 }
 
@@ -148,7 +156,8 @@ function immovableReason(state: State, { container, onLeaseLost }: TaskTemplate)
   if (onLeaseLost === "stop") return "it must never run twice, so it would have to stop before another one starts";
   const volumeMounts = container.mounts.filter((mount) => mount.kind === "volume");
   for (const volume of state.volume.values()) {
-    if (!isPinnedVolume(volume) || !volumeMounts.some((mount) => mount.volume === declaredName(volume))) continue;
+    if (!isNodeLocalVolume(volume) || !volumeMounts.some((mount) => mount.volume === declaredVolumeName(volume)))
+      continue;
     if ((state.volumePin.get(volume.id)?.nodeIds.length ?? 0) > 0)
       return `its volume ${volume.name} is on one node's disk`;
   }
@@ -204,6 +213,11 @@ function isOnOneNode([first, ...others]: readonly Task[]): boolean {
 function hasRoomElsewhere(world: World, cluster: ClusterUsage, nowMs: number, service: Service, task?: Task): boolean {
   const version = world.state.serviceVersion.get(versionKey(service.id, service.version));
   if (task === undefined || version === undefined || skipReason(world, service, version) !== undefined) return false;
-  const request = placementRequest(service, version, { force: task.force, slot: task.slot }, new Set());
-  return cluster.without(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId)) !== undefined;
+  const request = placementRequest(
+    service,
+    version,
+    { forceUpdateCount: task.forceUpdateCount, slot: task.slot },
+    new Set(),
+  );
+  return cluster.withoutTask(task, () => findBetterNode(world, cluster, nowMs, request, task.nodeId)) !== undefined;
 }

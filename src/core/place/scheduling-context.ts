@@ -1,8 +1,8 @@
 // Combines a placement request with the data that filters and scores need, so that it is looked up once for all nodes.
 // Also evaluates affinity, anti-affinity and co-location with other services. Pure.
 
-import { engineCondition, isLost } from "../facts/nodes.ts";
-import { isOnLeavingNode, isOnLostNode } from "../facts/tasks.ts";
+import { engineDownCondition, isLost } from "../facts/nodes.ts";
+import { isOnShuttingDownNode, isOnLostNode } from "../facts/tasks.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";
@@ -28,7 +28,7 @@ export type SchedulingContext = {
   readonly deletions: readonly VolumeDeletion[];
   /** Volumes that are locked while a transfer puts their data in place. */
   readonly volumeLocks: readonly LockedVolume[];
-  readonly rules: AffinityRules;
+  readonly affinityRules: AffinityRules;
 };
 
 /** Looks up the data that the filters and scores need. */
@@ -40,24 +40,24 @@ export function schedulingContext(
 ): SchedulingContext {
   const { template, serviceId } = request;
   const name = world.state.service.get(serviceId)?.name ?? "";
-  const rules = resolveAffinity(world, cluster, name, template.placement);
+  const affinityRules = resolveAffinity(world, cluster, name, template.placement);
   const volumes = volumeNames(template, request.slot);
-  const [pins, deletions] = [cluster.pinsOf(volumes), cluster.deletionsOf(volumes)];
+  const [pins, deletions] = [cluster.pinnedVolumesOf(volumes), cluster.deletionsOf(volumes)];
   const volumeLocks = lockedVolumes(world.state).filter(({ volume }) => volumes.includes(volume));
-  return { world, cluster, nowMs, request, pins, deletions, volumeLocks, rules };
+  return { world, cluster, nowMs, request, pins, deletions, volumeLocks, affinityRules };
 }
 
 /** The affinity rules of a task, with service names resolved to IDs. The ID of a removed service is undefined. */
 type AffinityRules = {
-  /** The name of the task's own service. */
-  readonly name: string;
+  /** The task's own service. */
+  readonly serviceName: string;
   readonly affinity: readonly AffinityTerm[];
   readonly antiAffinity: readonly AffinityTerm[];
   /**
    * The services whose mandatory affinity rules form a cycle, including this service. The first of them to be placed
    * may run alone. Empty if this service is not part of such a cycle.
    */
-  readonly mutualServiceIds: readonly ServiceId[];
+  readonly affinityCycleServiceIds: readonly ServiceId[];
 };
 export type AffinityTerm = { readonly name: string; readonly id: ServiceId | undefined; readonly required: boolean };
 
@@ -65,30 +65,37 @@ export type AffinityTerm = { readonly name: string; readonly id: ServiceId | und
 function resolveAffinity(
   world: World,
   cluster: ClusterUsage,
-  name: string,
+  serviceName: string,
   { affinity = [], antiAffinity = [] }: PlacementSpec,
 ): AffinityRules {
   const resolveTerm = ({ service, required }: { service: string; required: boolean }): AffinityTerm => ({
     name: service,
-    id: cluster.serviceNamed(service),
+    id: cluster.findServiceIdByName(service),
     required,
   });
-  const mutualServiceIds = affinity.some(({ required }) => required) ? mutualServices(world, cluster, name) : [];
-  return { name, affinity: affinity.map(resolveTerm), antiAffinity: antiAffinity.map(resolveTerm), mutualServiceIds };
+  const affinityCycleServiceIds = affinity.some(({ required }) => required)
+    ? servicesInAffinityCycle(world, cluster, serviceName)
+    : [];
+  return {
+    serviceName,
+    affinity: affinity.map(resolveTerm),
+    antiAffinity: antiAffinity.map(resolveTerm),
+    affinityCycleServiceIds,
+  };
 }
 
-function mutualServices(world: World, cluster: ClusterUsage, name: string): readonly ServiceId[] {
+function servicesInAffinityCycle(world: World, cluster: ClusterUsage, name: string): readonly ServiceId[] {
   const members = [...requiredServices(world, cluster, name)].filter((member) =>
     requiredServices(world, cluster, member).has(name),
   );
-  return members.flatMap((member) => cluster.serviceNamed(member) ?? []);
+  return members.flatMap((member) => cluster.findServiceIdByName(member) ?? []);
 }
 
 /** Returns the services that this one requires on its node, directly or transitively. */
 function requiredServices({ state }: World, cluster: ClusterUsage, name: string): ReadonlySet<string> {
   const names = new Set<string>();
   const addRequirementsOf = (serviceName: string): void => {
-    const service = state.service.get(cluster.serviceNamed(serviceName) ?? "");
+    const service = state.service.get(cluster.findServiceIdByName(serviceName) ?? "");
     const version = service && state.serviceVersion.get(versionKey(service.id, service.version));
     for (const { service: other, required } of version?.spec.template.placement.affinity ?? [])
       if (required) names.add(other);
@@ -109,15 +116,16 @@ export function hasTasksOf({ id }: Pick<AffinityTerm, "id">, usage: NodeUsage): 
  * task may be placed on any node, and the others follow it.
  */
 export function unmetAffinity(
-  { affinity, mutualServiceIds: mutual }: AffinityRules,
+  { affinity, affinityCycleServiceIds: cycleServiceIds }: AffinityRules,
   world: World,
   cluster: ClusterUsage,
   usage: NodeUsage,
 ): AffinityTerm | undefined {
   return affinity.find((term) => {
     if (!term.required || hasTasksOf(term, usage)) return false;
-    if (term.id === undefined || !mutual.includes(term.id) || hasTaskOnUsableNode(world, cluster, term.id)) return true;
-    const alreadyPlaced = mutual.filter((id) => hasTaskOnUsableNode(world, cluster, id));
+    if (term.id === undefined || !cycleServiceIds.includes(term.id) || hasTaskOnUsableNode(world, cluster, term.id))
+      return true;
+    const alreadyPlaced = cycleServiceIds.filter((id) => hasTaskOnUsableNode(world, cluster, id));
     return alreadyPlaced.length > 0 && !alreadyPlaced.some((id) => hasTasksOf({ id }, usage));
   });
 }
@@ -127,9 +135,11 @@ export function unmetAffinity(
  * working engine cannot.
  */
 function hasTaskOnUsableNode(world: World, cluster: ClusterUsage, id: ServiceId): boolean {
-  return [...cluster.nodesWith(id)].some(
+  return [...cluster.nodesWithService(id)].some(
     ({ node }) =>
-      node.availability !== "drain" && !isLost(world, node.id) && engineCondition(world.state, node.id) === undefined,
+      node.availability !== "drain" &&
+      !isLost(world, node.id) &&
+      engineDownCondition(world.state, node.id) === undefined,
   );
 }
 
@@ -137,15 +147,18 @@ function hasTaskOnUsableNode(world: World, cluster: ClusterUsage, id: ServiceId)
  * Returns the name of a service on this node that conflicts with the task through required anti-affinity. Either of the
  * two services may have the rule.
  */
-export function violatedAntiAffinity({ name, antiAffinity }: AffinityRules, usage: NodeUsage): string | undefined {
+export function violatedAntiAffinity(
+  { serviceName: name, antiAffinity }: AffinityRules,
+  usage: NodeUsage,
+): string | undefined {
   const ownViolation = antiAffinity.find((term) => term.required && hasUncompletedTasksOf(term, usage));
   if (ownViolation !== undefined) return ownViolation.name;
-  for (const [serviceName, count] of usage.excludedBy.get(name) ?? []) if (count > 0) return serviceName;
+  for (const [serviceName, count] of usage.antiAffinityByTarget.get(name) ?? []) if (count > 0) return serviceName;
   return undefined;
 }
 
 /** Counts the preferred affinity and anti-affinity rules that a node does not meet. */
-export function unmetPreferences({ affinity, antiAffinity }: AffinityRules, usage: NodeUsage): number {
+export function countUnmetPreferences({ affinity, antiAffinity }: AffinityRules, usage: NodeUsage): number {
   const unmetAffinityCount = affinity.filter((term) => !term.required && !hasTasksOf(term, usage)).length;
   return (
     unmetAffinityCount + antiAffinity.filter((term) => !term.required && hasUncompletedTasksOf(term, usage)).length
@@ -163,14 +176,14 @@ function hasUncompletedTasksOf({ id }: AffinityTerm, usage: NodeUsage): boolean 
  * preferred.
  */
 export function colocatedTask(world: World, cluster: ClusterUsage, partner: string, slot: number): Task | string {
-  const id = cluster.serviceNamed(partner);
+  const id = cluster.findServiceIdByName(partner);
   if (id === undefined) return `it must run next to ${partner}, which does not exist`;
   const service = world.state.service.get(id);
   const replicas = service === undefined ? undefined : desiredReplicas(service);
   if (replicas !== undefined && replicas < slot)
     return `it must run next to ${partner}.${slot}, and ${partner} has only ${replicas} replicas`;
   const candidates = cluster
-    .tasksOf(id, slot)
+    .tasksInSlot(id, slot)
     .filter(
       (task) =>
         task.desired === "running" &&
@@ -186,5 +199,5 @@ export function colocatedTask(world: World, cluster: ClusterUsage, partner: stri
 
 function isOnEvacuatingNode(world: World, task: Task): boolean {
   const node = task.nodeId === undefined ? undefined : world.state.node.get(task.nodeId);
-  return node?.availability === "drain" || isOnLeavingNode(world, task);
+  return node?.availability === "drain" || isOnShuttingDownNode(world, task);
 }

@@ -5,25 +5,25 @@ import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 import { copyState, versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "./cluster-usage.ts";
-import { explain, place } from "./place.ts";
+import { explainPlacement, place } from "./place.ts";
 import { placementRequest, volumeNames } from "./placement-request.ts";
 
 /**
  * Returns the best target node for volumes that leave the node `from`, or the reason why there is none. Nodes are
  * ranked as for a new task of the first service that mounts the volumes. All other services that mount them must be
- * able to run there too. The caller can exclude a node by returning a reason from `exclusionOf`.
+ * able to run there too. The caller can exclude a node by returning a reason from `exclusionReasonOf`.
  */
 export function bestNodeFor(
   world: World,
   nowMs: number,
   volumeIds: readonly VolumeId[],
   from: NodeId,
-  exclusionOf: (id: NodeId) => string | undefined = () => undefined,
+  exclusionReasonOf: (id: NodeId) => string | undefined = () => undefined,
 ): { readonly nodeId: NodeId } | { readonly reason: string } {
   const reasons: string[] = [];
   for (const { id, name } of nodesByRank(world, nowMs, volumeIds)) {
     if (id === from) continue;
-    const problem = targetNodeProblem(world, nowMs, volumeIds, id) ?? exclusionOf(id);
+    const problem = targetNodeProblem(world, nowMs, volumeIds, id) ?? exclusionReasonOf(id);
     if (problem === undefined) return { nodeId: id };
     reasons.push(`${name}: ${problem}`);
   }
@@ -43,9 +43,9 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
     const version = state.serviceVersion.get(versionKey(service.id, service.version));
     const names = version === undefined ? [] : volumeNames(version.spec.template, slot);
     if (version === undefined || !movingVolumes.some(({ name }) => names.includes(name))) continue;
-    const request = placementRequest(service, version, { force: service.force, slot }, new Set());
+    const request = placementRequest(service, version, { forceUpdateCount: service.forceUpdateCount, slot }, new Set());
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
-    return explain({ ...world, state }, cluster, nowMs, request).map(({ node }) => node);
+    return explainPlacement({ ...world, state }, cluster, nowMs, request).map(({ node }) => node);
   }
   return [...state.node.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
@@ -72,7 +72,12 @@ export function targetNodeProblem(
     const version = state.serviceVersion.get(versionKey(service.id, service.version));
     for (const slot of slots) {
       if (version === undefined || !volumeNames(version.spec.template, slot).some((name) => names.has(name))) continue;
-      const request = placementRequest(service, version, { force: service.force, slot, onlyNode: to }, new Set());
+      const request = placementRequest(
+        service,
+        version,
+        { forceUpdateCount: service.forceUpdateCount, slot, boundNodeId: to },
+        new Set(),
+      );
       const placement = place({ ...world, state }, cluster, nowMs, request);
       if (!("placed" in placement)) return `${service.name} cannot run there: ${placement.reason}`;
     }

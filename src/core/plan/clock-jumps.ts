@@ -21,7 +21,7 @@ export type ClockReading = NonNullable<Cluster["clock"]>;
  * After a reboot the boot clock restarts, so the wall clock is trusted instead. If stored timestamps then lie in the
  * future, all are shifted so that the newest equals the current time.
  */
-export function clockChanges(state: State, { bootId, wallMs, bootMs }: ClockReading): readonly Change[] {
+export function clockJumpChanges(state: State, { bootId, wallMs, bootMs }: ClockReading): readonly Change[] {
   const [cluster] = state.cluster.values();
   if (cluster === undefined) return [];
   const { clock } = cluster;

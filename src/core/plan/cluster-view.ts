@@ -2,9 +2,9 @@
 // resources. It records which of these were read, so that the planner can skip an up-to-date service until one of them
 // may have changed. Each plan has its own instance.
 
-import { unmetDependency, serviceNamed } from "../facts/dependencies.ts";
+import { unmetDependency, findServiceByName } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
-import { engineCondition, isAnyNodeSilent, isLost, nodesBehind } from "../facts/nodes.ts";
+import { engineDownCondition, isAnyNodeUnresponsive, isLost, nodesWithOutdatedRoutes } from "../facts/nodes.ts";
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
 import {
   taskReplacementDelayMs,
@@ -23,7 +23,7 @@ import type { JobRun, JobState } from "../model/job.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { type Presence, versionKey, type World } from "../model/world.ts";
 import { colocatedTask } from "../place/scheduling-context.ts";
-import { eligibleNodes } from "../place/filters.ts";
+import { nodesForGlobalService } from "../place/filters.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/agent-features.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
 import {
@@ -36,7 +36,7 @@ import {
 } from "../place/place.ts";
 import { type PlacementRequest, placementRequest } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
-import { excludes } from "./old-writers.ts";
+import { blocksPlacement } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
 import type { Wait } from "./wait.ts";
 
@@ -72,9 +72,9 @@ class TrackedPresence extends Map<NodeId, Presence> {
 /** The slot, and optionally the node, for a hypothetical task. */
 type PlacementTarget = {
   readonly slot: number;
-  readonly onlyNode?: NodeId | undefined;
+  readonly boundNodeId?: NodeId | undefined;
   /** An existing task whose resources count as free. */
-  readonly insteadOf?: EvaluatedTask;
+  readonly replacedTask?: EvaluatedTask;
 };
 
 export class ClusterView {
@@ -89,7 +89,7 @@ export class ClusterView {
   #leasedTasks: readonly Task[] | undefined;
   #wakeAtMs: number | undefined;
   /** Whether the current service's plan read other services, allocations or metrics. */
-  #isClusterWide = false;
+  #hasReadClusterState = false;
   /** Whether the current service's plan read a value that can change without any record changing. */
   #needsRecheck = false;
 
@@ -106,7 +106,7 @@ export class ClusterView {
   trackDependencies(planService: () => void): UpToDateUntil | undefined {
     const earlierWakeAtMs = this.#wakeAtMs;
     this.#wakeAtMs = undefined;
-    this.#isClusterWide = false;
+    this.#hasReadClusterState = false;
     this.#needsRecheck = false;
     this.#presence.accessedNodeIds = new Set();
     planService();
@@ -114,7 +114,7 @@ export class ClusterView {
     if (earlierWakeAtMs !== undefined) this.#wakeAtMs = Math.min(earlierWakeAtMs, wakeAtMs ?? earlierWakeAtMs);
     return this.#needsRecheck
       ? undefined
-      : { wakeAtMs, dependsOnlyOnItself: !this.#isClusterWide, nodes: this.#presence.accessedNodeIds };
+      : { wakeAtMs, dependsOnlyOnItself: !this.#hasReadClusterState, nodes: this.#presence.accessedNodeIds };
   }
 
   /** The time at which the planner must run again if nothing else changes. */
@@ -187,20 +187,20 @@ export class ClusterView {
     // node may still receive the old assignments. If a command has ordered the stop, this plan sets the version.
     const { stopGeneration = task.desired === "shutdown" ? Infinity : 0 } = task;
     if (world.routesGeneration < stopGeneration) return true;
-    return !this.isSilentFor(task.nodeId, taskReplacementDelayMs(world, task));
+    return !this.isUnresponsiveFor(task.nodeId, taskReplacementDelayMs(world, task));
   }
 
-  /** Returns a task with a lease that may still run and excludes the requested task, although its slot is another. */
-  oldWriter(request: PlacementRequest): Task | undefined {
+  /** Returns a leased task of another slot or service that may still run and must stop before the requested task. */
+  findBlockingLeasedTask(request: PlacementRequest): Task | undefined {
     const { usage } = this;
     const { state } = this.#world;
     this.#leasedTasks ??= leasedTasks(state);
-    return this.#leasedTasks.find((task) => excludes(state, usage, task, request) && this.mayStillRun(task));
+    return this.#leasedTasks.find((task) => blocksPlacement(state, usage, task, request) && this.mayStillRun(task));
   }
 
   /** The fencing token for tasks that this plan places. */
   get fencingToken(): string {
-    return fencingToken(this.#world.epoch, this.nextGeneration);
+    return fencingToken(this.#world.epoch, this.nextRoutesGeneration);
   }
 
   node(id: NodeId | undefined): Node | undefined {
@@ -211,38 +211,38 @@ export class ClusterView {
     return this.#world.state.nodeStatus.get(id);
   }
 
-  isReady(id: NodeId): boolean {
-    return this.#world.presence.get(id) === "ready" && this.hasEngine(id);
+  isNodeReady(id: NodeId): boolean {
+    return this.#world.presence.get(id) === "ready" && this.isEngineUp(id);
   }
 
   /** False while the node's container engine does not answer. */
-  hasEngine(id: NodeId | undefined): boolean {
-    return engineCondition(this.#world.state, id) === undefined;
+  isEngineUp(id: NodeId | undefined): boolean {
+    return engineDownCondition(this.#world.state, id) === undefined;
   }
 
   /**
    * Whether a node's engine has been down for at least `ms`, and at least ENGINE_RESTART_MS. If that time is not up
    * yet, schedules the planner to run again when it is.
    */
-  isEngineDownFor(id: NodeId | undefined, ms = 0): boolean {
-    const condition = engineCondition(this.#world.state, id);
+  hasEngineBeenDownTooLong(id: NodeId | undefined, ms = 0): boolean {
+    const condition = engineDownCondition(this.#world.state, id);
     return condition !== undefined && this.isDue((condition.sinceMs ?? 0) + Math.max(ms, ENGINE_RESTART_MS));
   }
 
   /**
-   * Returns the message that explains why a task is treated as lost. `isStranded` means that its node's engine is down.
+   * Returns the message that explains why a task is treated as lost.
    */
-  lostReason({ record, isStranded }: EvaluatedTask): string {
+  lostReason({ record, isDownDuringEngineOutage }: EvaluatedTask): string {
     const name = this.nodeName(record.nodeId);
-    return isStranded ? `Docker does not answer on ${name}` : `${name} is lost`;
+    return isDownDuringEngineOutage ? `Docker does not answer on ${name}` : `${name} is lost`;
   }
 
   isLost(id: NodeId): boolean {
     return isLost(this.#world, id);
   }
 
-  isAnyNodeSilent(): boolean {
-    return isAnyNodeSilent(this.#world);
+  isAnyNodeUnresponsive(): boolean {
+    return isAnyNodeUnresponsive(this.#world);
   }
 
   /**
@@ -257,9 +257,9 @@ export class ClusterView {
    * Whether a lost node has not responded for `ms`. If that time is not up yet, schedules the planner to run again when
    * it is.
    */
-  isSilentFor(id: NodeId, ms: number): boolean {
+  isUnresponsiveFor(id: NodeId, ms: number): boolean {
     if (!isLost(this.#world, id)) return false;
-    // Silence is measured with the boot clock, but the wall clock may jump. So this service is checked in every plan.
+    // The wait is measured with the boot clock, but the wall clock may jump. So this service is checked in every plan.
     this.#needsRecheck = true;
     const remainingMs = ms - this.#world.unresponsiveMs(id);
     return this.isDue(this.nowMs + Math.max(0, remainingMs));
@@ -268,20 +268,20 @@ export class ClusterView {
   /** Returns the nodes on which a global service with this version runs, sorted by ID. */
   eligibleNodes(version: ServiceVersion, tasks: readonly EvaluatedTask[]): readonly NodeId[] {
     const records = tasks.map(({ record }) => record);
-    return eligibleNodes(this.#world, version, records);
+    return nodesForGlobalService(this.#world, version, records);
   }
 
   /**
    * Returns the names of the nodes that have not applied this generation (version) of the routes yet. Lost nodes are
    * left out.
    */
-  nodesBehind(generation: number): readonly string[] {
-    this.#isClusterWide = true;
-    return nodesBehind(this.#world, generation).map(({ name }) => name);
+  nodesWithOutdatedRoutes(generation: number): readonly string[] {
+    this.#hasReadClusterState = true;
+    return nodesWithOutdatedRoutes(this.#world, generation).map(({ name }) => name);
   }
 
   /** The first routes generation that will reflect this plan's removals, or 0 while there are no routes. */
-  get nextGeneration(): number {
+  get nextRoutesGeneration(): number {
     const { routesGeneration } = this.#world;
     return routesGeneration === 0 ? 0 : routesGeneration + 1;
   }
@@ -298,10 +298,10 @@ export class ClusterView {
    * Returns the wait reason for a replacement whose predecessor must stop first, such as "the old web.1 on n2 stops
    * first".
    */
-  waitForStop(task: Task): Wait {
+  stopWaitReason(task: Task): Wait {
     const nodeName = this.nodeName(task.nodeId);
     const reason = `the old ${this.taskName(task)} on ${nodeName} stops first`;
-    if (task.nodeId !== undefined && !this.hasEngine(task.nodeId) && !this.isLost(task.nodeId))
+    if (task.nodeId !== undefined && !this.isEngineUp(task.nodeId) && !this.isLost(task.nodeId))
       return { reason: `${reason}: Docker does not answer there`, waitsFor: "task" };
     return isOnLostNode(this.#world, task)
       ? {
@@ -312,7 +312,7 @@ export class ClusterView {
   }
 
   /** Returns the wait reason if the service's tasks wait for a dependency. */
-  waitForDependency(snapshot: ServiceSnapshot): Wait | undefined {
+  dependencyWaitReason(snapshot: ServiceSnapshot): Wait | undefined {
     const reason = this.unmetDependency(snapshot);
     return reason === undefined ? undefined : { reason, waitsFor: "service" };
   }
@@ -320,7 +320,7 @@ export class ClusterView {
   /** Describes the dependency that the service's current version still waits for, if any. */
   unmetDependency({ service, version, tasks }: ServiceSnapshot): string | undefined {
     if (version.spec.dependsOn === undefined) return undefined;
-    this.#isClusterWide = true;
+    this.#hasReadClusterState = true;
     // Cached, because this is called for each slot and the result is the same.
     if (!this.#unmetDependencies.has(service.id)) {
       const records = tasks.map(({ record }) => record);
@@ -330,15 +330,15 @@ export class ClusterView {
   }
 
   /** Returns the number of the last successful run of each named job, by job ID. */
-  successesOf(names: readonly string[]): JobState["triggeringRuns"] {
-    if (names.length > 0) this.#isClusterWide = true;
-    const jobs = names.flatMap((name) => serviceNamed(this.#world, name) ?? []);
+  lastSuccessfulRunsOf(names: readonly string[]): JobState["triggeringRuns"] {
+    if (names.length > 0) this.#hasReadClusterState = true;
+    const jobs = names.flatMap((name) => findServiceByName(this.#world, name) ?? []);
     return Object.fromEntries(jobs.map(({ id }) => [id, this.#world.state.job.get(id)?.lastSucceededRun ?? 0]));
   }
 
   /** The allocations on each node. They are computed on first use, because most plans place nothing. */
   get usage(): ClusterUsage {
-    this.#isClusterWide = true;
+    this.#hasReadClusterState = true;
     if (this.#usage === undefined) {
       this.#usage = new ClusterUsage(this.#world.state, this.#world.routesGeneration > 0);
       for (const task of this.#stopping.values()) this.#usage.markTerminating(task);
@@ -359,14 +359,14 @@ export class ClusterView {
     return this.#stopping.has(id);
   }
 
-  /** Returns the node for a task, or the reason why there is none. `from` is the node of the task that it replaces. */
-  place(request: PlacementRequest, from?: NodeId): Placement {
+  /** Returns the node for a task, or the reason why there is none. `previousNodeId` is set for a replacement. */
+  place(request: PlacementRequest, previousNodeId?: NodeId): Placement {
     const placement =
-      from === undefined
+      previousNodeId === undefined
         ? place(this.#world, this.usage, this.nowMs, request)
-        : placeReplacement(this.#world, this.usage, this.nowMs, request, from);
-    // Nodes are still connecting (`isSoon`). No record changes when that wait ends, so check again in every plan.
-    if ("isSoon" in placement) this.#needsRecheck = true;
+        : placeReplacement(this.#world, this.usage, this.nowMs, request, previousNodeId);
+    // Nodes are still connecting. No record changes when that wait ends, so check again in every plan.
+    if ("isWaitingForNodes" in placement) this.#needsRecheck = true;
     return placement;
   }
 
@@ -377,16 +377,25 @@ export class ClusterView {
 
   /** Whether another task of this version would fit on some node now. */
   wouldFit(service: Service, version: number, target: PlacementTarget): boolean {
-    return this.placeFor(service, version, target) !== undefined;
+    return this.simulatePlacement(service, version, target) !== undefined;
   }
 
   /** Returns where another task of this version would be placed now, or undefined if no node is eligible. */
-  placeFor(service: Service, version: number, { slot, onlyNode, insteadOf }: PlacementTarget): Allocation | undefined {
+  simulatePlacement(
+    service: Service,
+    version: number,
+    { slot, boundNodeId, replacedTask }: PlacementTarget,
+  ): Allocation | undefined {
     const serviceVersion = this.requireVersion(service.id, version);
-    const request = placementRequest(service, serviceVersion, { force: service.force, onlyNode, slot }, new Set());
-    if (this.oldWriter(request) !== undefined) return undefined;
-    const tryPlace = (): Placement => this.place(request, insteadOf?.record.nodeId);
-    const placement = insteadOf === undefined ? tryPlace() : this.usage.without(insteadOf.record, tryPlace);
+    const request = placementRequest(
+      service,
+      serviceVersion,
+      { forceUpdateCount: service.forceUpdateCount, boundNodeId, slot },
+      new Set(),
+    );
+    if (this.findBlockingLeasedTask(request) !== undefined) return undefined;
+    const tryPlace = (): Placement => this.place(request, replacedTask?.record.nodeId);
+    const placement = replacedTask === undefined ? tryPlace() : this.usage.withoutTask(replacedTask.record, tryPlace);
     return "placed" in placement ? placement.placed : undefined;
   }
 
@@ -403,7 +412,7 @@ export class ClusterView {
   }
 
   /** Whether a node's agent can prepare a task without starting it. */
-  canPrepare(id: NodeId): boolean {
+  canPrepareTasks(id: NodeId): boolean {
     return (this.nodeStatus(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_PREPARATION;
   }
 
@@ -411,11 +420,11 @@ export class ClusterView {
    * Returns the wait reason for a task that is blocked by `other`, a task in the same slot. If the task would not fit
    * even without `other`, the placement failure is the reason. Otherwise the reason is that `other` must stop first.
    */
-  waitForOther(service: Service, task: Task, other: Task): Wait {
+  waitForBlockingTask(service: Service, task: Task, other: Task): Wait {
     const version = this.requireVersion(service.id, task.specVersion);
     const request = placementRequest(service, version, task, new Set());
-    const placement = this.usage.without(other, () => this.place(request));
-    return "placed" in placement ? this.waitForStop(other) : { reason: placement.reason };
+    const placement = this.usage.withoutTask(other, () => this.place(request));
+    return "placed" in placement ? this.stopWaitReason(other) : { reason: placement.reason };
   }
 
   /**
@@ -446,7 +455,7 @@ export class ClusterView {
   }
 
   /** Returns the task that this slot must run next to (`x-davit.with`), or the reason why there is none. */
-  colocatedTask(partner: string, slot: number): Task | string {
+  colocatedTaskOrReason(partner: string, slot: number): Task | string {
     return colocatedTask(this.#world, this.usage, partner, slot);
   }
 }

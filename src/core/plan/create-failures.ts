@@ -27,8 +27,8 @@ export function reasonToRetryElsewhere(
   if (failedPredecessors >= MAX_MOVES || failureCauseOf(status) === "image_unknown") return undefined;
   // A rollout that failed keeps its failed task for inspection.
   if (rollout?.toVersion === record.specVersion && isPausedByFailure(rollout)) return undefined;
-  if (record.onlyNode !== undefined || record.onlyPrepare === true || hasLocalData(view, task)) return undefined;
-  const target = view.placeFor(service, record.specVersion, { slot: record.slot, insteadOf: task });
+  if (record.boundNodeId !== undefined || record.isPrepareOnly === true || hasLocalData(view, task)) return undefined;
+  const target = view.simulatePlacement(service, record.specVersion, { slot: record.slot, replacedTask: task });
   const failingNodeIds = view.usage.failingNodes(service.id, record.specVersion, view.nowMs);
   if (target === undefined || failingNodeIds.has(target.nodeId)) return undefined;
   return `${view.nodeName(record.nodeId)} cannot create it: ${status.reason}`;
@@ -37,5 +37,5 @@ export function reasonToRetryElsewhere(
 /** Whether the task has a pinned volume (one whose data is on a specific node) or writes to a folder of its host. */
 function hasLocalData(view: ClusterView, { record, template }: EvaluatedTask): boolean {
   const writesToHost = template?.container.mounts.some((mount) => mount.kind === "bind" && !mount.readOnly) === true;
-  return writesToHost || view.usage.pinsOf(record.volumes).length > 0;
+  return writesToHost || view.usage.pinnedVolumesOf(record.volumes).length > 0;
 }

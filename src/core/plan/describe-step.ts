@@ -17,34 +17,34 @@ export function describeStep(step: Step, state: State): string {
       const { task } = step;
       const nodeSuffix = task.nodeId === undefined ? "" : ` on ${nodeName(state, task.nodeId)}`;
       const waitSuffix = task.nodeId === undefined ? `; it waits: ${task.waitReason ?? "no node yet"}` : "";
-      return `${task.onlyPrepare === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${nodeSuffix}: ${step.reason}${waitSuffix}`;
+      return `${task.isPrepareOnly === true ? "prepare" : "create"} ${taskName(task, state)} (version ${task.specVersion})${nodeSuffix}: ${step.reason}${waitSuffix}`;
     }
     case "place":
-      return `${step.preparedFor === undefined ? "place" : "prepare"} ${nameOf(step.taskId, state)} on ${nodeName(state, step.nodeId)}`;
+      return `${step.replacesTaskId === undefined ? "place" : "prepare"} ${taskNameById(step.taskId, state)} on ${nodeName(state, step.nodeId)}`;
     case "start":
-      return `start ${nameOf(step.taskId, state)}, which is prepared${step.after === undefined ? "" : ", once its predecessor has stopped"}`;
+      return `start ${taskNameById(step.taskId, state)}, which is prepared${step.after === undefined ? "" : ", once its predecessor has stopped"}`;
     case "wait":
       return step.reason === ""
-        ? `${nameOf(step.taskId, state)} does not wait any more`
-        : `${nameOf(step.taskId, state)} waits: ${step.reason}`;
+        ? `${taskNameById(step.taskId, state)} does not wait any more`
+        : `${taskNameById(step.taskId, state)} waits: ${step.reason}`;
     case "resize":
-      return `change the limits of ${nameOf(step.taskId, state)} in place, to those of version ${step.version}`;
+      return `change the limits of ${taskNameById(step.taskId, state)} in place, to those of version ${step.version}`;
     case "pin":
       return `volume ${state.volume.get(step.volumeId)?.name ?? step.volumeId} has its data on ${nodeName(state, step.nodeId)} from now on`;
     case "deregister":
-      return `remove ${nameOf(step.taskId, state)} from all routes: ${step.reason}`;
+      return `remove ${taskNameById(step.taskId, state)} from all routes: ${step.reason}`;
     case "stop":
-      return `stop ${nameOf(step.taskId, state)}: ${step.reason}`;
+      return `stop ${taskNameById(step.taskId, state)}: ${step.reason}`;
     case "setStopGeneration":
-      return `wait until ${nameOf(step.taskId, state)} has stopped or its lease has expired`;
+      return `wait until ${taskNameById(step.taskId, state)} has stopped or its lease has expired`;
     case "removeTask":
-      return `delete ended task ${nameOf(step.taskId, state)}`;
+      return `delete ended task ${taskNameById(step.taskId, state)}`;
     case "rollout":
       return `rollout of ${state.service.get(step.rollout.id)?.name ?? step.rollout.id}: ${step.rollout.state}: ${step.reason}`;
     case "progress":
       return describeProgress(step.rollout, state);
     case "setWeight":
-      return `weight of ${step.taskIds.map((id) => nameOf(id, state)).join(", ")}: ${step.weight} from now on`;
+      return `weight of ${step.taskIds.map((id) => taskNameById(id, state)).join(", ")}: ${step.weight} from now on`;
     case "rollback":
       return `roll ${step.service.name} back to version ${step.toVersion}: ${step.reason}`;
     case "markStable":
@@ -60,7 +60,7 @@ export function describeStep(step: Step, state: State): string {
     case "removeRun":
       return `delete run ${step.run.number} of ${state.service.get(step.run.serviceId)?.name ?? step.run.serviceId}`;
     case "quarantineAddresses":
-      return `version ${step.generation} of the routes no longer contains ${pluralize(step.taskIds.length + step.pendingAddresses.length, "address")}`;
+      return `version ${step.generation} of the routes no longer contains ${pluralize(step.taskIds.length + step.deletedTaskAddresses.length, "address")}`;
     case "freeAddresses":
       return `${pluralize(step.addresses.length, "address")} can be reused: no node routes to it any more`;
     case "removeConfigs":
@@ -77,12 +77,12 @@ function describeProgress({ id, progress }: Rollout, state: State): string {
   return `rollout of ${state.service.get(id)?.name ?? id}: ${done} of ${total} slots are done`;
 }
 
-/** Works only for nouns whose plural ends in "es", such as "address". */
+/** For nouns such as "address". */
 function pluralize(number: number, noun: string): string {
   return number === 1 ? `1 ${noun}` : `${number} ${noun}es`;
 }
 
-function nameOf(taskId: TaskId, state: State): string {
+function taskNameById(taskId: TaskId, state: State): string {
   const task = state.task.get(taskId);
   return task === undefined ? taskId : taskName(task, state);
 }

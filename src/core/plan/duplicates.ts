@@ -4,8 +4,8 @@
 import type { ClusterView } from "./cluster-view.ts";
 import { drainUntilMs, isDrainDeadlinePassed, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
-import { isPrepared } from "./prepared.ts";
-import { type EvaluatedTask, isWorking, type ServiceSnapshot } from "./service-snapshot.ts";
+import { isReadyToStart } from "./prepared.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot } from "./service-snapshot.ts";
 
 /** A replacement that has been healthy for this long is kept when the original task comes back. */
 const REPLACEMENT_STABLE_MS = 60_000;
@@ -43,10 +43,10 @@ function isStablyHealthy(view: ClusterView, { record, status, isHealthy }: Evalu
 }
 
 /**
- * Stops the surplus tasks of a slot. A working task of the current version is kept. If a task must move, it is stopped
- * once its replacement works. If the tasks are all current or all outdated, the original is preferred to its
- * replacement. `versionForMove` returns the version for the replacement of a moving task. While a rollout is paused,
- * that is an older version.
+ * Stops the surplus tasks of a slot. A healthy or completed task of the current version is kept. A task that must move
+ * is stopped once its replacement is healthy or completed. If the tasks are all current or all outdated, the original
+ * is preferred to its replacement. `versionForMove` returns the version for the replacement of a moving task, which is
+ * an older version while a rollout is paused.
  */
 export function resolveDuplicates(
   builder: PlanBuilder,
@@ -56,14 +56,16 @@ export function resolveDuplicates(
 ): void {
   const { view } = builder;
   const currentTasks = reachableTasks.filter(({ isCurrent }) => isCurrent);
-  const workingTasks = currentTasks.filter(isWorking);
-  const winner = workingTasks.find((task) => reasonToMove(view, task) === undefined) ?? workingTasks[0];
-  const olderVersion = winner === undefined ? undefined : olderVersionForMove(view, snapshot, winner, versionForMove);
+  const healthyOrCompletedTasks = currentTasks.filter(isHealthyOrCompleted);
+  const preferredTask =
+    healthyOrCompletedTasks.find((task) => reasonToMove(view, task) === undefined) ?? healthyOrCompletedTasks[0];
+  const olderVersion =
+    preferredTask === undefined ? undefined : olderVersionForMove(view, snapshot, preferredTask, versionForMove);
   // Tasks of older versions must be stopped here, or they could wait for each other forever.
   const isSuperseded = (task: EvaluatedTask): boolean =>
-    winner !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;
+    preferredTask !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;
   for (const task of reachableTasks)
-    if (isSuperseded(task)) builder.stopGracefully(task, `updated to version ${winner?.record.specVersion}`);
+    if (isSuperseded(task)) builder.stopGracefully(task, `updated to version ${preferredTask?.record.specVersion}`);
   const remainingTasks = reachableTasks.filter((task) => !isSuperseded(task));
   const movingPair = replacementPairs(remainingTasks).find(
     ({ original }) => reasonToMove(view, original) !== undefined,
@@ -73,17 +75,17 @@ export function resolveDuplicates(
     return;
   }
   const healthyOlderTask = remainingTasks.find((task) => task.record.specVersion === olderVersion && task.isHealthy);
-  if (healthyOlderTask !== undefined && winner !== undefined) {
-    builder.stopGracefully(winner, reasonToMove(view, winner) ?? "the previous task works");
+  if (healthyOlderTask !== undefined && preferredTask !== undefined) {
+    builder.stopGracefully(preferredTask, reasonToMove(view, preferredTask) ?? "the previous task works");
     return;
   }
-  const rivalTasks =
+  const duplicateTasks =
     currentTasks.length > 1 ? currentTasks : remainingTasks.filter((task) => !currentTasks.includes(task));
-  const [pair] = replacementPairs(rivalTasks);
+  const [pair] = replacementPairs(duplicateTasks);
   if (pair !== undefined) {
     if (isRequestedMove(snapshot, pair)) resolveRequestedMove(builder, pair);
     else resolveAfterNodeReturn(builder, pair);
-  } else if (rivalTasks.length > 1) keepOldestHealthy(builder, rivalTasks);
+  } else if (duplicateTasks.length > 1) keepOldestHealthy(builder, duplicateTasks);
 }
 
 /**
@@ -97,8 +99,8 @@ function olderVersionForMove(
   versionForMove: (task: EvaluatedTask) => number,
 ): number | undefined {
   if (reasonToMove(view, task) === undefined) return undefined;
-  const next = versionForMove(task);
-  return versionOf(next)?.templateHash === version.templateHash ? undefined : next;
+  const replacementVersion = versionForMove(task);
+  return versionOf(replacementVersion)?.templateHash === version.templateHash ? undefined : replacementVersion;
 }
 
 type ReplacementPair = { readonly original: EvaluatedTask; readonly replacement: EvaluatedTask };
@@ -126,13 +128,13 @@ function resolveForcedMove(
 ): void {
   const { view } = builder;
   // The original can keep running while its drain has a deadline, or while its host is shutting down.
-  const mayWait = drainUntilMs(view, original) !== undefined || original.isOnLeavingNode;
+  const mayWait = drainUntilMs(view, original) !== undefined || original.isOnShuttingDownNode;
   const { nodeId, waitReason } = replacement.record;
-  const isWaiting = nodeId === undefined && waitReason !== undefined && !builder.isPlacedNow(replacement);
-  const isUnplaceable = isWaiting && !view.isAnyNodeSilent();
+  const isWaiting = nodeId === undefined && waitReason !== undefined && !builder.isPlacedInThisPlan(replacement);
+  const isUnplaceable = isWaiting && !view.isAnyNodeUnresponsive();
   const reason = reasonToMove(view, original) ?? "its replacement is healthy";
-  if (isPrepared(replacement)) return builder.handOver(snapshot, original, reason);
-  const mayStop = isWorking(replacement) || (isUnplaceable && !mayWait);
+  if (isReadyToStart(replacement)) return builder.stopForReplacement(snapshot, original, reason);
+  const mayStop = isHealthyOrCompleted(replacement) || (isUnplaceable && !mayWait);
   if (mayStop || isDrainDeadlinePassed(view, original)) builder.stopGracefully(original, reason);
 }
 
@@ -163,12 +165,13 @@ function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }:
   else if (original.isCompleted) builder.stopGracefully(replacement, `the original on ${nodeName} has completed`);
   // A second task on the same node is useless. If it were kept, the slot would get one more task each time the node is
   // lost.
-  else if (replacement.record.nodeId === original.record.nodeId && !isWorking(replacement))
+  else if (replacement.record.nodeId === original.record.nodeId && !isHealthyOrCompleted(replacement))
     builder.stopGracefully(replacement, `the original is back on ${nodeName}`);
 }
 
-function keepOldestHealthy(builder: PlanBuilder, rivalTasks: readonly EvaluatedTask[]): void {
-  const keptTask = rivalTasks.find(({ isHealthy }) => isHealthy);
+function keepOldestHealthy(builder: PlanBuilder, duplicateTasks: readonly EvaluatedTask[]): void {
+  const keptTask = duplicateTasks.find(({ isHealthy }) => isHealthy);
   if (keptTask === undefined) return;
-  for (const task of rivalTasks) if (task !== keptTask) builder.stopGracefully(task, "one task too many in its slot");
+  for (const task of duplicateTasks)
+    if (task !== keptTask) builder.stopGracefully(task, "one task too many in its slot");
 }

@@ -7,7 +7,7 @@ import { invariant } from "../model/invariant.ts";
 import type { Service, Task } from "../model/records.ts";
 import { versionKey, type World } from "../model/world.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
-import { explain, type NodeExplanation } from "../place/place.ts";
+import { explainPlacement, type NodeExplanation } from "../place/place.ts";
 import { placementRequest } from "../place/placement-request.ts";
 
 export type ServiceExplanation = {
@@ -16,7 +16,7 @@ export type ServiceExplanation = {
   /** The reasons why tasks are waiting, most frequent first, with the names of the tasks. */
   readonly waiting: readonly { readonly reason: string; readonly tasks: readonly string[] }[];
   /** Eligible nodes by rank, then the others by name. */
-  readonly nodes: readonly (NodeExplanation & { readonly tasks: number })[];
+  readonly nodes: readonly (NodeExplanation & { readonly taskCount: number })[];
 };
 
 /** Checks every node. A task that is bound to one node is checked only on that node. */
@@ -31,7 +31,7 @@ export function explainService(world: World, nowMs: number, service: Service): S
     waiting: groupByReason(world, waitingTasks),
     nodes: explainNodes(world, nowMs, service, checkedTask).map((explanation) => ({
       ...explanation,
-      tasks: tasksByNode.get(explanation.node.id)?.length ?? 0,
+      taskCount: tasksByNode.get(explanation.node.id)?.length ?? 0,
     })),
   };
 }
@@ -55,13 +55,13 @@ function explainNodes(
 ): readonly NodeExplanation[] {
   const version = world.state.serviceVersion.get(versionKey(service.id, checkedTask?.specVersion ?? service.version));
   invariant(version !== undefined, `service ${service.name} has no version ${service.version}`);
-  const cluster = new ClusterUsage(world.state, world.routesGeneration > 0);
-  const explainFor = (onlyNode: NodeId | undefined): readonly NodeExplanation[] => {
-    const task = { force: service.force, slot: checkedTask?.slot, onlyNode };
-    return explain(world, cluster, nowMs, placementRequest(service, version, task, new Set()));
+  const usage = new ClusterUsage(world.state, world.routesGeneration > 0);
+  const explainFor = (boundNodeId: NodeId | undefined): readonly NodeExplanation[] => {
+    const task = { forceUpdateCount: service.forceUpdateCount, slot: checkedTask?.slot, boundNodeId };
+    return explainPlacement(world, usage, nowMs, placementRequest(service, version, task, new Set()));
   };
   const isGlobal = service.mode.kind === "global" || service.mode.kind === "global-job";
-  if (!isGlobal) return explainFor(checkedTask?.onlyNode);
+  if (!isGlobal) return explainFor(checkedTask?.boundNodeId);
   // A global service has one slot per node, so each node is checked for its own slot.
   return [...world.state.node.values()]
     .sort((a, b) => (a.name < b.name ? -1 : 1))

@@ -4,15 +4,15 @@
 
 import { isLost } from "../facts/nodes.ts";
 import { parallelismOf } from "../facts/rollouts.ts";
-import { hasFailed, isOnlyPrepared, isOnLostNode, hasReleasedResources } from "../facts/tasks.ts";
+import { hasFailed, awaitsStartOrder, isOnLostNode, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, TaskId } from "../model/ids.ts";
 import type { Move } from "../model/move.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
-import { meetsConstraint, renderConstraint, runsPlatform } from "../place/constraint.ts";
+import { meetsConstraint, renderConstraint, supportsAnyPlatform } from "../place/constraint.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
-import { type EvaluatedTask, isWorking, type ServiceSnapshot, type Slot } from "./service-snapshot.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "./service-snapshot.ts";
 
 /** Counts how many more tasks of a service may start to move in this plan. */
 export class MoveBudget {
@@ -50,7 +50,7 @@ export class MoveBudget {
   }
 
   /** The reason why a task cannot move yet. */
-  get reason(): string {
+  get waitReason(): string {
     return `moves later: ${this.#limit === 1 ? "one task of the service changes" : `${this.#limit} tasks of the service change`} at a time`;
   }
 }
@@ -64,14 +64,15 @@ function isInTransition(view: ClusterView, { active, terminating }: Slot): boole
   const isStopping = terminating.some((task) => !task.isOnLostNode);
   const [first] = reachableTasks;
   if (first === undefined) return isStopping && active.length === 0;
-  const isWaiting = ({ record }: EvaluatedTask): boolean => record.nodeId === undefined || isOnlyPrepared(record);
-  const isStarting = (task: EvaluatedTask): boolean => !isWaiting(task) && !isWorking(task) && !task.hasFailed;
+  const isWaiting = ({ record }: EvaluatedTask): boolean => record.nodeId === undefined || awaitsStartOrder(record);
+  const isStarting = (task: EvaluatedTask): boolean =>
+    !isWaiting(task) && !isHealthyOrCompleted(task) && !task.hasFailed;
   if (reachableTasks.length === 1) return isStarting(first) || (isWaiting(first) && isStopping);
-  const hasWorkingSuccessor = reachableTasks.some(
-    (task) => isWorking(task) && isSuccessor(task, reachableTasks) && reasonToMove(view, task) === undefined,
+  const hasHealthyReplacement = reachableTasks.some(
+    (task) => isHealthyOrCompleted(task) && isSuccessor(task, reachableTasks) && reasonToMove(view, task) === undefined,
   );
   return (
-    !hasWorkingSuccessor &&
+    !hasHealthyReplacement &&
     reachableTasks.some((task) => isStarting(task) || isPreparedMove(view, task, reachableTasks))
   );
 }
@@ -82,7 +83,7 @@ function isPreparedMove(
   { record }: EvaluatedTask,
   reachableTasks: readonly EvaluatedTask[],
 ): boolean {
-  if (!isOnlyPrepared(record)) return false;
+  if (!awaitsStartOrder(record)) return false;
   return reachableTasks.some((other) => other.record.id === record.replaces && reasonToMove(view, other) !== undefined);
 }
 
@@ -119,7 +120,7 @@ function isCreatedForMove({ taskId, nodeId }: Move, task: Task): boolean {
  * Drops requested moves that are done, have failed, or are obsolete because of an update or a lost node. The "saveMoves"
  * step saves the remaining moves. Returns true if any was dropped.
  */
-export function dropMoves(builder: PlanBuilder, { service, tasks }: ServiceSnapshot): boolean {
+export function dropFinishedMoves(builder: PlanBuilder, { service, tasks }: ServiceSnapshot): boolean {
   const moves = service.moves ?? [];
   const remainingMoves = moves.filter((move) => {
     const task = tasks.find(({ record }) => record.id === move.taskId);
@@ -154,8 +155,11 @@ export function dropStuckMoves(builder: PlanBuilder, world: World): void {
     )
       return true;
     // Keep the move if its target node does not respond but is not lost yet.
-    const isSilent = state.node.has(nodeId) && world.presence.get(nodeId) !== "ready" && !isLost(world, nodeId);
-    return isSilent || builder.view.wouldFit(service, task.specVersion, { slot: task.slot, onlyNode: nodeId });
+    const isTargetUnresponsive =
+      state.node.has(nodeId) && world.presence.get(nodeId) !== "ready" && !isLost(world, nodeId);
+    return (
+      isTargetUnresponsive || builder.view.wouldFit(service, task.specVersion, { slot: task.slot, boundNodeId: nodeId })
+    );
   };
   if (servicesWithMoves.some((service) => service.moves?.some((move) => canStart(service, move)))) return;
   for (const service of servicesWithMoves.sort((a, b) => (a.name < b.name ? -1 : 1)))
@@ -179,30 +183,29 @@ function isFreeingResources(world: World, task: Task): boolean {
 /** Returns the reason why a task must leave its node, or undefined if it may stay. */
 export function reasonToMove(
   view: ClusterView,
-  { record, template, isOnLeavingNode }: EvaluatedTask,
+  { record, template, isOnShuttingDownNode }: EvaluatedTask,
 ): string | undefined {
   const node = view.node(record.nodeId);
   if (node === undefined || template === undefined) return undefined;
   const lockReason = view.volumeLockReason(record);
   if (lockReason !== undefined) return lockReason;
   const { with: partner } = template.placement;
-  // `colocatedTask` returns the task that this one must run next to, or a text that says why there is none.
-  const partnerTask = partner === undefined ? undefined : view.colocatedTask(partner, record.slot);
+  const partnerTask = partner === undefined ? undefined : view.colocatedTaskOrReason(partner, record.slot);
   if (typeof partnerTask === "object" && partnerTask.nodeId !== node.id)
     return `${partner}.${record.slot} is on ${view.nodeName(partnerTask.nodeId)} now`;
   // A co-located task waits until its partner task has moved.
   if (node.availability === "drain" && typeof partnerTask !== "object") return `${node.name} is draining`;
-  if (isOnLeavingNode && typeof partnerTask !== "object") return `${node.name} shuts down`;
+  if (isOnShuttingDownNode && typeof partnerTask !== "object") return `${node.name} shuts down`;
   const status = view.nodeStatus(node.id);
   if (status === undefined) return undefined;
   const unmetConstraint = template.placement.constraints.find(
     (constraint) => !meetsConstraint(constraint, node, status),
   );
   if (unmetConstraint !== undefined) return `${node.name} does not meet ${renderConstraint(unmetConstraint)} any more`;
-  return runsPlatform(template.placement.platforms, status) ? undefined : `${node.name} cannot run its platform`;
+  return supportsAnyPlatform(template.placement.platforms, status) ? undefined : `${node.name} cannot run its platform`;
 }
 
-export type LeavingTasks = {
+export type ShutdownTasks = {
   /** Tasks that stop on this node as soon as their replacements work elsewhere. */
   readonly moving: readonly Task[];
   /** Tasks that stop with the host, because their data is on it or no other node is eligible. */
@@ -213,7 +216,7 @@ export type LeavingTasks = {
  * Classifies the tasks on a node whose host is shutting down. Call it when the planner has nothing left to do, because
  * by then every moving task has a replacement. A task whose replacement fails counts as staying.
  */
-export function leavingTasks(state: State, nodeId: NodeId): LeavingTasks {
+export function shutdownTasksOf(state: State, nodeId: NodeId): ShutdownTasks {
   const tasks = [...state.task.values()];
   const replacedTaskIds = new Set(
     tasks

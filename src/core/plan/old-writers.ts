@@ -1,5 +1,5 @@
-// Finds the task with a lease that a new task must wait for, although the two are not in the same slot of one service.
-// Either the old task uses data of a volume that was given up, or its service was removed and deployed again. Pure.
+// Decides whether a new task must wait for an old task with a lease that is not in the same slot of the same service.
+// It must if the old task uses a stale copy of its volume, or if the service was removed and deployed again. Pure.
 
 import { isGlobalService } from "../facts/tied-nodes.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
@@ -9,21 +9,24 @@ import type { ClusterUsage } from "../place/cluster-usage.ts";
 import { type PlacementRequest, volumeNames } from "../place/placement-request.ts";
 
 /** Whether the requested task must not be placed while `old` may run. */
-export function excludes(state: State, usage: ClusterUsage, old: Task, request: PlacementRequest): boolean {
-  return usesOldData(usage, old, request) || isOfRemovedNamesake(state, old, request);
+export function blocksPlacement(state: State, usage: ClusterUsage, old: Task, request: PlacementRequest): boolean {
+  return usesStaleVolumeData(usage, old, request) || isFromRemovedServiceOfSameName(state, old, request);
 }
 
-/** A volume's pin names the nodes with its current data. Promoting, restoring and forgetting change it. */
-function usesOldData(usage: ClusterUsage, old: Task, { template, slot, mode }: PlacementRequest): boolean {
+/**
+ * Whether both tasks use a volume whose current data is not on the old task's node. This can happen after a replica is
+ * promoted, a backup is restored, or the data is abandoned.
+ */
+function usesStaleVolumeData(usage: ClusterUsage, old: Task, { template, slot, mode }: PlacementRequest): boolean {
   const shared = volumeNames(template, slot).filter((name) => old.volumes.includes(name));
   // A task of a global service has its own node's data.
-  const isGlobal = old.onlyNode !== undefined || isGlobalService({ mode });
+  const isGlobal = old.boundNodeId !== undefined || isGlobalService({ mode });
   return usage
-    .pinsOf(shared)
+    .pinnedVolumesOf(shared)
     .some(({ nodeIds, tiedNodeIds = nodeIds }) => !(isGlobal ? nodeIds : tiedNodeIds).some((id) => id === old.nodeId));
 }
 
-function isOfRemovedNamesake(state: State, old: Task, { serviceId, slot }: PlacementRequest): boolean {
+function isFromRemovedServiceOfSameName(state: State, old: Task, { serviceId, slot }: PlacementRequest): boolean {
   if (old.slot !== slot || state.service.has(old.serviceId)) return false;
   return serviceNameOf(old, state) === state.service.get(serviceId)?.name;
 }

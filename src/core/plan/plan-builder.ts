@@ -2,7 +2,7 @@
 // helper updates the ClusterView immediately, so that the next decision sees the new allocations.
 
 import { pinAfterPlacement } from "../facts/tied-nodes.ts";
-import { hasTerminated, isOnlyPrepared } from "../facts/tasks.ts";
+import { hasTerminated, awaitsStartOrder } from "../facts/tasks.ts";
 import type { IdSource, NodeId, TaskId } from "../model/ids.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
 import type { Rollout } from "../model/rollout.ts";
@@ -27,11 +27,11 @@ export type NewTask = {
   readonly replaces?: TaskId | undefined;
   /** The number of the job run that the task belongs to. */
   readonly run?: number;
-  readonly onlyNode?: NodeId | undefined;
+  readonly boundNodeId?: NodeId | undefined;
   /** Places the task on this node now, without binding it to that node. */
   readonly targetNode?: NodeId;
   /** Nodes to use only if no other is eligible. */
-  readonly avoid?: ReadonlySet<NodeId>;
+  readonly nodesToAvoid?: ReadonlySet<NodeId>;
   /** If set, the task is not placed yet and waits for this reason. */
   readonly waitReason?: Wait | undefined;
 };
@@ -53,29 +53,29 @@ export class PlanBuilder {
   }
 
   /** Creates a task for a slot. It is placed immediately unless `waitReason` is set or no node is eligible. */
-  create(snapshot: ServiceSnapshot, input: NewTask): void {
+  createTask(snapshot: ServiceSnapshot, input: NewTask): void {
     const { service } = snapshot;
     const { nowMs } = this.view;
     const version = this.view.requireVersion(service.id, input.version);
     const base = this.#newTask(snapshot, input);
     const placement: Placement | Wait =
       input.waitReason === undefined
-        ? this.#place(service, { ...base, ...onlyOn(input.targetNode) }, version, input.avoid)
+        ? this.#place(service, { ...base, ...nodeRestriction(input.targetNode) }, version, input.nodesToAvoid)
         : input.waitReason;
     if (!("placed" in placement)) {
-      this.#add({ ...base, ...waitFields(placement) }, input.reason);
+      this.#addCreateStep({ ...base, ...waitFields(placement) }, input.reason);
       return;
     }
-    const task: Task = { ...base, ...placement.placed, ...this.#tokenField(version), assignedAtMs: nowMs };
-    this.#add(task, input.reason);
+    const task: Task = { ...base, ...placement.placed, ...this.#fencingTokenField(version), assignedAtMs: nowMs };
+    this.#addCreateStep(task, input.reason);
     this.#allocate(service, task, placement.placed.nodeId);
   }
 
-  #tokenField({ spec }: ServiceVersion): Pick<Task, "fencingToken"> {
+  #fencingTokenField({ spec }: ServiceVersion): Pick<Task, "fencingToken"> {
     return spec.template.onLeaseLost === "stop" ? { fencingToken: this.view.fencingToken } : {};
   }
 
-  #add(task: Task, reason: string): void {
+  #addCreateStep(task: Task, reason: string): void {
     const volumes = this.view.newVolumes(task, this.#newId);
     this.steps.push({ kind: "create", task, reason, ...(volumes.length === 0 ? {} : { volumes }) });
   }
@@ -87,7 +87,7 @@ export class PlanBuilder {
       serviceId: service.id,
       slot: input.slot,
       specVersion: input.version,
-      force: service.force,
+      forceUpdateCount: service.forceUpdateCount,
       desired: "running",
       desiredReason: input.reason,
       createdAtMs: this.view.nowMs,
@@ -95,7 +95,7 @@ export class PlanBuilder {
       volumes: volumeNames(template, input.slot),
       weight: taskSet?.weight ?? 100,
       ...(input.replaces === undefined ? {} : { replaces: input.replaces }),
-      ...(input.onlyNode === undefined ? {} : { onlyNode: input.onlyNode }),
+      ...(input.boundNodeId === undefined ? {} : { boundNodeId: input.boundNodeId }),
       ...(input.run === undefined ? {} : { run: input.run }),
     };
   }
@@ -104,33 +104,38 @@ export class PlanBuilder {
    * Creates the replacement of a task that must stop first. In the meantime the replacement's node prepares it: it
    * creates the container without starting it.
    */
-  prepare(snapshot: ServiceSnapshot, input: NewTask, placed: Allocation, predecessor: Task): void {
-    const waitInfo = waitFields(this.view.waitForStop(predecessor));
+  prepareReplacement(snapshot: ServiceSnapshot, input: NewTask, allocation: Allocation, predecessor: Task): void {
+    const waitInfo = waitFields(this.view.stopWaitReason(predecessor));
     const base = this.#newTask(snapshot, input);
-    const task: Task = { ...base, ...placed, assignedAtMs: this.view.nowMs, onlyPrepare: true, ...waitInfo };
-    this.#add(task, input.reason);
-    this.#allocate(snapshot.service, task, placed.nodeId);
+    const task: Task = { ...base, ...allocation, assignedAtMs: this.view.nowMs, isPrepareOnly: true, ...waitInfo };
+    this.#addCreateStep(task, input.reason);
+    this.#allocate(snapshot.service, task, allocation.nodeId);
   }
 
   /** Places a waiting task so that its node prepares it. `predecessor` is the task that must stop first. */
-  prepareWaiting({ service }: ServiceSnapshot, { record }: EvaluatedTask, placed: Allocation, predecessor: Task): void {
+  prepareWaitingTask(
+    { service }: ServiceSnapshot,
+    { record }: EvaluatedTask,
+    placed: Allocation,
+    predecessor: Task,
+  ): void {
     this.steps.push({
       kind: "place",
       taskId: record.id,
       ...placed,
-      preparedFor: predecessor.id,
+      replacesTaskId: predecessor.id,
       atMs: this.view.nowMs,
     });
-    this.#allocate(service, { ...record, ...placed, onlyPrepare: true, replaces: predecessor.id }, placed.nodeId);
+    this.#allocate(service, { ...record, ...placed, isPrepareOnly: true, replaces: predecessor.id }, placed.nodeId);
   }
 
   /** Whether this plan has placed a waiting task. The task's record shows that only in the next plan. */
-  isPlacedNow({ record }: EvaluatedTask): boolean {
+  isPlacedInThisPlan({ record }: EvaluatedTask): boolean {
     return this.#placedTaskIds.has(record.id);
   }
 
   /** Places a waiting task, or updates its wait reason. */
-  placeWaiting({ service }: ServiceSnapshot, task: EvaluatedTask, avoid: ReadonlySet<NodeId>): void {
+  placeWaitingTask({ service }: ServiceSnapshot, task: EvaluatedTask, avoid: ReadonlySet<NodeId>): void {
     const { record } = task;
     const version = this.view.requireVersion(service.id, record.specVersion);
     const placement = this.#place(service, record, version, avoid);
@@ -141,17 +146,17 @@ export class PlanBuilder {
         kind: "place",
         taskId: record.id,
         ...placed,
-        ...this.#tokenField(version),
+        ...this.#fencingTokenField(version),
         atMs: this.view.nowMs,
       });
       this.#allocate(service, { ...record, ...placed }, placed.nodeId);
     } else {
-      this.wait(task, placement);
+      this.setWaitReason(task, placement);
     }
   }
 
   /** Saves a task's wait reason if it has changed. An empty reason means that the task does not wait. */
-  wait({ record }: EvaluatedTask, { reason, waitsFor }: Wait): void {
+  setWaitReason({ record }: EvaluatedTask, { reason, waitsFor }: Wait): void {
     if ((record.waitReason ?? "") === reason && record.waitsFor === waitsFor) return;
     this.steps.push({ kind: "wait", taskId: record.id, reason, ...(waitsFor === undefined ? {} : { waitsFor }) });
   }
@@ -165,12 +170,18 @@ export class PlanBuilder {
     if (record.deregistration !== undefined || !this.view.recordStop(record)) return;
     if (record.nodeId === undefined) {
       this.steps.push({ kind: "removeTask", taskId: record.id, isImmediate: true });
-    } else if (isOnLostNode || hasTerminated(status) || isOnlyPrepared(record)) {
+    } else if (isOnLostNode || hasTerminated(status) || awaitsStartOrder(record)) {
       this.#stop(task, reason);
     } else {
       // The current routes still contain the task; the next generation will not.
-      const { nowMs, nextGeneration } = this.view;
-      this.steps.push({ kind: "deregister", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, reason });
+      const { nowMs, nextRoutesGeneration } = this.view;
+      this.steps.push({
+        kind: "deregister",
+        taskId: record.id,
+        routesGeneration: nextRoutesGeneration,
+        atMs: nowMs,
+        reason,
+      });
     }
   }
 
@@ -180,7 +191,7 @@ export class PlanBuilder {
    * replacement for all clients. If the Compose file sets a drain time (`reach.drainMs`), the task is stopped
    * gracefully instead.
    */
-  handOver({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, reason: string): void {
+  stopForReplacement({ tasks, versionOf }: ServiceSnapshot, task: EvaluatedTask, reason: string): void {
     const { record, status, isOnLostNode } = task;
     const isNotRunning = record.nodeId === undefined || isOnLostNode || hasTerminated(status);
     const isServing = (other: EvaluatedTask): boolean =>
@@ -195,7 +206,8 @@ export class PlanBuilder {
   }
 
   #stop({ record, template }: EvaluatedTask, reason: string, isLastServing = false): void {
-    const stopGenerationField = template?.onLeaseLost === "stop" ? { stopGeneration: this.view.nextGeneration } : {};
+    const stopGenerationField =
+      template?.onLeaseLost === "stop" ? { stopGeneration: this.view.nextRoutesGeneration } : {};
     const lastServingField = isLastServing ? { isLastServing: true as const } : {};
     this.steps.push({
       kind: "stop",
@@ -207,11 +219,14 @@ export class PlanBuilder {
     });
   }
 
-  /** Starts the wait for the end of a task with a lease that a command has stopped, such as `volume promote`. */
+  /**
+   * Handles a task that needs a lease and was stopped by a command (such as `volume promote`), not by the planner.
+   * Records the generation of the stop, which starts the wait until the task has exited or its lease has expired.
+   */
   setStopGeneration({ record, template, isTerminating }: EvaluatedTask): void {
     if (template?.onLeaseLost !== "stop" || record.desired !== "shutdown" || !isTerminating) return;
     if (record.stopGeneration === undefined)
-      this.steps.push({ kind: "setStopGeneration", taskId: record.id, stopGeneration: this.view.nextGeneration });
+      this.steps.push({ kind: "setStopGeneration", taskId: record.id, stopGeneration: this.view.nextRoutesGeneration });
   }
 
   /**
@@ -221,7 +236,7 @@ export class PlanBuilder {
   finishDeregistration(task: EvaluatedTask): void {
     const { deregistration, desired, desiredReason } = task.record;
     if (deregistration === undefined || desired !== "running") return;
-    const laggingNodes = task.isOnLostNode ? [] : this.view.nodesBehind(deregistration.routesGeneration);
+    const laggingNodes = task.isOnLostNode ? [] : this.view.nodesWithOutdatedRoutes(deregistration.routesGeneration);
     if (laggingNodes.length > 0 && !this.view.isDue(deregistration.startedAtMs + DEREGISTRATION_TIMEOUT_MS)) return;
     const timeoutNote =
       laggingNodes.length === 0
@@ -237,13 +252,13 @@ export class PlanBuilder {
     avoid: ReadonlySet<NodeId> = new Set(),
   ): Placement | Wait {
     const conflictingTask = this.#findConflictingTask(task, version);
-    if (conflictingTask !== undefined) return this.view.waitForOther(service, task, conflictingTask);
+    if (conflictingTask !== undefined) return this.view.waitForBlockingTask(service, task, conflictingTask);
     const request = placementRequest(service, version, task, avoid);
-    const oldWriter = this.view.oldWriter(request);
-    if (oldWriter !== undefined) return this.view.waitForStop(oldWriter);
+    const blockingTask = this.view.findBlockingLeasedTask(request);
+    if (blockingTask !== undefined) return this.view.stopWaitReason(blockingTask);
     const placement = this.view.place(request);
-    // `isSoon` means that nodes which may be eligible are about to connect, so no task is preempted.
-    if ("placed" in placement || placement.isSoon === true) return placement;
+    // Preempt no task if nodes that may be eligible are about to connect.
+    if ("placed" in placement || placement.isWaitingForNodes === true) return placement;
     const preemption = this.view.planPreemption(request);
     if (preemption === undefined) return placement;
     const { priority } = version.spec.template.placement;
@@ -258,7 +273,7 @@ export class PlanBuilder {
    */
   #findConflictingTask(task: Task, { spec: { template } }: ServiceVersion): Task | undefined {
     if (task.slot === 0 || template.onLeaseLost !== "stop") return undefined;
-    const others = this.view.usage.tasksOf(task.serviceId, task.slot);
+    const others = this.view.usage.tasksInSlot(task.serviceId, task.slot);
     return others.find((other) => other.id !== task.id && this.view.mayStillRun(other));
   }
 
@@ -269,7 +284,7 @@ export class PlanBuilder {
   #allocate(service: Service, task: Task, nodeId: NodeId): void {
     const { usage } = this.view;
     usage.allocate(task, nodeId);
-    for (const pin of usage.pinsOf(task.volumes)) {
+    for (const pin of usage.pinnedVolumesOf(task.volumes)) {
       const next = pinAfterPlacement(pin, service, nodeId);
       if (next === pin) continue;
       const { volume, tiedNodeIds } = next;
@@ -280,6 +295,6 @@ export class PlanBuilder {
 }
 
 /** Restricts the placement to one node. */
-function onlyOn(nodeId: NodeId | undefined): { readonly onlyNode?: NodeId } {
-  return nodeId === undefined ? {} : { onlyNode: nodeId };
+function nodeRestriction(nodeId: NodeId | undefined): { readonly boundNodeId?: NodeId } {
+  return nodeId === undefined ? {} : { boundNodeId: nodeId };
 }

@@ -3,7 +3,7 @@
 // services and slots are processed in a fixed order and IDs break ties. Pure.
 
 import { runsBothVersions } from "../facts/rollouts.ts";
-import { isFunction } from "../model/function.ts";
+import { isServerlessFunction } from "../model/function.ts";
 import { asId, type IdSource, type NodeId, type ServiceId } from "../model/ids.ts";
 import type { NextRunTime } from "../model/job.ts";
 import type { Service, ServiceVersion, Task } from "../model/records.ts";
@@ -21,13 +21,13 @@ import {
   pruneSecrets,
   planRemovedService,
 } from "./prune.ts";
-import { dropMoves, dropStuckMoves, MoveBudget } from "./moves.ts";
+import { dropFinishedMoves, dropStuckMoves, MoveBudget } from "./moves.ts";
 import { PlanBuilder } from "./plan-builder.ts";
 import { stopObsoletePreparedTasks } from "./prepared.ts";
 import { planRollout } from "./rollout/rollout.ts";
 import {
   isCurrentRollout,
-  planSuperseded,
+  stopSupersededTasks,
   planTaskSets,
   planWeights,
   type TaskSets,
@@ -56,7 +56,7 @@ export type PlanScope = {
    * split, so that each plan is self-contained.
    */
   readonly limit?: number;
-  /** Identifies services that are still up to date since an earlier plan. They are skipped. */
+  /** Whether an earlier plan found the service up to date and that result still holds. If so, it is skipped. */
   readonly isUpToDate?: (id: string) => boolean;
 };
 
@@ -72,10 +72,10 @@ export function plan(
   const builder = new PlanBuilder(view, newId);
   const { steps } = builder;
   const upToDate: UpToDateService[] = [];
-  // A service that has since been removed is never skipped, because all its tasks must be checked.
+  // A removed service is never skipped, because all its tasks must be checked.
   const isSkipped = (id: string): boolean => isUpToDate(id) && world.state.service.has(id);
   const tasksByService = groupTasks(world, isSkipped);
-  for (const id of serviceIds(world, tasksByService, isSkipped)) {
+  for (const id of serviceIdsToPlan(world, tasksByService, isSkipped)) {
     if (steps.length >= limit) return { steps, wakeAtMs: view.wakeAtMs, upToDate };
     const service = world.state.service.get(id);
     const tasks = tasksByService.get(id) ?? [];
@@ -116,7 +116,7 @@ function groupTasks(world: World, isSkipped: (id: string) => boolean): ReadonlyM
 /**
  * Returns the IDs of existing services, highest priority first, followed by removed services that still have records.
  */
-function serviceIds(
+function serviceIdsToPlan(
   world: World,
   tasksByService: ReadonlyMap<string, unknown>,
   isSkipped: (id: string) => boolean,
@@ -145,7 +145,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
     builder.setStopGeneration(task);
   }
   pruneOrphans(builder, tasks);
-  if (stopObsoletePreparedTasks(builder, snapshot) || dropMoves(builder, snapshot)) return;
+  if (stopObsoletePreparedTasks(builder, snapshot) || dropFinishedMoves(builder, snapshot)) return;
   if (rollout !== undefined && !isCurrentRollout(snapshot)) {
     planSupersedingRollout(builder, snapshot, rollout);
     return;
@@ -179,7 +179,7 @@ function fillSlots(
 
 /** Starts the rollout of a newer change that supersedes the current rollout. This happens before any other decision. */
 function planSupersedingRollout(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
-  if (runsBothVersions(rollout)) planSuperseded(builder, snapshot, rollout);
+  if (runsBothVersions(rollout)) stopSupersededTasks(builder, snapshot, rollout);
   planRollout(builder, snapshot, [], undefined);
 }
 
@@ -199,12 +199,13 @@ function slotsOf(view: ClusterView, snapshot: ServiceSnapshot): SlotSets {
     const slots = Array.from({ length: replicas }, (_, index) => slotOf(index + 1, bySlot.get(index + 1) ?? []));
     return { slots, currentSlots: slots, oldSlots: slots };
   }
-  const byNode = Map.groupBy(tasks, ({ record }) => record.onlyNode ?? record.nodeId);
+  const byNode = Map.groupBy(tasks, ({ record }) => record.boundNodeId ?? record.nodeId);
   const currentNodes = new Set(view.eligibleNodes(version, tasks));
   const previousVersion = previousVersionStillRunning(snapshot);
   const oldNodes = previousVersion === undefined ? currentNodes : new Set(view.eligibleNodes(previousVersion, tasks));
   const slots = [...currentNodes.union(oldNodes)].sort().map((id) => slotOf(0, byNode.get(id) ?? [], id));
-  const isIn = (ids: ReadonlySet<NodeId>) => (slot: Slot) => slot.onlyNode !== undefined && ids.has(slot.onlyNode);
+  const isIn = (ids: ReadonlySet<NodeId>) => (slot: Slot) =>
+    slot.boundNodeId !== undefined && ids.has(slot.boundNodeId);
   return { slots, currentSlots: slots.filter(isIn(currentNodes)), oldSlots: slots.filter(isIn(oldNodes)) };
 }
 
@@ -216,10 +217,11 @@ function previousVersionStillRunning({ rollout, versionOf }: ServiceSnapshot): S
 /** Stops tasks in slots beyond the number of replicas, and on nodes that are no longer eligible for their version. */
 function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { currentSlots, oldSlots }: SlotSets): void {
   const { service, tasks } = snapshot;
-  const keysOf = (slots: readonly Slot[]) => new Set<string | number>(slots.map((slot) => slot.onlyNode ?? slot.slot));
+  const keysOf = (slots: readonly Slot[]) =>
+    new Set<string | number>(slots.map((slot) => slot.boundNodeId ?? slot.slot));
   const [currentKeys, oldKeys] = [keysOf(currentSlots), keysOf(oldSlots)];
   const keyOf = ({ record }: EvaluatedTask): string | number | undefined =>
-    service.mode.kind === "global" ? (record.onlyNode ?? record.nodeId) : record.slot;
+    service.mode.kind === "global" ? (record.boundNodeId ?? record.nodeId) : record.slot;
   const surplusTasks = tasks.filter((task) => !(task.isCurrent ? currentKeys : oldKeys).has(keyOf(task) ?? -1));
   for (const task of surplusTasks)
     if (task.isActive) builder.stopGracefully(task, surplusReason(builder.view, service, task));
@@ -227,7 +229,7 @@ function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { cur
     builder,
     surplusTasks.filter(({ hasEnded }) => hasEnded),
     // A stopped service keeps its containers, so that their logs stay readable.
-    service.stopped === true ? Infinity : historyLimitWhileAsleep(snapshot),
+    service.stopped === true ? Infinity : historyLimitWhileIdle(snapshot),
   );
 }
 
@@ -235,10 +237,10 @@ function stopSurplusTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { cur
  * Returns how many ended tasks to keep for a serverless function that is scaled down while idle. Keeping them leaves
  * their logs readable, and leaves the function's code bundle on their nodes for the next request.
  */
-function historyLimitWhileAsleep({ service: { idleReplicas, mode, version }, versionOf }: ServiceSnapshot): number {
+function historyLimitWhileIdle({ service: { idleReplicas, mode, version }, versionOf }: ServiceSnapshot): number {
   if (idleReplicas === undefined || mode.kind !== "replicated") return 0;
   const container = versionOf(version)?.spec.template.container;
-  return container !== undefined && isFunction(container) ? mode.replicas - idleReplicas : 0;
+  return container !== undefined && isServerlessFunction(container) ? mode.replicas - idleReplicas : 0;
 }
 
 function surplusReason(view: ClusterView, service: Service, { record }: EvaluatedTask): string {
@@ -258,5 +260,5 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
  * down.
  */
 function countsForRollout(view: ClusterView, slot: Slot): boolean {
-  return slot.onlyNode === undefined || (!view.isLost(slot.onlyNode) && view.hasEngine(slot.onlyNode));
+  return slot.boundNodeId === undefined || (!view.isLost(slot.boundNodeId) && view.isEngineUp(slot.boundNodeId));
 }

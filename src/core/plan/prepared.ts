@@ -4,7 +4,7 @@
 // are on one node, the agent starts the new one as soon as the old one has exited. Pure.
 
 import { isPausedByFailure } from "../facts/rollouts.ts";
-import { hasTerminated, isOnlyPrepared } from "../facts/tasks.ts";
+import { hasTerminated, awaitsStartOrder } from "../facts/tasks.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
 import type { Allocation } from "../place/place.ts";
 import type { ClusterView } from "./cluster-view.ts";
@@ -14,8 +14,8 @@ import type { EvaluatedTask, ServiceSnapshot, Slot } from "./service-snapshot.ts
 import { needsStopFirst } from "./stop-first.ts";
 
 /** Whether the task's container has been created and waits to be started. */
-export function isPrepared({ record, status }: EvaluatedTask): boolean {
-  return isOnlyPrepared(record) && status?.state === "ready";
+export function isReadyToStart({ record, status }: EvaluatedTask): boolean {
+  return awaitsStartOrder(record) && status?.state === "ready";
 }
 
 /**
@@ -30,12 +30,15 @@ export function mayBePrepared(
   oldTask: EvaluatedTask,
 ): boolean {
   return (
-    template?.onLeaseLost === "keep" && mustStop(oldTask) && !hasTerminated(oldTask.status) && view.canPrepare(nodeId)
+    template?.onLeaseLost === "keep" &&
+    mayBeRunning(oldTask) &&
+    !hasTerminated(oldTask.status) &&
+    view.canPrepareTasks(nodeId)
   );
 }
 
 /** Whether the task may be running, so that its replacement must wait for it to stop. */
-export function mustStop({ record, isOnLostNode }: EvaluatedTask): boolean {
+export function mayBeRunning({ record, isOnLostNode }: EvaluatedTask): boolean {
   return record.desired === "running" && record.nodeId !== undefined && !isOnLostNode;
 }
 
@@ -43,22 +46,19 @@ export function mustStop({ record, isOnLostNode }: EvaluatedTask): boolean {
 export function stopObsoletePreparedTasks(builder: PlanBuilder, snapshot: ServiceSnapshot): boolean {
   const stepCountBefore = builder.steps.length;
   for (const task of snapshot.tasks) {
-    if (!task.isActive || !isOnlyPrepared(task.record)) continue;
+    if (!task.isActive || !awaitsStartOrder(task.record)) continue;
     const reason = obsoleteReason(builder, snapshot, task);
     if (reason !== undefined) builder.stopGracefully(task, reason);
   }
   return builder.steps.length > stepCountBefore;
 }
 
-/**
- * Returns why a prepared task will never start, or undefined if it may. `isStranded` means that its node's engine is
- * down.
- */
+/** Returns why a prepared task will never start, or undefined if it still can. */
 function obsoleteReason({ view }: PlanBuilder, { rollout }: ServiceSnapshot, task: EvaluatedTask): string | undefined {
   const { specVersion, nodeId } = task.record;
   if (!task.isCurrent) return `version ${specVersion} is not wanted any more`;
   if (rollout !== undefined && isPausedByFailure(rollout)) return `the update to version ${specVersion} failed`;
-  if (task.isStranded) return view.lostReason(task);
+  if (task.isDownDuringEngineOutage) return view.lostReason(task);
   if (task.isOnLostNode) return `${view.nodeName(nodeId)} was lost before it started there`;
   return reasonToMove(view, task);
 }
@@ -77,7 +77,7 @@ export function startWhenUnblocked(
   const isRunning = (other: EvaluatedTask): boolean =>
     other !== task &&
     other.record.nodeId !== undefined &&
-    !isOnlyPrepared(other.record) &&
+    !awaitsStartOrder(other.record) &&
     (!other.isOnLostNode || lostTasks.includes(other));
   const isExclusive = template !== undefined && needsStopFirst(template);
   // A task on the same node may still hold its ports and devices.
@@ -90,7 +90,7 @@ export function startWhenUnblocked(
     builder.steps.push({ kind: "start", taskId: record.id });
     return;
   }
-  builder.wait(task, builder.view.waitForStop(predecessor.record));
+  builder.setWaitReason(task, builder.view.stopWaitReason(predecessor.record));
   if (runningTask === undefined) delegateStartToAgent(builder, task, stoppingTasks);
 }
 

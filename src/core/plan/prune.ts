@@ -7,9 +7,9 @@ import { oldestAppliedGeneration } from "../facts/nodes.ts";
 import { hasReleasedResources } from "../facts/tasks.ts";
 import type { ServiceId } from "../model/ids.ts";
 import { TASK_HISTORY_LIMIT, type Task } from "../model/records.ts";
-import { secretValuesOf } from "../model/secret.ts";
+import { secretValueIdsOf } from "../model/secret.ts";
 import type { State, World } from "../model/world.ts";
-import { mountedConfigs } from "../assignments/assignments.ts";
+import { usedConfigIds } from "../assignments/assignments.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask } from "./service-snapshot.ts";
 
@@ -46,8 +46,8 @@ export function pruneTask(builder: PlanBuilder, { record, isOnDeadNode }: Evalua
 export function pruneOrphans(builder: PlanBuilder, tasks: readonly EvaluatedTask[]): void {
   for (const { record, isOnDeadNode } of tasks) {
     if (record.desired === "running" || record.nodeId === undefined) continue;
-    const isRemoved = builder.view.node(record.nodeId) === undefined;
-    if (isRemoved || (record.desired === "remove" && isOnDeadNode))
+    const isNodeRemoved = builder.view.node(record.nodeId) === undefined;
+    if (isNodeRemoved || (record.desired === "remove" && isOnDeadNode))
       builder.steps.push({ kind: "removeTask", taskId: record.id, isImmediate: true });
   }
 }
@@ -78,7 +78,7 @@ export function planRemovedService(
 /** Deletes config contents that no stored version mounts and no volume uses as its initial files. */
 export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (state.configFile.size === 0) return;
-  const mountedIds = mountedConfigs([...state.serviceVersion.values()].map((version) => version.spec.template));
+  const mountedIds = usedConfigIds([...state.serviceVersion.values()].map((version) => version.spec.template));
   const initialVolumeFiles = new Set([...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []));
   const ids = [...state.configFile.keys()].filter((id) => !mountedIds.has(id) && !initialVolumeFiles.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "removeConfigs", ids });
@@ -87,7 +87,7 @@ export function pruneConfigs(builder: PlanBuilder, state: State): void {
 /** Deletes secret values that are neither the current value of a secret nor used by a stored service version. */
 export function pruneSecrets(builder: PlanBuilder, state: State): void {
   if (state.secretValue.size === 0) return;
-  const usedIds = secretValuesOf([...state.serviceVersion.values()].map(({ spec }) => spec.template.container));
+  const usedIds = secretValueIdsOf([...state.serviceVersion.values()].map(({ spec }) => spec.template.container));
   const currentIds = new Set([...state.secret.values()].map(({ value }) => value));
   const ids = [...state.secretValue.keys()].filter((id) => !usedIds.has(id) && !currentIds.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "removeSecrets", ids });
@@ -115,7 +115,7 @@ export function releaseAddresses(builder: PlanBuilder, world: World): void {
     builder.steps.push({
       kind: "quarantineAddresses",
       taskIds: releasedTasks.map(({ id }) => id).sort(),
-      pendingAddresses: pendingAddresses.sort(),
+      deletedTaskAddresses: pendingAddresses.sort(),
       generation,
     });
   const appliedGeneration = oldestAppliedGeneration(world);

@@ -3,15 +3,15 @@
 
 import {
   hasFailed,
-  isCurrent,
+  isTaskUpToDate,
   isCompleted,
   isHealthy,
   isOnDeadNode,
-  isOnLeavingNode,
+  isOnShuttingDownNode,
   isOnLostNode,
   isResizeRefused,
   isResizing,
-  isStranded,
+  isDownDuringEngineOutage,
   hasExhaustedRetries,
   templateOf,
 } from "../facts/tasks.ts";
@@ -41,14 +41,14 @@ export type EvaluatedTask = {
   readonly hasFailed: boolean;
   /** The task's restart policy allows no further attempt. */
   readonly hasExhaustedRetries: boolean;
-  /** The task's node is lost, or the task is stranded (see `isStranded`). */
+  /** The task's node is lost, or the task is down while its node's container engine is not responding. */
   readonly isOnLostNode: boolean;
   /** The task is down and cannot be restarted, because its node's container engine is not responding. */
-  readonly isStranded: boolean;
+  readonly isDownDuringEngineOutage: boolean;
   /** The task's node was removed or confirmed dead. */
   readonly isOnDeadNode: boolean;
   /** The host of the task's node is shutting down. */
-  readonly isOnLeavingNode: boolean;
+  readonly isOnShuttingDownNode: boolean;
   /** The agent has not yet confirmed the new limits of the running container. */
   readonly isResizing: boolean;
   /** The engine rejected the new limits, so the task is still outdated. */
@@ -68,7 +68,7 @@ export type ServiceSnapshot = {
    * Set while two versions run side by side: whether the new or the old tasks are being planned, and their
    * load-balancing weight.
    */
-  readonly taskSet?: { readonly isNew: boolean; readonly weight: number };
+  readonly taskSet?: { readonly isNewVersion: boolean; readonly weight: number };
 };
 
 /**
@@ -76,7 +76,7 @@ export type ServiceSnapshot = {
  */
 export type Slot = {
   readonly slot: number;
-  readonly onlyNode?: NodeId;
+  readonly boundNodeId?: NodeId;
   readonly active: readonly EvaluatedTask[];
   readonly terminating: readonly EvaluatedTask[];
   /** Newest last. */
@@ -102,32 +102,32 @@ export function evaluateTask(
     isActive: record.desired === "running" && record.deregistration === undefined,
     isTerminating,
     hasEnded: record.desired === "shutdown" && !isTerminating,
-    isCurrent: owner !== undefined && isCurrent(state, owner.service, owner.version, record),
+    isCurrent: owner !== undefined && isTaskUpToDate(state, owner.service, owner.version, record),
     isHealthy: isHealthy(world, record),
     isCompleted: isCompleted(state, record),
     hasFailed: hasFailed(status),
     hasExhaustedRetries: hasExhaustedRetries(state, record),
     isOnLostNode: isOnLostNode(world, record),
-    isStranded: isStranded(world, record),
+    isDownDuringEngineOutage: isDownDuringEngineOutage(world, record),
     isOnDeadNode: isOnDeadNode(world, record),
-    isOnLeavingNode: isOnLeavingNode(world, record),
+    isOnShuttingDownNode: isOnShuttingDownNode(world, record),
     isResizing: isResizing(state, record),
     isResizeRefused: isResizeRefused(state, record),
   };
 }
 
 /** Whether the task is healthy or completed, so that nothing has to wait for it. */
-export function isWorking(task: EvaluatedTask): boolean {
+export function isHealthyOrCompleted(task: EvaluatedTask): boolean {
   return task.isHealthy || task.isCompleted;
 }
 
 /** Groups the tasks of one slot by their state. */
-export function slotOf(slot: number, tasks: readonly EvaluatedTask[], onlyNode?: NodeId): Slot {
+export function slotOf(slot: number, tasks: readonly EvaluatedTask[], boundNodeId?: NodeId): Slot {
   return {
     slot,
     active: tasks.filter(({ isActive }) => isActive),
     terminating: tasks.filter(({ isTerminating }) => isTerminating),
     ended: tasks.filter(({ hasEnded }) => hasEnded),
-    ...(onlyNode === undefined ? {} : { onlyNode }),
+    ...(boundNodeId === undefined ? {} : { boundNodeId }),
   };
 }

@@ -9,7 +9,7 @@ import {
   lastGoodVersion,
   phaseOf,
   policyOf,
-  formatSpan,
+  formatRoundedDuration,
 } from "../facts/rollouts.ts";
 import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -29,20 +29,20 @@ const REFILL_DELAY_MS = 1_000;
 
 /** Plans the next steps of one slot. */
 export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot, budget: MoveBudget): void {
-  const notOnDeadNode = slot.active.filter(
-    (task) => !stopIfNodeDead(builder, task) && !stopIfStrandedAndDraining(builder, task),
+  const unstoppedTasks = slot.active.filter(
+    (task) => !stopIfNodeDead(builder, task) && !stopIfEngineDownAndDraining(builder, task),
   );
-  const tasksWithExpiredLease = notOnDeadNode.filter((task) => stopIfLeaseExpired(builder, snapshot, task));
-  const remainingTasks = notOnDeadNode.filter((task) => !tasksWithExpiredLease.includes(task));
+  const tasksWithExpiredLease = unstoppedTasks.filter((task) => stopIfLeaseExpired(builder, snapshot, task));
+  const remainingTasks = unstoppedTasks.filter((task) => !tasksWithExpiredLease.includes(task));
   const lostTasks = remainingTasks.filter((task) => task.isOnLostNode && !task.isCompleted);
   const reachableTasks = remainingTasks.filter((task) => !lostTasks.includes(task));
   const replaceableTasks = lostTasks.filter((task) => !waitsForLostNode(builder, snapshot, task));
   if (replaceableTasks.length < lostTasks.length && reachableTasks.length === 0) return;
 
   if (reachableTasks.length === 0) {
-    // A stranded task (its node's engine is down) was just stopped. The next plan fills the slot, and can then record
-    // that task as the predecessor.
-    if (slot.active.some((task) => task.isStranded && !notOnDeadNode.includes(task))) return;
+    // A task whose container engine is down was just stopped. The next plan fills the slot, and can then record that
+    // task as the predecessor.
+    if (slot.active.some((task) => task.isDownDuringEngineOutage && !unstoppedTasks.includes(task))) return;
     const predecessor =
       replaceableTasks.at(-1) ?? tasksWithExpiredLease.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
     if (predecessor === undefined || !builder.view.failoverSuspended) refill(builder, snapshot, slot, predecessor);
@@ -51,7 +51,7 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
   for (const task of reachableTasks) {
     if (task.record.nodeId === undefined) placeOrWait(builder, snapshot, slot, task);
     else if (task.hasExhaustedRetries) builder.stopGracefully(task, "it has no attempts left");
-    else if (task.record.onlyPrepare === true)
+    else if (task.record.isPrepareOnly === true)
       startWhenUnblocked(
         builder,
         slot,
@@ -66,8 +66,8 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
   const waitReason =
     reachableTasks.length === 1 && onlyTask !== undefined ? planMove(builder, snapshot, slot, onlyTask, budget) : "";
   for (const task of reachableTasks)
-    if (task.record.nodeId !== undefined && task.record.onlyPrepare !== true)
-      builder.wait(task, { reason: waitReason });
+    if (task.record.nodeId !== undefined && task.record.isPrepareOnly !== true)
+      builder.setWaitReason(task, { reason: waitReason });
   if (reachableTasks.length > 1)
     resolveDuplicates(builder, snapshot, reachableTasks, (task) => versionFor(snapshot, task));
 }
@@ -81,11 +81,11 @@ function stopIfNodeDead(builder: PlanBuilder, task: EvaluatedTask): boolean {
 }
 
 /**
- * Stops a stranded task (its engine is down) on a draining node. The task serves no requests, so the drain need not
+ * Stops a task whose container engine is down on a draining node. The task serves no requests, so the drain need not
  * wait for a replacement or for the engine. Returns true if it stopped the task.
  */
-function stopIfStrandedAndDraining(builder: PlanBuilder, task: EvaluatedTask): boolean {
-  const node = task.isStranded ? builder.view.node(task.record.nodeId) : undefined;
+function stopIfEngineDownAndDraining(builder: PlanBuilder, task: EvaluatedTask): boolean {
+  const node = task.isDownDuringEngineOutage ? builder.view.node(task.record.nodeId) : undefined;
   if (node?.availability !== "drain") return false;
   builder.stopGracefully(task, `${node.name} is draining`);
   return true;
@@ -99,12 +99,12 @@ function stopIfStrandedAndDraining(builder: PlanBuilder, task: EvaluatedTask): b
 function stopIfLeaseExpired(builder: PlanBuilder, { version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { view } = builder;
   const { template } = task;
-  const { nodeId, onlyNode } = task.record;
-  if (template?.onLeaseLost !== "stop" || nodeId === undefined || onlyNode !== undefined) return false;
+  const { nodeId, boundNodeId } = task.record;
+  if (template?.onLeaseLost !== "stop" || nodeId === undefined || boundNodeId !== undefined) return false;
   if (!task.isOnLostNode || task.isCompleted) return false;
   const afterMs = Math.max(safeReplacementDelayMs(template) ?? 0, version.spec.replaceAfterMs ?? 0);
-  if (view.failoverSuspended || !view.isSilentFor(nodeId, afterMs)) {
-    builder.wait(task, { reason: describeFailoverDelay(view, nodeId, afterMs) });
+  if (view.failoverSuspended || !view.isUnresponsiveFor(nodeId, afterMs)) {
+    builder.setWaitReason(task, { reason: describeFailoverDelay(view, nodeId, afterMs) });
     return false;
   }
   builder.stopGracefully(task, `${view.nodeName(nodeId)} is lost, and the task's lease has expired`);
@@ -117,42 +117,42 @@ function stopIfLeaseExpired(builder: PlanBuilder, { version }: ServiceSnapshot, 
  */
 function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSnapshot, task: EvaluatedTask): boolean {
   const { record, template } = task;
-  if (record.onlyNode !== undefined || template?.onLeaseLost === "stop") return true;
+  if (record.boundNodeId !== undefined || template?.onLeaseLost === "stop") return true;
   if (template === undefined) return false;
   const reason =
     builder.view.unavailableDataReason({ serviceId: service.id, template, mode: service.mode, slot: record.slot }) ??
-    (task.isStranded
+    (task.isDownDuringEngineOutage
       ? engineWaitReason(builder.view, version.spec.replaceAfterMs, task)
       : failoverDelayReason(builder.view, version.spec.replaceAfterMs, record.nodeId));
-  if (reason === undefined && task.isStranded) builder.wait(task, { reason: "" });
+  if (reason === undefined && task.isDownDuringEngineOutage) builder.setWaitReason(task, { reason: "" });
   if (reason === undefined) return false;
-  builder.wait(task, { reason });
+  builder.setWaitReason(task, { reason });
   return true;
 }
 
 /** Returns the reason why a task is not replaced yet, if its service has a failover delay. */
 function failoverDelayReason(view: ClusterView, replaceAfterMs?: number, nodeId?: NodeId): string | undefined {
-  if (replaceAfterMs === undefined || nodeId === undefined || view.isSilentFor(nodeId, replaceAfterMs))
+  if (replaceAfterMs === undefined || nodeId === undefined || view.isUnresponsiveFor(nodeId, replaceAfterMs))
     return undefined;
   return describeFailoverDelay(view, nodeId, replaceAfterMs);
 }
 
 /**
- * Returns the reason why a stranded task is not replaced yet: the engine may only be restarting, or the service has a
- * failover delay.
+ * Returns the reason why a task whose container engine is down is not replaced yet: the engine may only be restarting,
+ * or the service has a failover delay.
  */
 function engineWaitReason(
   view: ClusterView,
   replaceAfterMs: number | undefined,
   task: EvaluatedTask,
 ): string | undefined {
-  if (view.isEngineDownFor(task.record.nodeId, replaceAfterMs)) return undefined;
-  const span = formatSpan(Math.max(replaceAfterMs ?? 0, ENGINE_RESTART_MS));
-  return `${view.lostReason(task)}; the task is replaced if that lasts for ${span}`;
+  if (view.hasEngineBeenDownTooLong(task.record.nodeId, replaceAfterMs)) return undefined;
+  const delay = formatRoundedDuration(Math.max(replaceAfterMs ?? 0, ENGINE_RESTART_MS));
+  return `${view.lostReason(task)}; the task is replaced if that lasts for ${delay}`;
 }
 
 function describeFailoverDelay(view: ClusterView, nodeId: NodeId, afterMs: number): string {
-  const delay = formatSpan(Math.ceil(afterMs / 1_000) * 1_000);
+  const delay = formatRoundedDuration(Math.ceil(afterMs / 1_000) * 1_000);
   return `${view.nodeName(nodeId)} is lost; the task is replaced ${delay} after the node's last heartbeat`;
 }
 
@@ -160,7 +160,7 @@ function describeFailoverDelay(view: ClusterView, nodeId: NodeId, afterMs: numbe
 function refill(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
-  { slot, onlyNode, terminating, ended }: Slot,
+  { slot, boundNodeId, terminating, ended }: Slot,
   lostTask: EvaluatedTask | undefined,
 ): void {
   const { view } = builder;
@@ -173,16 +173,16 @@ function refill(
     const initialDelayMs = Math.max(lastEndedTask.template?.restart.delayMs ?? 0, REFILL_DELAY_MS);
     if (!view.isDue((endedAtMs ?? createdAtMs) + backoffMs(initialDelayMs, failures.length))) return;
   }
-  builder.create(snapshot, {
+  builder.createTask(snapshot, {
     slot,
     version,
     reason: refillReason(view, snapshot, lostTask, lastEndedTask),
-    avoid: nodesOf(failures),
+    nodesToAvoid: nodesOf(failures),
     replaces: predecessor?.record.id,
-    onlyNode,
+    boundNodeId,
     waitReason:
       reasonToWait(view, terminating, snapshot.versionOf(version)?.spec.template) ??
-      (version === snapshot.service.version ? view.waitForDependency(snapshot) : undefined),
+      (version === snapshot.service.version ? view.dependencyWaitReason(snapshot) : undefined),
   });
 }
 
@@ -193,7 +193,7 @@ function refillReason(
   lastEndedTask: EvaluatedTask | undefined,
 ): string {
   if (lostTask !== undefined) return `replaces ${view.taskName(lostTask.record)}: ${view.lostReason(lostTask)}`;
-  if (lastEndedTask === undefined && taskSet?.isNew === true) return "on trial next to the old task";
+  if (lastEndedTask === undefined && taskSet?.isNewVersion === true) return "on trial next to the old task";
   return lastEndedTask === undefined
     ? "its slot is empty"
     : `replaces the previous task: ${lastEndedTask.record.desiredReason}`;
@@ -211,7 +211,7 @@ export function reasonToWait(
   const [first] = terminating;
   return first === undefined || template === undefined || !needsStopFirst(template)
     ? undefined
-    : view.waitForStop(first.record);
+    : view.stopWaitReason(first.record);
 }
 
 /**
@@ -221,7 +221,8 @@ export function reasonToWait(
  */
 function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | undefined): number {
   const { service, rollout, taskSet, versionOf } = snapshot;
-  if (rollout === undefined || rollout.toVersion !== service.version || taskSet?.isNew === true) return service.version;
+  if (rollout === undefined || rollout.toVersion !== service.version || taskSet?.isNewVersion === true)
+    return service.version;
   const previousVersion = predecessor?.record.specVersion;
   const isStored = (version: number | undefined): version is number =>
     version !== undefined && versionOf(version) !== undefined;
@@ -233,8 +234,8 @@ function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | unde
     return isStored(rollout.fromVersion) ? rollout.fromVersion : service.version;
   }
   if (isPausedByFailure(rollout) && rollout.state === "paused") {
-    const isFailed = previousVersion === undefined || previousVersion === rollout.toVersion;
-    const version = isFailed ? lastGoodVersion(versionOf, rollout)?.version : previousVersion;
+    const needsLastGoodVersion = previousVersion === undefined || previousVersion === rollout.toVersion;
+    const version = needsLastGoodVersion ? lastGoodVersion(versionOf, rollout)?.version : previousVersion;
     return isStored(version) ? version : service.version;
   }
   return phaseOf(rollout) === "updating" && isStored(previousVersion) ? previousVersion : service.version;
@@ -261,12 +262,15 @@ function placeOrWait(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot
   const { record, template } = task;
   const predecessor = slot.terminating.find((blockingTask) => blockingTask.record.id === record.replaces);
   const predecessorWait =
-    predecessor === undefined ? reasonToWait(view, slot.terminating, template) : view.waitForStop(predecessor.record);
-  const waitReason = predecessorWait ?? (task.isCurrent ? view.waitForDependency(snapshot) : undefined);
-  if (waitReason !== undefined) return builder.wait(task, waitReason);
+    predecessor === undefined
+      ? reasonToWait(view, slot.terminating, template)
+      : view.stopWaitReason(predecessor.record);
+  const waitReason = predecessorWait ?? (task.isCurrent ? view.dependencyWaitReason(snapshot) : undefined);
+  if (waitReason !== undefined) return builder.setWaitReason(task, waitReason);
   const blockingTask = findConflictingWriter(slot, task) ?? findOutdatedBlocker(view, snapshot, slot, task);
-  if (blockingTask !== undefined) builder.wait(task, view.waitForOther(snapshot.service, record, blockingTask.record));
-  else builder.placeWaiting(snapshot, task, nodesOf(recentFailures(slot.ended, record.specVersion)));
+  if (blockingTask !== undefined)
+    builder.setWaitReason(task, view.waitForBlockingTask(snapshot.service, record, blockingTask.record));
+  else builder.placeWaitingTask(snapshot, task, nodesOf(recentFailures(slot.ended, record.specVersion)));
 }
 
 /**
@@ -318,29 +322,29 @@ function planMove(
   if (reason === undefined) {
     const earlierFailures = recentFailures(slot.ended, task.record.specVersion);
     const failureReason = reasonToRetryElsewhere(view, snapshot, task, earlierFailures.length);
-    if (failureReason === undefined) moveOnRequest(builder, snapshot, slot, task, budget);
+    if (failureReason === undefined) startRequestedMove(builder, snapshot, slot, task, budget);
     else builder.stopGracefully(task, failureReason);
     return "";
   }
   if (view.volumeLockReason(task.record) !== undefined) {
-    builder.handOver(snapshot, task, reason);
+    builder.stopForReplacement(snapshot, task, reason);
     return "";
   }
   const version = versionFor(snapshot, task);
-  const wouldFit = (): boolean => view.wouldFit(snapshot.service, version, { slot: slot.slot, insteadOf: task });
-  if (task.isOnLeavingNode) {
+  const wouldFit = (): boolean => view.wouldFit(snapshot.service, version, { slot: slot.slot, replacedTask: task });
+  if (task.isOnShuttingDownNode) {
     // The node's host is shutting down, and waits only briefly. Tasks that can run elsewhere move immediately. The
     // others stop, and start again with the host.
-    if (slot.onlyNode === undefined && wouldFit()) replace(builder, snapshot, slot, task, version, reason);
+    if (slot.boundNodeId === undefined && wouldFit()) replace(builder, snapshot, slot, task, version, reason);
     return "";
   }
-  if (slot.onlyNode !== undefined || isDrainDeadlinePassed(view, task)) {
+  if (slot.boundNodeId !== undefined || isDrainDeadlinePassed(view, task)) {
     builder.stopGracefully(task, reason);
     return "";
   }
   if (isStopFirst(snapshot, version) && drainUntilMs(view, task) !== undefined && !wouldFit())
     return `${reason}; no other node is eligible, so the task stays until the drain deadline`;
-  if (!budget.tryConsume(task)) return `${reason}; it ${budget.reason}`;
+  if (!budget.tryConsume(task)) return `${reason}; it ${budget.waitReason}`;
   replace(builder, snapshot, slot, task, version, reason);
   return "";
 }
@@ -364,13 +368,13 @@ function replace(
 ): void {
   const { view } = builder;
   const input = { slot, version, reason, replaces: task.record.id };
-  if (!isStopFirst(snapshot, version)) return builder.create(snapshot, input);
-  const placed = mayPrepareVersion(snapshot, version)
-    ? view.placeFor(snapshot.service, version, { slot, insteadOf: task })
+  if (!isStopFirst(snapshot, version)) return builder.createTask(snapshot, input);
+  const placement = mayPrepareVersion(snapshot, version)
+    ? view.simulatePlacement(snapshot.service, version, { slot, replacedTask: task })
     : undefined;
-  if (placed !== undefined && mayBePrepared(view, snapshot.versionOf(version)?.spec.template, placed, task))
-    return builder.prepare(snapshot, input, placed, task.record);
-  builder.create(snapshot, { ...input, waitReason: view.waitForStop(task.record) });
+  if (placement !== undefined && mayBePrepared(view, snapshot.versionOf(version)?.spec.template, placement, task))
+    return builder.prepareReplacement(snapshot, input, placement, task.record);
+  builder.createTask(snapshot, { ...input, waitReason: view.stopWaitReason(task.record) });
   builder.stopGracefully(task, reason);
 }
 
@@ -388,7 +392,7 @@ function mayPrepareVersion({ rollout, version: currentVersion, versionOf }: Serv
 /**
  * Starts a move that a rebalance planned, to the planned node only. If that node is no longer eligible, the task stays.
  */
-function moveOnRequest(
+function startRequestedMove(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   { slot }: Slot,
@@ -400,7 +404,8 @@ function moveOnRequest(
   const move = requestedMove(service, id);
   if (move === undefined || !budget.allows(move) || !task.isHealthy) return;
   // Another move may still make room.
-  if (!builder.view.wouldFit(service, specVersion, { slot, onlyNode: move.nodeId }) || !budget.tryConsume(task)) return;
+  if (!builder.view.wouldFit(service, specVersion, { slot, boundNodeId: move.nodeId }) || !budget.tryConsume(task))
+    return;
   const reason = `rebalanced from ${builder.view.nodeName(nodeId)}`;
-  builder.create(snapshot, { slot, version: specVersion, reason, replaces: id, targetNode: move.nodeId });
+  builder.createTask(snapshot, { slot, version: specVersion, reason, replaces: id, targetNode: move.nodeId });
 }

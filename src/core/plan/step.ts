@@ -1,7 +1,7 @@
 // Defines the steps of a plan as plain data, and converts them to record changes. A step carries its reason, and
 // converting it requires no further decisions. Pure.
 
-import { versionOutcomes } from "../facts/rollouts.ts";
+import { versionOutcomeChanges } from "../facts/rollouts.ts";
 import type { NodeId, TaskId, VolumeId } from "../model/ids.ts";
 import { assertNever } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
@@ -14,7 +14,7 @@ import { withoutWaitFields, type Wait, waitFields } from "./wait.ts";
 export type Step =
   /** Creates a task, placed or waiting. `volumes` are the per-replica volumes that are created with it. */
   | { readonly kind: "create"; readonly task: Task; readonly reason: string; readonly volumes?: readonly Volume[] }
-  /** Assigns a waiting task to a node. `generic` holds the IDs of its generic resources, such as GPUs. */
+  /** Assigns a waiting task to a node. Generic resources are user-defined ones, such as GPUs. */
   | {
       readonly kind: "place";
       readonly taskId: TaskId;
@@ -26,7 +26,7 @@ export type Step =
        * If set, the task is only prepared (its container is created but not started) until the task with this ID has
        * stopped.
        */
-      readonly preparedFor?: TaskId;
+      readonly replacesTaskId?: TaskId;
       readonly fencingToken?: string;
       readonly atMs: number;
     }
@@ -111,13 +111,12 @@ export type Step =
   | { readonly kind: "removeRun"; readonly run: JobRun }
   /**
    * Quarantines addresses, so that they are not reused yet. `taskIds` lists ended tasks whose addresses are
-   * quarantined, and `pendingAddresses` lists the addresses of deleted tasks. `generation` is the first version of the
-   * routes without these addresses.
+   * quarantined. `generation` is the first version of the routes without these addresses.
    */
   | {
       readonly kind: "quarantineAddresses";
       readonly taskIds: readonly TaskId[];
-      readonly pendingAddresses: readonly string[];
+      readonly deletedTaskAddresses: readonly string[];
       readonly generation: number;
     }
   /** Frees addresses that no node routes to any more, so that they can be reused. */
@@ -145,7 +144,10 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "removeTask":
       return removeTask(step.taskId, step.isImmediate, state);
     case "rollout":
-      return [{ op: "put", kind: "rollout", record: step.rollout }, ...versionOutcomes(step.rollout, step.atMs, state)];
+      return [
+        { op: "put", kind: "rollout", record: step.rollout },
+        ...versionOutcomeChanges(step.rollout, step.atMs, state),
+      ];
     case "progress":
       return [{ op: "put", kind: "rollout", record: step.rollout }];
     case "setWeight":
@@ -175,7 +177,7 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
     case "removeRun":
       return [{ op: "delete", kind: "run", id: step.run.id }];
     case "quarantineAddresses":
-      return releaseAddresses(step, state);
+      return quarantineAddresses(step, state);
     case "freeAddresses":
       return deleteAll("quarantinedAddress", step.addresses);
     case "removeConfigs":
@@ -202,7 +204,7 @@ type TaskEditStep = Extract<
   Step,
   { kind: "place" | "start" | "wait" | "deregister" | "stop" | "setStopGeneration" | "resize" }
 >;
-type ReleaseStep = Extract<Step, { kind: "quarantineAddresses" }>;
+type QuarantineStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
 /** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
 function rolledBackService({ service, toVersion, atMs, reason }: Extract<Step, { kind: "rollback" }>): Service {
@@ -227,8 +229,8 @@ function deleteAll(kind: RecordKind, ids: readonly string[]): readonly Change[] 
 function taskEditOf(step: TaskEditStep): (task: Task) => Task {
   switch (step.kind) {
     case "place": {
-      const { nodeId, address, hostPorts, generic, preparedFor, fencingToken, atMs } = step;
-      const preparation = preparedFor && { onlyPrepare: true as const, replaces: preparedFor };
+      const { nodeId, address, hostPorts, generic, replacesTaskId, fencingToken, atMs } = step;
+      const preparation = replacesTaskId && { isPrepareOnly: true as const, replaces: replacesTaskId };
       const optionalFields = { ...(generic && { generic }), ...(fencingToken && { fencingToken }), ...preparation };
       return (task) => ({
         ...withoutWaitFields(task),
@@ -241,7 +243,7 @@ function taskEditOf(step: TaskEditStep): (task: Task) => Task {
     }
     case "start":
       if (step.after !== undefined) return (task) => ({ ...task, startsAfter: step.after ?? [] });
-      return ({ onlyPrepare: _onlyPrepare, startsAfter: _startsAfter, ...task }) => withoutWaitFields(task);
+      return ({ isPrepareOnly: _onlyPrepare, startsAfter: _startsAfter, ...task }) => withoutWaitFields(task);
     case "wait":
       return (task) => ({ ...withoutWaitFields(task), ...(step.reason === "" ? {} : waitFields(step)) });
     case "setStopGeneration":
@@ -286,7 +288,7 @@ function quarantineAddress(address: string, generation?: number): Change {
   return { op: "put", kind: "quarantinedAddress", record };
 }
 
-function releaseTaskAddress(taskId: TaskId, generation: number, state: State): readonly Change[] {
+function quarantineTaskAddress(taskId: TaskId, generation: number, state: State): readonly Change[] {
   const address = state.task.get(taskId)?.address;
   if (address === undefined) return [];
   return [
@@ -295,10 +297,13 @@ function releaseTaskAddress(taskId: TaskId, generation: number, state: State): r
   ];
 }
 
-function releaseAddresses({ taskIds, pendingAddresses, generation }: ReleaseStep, state: State): readonly Change[] {
+function quarantineAddresses(
+  { taskIds, deletedTaskAddresses, generation }: QuarantineStep,
+  state: State,
+): readonly Change[] {
   return [
-    ...taskIds.flatMap((id) => releaseTaskAddress(id, generation, state)),
-    ...pendingAddresses.map((address) => quarantineAddress(address, generation)),
+    ...taskIds.flatMap((id) => quarantineTaskAddress(id, generation, state)),
+    ...deletedTaskAddresses.map((address) => quarantineAddress(address, generation)),
   ];
 }
 

@@ -1,12 +1,12 @@
-// Finds the node whose failure causes a problem of a service, job or volume. With it, the many problems that follow
-// from one lost node can be shown as one incident. Pure.
+// Finds the node whose failure causes a problem of a service, job or volume. The many problems that follow from
+// one lost node can then be shown as one incident. Pure.
 
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import type { FailureCause } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { currentVersion } from "../commands/versions.ts";
 import { unmetDependency } from "../facts/dependencies.ts";
-import { engineCondition, isLost } from "../facts/nodes.ts";
+import { engineDownCondition, isLost } from "../facts/nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -15,20 +15,23 @@ import type { World } from "../model/world.ts";
 import { meetsConstraint } from "../place/constraint.ts";
 import { volumeNames } from "../place/placement-request.ts";
 
-type Candidates = readonly (NodeId | undefined)[];
+type CandidateNodeIds = readonly (NodeId | undefined)[];
 
 export function causingNodeOf(world: World, problem: ClusterProblem): Node | undefined {
-  const nodeId = problem.subject.kind === "volume" ? causeOfVolume(world, problem) : causeOfService(world, problem);
+  const nodeId =
+    problem.subject.kind === "volume"
+      ? causingNodeIdForVolume(world, problem)
+      : causingNodeIdForService(world, problem);
   return nodeId === undefined ? undefined : world.state.node.get(nodeId);
 }
 
-function causeOfService(world: World, problem: ClusterProblem): NodeId | undefined {
+function causingNodeIdForService(world: World, problem: ClusterProblem): NodeId | undefined {
   if (problem.kind !== "service_degraded" && problem.kind !== "job_blocked") return undefined;
   const service = world.state.service.get(problem.subject.id);
   if (service === undefined) return undefined;
   const task = world.state.task.get(problem.taskId ?? "");
   if (problem.cause === "image" || problem.cause === "container_start")
-    return hasDiskCondition(world, task?.nodeId) ? task?.nodeId : undefined;
+    return hasDiskProblem(world, task?.nodeId) ? task?.nodeId : undefined;
   return downNodeOf(world, service, problem.cause, task);
 }
 
@@ -38,17 +41,17 @@ export function downNodeOf(world: World, service: Service, cause: FailureCause, 
 }
 
 /** Returns the nodes whose outage would explain a failure with this cause, the most likely first. */
-function candidatesOf(world: World, service: Service, cause: FailureCause, task: Task | undefined): Candidates {
+function candidatesOf(world: World, service: Service, cause: FailureCause, task: Task | undefined): CandidateNodeIds {
   const predecessorNodeId = world.state.task.get(task?.replaces ?? "")?.nodeId;
   if (cause === "node_lost" || cause === "engine_down") return [task?.nodeId];
   if (cause === "replacement_blocked") return [predecessorNodeId];
   if (cause === "placement" && misplacedVolumeOf(world, service, task) !== undefined) return [];
-  if (cause === "placement") return [task?.onlyNode, ...requiredNodesOf(world, service, task), predecessorNodeId];
+  if (cause === "placement") return [task?.boundNodeId, ...requiredNodesOf(world, service, task), predecessorNodeId];
   return cause === "dependency" ? dependencyNodesOf(world, service) : [];
 }
 
 /** Returns the nodes that have the service's data. If all nodes that meet its constraints are down, adds those too. */
-function requiredNodesOf(world: World, service: Service, task: Task | undefined): Candidates {
+function requiredNodesOf(world: World, service: Service, task: Task | undefined): CandidateNodeIds {
   const { state } = world;
   const dataNodeIds = volumesOf(world, service, task).flatMap(({ id }) => dataNodesOf(state.volumePin.get(id)));
   const eligibleNodeIds = eligibleNodesOf(world, service).map(({ id }) => id);
@@ -88,42 +91,42 @@ function eligibleNodesOf({ state }: World, service: Service): readonly Node[] {
 }
 
 /** Follows depends_on to the first service that does not wait, and returns the nodes that this service needs. */
-function dependencyNodesOf(world: World, dependent: Service): Candidates {
+function dependencyNodesOf(world: World, dependent: Service): CandidateNodeIds {
   const seen = new Set<Service>();
   for (let service = dependent; !seen.has(service);) {
     seen.add(service);
     const { id } = service;
     const tasks = [...world.state.task.values()].filter(({ serviceId }) => serviceId === id);
-    const blocked = unmetDependency(world, service, currentVersion(world.state, service), tasks);
-    if (blocked === undefined) return requiredNodesOf(world, service, undefined);
-    service = blocked.blocker;
+    const unmet = unmetDependency(world, service, currentVersion(world.state, service), tasks);
+    if (unmet === undefined) return requiredNodesOf(world, service, undefined);
+    service = unmet.blocker;
   }
   return [];
 }
 
-function causeOfVolume(world: World, { kind, subject }: ClusterProblem): NodeId | undefined {
+function causingNodeIdForVolume(world: World, { kind, subject }: ClusterProblem): NodeId | undefined {
   const { state } = world;
   const volume = state.volume.get(subject.id);
   if (volume === undefined) return undefined;
   const dataNodeIds = dataNodesOf(state.volumePin.get(volume.id));
   const replicaNodeId = volumeReplicaOf(state, volume.id)?.nodeId;
   const transfer = transferOf(state, volume.id);
-  const candidatesByKind: Partial<Record<ClusterProblem["kind"], Candidates>> = {
+  const candidatesByKind: Partial<Record<ClusterProblem["kind"], CandidateNodeIds>> = {
     volume_copy_failed: [replicaNodeId, ...dataNodeIds],
     volume_copy_unplaced: [replicaNodeId],
     volume_move_failed: [transfer?.to, transfer?.from],
     volume_backup_overdue: dataNodeIds,
   };
-  return candidatesByKind[kind]?.find((nodeId) => isDown(world, nodeId) || hasDiskCondition(world, nodeId));
+  return candidatesByKind[kind]?.find((nodeId) => isDown(world, nodeId) || hasDiskProblem(world, nodeId));
 }
 
 /** Whether the node is unreachable, or its container engine does not respond. */
 function isDown(world: World, nodeId: NodeId | undefined): boolean {
   if (nodeId === undefined || !world.state.node.has(nodeId)) return false;
   const isSilent = world.presence.get(nodeId) === "silent";
-  return isSilent || isLost(world, nodeId) || engineCondition(world.state, nodeId) !== undefined;
+  return isSilent || isLost(world, nodeId) || engineDownCondition(world.state, nodeId) !== undefined;
 }
 
-function hasDiskCondition({ state }: World, nodeId: NodeId | undefined): boolean {
+function hasDiskProblem({ state }: World, nodeId: NodeId | undefined): boolean {
   return nodeId !== undefined && state.nodeStatus.get(nodeId)?.conditions?.disk !== undefined;
 }

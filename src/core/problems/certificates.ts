@@ -3,7 +3,7 @@
 
 import type { CertificateView } from "../../contract/ingress.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
-import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
+import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 export type CertificateWithExpiry = CertificateView & { readonly notAfterMs?: number | undefined };
 
@@ -12,7 +12,7 @@ const EXPIRY_WARNING_MS = 14 * 86_400_000;
 export function certificateProblems(certificate: CertificateWithExpiry, nowMs: number): readonly ClusterProblem[] {
   const { name, source } = certificate;
   const details = source === "own" ? expiryProblem(certificate, nowMs) : issuanceProblem(certificate);
-  return details === undefined ? [] : [problemOf(subjectOf("certificate", { id: name, name }), details)];
+  return details === undefined ? [] : [createProblem(subjectOf("certificate", { id: name, name }), details)];
 }
 
 /** The view's `trouble` field is the error of the last attempt to issue the certificate. */

@@ -2,12 +2,12 @@
 
 import type { NotificationChannelView } from "../../contract/notifications.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
-import { problemOf, subjectOf } from "./problem.ts";
+import { createProblem, subjectOf } from "./problem.ts";
 
 export function channelProblems({ name, kind, state, error = "" }: NotificationChannelView): readonly ClusterProblem[] {
   if (state !== "failing") return [];
   return [
-    problemOf(subjectOf("channel", { id: name, name }), {
+    createProblem(subjectOf("channel", { id: name, name }), {
       kind: "channel_failing",
       severity: "warning",
       summary: "has delivery failures",

@@ -2,7 +2,7 @@
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
-import { problemOf, subjectOf } from "./problem.ts";
+import { createProblem, subjectOf } from "./problem.ts";
 
 /**
  * The number of consecutive failures before a controller is reported. Controllers retry automatically, so one or two
@@ -13,7 +13,7 @@ const MIN_FAILURES = 3;
 export function controllerProblems({ name, lastRun, failures }: ControllerStatus): readonly ClusterProblem[] {
   if (failures < MIN_FAILURES) return [];
   return [
-    problemOf(subjectOf("controller", { id: name, name }), {
+    createProblem(subjectOf("controller", { id: name, name }), {
       kind: "controller_failing",
       severity: "error",
       summary: `has failed ${failures} times in a row`,

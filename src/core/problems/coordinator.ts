@@ -3,7 +3,7 @@
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import { type DiskSpace, lowDiskReason } from "./disks.ts";
-import { problemOf, subjectOf } from "./problem.ts";
+import { createProblem, subjectOf } from "./problem.ts";
 
 export type StorageStatus = {
   readonly hostName: string;
@@ -20,7 +20,7 @@ export function storageProblems({ hostName, dataDir, disk, writeError }: Storage
   const problems: ClusterProblem[] = [];
   if (writeError !== undefined)
     problems.push(
-      problemOf(subject, {
+      createProblem(subject, {
         kind: "coordinator_store_failing",
         severity: "error",
         summary: "cannot save changes",
@@ -31,7 +31,7 @@ export function storageProblems({ hostName, dataDir, disk, writeError }: Storage
   const reason = disk === undefined ? undefined : lowDiskReason(disk);
   if (reason !== undefined)
     problems.push(
-      problemOf(subject, {
+      createProblem(subject, {
         kind: "coordinator_disk_low",
         severity: "warning",
         summary: "has a nearly full disk",

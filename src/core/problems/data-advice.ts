@@ -2,43 +2,44 @@
 // replica on another node (users know it as its "second copy"), a backup, stale data, and an empty volume. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
-import { formatSpan } from "../facts/rollouts.ts";
+import { formatRoundedDuration } from "../facts/rollouts.ts";
 
 /** Returns the milliseconds since an ISO 8601 time. */
-export type AgeOf = (time: string) => number;
+export type AgeMsOf = (time: string) => number;
 
 /**
  * Returns the advice as a phrase that begins with the word "run". `node` is the value of `--node` in the suggested
  * `restore` and `forget` commands. If it is absent, the user chooses the node.
  */
-export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeOf, node?: string): string {
+export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: string): string {
   const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;
-  const ageOf = (time: string): string => formatSpan(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
+  const formatAge = (time: string): string =>
+    formatRoundedDuration(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
   const lastUseOf = (oldNode: string): string | undefined => lastUsed.find((entry) => entry.node === oldNode)?.at;
   const newestFirst = oldOn.toSorted((a, b) => (lastUseOf(b) ?? "").localeCompare(lastUseOf(a) ?? ""));
   const oldCopies = newestFirst.map((oldNode) => {
     const at = lastUseOf(oldNode);
-    return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${ageOf(at)} ago`})`;
+    return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${formatAge(at)} ago`})`;
   });
-  // These options are better than an empty volume. `copy` is the replica, and `oldOn` names nodes with stale data.
-  const better = [
+  // These options are better than an empty volume. `copy` is the volume's replica.
+  const recoveryOptions = [
     ...(copy?.at === undefined
       ? []
-      : [`davit volume promote ${name} (the second copy on ${copy.node}, ${ageOf(copy.at)} old)`]),
+      : [`davit volume promote ${name} (the second copy on ${copy.node}, ${formatAge(copy.at)} old)`]),
     ...(backup?.lastAt === undefined
       ? []
       : [
-          `davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${ageOf(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""})`,
+          `davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${formatAge(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""})`,
         ]),
     ...(backup?.repository === undefined || backup.lastAt !== undefined
       ? []
       : [`davit volume restore ${name} --node ${node ?? "NODE"} (if ${backup.repository} has a backup)`]),
     ...oldCopies,
   ];
-  const empty = `davit volume forget ${name}${node === undefined ? "" : ` --node ${node}`}`;
-  return better.length === 0
-    ? `run ${empty} (an empty volume: davit knows of no other copy and no backup)`
-    : `run ${better.join(", or ")}. As a last resort, run ${empty} (an empty volume)`;
+  const forgetCommand = `davit volume forget ${name}${node === undefined ? "" : ` --node ${node}`}`;
+  return recoveryOptions.length === 0
+    ? `run ${forgetCommand} (an empty volume: davit knows of no other copy and no backup)`
+    : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${forgetCommand} (an empty volume)`;
 }
 
 /** Says when the backups cannot be read without the node that has the volume's data. */

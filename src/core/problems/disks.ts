@@ -3,14 +3,14 @@
 export type DiskSpace = { readonly freeBytes: number; readonly totalBytes: number };
 
 /** davit warns if less than this fraction of a disk is free. That leaves time to act before writes fail. */
-const LOW_FRACTION = 0.15;
-/** If at least this much space is free, `LARGE_DISK_LOW_FRACTION` applies instead. */
+const MIN_FREE_FRACTION = 0.15;
+/** If at least this much space is free, `LARGE_DISK_MIN_FREE_FRACTION` applies instead. */
 const AMPLE_FREE_BYTES = 20 * 1024 ** 3;
-const LARGE_DISK_LOW_FRACTION = 0.05;
+const LARGE_DISK_MIN_FREE_FRACTION = 0.05;
 
 /** Returns the reason for a warning, or undefined if the disk has enough free space. */
 export function lowDiskReason({ freeBytes, totalBytes }: DiskSpace): string | undefined {
-  if (freeBytes >= totalBytes * (freeBytes < AMPLE_FREE_BYTES ? LOW_FRACTION : LARGE_DISK_LOW_FRACTION))
+  if (freeBytes >= totalBytes * (freeBytes < AMPLE_FREE_BYTES ? MIN_FREE_FRACTION : LARGE_DISK_MIN_FREE_FRACTION))
     return undefined;
   // Whole percents keep the text from changing with each measurement.
   const percent = Math.floor((100 * freeBytes) / totalBytes);

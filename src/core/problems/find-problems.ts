@@ -16,7 +16,7 @@ import { certificateProblems, type CertificateWithExpiry } from "./certificates.
 import { channelProblems } from "./channels.ts";
 import { controllerProblems } from "./controllers.ts";
 import { storageProblems, type StorageStatus } from "./coordinator.ts";
-import type { AgeOf } from "./data-advice.ts";
+import type { AgeMsOf } from "./data-advice.ts";
 import { type CoordinatorFacts, findRuntimeFailures, nodeProblems } from "./nodes.ts";
 import { compareProblems } from "./order.ts";
 import { restoreProblems } from "./restore.ts";
@@ -39,15 +39,15 @@ export type ClusterViews = CoordinatorFacts & {
   readonly standby?: StandbyView | undefined;
   readonly cluster?: Cluster | undefined;
   readonly tokens: readonly UserToken[];
-  readonly causingNodeOf: (problem: ClusterProblem) => ClusterProblem["causedByNode"];
+  readonly rootCauseNodeOf: (problem: ClusterProblem) => ClusterProblem["causedByNode"];
   /** The tasks whose containers could not be started, including ended ones, which `tasks` omits. */
   readonly rejectedTasks?: readonly TaskView[];
   /** Stored records, for fields that the views of services and jobs omit. */
   readonly serviceRecords: readonly ServiceRecords[];
   readonly runs: readonly JobRun[];
-  readonly ageMsOf: AgeOf;
+  readonly ageMsOf: AgeMsOf;
   /** Returns a hint for the user if the task is waiting for the node that stores its volume's data. */
-  readonly dataHintOf: (taskId: string) => string | undefined;
+  readonly volumeWaitHintOf: (taskId: string) => string | undefined;
 };
 
 export function findProblems(views: ClusterViews, nowMs: number): readonly ClusterProblem[] {
@@ -59,7 +59,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...views.services.flatMap(serviceProblems),
     ...views.serviceRecords.flatMap((records) => serviceWarnings(records, nowMs)),
     ...views.jobs.flatMap((job) =>
-      jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.dataHintOf),
+      jobProblems(job, tasksByService.get(job.id) ?? [], runsByJob.get(job.id) ?? [], views.volumeWaitHintOf),
     ),
     ...views.volumes.flatMap((volume) => volumeProblems(volume, views.ageMsOf)),
     ...views.volumeDeletions.flatMap((deletion) => deletionProblems(deletion, views.volumes)),
@@ -76,7 +76,7 @@ export function findProblems(views: ClusterViews, nowMs: number): readonly Clust
     ...tokenProblems(views.tokens, nowMs),
   ]
     .map((problem) => {
-      const node = views.causingNodeOf(problem);
+      const node = views.rootCauseNodeOf(problem);
       return node === undefined ? problem : { ...problem, causedByNode: { id: node.id, name: node.name } };
     })
     .sort(compareProblems);

@@ -6,7 +6,7 @@ import type { TaskView } from "../../contract/tasks.ts";
 import type { CoordinatorPause } from "../lease/acceptance.ts";
 import { conditionTexts, describeCondition } from "../model/node-conditions.ts";
 import { lowDiskReason } from "./disks.ts";
-import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
+import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 export type CoordinatorFacts = {
   readonly coordinatorVersion: string;
@@ -42,19 +42,20 @@ export function nodeProblems(
   const pause = node.presence === "confirmed dead" ? undefined : coordinatorPauseOf(node.id);
   const affectsCluster = node.refusal !== undefined || pause !== undefined || isFailoverSuspended;
   if (node.availability === "drain" && !affectsCluster) return [];
-  const down = refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
+  const connectionProblem =
+    refusalProblem(node, pause) ?? pausedProblem(node, pause) ?? downProblem(node, isFailoverSuspended);
   return (
-    down === undefined
+    connectionProblem === undefined
       ? [
           engineProblem(node) ?? degradedProblem(node) ?? runtimeProblem(node, rejectedTask),
           ...conditionProblems(node),
           diskProblem(node),
           outdatedProblem(node, coordinatorVersion),
         ]
-      : [down]
+      : [connectionProblem]
   )
     .filter((details) => details !== undefined)
-    .map((details) => problemOf(subjectOf("node", node), details));
+    .map((details) => createProblem(subjectOf("node", node), details));
 }
 
 /**
@@ -138,7 +139,7 @@ function connectionRemedy(name: string, failure: NodeView["connectionFailure"]):
   }
 }
 
-/** `engineTrouble` is the error message while the node's container engine is not responding. */
+/** Reports a node whose container engine is not responding. */
 function engineProblem(node: NodeView): ProblemDetails | undefined {
   const { engineTrouble: engineError, conditions = [] } = node;
   if (engineError === undefined) return undefined;

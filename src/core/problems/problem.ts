@@ -12,7 +12,7 @@ export function subjectOf(kind: Subject["kind"], { id, name, stack }: Omit<Subje
 }
 
 /** `variant` distinguishes several problems of the same kind on one subject. */
-export function problemOf(subject: Subject, details: ProblemDetails, variant?: string): ClusterProblem {
+export function createProblem(subject: Subject, details: ProblemDetails, variant?: string): ClusterProblem {
   const id = [details.kind, subject.id, ...(variant === undefined ? [] : [variant])].join(":");
   return { id, subject, ...details };
 }

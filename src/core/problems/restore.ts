@@ -6,7 +6,7 @@ import { functionStackName } from "../model/function.ts";
 import { shortReference } from "../model/image.ts";
 import type { Cluster } from "../model/records.ts";
 import type { MissingItem, RestoreRecord } from "../model/restore.ts";
-import { problemOf, subjectOf } from "./problem.ts";
+import { createProblem, subjectOf } from "./problem.ts";
 
 /** Keeps a sentence readable in a cluster with many jobs. */
 const MAX_LISTED_NAMES = 10;
@@ -20,7 +20,7 @@ export type MissingGroup = {
 };
 
 export function restoreProblems(
-  { restore, uncheckedHosts = [] }: Pick<Cluster, "restore" | "uncheckedHosts">,
+  { restore, unreportedHosts = [] }: Pick<Cluster, "restore" | "unreportedHosts">,
   hostName: string,
   serviceIds: readonly string[],
 ): readonly ClusterProblem[] {
@@ -29,44 +29,48 @@ export function restoreProblems(
   const items = restore.missing.filter(
     (item) => item.kind !== "service" || item.serviceId === undefined || serviceIds.includes(item.serviceId),
   );
-  const hosts = uncheckedHosts
-    .filter(({ isUnknown }) => isUnknown === true)
+  const missingNodeGroups = unreportedHosts
+    .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
     .map(({ name, host }): MissingGroup => ({
       title: `the node ${name}`,
       reason: "it joined after the backup was made",
       remedy: `Run davit node add root@${host}. If it is gone for good, run davit node confirm-dead ${name}.`,
     }));
   return [
-    ...[...groupMissing(items), ...hosts].map(({ title, reason, remedy, ...stack }) =>
-      problemOf(
+    ...[...groupMissing(items), ...missingNodeGroups].map(({ title, reason, remedy, ...stack }) =>
+      createProblem(
         subjectOf("coordinator", { ...coordinator, ...stack }),
         { kind: "coordinator_lacks_changes", severity: "warning", summary: `lacks ${title}`, reason, remedy },
         title.replaceAll(" ", "-"),
       ),
     ),
-    problemOf(subjectOf("coordinator", coordinator), {
+    createProblem(subjectOf("coordinator", coordinator), {
       kind: "coordinator_restored",
       severity: "warning",
       summary: restore.backupTime === undefined ? "was restored" : `was restored to its state of ${restore.backupTime}`,
-      reason: describeUnknown(restore),
+      reason: describeUndetectableChanges(restore),
       remedy:
         "Repeat the changes that you made since, and deploy the stacks that you changed. davit events --type coordinator.restored shows what the restore found. Then run davit restore --dismiss.",
     }),
   ];
 }
 
-/** Says which later changes leave no trace on the nodes. */
-export function describeUnknown({ uncheckedServices, uncheckedNodes }: RestoreRecord): string {
+/** Describes the changes made after the backup that cannot be detected from the nodes. */
+export function describeUndetectableChanges({ uncheckedServices, uncheckedNodes }: RestoreRecord): string {
   return [
     "davit cannot know of later changes to tokens (a revoked token is valid again), certificates, registry logins, notifications and the settings of nodes, nor of secrets and pushed images that no node has",
     ...(uncheckedServices.length === 0
       ? []
-      : [`These have no running task, so their version and schedule may be outdated: ${listOf(uncheckedServices)}`]),
-    ...(uncheckedNodes.length === 0 ? [] : [`These nodes did not list their images: ${listOf(uncheckedNodes)}`]),
+      : [
+          `These have no running task, so their version and schedule may be outdated: ${formatNameList(uncheckedServices)}`,
+        ]),
+    ...(uncheckedNodes.length === 0
+      ? []
+      : [`These nodes did not list their images: ${formatNameList(uncheckedNodes)}`]),
   ].join(". ");
 }
 
-function listOf(names: readonly string[]): string {
+function formatNameList(names: readonly string[]): string {
   const rest = names.length - MAX_LISTED_NAMES;
   return `${names.slice(0, MAX_LISTED_NAMES).join(", ")}${rest > 0 ? ` and ${rest} more` : ""}`;
 }

@@ -4,11 +4,11 @@ import type { JobView } from "../../contract/jobs.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
-import { isLegacyAdoption } from "../facts/legacy-texts.ts";
+import { hasLegacyAdoptionReason } from "../facts/legacy-texts.ts";
 import { isImageFailure } from "../facts/tasks.ts";
 import type { JobRun } from "../model/job.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
-import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
+import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 /**
  * How long the warning about an automatic rollback is shown. It expires because a user may want to keep the old
@@ -53,7 +53,7 @@ export function serviceWarnings(
       remedy: `Find the cause with davit service ${failedTaskId === undefined ? `ps --all ${name}` : `logs ${name} --task ${failedTaskId.slice(0, 12)}`}, then deploy a corrected version.`,
       ...(failedTaskId === undefined ? {} : { taskId: failedTaskId }),
     });
-  if (version.isAdopted === true || isLegacyAdoption(version))
+  if (version.isRebuiltFromTasks === true || hasLegacyAdoptionReason(version))
     warnings.push({
       kind: "service_adopted",
       severity: "warning",
@@ -69,7 +69,7 @@ export function serviceWarnings(
       reason: "",
       remedy: `When the work is done, run davit service maintenance off ${name}.`,
     });
-  return warnings.map((details) => problemOf(subjectOf("service", service), details));
+  return warnings.map((details) => createProblem(subjectOf("service", service), details));
 }
 
 /**
@@ -81,10 +81,10 @@ export function serviceProblems(service: ServiceView): readonly ClusterProblem[]
   const { cause, reason, hint, taskId, missingLabel, isCrashLoop, hasFailedUpdate } = service.problem;
   const label = missingLabel && `${missingLabel.name}=${missingLabel.value}`;
   return [
-    problemOf(subjectOf("service", service), {
+    createProblem(subjectOf("service", service), {
       kind: "service_degraded",
       severity: service.healthy === 0 ? "error" : "warning",
-      summary: hasFailedUpdate === true ? failedUpdateSummaryOf(service) : summaryOf(service),
+      summary: hasFailedUpdate === true ? failedUpdateSummaryOf(service) : degradedSummaryOf(service),
       reason,
       remedy:
         label === undefined
@@ -105,7 +105,7 @@ function asSentence(hint: string): string {
 /**
  * Summarises a degraded service. `asleep` means that the service is scaled down (usually to zero) because it is idle.
  */
-function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
+function degradedSummaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
   if (asleep === true && desired === 0) return "is scaled to zero and cannot start";
   if (problem?.cause === "replacement_blocked") return "cannot replace a task";
   if (problem?.isCrashLoop === true && problem.cause === "exit") return "keeps crashing";
@@ -117,7 +117,9 @@ function summaryOf({ healthy, desired, asleep, problem }: ServiceView): string {
 }
 
 function failedUpdateSummaryOf(service: ServiceView): string {
-  return service.healthy < service.desired ? `${summaryOf(service)} after a failed update` : "has a failed update";
+  return service.healthy < service.desired
+    ? `${degradedSummaryOf(service)} after a failed update`
+    : "has a failed update";
 }
 
 export function jobProblems(
@@ -129,13 +131,13 @@ export function jobProblems(
   const { name, active: activeRuns } = job;
   const sortedRuns = runs.toSorted((a, b) => a.number - b.number);
   const blockedTask = activeRuns.length === 0 ? undefined : tasks.find(isBlocked);
-  const delays =
+  const stallProblems =
     blockedTask === undefined
       ? [skippedRunsProblem(name, sortedRuns), cancelledRunsProblem(sortedRuns)]
       : [blockedTaskProblem(blockedTask, dataHintOf(blockedTask.id))];
-  return [failedRunProblem(name, sortedRuns), ...delays]
+  return [failedRunProblem(name, sortedRuns), ...stallProblems]
     .filter((details) => details !== undefined)
-    .map((details) => problemOf(subjectOf("job", job), details));
+    .map((details) => createProblem(subjectOf("job", job), details));
 }
 
 /** Reports a task that cannot start. Its run may wait forever without failing. */

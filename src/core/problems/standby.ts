@@ -1,21 +1,26 @@
-// Finds the problems of a cluster with a standby coordinator: the standby could not take over, or could not drive all
-// nodes afterwards. Pure.
+// Finds the problems of a cluster with a standby coordinator: the standby would be unable to take over, or to reach
+// all nodes afterwards. Pure.
 
 import type { StandbyView } from "../../contract/standby.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { isUnavoidable } from "../pair/status.ts";
-import { problemOf, subjectOf } from "./problem.ts";
+import { createProblem, subjectOf } from "./problem.ts";
 
 export function standbyProblems(view: StandbyView, hostName: string, nodeCount: number): readonly ClusterProblem[] {
-  const cause = causeOf(view, nodeCount);
+  const cause = reasonAndRemedyOf(view, nodeCount);
   if (cause === undefined) return [];
   const subject = subjectOf("coordinator", { id: "coordinator", name: hostName });
   return [
-    problemOf(subject, { kind: "coordinator_unprotected", severity: "warning", summary: "is not protected", ...cause }),
+    createProblem(subject, {
+      kind: "coordinator_unprotected",
+      severity: "warning",
+      summary: "is not protected",
+      ...cause,
+    }),
   ];
 }
 
-function causeOf(
+function reasonAndRemedyOf(
   { problem, standby, unreachedByStandby }: StandbyView,
   nodeCount: number,
 ): Pick<ClusterProblem, "reason" | "remedy"> | undefined {

@@ -1,9 +1,9 @@
-// Finds the tokens that expire soon or have just expired, so that their owners can replace them before a pipeline
+// Finds the tokens that expire soon or have just expired, so that their owners can replace them before a CI pipeline
 // fails. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { UserToken } from "../model/records.ts";
-import { problemOf, subjectOf } from "./problem.ts";
+import { createProblem, subjectOf } from "./problem.ts";
 
 const DAY_MS = 86_400_000;
 /** A token that was created for a week or less is meant to expire. */
@@ -20,15 +20,15 @@ export function tokenProblems(tokens: readonly UserToken[], nowMs: number): read
     .filter((token) => isNearExpiry(token, nowMs) && !isReplaced(token))
     .map((token) => {
       const { name, role, stack, expiresAtMs } = token;
-      const argument = name.includes(" ") ? `'${name}'` : name;
+      const quotedName = name.includes(" ") ? `'${name}'` : name;
       const flags = `--role ${role}${stack === undefined ? "" : ` --stack ${stack}`}`;
       const remainingMs = expiresAtMs - nowMs;
-      return problemOf(subjectOf("token", token), {
+      return createProblem(subjectOf("token", token), {
         kind: "token_expiring",
         severity: "warning",
         summary: remainingMs > 0 ? "expires soon" : "has expired",
         reason: remainingMs > 0 ? `it is valid for ${formatDays(remainingMs)}` : "requests with it are refused",
-        remedy: `Run davit token revoke ${argument}. If it is still needed, then run davit token create ${argument} ${flags}, and give the new token to its users.`,
+        remedy: `Run davit token revoke ${quotedName}. If it is still needed, then run davit token create ${quotedName} ${flags}, and give the new token to its users.`,
       });
     });
 }

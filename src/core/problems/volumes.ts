@@ -5,22 +5,27 @@
 import type { VolumeBackupView } from "../../contract/backups.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
-import { DAMAGE_ADVICE, isCurrentFailure, isRepositoryDamage, isRepositoryMissing } from "../facts/volume-backups.ts";
-import { type AgeOf, recoveryAdvice } from "./data-advice.ts";
-import { type ProblemDetails, problemOf, subjectOf } from "./problem.ts";
+import {
+  DAMAGE_ADVICE,
+  isUnresolvedFailure,
+  indicatesRepositoryDamage,
+  isRepositoryMissing,
+} from "../facts/volume-backups.ts";
+import { type AgeMsOf, recoveryAdvice } from "./data-advice.ts";
+import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 /**
- * davit keeps the earlier second copy if most of a volume's data was deleted or rewritten. It is reported for this
- * long. Afterwards only `davit volume ls` lists it.
+ * davit keeps the earlier second copy if most of a volume's data was deleted or rewritten. A warning about that copy
+ * is shown for this long. Afterwards only `davit volume ls` lists the copy.
  */
 export const KEPT_COPY_WARNING_MS = 86_400_000;
 
 const OPERATION_NOUNS = { backup: "backup", verify: "trial restore", restore: "restore" } as const;
 
-export function volumeProblems(volume: VolumeView, ageMsOf: AgeOf): readonly ClusterProblem[] {
+export function volumeProblems(volume: VolumeView, ageMsOf: AgeMsOf): readonly ClusterProblem[] {
   const subject = subjectOf("volume", volume);
   return [
-    holdProblem(volume),
+    blockedVolumeProblem(volume),
     missingDataProblem(volume, ageMsOf),
     removedNodeProblem(volume, ageMsOf),
     keptCopyProblem(volume, ageMsOf),
@@ -31,7 +36,7 @@ export function volumeProblems(volume: VolumeView, ageMsOf: AgeOf): readonly Clu
     ...backupProblems(volume),
   ]
     .filter((details) => details !== undefined)
-    .map((details) => problemOf(subject, details, "operation" in details ? details.operation : undefined));
+    .map((details) => createProblem(subject, details, "operation" in details ? details.operation : undefined));
 }
 
 /**
@@ -53,23 +58,23 @@ export function deletionProblems(
       reason: failure,
       remedy: "Remove the cause; davit tries again by itself.",
     };
-    return [problemOf(subject, details, node)];
+    return [createProblem(subject, details, node)];
   });
 }
 
 /** Reports a volume that is on hold: davit starts no new tasks with it, for the reason in `hold`. */
-function holdProblem({ hold }: VolumeView): ProblemDetails | undefined {
-  if (hold === undefined) return undefined;
+function blockedVolumeProblem({ hold: blockReason }: VolumeView): ProblemDetails | undefined {
+  if (blockReason === undefined) return undefined;
   return {
     kind: "volume_on_hold",
     severity: "error",
     summary: "cannot be used by new tasks",
-    reason: hold.reason,
-    remedy: `${hold.hint.charAt(0).toUpperCase()}${hold.hint.slice(1)}.`,
+    reason: blockReason.reason,
+    remedy: `${blockReason.hint.charAt(0).toUpperCase()}${blockReason.hint.slice(1)}.`,
   };
 }
 
-function missingDataProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails | undefined {
+function missingDataProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
   const [node] = volume.nodes;
   if (volume.isMissing !== true || node === undefined) return undefined;
   return {
@@ -82,7 +87,7 @@ function missingDataProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails 
   };
 }
 
-function keptCopyProblem({ name, replaced }: VolumeView, ageMsOf: AgeOf): ProblemDetails | undefined {
+function keptCopyProblem({ name, replaced }: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
   if (replaced?.isKeptCopy !== true || ageMsOf(replaced.at) >= KEPT_COPY_WARNING_MS) return undefined;
   return {
     kind: "volume_copy_kept",
@@ -104,7 +109,7 @@ function unplacedReplicaProblem({ copy: replica, noCopyReason, oldOn }: VolumeVi
   };
 }
 
-function removedNodeProblem(volume: VolumeView, ageMsOf: AgeOf): ProblemDetails | undefined {
+function removedNodeProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {
   const { removedNodes: nodes = [] } = volume;
   if (nodes.length === 0) return undefined;
   return {
@@ -149,7 +154,7 @@ function replicaProblem({ copy: replica }: VolumeView): ProblemDetails | undefin
 type BackupFailure = NonNullable<VolumeBackupView["failures"]>[number];
 
 function backupRemedy(name: string, { kind: operation, message, cause }: BackupFailure): string {
-  if (isRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
+  if (indicatesRepositoryDamage(message)) return `The repository is damaged, and ${DAMAGE_ADVICE}.`;
   if (cause === "refused") return "The existing backups are unchanged. Run one of these commands.";
   if (operation === "backup" && isRepositoryMissing(message))
     return `The repository cannot be opened, and davit does not create it again. Make it reachable, then run davit volume backup ${name}. To start a new one, name another path in x-davit.backup.repository or with --to.`;
@@ -173,7 +178,7 @@ function backupSettingsProblems({ name, backup }: VolumeView): readonly ProblemD
 }
 
 function backupProblems({ name, backup }: VolumeView): readonly ProblemDetails[] {
-  const failures = backup?.failures?.filter((failure) => isCurrentFailure(failure, backup)) ?? [];
+  const failures = backup?.failures?.filter((failure) => isUnresolvedFailure(failure, backup)) ?? [];
   const failureProblems = failures.map((failure): ProblemDetails => ({
     kind: "volume_backup_failed",
     severity: "warning",

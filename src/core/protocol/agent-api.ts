@@ -7,10 +7,10 @@ import type { DataHistory } from "../model/data-history.ts";
 import type { NodeTrafficStats } from "../model/traffic-stats.ts";
 import type { UsageReading } from "../model/usage-counters.ts";
 import type {
-  ImageOffer,
-  KeepImagesResponse,
-  KeepImagesRequest,
-  ImageOfferResponse,
+  CheckImageRequest,
+  PruneImagesResponse,
+  PruneImagesRequest,
+  CheckImageResponse,
   InspectImageRequest,
   InspectImageResponse,
   ResolveImageRequest,
@@ -95,10 +95,10 @@ type Messages = {
   listVolumes: { request: object; json: ListVolumesResponse };
   assignVolumeRole: { request: { json: AssignRoleRequest }; json: DataHistory };
   activateVolume: { request: { json: ActivateRequest }; json: ActivateResponse };
-  offerImage: { request: { json: ImageOffer }; json: ImageOfferResponse };
+  checkImage: { request: { json: CheckImageRequest }; json: CheckImageResponse };
   /** The body is a compressed image archive. */
   loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
-  keepImages: { request: { json: KeepImagesRequest }; json: KeepImagesResponse };
+  pruneImages: { request: { json: PruneImagesRequest }; json: PruneImagesResponse };
   inspectImage: { request: { json: InspectImageRequest }; json: InspectImageResponse };
   resolveImage: { request: { json: ResolveImageRequest }; json: ResolveImageResponse };
 };
@@ -108,13 +108,13 @@ export type AgentEndpoint = keyof Messages;
 /** One JSON value, a stream of JSON lines, or an upgraded connection with exec frames. */
 type ResponseFormat = "json" | "lines" | "frames";
 
-export type EndpointWith<Format extends ResponseFormat> = {
+export type EndpointWithFormat<Format extends ResponseFormat> = {
   [Name in AgentEndpoint]: Format extends keyof Messages[Name] ? Name : never;
 }[AgentEndpoint];
 
 export type AgentRequest<Name extends AgentEndpoint> = Readonly<Messages[Name]["request"]>;
-export type AgentResponse<Name extends EndpointWith<"json">> = Messages[Name]["json"];
-export type AgentLine<Name extends EndpointWith<"lines">> = Messages[Name]["lines"];
+export type AgentResponse<Name extends EndpointWithFormat<"json">> = Messages[Name]["json"];
+export type AgentLine<Name extends EndpointWithFormat<"lines">> = Messages[Name]["lines"];
 
 /**
  * The query as the agent reads it. Only the endpoint's own parameters are available, and their values are not validated
@@ -149,9 +149,9 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   listVolumes: { method: "GET", path: "/v1/volumes", scope: "agent:observe" },
   assignVolumeRole: { method: "POST", path: "/v1/volumes/role", scope: "agent:host" },
   activateVolume: { method: "POST", path: "/v1/volumes/activate", scope: "agent:host" },
-  offerImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
+  checkImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
   loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },
-  keepImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
+  pruneImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
   inspectImage: { method: "POST", path: "/v1/images/inspect", scope: "agent:observe" },
   resolveImage: { method: "POST", path: "/v1/images/resolve", scope: "agent:host" },
 };

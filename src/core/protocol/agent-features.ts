@@ -2,7 +2,7 @@
 // support it, so that a cluster keeps working while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/constants.ts";
-import { isFunction } from "../model/function.ts";
+import { isServerlessFunction } from "../model/function.ts";
 import { isClusterImage } from "../model/image.ts";
 import { secretUses } from "../model/secret.ts";
 import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
@@ -45,7 +45,7 @@ export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>
-    isFunction(container) ? { protocol: FIRST_PROTOCOL_WITH_FUNCTIONS, feature: "functions" } : undefined,
+    isServerlessFunction(container) ? { protocol: FIRST_PROTOCOL_WITH_FUNCTIONS, feature: "functions" } : undefined,
   ({ health: { probe } }) => {
     // Data from a newer davit may contain probe kinds that this version does not support either.
     const protocol = firstProtocolWithProbe(probe.kind) ?? Infinity;

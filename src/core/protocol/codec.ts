@@ -79,16 +79,16 @@ export class FrameDecoder {
     const frames: Frame[] = [];
     let start = 0;
     for (let end = chunk.indexOf(10); end !== -1; end = chunk.indexOf(10, start)) {
-      this.#buffer(chunk.subarray(start, end));
+      this.#appendPending(chunk.subarray(start, end));
       frames.push(this.#parseLine());
       start = end + 1;
     }
     // Copy the rest, because the caller may reuse the chunk. `slice` would not copy a Buffer.
-    this.#buffer(new Uint8Array(chunk.subarray(start)));
+    this.#appendPending(new Uint8Array(chunk.subarray(start)));
     return frames;
   }
 
-  #buffer(part: Uint8Array): void {
+  #appendPending(part: Uint8Array): void {
     this.#pendingBytes += part.length;
     if (this.#pendingBytes > this.#maxBytes) {
       throw new DavitError("too_large", `cannot read control stream: a frame is larger than ${this.#maxBytes} bytes`);

@@ -3,13 +3,13 @@
 // `welcome` or `refuse`. Frames then flow both ways until one side closes.
 
 import type { ServiceId } from "../model/ids.ts";
-import type { EpochChain } from "../model/lease.ts";
+import type { EpochHistory } from "../model/lease.ts";
 import type { ConditionName } from "../model/node-conditions.ts";
 import type { NodeStatus, TaskStatus } from "../model/records.ts";
 import type { RoutesDelta } from "../model/routes.ts";
 import type { AssignmentsDelta, DocumentVersion } from "../model/assignments.ts";
 import type { NodeMetrics } from "../model/world.ts";
-import type { StoredVote, VoteAction } from "../pair/vote-box.ts";
+import type { StoredVote, VoteAction } from "../pair/vote-store.ts";
 
 /**
  * The protocol version of this build. It increases with each feature that older agents would misread (see
@@ -34,7 +34,7 @@ export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
  */
 export const ASSIGNMENTS_PART_BYTES = 1024 * 1024;
 /**
- * The next part of the assignments is sent only while the node has confirmed all but this many bytes. That part may
+ * The next part of the assignments is sent only if at most this many sent bytes are unconfirmed. That part may
  * itself be larger. Half of MAX_QUEUED_BYTES.
  */
 export const MAX_UNCONFIRMED_ASSIGNMENT_BYTES = 32 * 1024;
@@ -60,7 +60,7 @@ export const STORED_STATE_PART_CHARS = 1024 * 1024;
 export const MAX_QUEUED_BYTES = 64 * 1024;
 
 /**
- * The first frame, sent by the agent. The coordinator's token must contain `nonce`. `knownKeys` lists the IDs of the
+ * The first frame, sent by the agent. The coordinator's token must contain `nonce`. `trustedKeyIds` lists the IDs of the
  * signing keys that the agent trusts, so that a node that missed a key rotation gets a token that it can verify.
  */
 export type Challenge = {
@@ -70,7 +70,7 @@ export type Challenge = {
   readonly agentVersion: string;
   readonly nodeId: string;
   readonly nonce: string;
-  readonly knownKeys?: readonly string[];
+  readonly trustedKeyIds?: readonly string[];
   /** Set if the agent can report its stored state (see StoredStateRequest). Older agents omit it. */
   readonly canReportStoredState?: true;
   /** Set if the agent can be the witness of a pair (see VoteRequest). Older agents omit it. */
@@ -78,8 +78,9 @@ export type Challenge = {
 };
 
 /**
- * Asks the agent as the witness of a pair. A member sends this instead of `open`, any number of times, and no epoch
- * changes. `token` is a JWT with aud = node ID, the scope `agent:vote` and a `challenge` claim.
+ * A request to the agent in its role as witness, the tie-breaker between a primary coordinator and its standby.
+ * Either coordinator may send this instead of `open`, any number of times. It does not start a new epoch.
+ * `token` is a JWT with aud = node ID, the scope `agent:vote` and a `challenge` claim.
  */
 export type VoteRequest = {
   readonly type: "voteRequest";
@@ -87,7 +88,7 @@ export type VoteRequest = {
   readonly token: string;
   readonly action: VoteAction;
 };
-/** The vote after the action. It is absent if the witness does not know it. */
+/** The witness's stored vote after it has handled the request. `vote` is absent if the witness has no record of it. */
 export type VoteReply = { readonly type: "vote"; readonly seq: number; readonly vote?: StoredVote };
 
 /**
@@ -113,14 +114,14 @@ export type StoredStatePart = {
 
 /**
  * The coordinator's reply to `challenge`. `token` is a JWT with aud = node ID, scope agent:work, and the claims epoch,
- * epochNonce and challenge. `chain` lists the coordinator's epochs, one per coordinator start.
+ * epochNonce and challenge. `epochHistory` lists the coordinator's epochs, one per coordinator start.
  */
 export type OpenFrame = {
   readonly type: "open";
   /** The sender's HANDSHAKE_VERSION. */
   readonly protocol: number;
   readonly token: string;
-  readonly chain: EpochChain;
+  readonly epochHistory: EpochHistory;
   /** The agent must sign this nonce in `welcome`. */
   readonly nonce: string;
   /** The public signing keys (JWK texts) that are valid from now on. This is how agents receive rotated keys. */
@@ -151,7 +152,7 @@ export type RefuseFrame = {
   readonly code: "forked_history" | "unauthenticated" | "protocol" | "superseded";
   readonly message: string;
   /** With `forked_history`: the token with which the other coordinator opened its session. Older agents omit it. */
-  readonly proof?: string;
+  readonly otherCoordinatorToken?: string;
 };
 
 /**
@@ -167,7 +168,7 @@ export type LeaseRenewal = {
   readonly nonce: string;
   readonly leaseMs: number;
   /** The coordinator's wall-clock time. */
-  readonly issuerTimeMs: number;
+  readonly coordinatorTimeMs: number;
   /**
    * The version of the newest assignments sent so far, if any. An agent renews task leases only if it has this version,
    * because only then can it be sure which tasks are still assigned to it.
@@ -208,7 +209,7 @@ export type TaskStatusFrame = {
   readonly tasks: readonly TaskStatus[];
   /** The IDs of the tasks that the agent has removed completely. */ readonly removedTaskIds: readonly string[];
 };
-export type NodeFactsFrame = { readonly type: "node"; readonly node: Welcome["node"] };
+export type NodeReportFrame = { readonly type: "node"; readonly node: Welcome["node"] };
 /**
  * Reports traffic to services that can scale to zero. `waiting` lists the services for which connections are waiting on
  * this node. It is sent immediately and then every second. `active` lists the services that receive connections here,
@@ -232,19 +233,19 @@ export type NodeMetricsFrame = { readonly type: "metrics"; readonly metrics: Nod
  * Requests the part of a config that starts at `offset`. The agent sends this if its assignments mount a config that it
  * lacks.
  */
-export type ConfigRequest = { readonly type: "configRequest"; readonly config: string; readonly offset: number };
+export type ConfigRequest = { readonly type: "configRequest"; readonly configId: string; readonly offset: number };
 /**
  * The part of a config's Base64 text that starts at `offset`. `length` is the number of characters in the whole text.
  */
 export type ConfigPart = {
   readonly type: "config";
-  readonly config: string;
+  readonly configId: string;
   readonly offset: number;
   readonly length: number;
   readonly data: string;
 };
 /** The node may not read this config, or the config no longer exists. */
-export type ConfigUnavailable = { readonly type: "configUnavailable"; readonly config: string };
+export type ConfigUnavailable = { readonly type: "configUnavailable"; readonly configId: string };
 
 /**
  * Asks which images the node must keep because stored service versions refer to them. The agent sends this when its
@@ -265,7 +266,7 @@ export type AgentFrame =
   | MoreRoutesRequest
   | ResyncRequest
   | TaskStatusFrame
-  | NodeFactsFrame
+  | NodeReportFrame
   | NodeMetricsFrame
   | ActivityFrame
   | ShuttingDownFrame

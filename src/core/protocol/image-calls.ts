@@ -1,4 +1,4 @@
-// Defines the messages that deliver images stored in the cluster to a node. The coordinator offers an image, the agent
+// Defines the messages that deliver images stored in the cluster to a node. The coordinator names an image, the agent
 // replies with the layers it already has, and the coordinator sends the rest. If the coordinator is unavailable, an
 // agent fetches images from other nodes.
 
@@ -6,14 +6,14 @@
 export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;
 
 /** `layers` are the layer digests, base layer first. Absent if the coordinator does not have the image. */
-export type ImageOffer = { readonly reference: string; readonly layers?: readonly string[] };
+export type CheckImageRequest = { readonly reference: string; readonly layers?: readonly string[] };
 /** `knownLayers` is the number of layers, counted from the base, that the engine already has. */
-export type ImageOfferResponse = { readonly hasImage: boolean; readonly knownLayers: number };
+export type CheckImageResponse = { readonly hasImage: boolean; readonly knownLayers: number };
 
 /** The stored images that the node must keep. It removes all others. */
-export type KeepImagesRequest = { readonly references: readonly string[] };
+export type PruneImagesRequest = { readonly references: readonly string[] };
 /** `isDone` is false while a container or task still uses an image that should be removed. */
-export type KeepImagesResponse = { readonly isDone: boolean };
+export type PruneImagesResponse = { readonly isDone: boolean };
 
 /** The TCP port on which a node serves stored images to its peers, on its mesh address. */
 export const PEER_IMAGE_PORT = 7_376;

@@ -6,7 +6,7 @@ export type FileError = {
   /** Absolute, or relative to the parent of the volume's folder. */
   readonly path: string;
   /** `unclear`: the file may have vanished or been replaced. */
-  readonly kind: "vanished" | "unreadable" | "unclear";
+  readonly kind: "vanished" | "unreadable" | "possiblyVanished";
   /** Empty if restic reported no reason. */
   readonly reason: string;
 };
@@ -46,18 +46,19 @@ export function parseFileError(line: string): FileError | undefined {
   // Scan errors are harmless, so they count as "vanished". The scan only estimates the size, and the backup reports
   // unreadable files separately.
   if (during === "scan" || VANISHED_PATTERN.test(reason)) return { path, reason, kind: "vanished" };
-  const isUnclear = reason === "" || /changed type, refusing to archive$|readlink .*: invalid argument$/.test(message);
+  const mayHaveVanished =
+    reason === "" || /changed type, refusing to archive$|readlink .*: invalid argument$/.test(message);
   // restic replaces bytes that are not valid UTF-8, so such a path cannot be looked up.
-  return { path, reason, kind: isUnclear && !path.includes("\uFFFD") ? "unclear" : "unreadable" };
+  return { path, reason, kind: mayHaveVanished && !path.includes("\uFFFD") ? "possiblyVanished" : "unreadable" };
 }
 
 /**
- * Returns true if the file was deleted or replaced during the backup. `stat` holds the output of the `stat` command:
- * the file's birth time and ctime in seconds, or an error message. Used only with agents of davit 0.2.0.
+ * Returns true if the file was deleted or replaced during the backup. `statOutput` is either the file's birth time and
+ * ctime in seconds, or an error message. Used only with agents of davit 0.2.0.
  */
-export function hasVanished(stat: string, backupStartS: number): boolean {
-  const [, birthTime, changeTime] = /^([\d.]+) ([\d.]+)$/.exec(stat) ?? [];
-  if (birthTime === undefined) return VANISHED_PATTERN.test(rootCauseOf(stat));
+export function hasVanished(statOutput: string, backupStartS: number): boolean {
+  const [, birthTime, changeTime] = /^([\d.]+) ([\d.]+)$/.exec(statOutput) ?? [];
+  if (birthTime === undefined) return VANISHED_PATTERN.test(rootCauseOf(statOutput));
   // A birth time of 0 means that the file system does not record it.
   return (Number(birthTime) || Number(changeTime)) >= backupStartS;
 }

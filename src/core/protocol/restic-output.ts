@@ -61,8 +61,8 @@ export function describeResticFailure(errorOutput: string): string {
     .flatMap((line) => (line.startsWith("{") ? messageOf(line) : line).split("\n"))
     .map((line) => line.trim())
     .filter((line) => line !== "" && !STACK_LINE_PATTERN.test(line));
-  const lockHolder = lines.find((line) => line.includes("already locked"));
-  return lockHolder ?? lines.slice(-MAX_ERROR_LINES).join("; ");
+  const lockErrorLine = lines.find((line) => line.includes("already locked"));
+  return lockErrorLine ?? lines.slice(-MAX_ERROR_LINES).join("; ");
 }
 
 /** Matches the lines of a Go stack trace, which older versions print after some errors. */
@@ -86,7 +86,7 @@ export function isResticAtLeast(version: string, minor: number): boolean {
 }
 
 /** Formats a list like "a, b, c and 5 more". */
-export function listFirstItems(items: readonly string[], total = items.length): string {
+export function formatTruncatedList(items: readonly string[], total = items.length): string {
   const listed = items.slice(0, MAX_LISTED_FILES).join(", ");
   return total > MAX_LISTED_FILES ? `${listed} and ${total - MAX_LISTED_FILES} more` : listed;
 }

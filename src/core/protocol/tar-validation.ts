@@ -18,13 +18,13 @@ const MAX_METADATA_BYTES = 16 * 1024 * 1024;
  */
 const METADATA_TYPES = "xXgLKV";
 /** Offsets of the flag "another block of the sparse map follows" in the GNU format. */
-const SPARSE_FLAG = { inHeader: 482, inMap: 504 };
+const SPARSE_FLAG_OFFSET = { inHeader: 482, inMap: 504 };
 
-const OTHER_FORMATS: readonly { readonly start: string; readonly name: string; readonly hint: string }[] = [
-  { start: "PK", name: "a zip file", hint: "unpack it, then send the output of: tar -c -C FOLDER ." },
-  { start: "\u00FD7zXZ", name: "compressed with xz", hint: "send the output of: xz -dc FILE" },
-  { start: "BZh", name: "compressed with bzip2", hint: "send the output of: bzip2 -dc FILE" },
-  { start: "\u001F\u008B", name: "compressed with gzip", hint: "send the output of: gzip -dc FILE" },
+const NON_TAR_FORMATS: readonly { readonly magicBytes: string; readonly name: string; readonly hint: string }[] = [
+  { magicBytes: "PK", name: "a zip file", hint: "unpack it, then send the output of: tar -c -C FOLDER ." },
+  { magicBytes: "\u00FD7zXZ", name: "compressed with xz", hint: "send the output of: xz -dc FILE" },
+  { magicBytes: "BZh", name: "compressed with bzip2", hint: "send the output of: bzip2 -dc FILE" },
+  { magicBytes: "\u001F\u008B", name: "compressed with gzip", hint: "send the output of: gzip -dc FILE" },
 ];
 
 export type ArchiveContents = {
@@ -109,8 +109,8 @@ function* readEntries(action: string): TarParser<[contents: ArchiveContents, dis
     const [first = "", ...rest] = path.split("/").filter((part) => part !== "" && part !== ".");
     if (folders.size < 2) folders.add(isFolder || rest.length > 0 ? first : "");
     overrides = {};
-    let hasMoreSparseBlocks = type === "S" && header[SPARSE_FLAG.inHeader] !== 0;
-    while (hasMoreSparseBlocks) hasMoreSparseBlocks = (yield NEXT_BLOCK)[SPARSE_FLAG.inMap] !== 0;
+    let hasMoreSparseBlocks = type === "S" && header[SPARSE_FLAG_OFFSET.inHeader] !== 0;
+    while (hasMoreSparseBlocks) hasMoreSparseBlocks = (yield NEXT_BLOCK)[SPARSE_FLAG_OFFSET.inMap] !== 0;
     // Hard links and folders have no data, whatever size their header states.
     if (type !== "1" && type !== "5") yield { bytes, needsData: false };
   }
@@ -169,7 +169,7 @@ function isZeroBlock(block: Buffer): boolean {
 }
 
 function notTarError(action: string, start: Buffer): DavitError {
-  const format = OTHER_FORMATS.find((other) => start.toString("latin1").startsWith(other.start));
+  const format = NON_TAR_FORMATS.find((other) => start.toString("latin1").startsWith(other.magicBytes));
   const reason = `the input is not a tar archive${format === undefined ? "" : `: it is ${format.name}`}`;
   return new DavitError("invalid_input", `${action}: ${reason}`, {
     hint:

@@ -8,7 +8,7 @@ import { encodeExecFrame, type ExecFrame, ExecFrameDecoder } from "./exec-frames
 const TUNNEL_FRAME = { open: 0, data: 1, close: 2, pause: 3, resume: 4 } as const;
 const ID_BYTES = 4;
 const MAX_DATA_BYTES = 64 * 1024;
-/** The limit for one tunnel. A browser tab keeps one connection open. */
+/** The limit for one tunnel. Each browser tab with the dashboard keeps one connection open. */
 export const MAX_TUNNEL_CONNECTIONS = 512;
 
 /** The part of a Node.js duplex stream that the tunnel uses. */

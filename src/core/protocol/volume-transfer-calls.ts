@@ -5,7 +5,7 @@
 import type { PeerListener, PeerRoute } from "./volume-operations.ts";
 
 /** The disk space that files occupy, or that is free. */
-export type Space = { readonly bytes: number; readonly inodes: number };
+export type DiskSpace = { readonly bytes: number; readonly inodes: number };
 
 /** A volume, and the staging volume that receives its data on the target node. */
 export type CopyNames = { readonly volume: string; readonly staging: string };
@@ -33,12 +33,12 @@ export type CopyState = {
   readonly digest?: string;
 };
 
-export type Changes = {
+export type ScanResult = {
   /** False if the source has no saved file list for the target's folder. Then all files count as changed. */
   readonly isIncremental: boolean;
   readonly hasChanges: boolean;
   /** The space of all files that are to be sent. */
-  readonly space: Space;
+  readonly space: DiskSpace;
   readonly largestFileBytes: number;
   /** The total size of the holes (the unallocated parts of sparse files) in the files to be sent. */
   readonly holeBytes: number;
@@ -52,16 +52,16 @@ type CopySource = CopyNames & { readonly isFinal: boolean };
 /** `delete` removes the files that the source no longer has. `update` sends the files that the last scan selected. */
 export type SendStep =
   | { readonly kind: "delete" }
-  | ({ readonly kind: "update" } & Pick<Changes, "holeBytes" | "space">);
+  | ({ readonly kind: "update" } & Pick<ScanResult, "holeBytes" | "space">);
 
 /**
  * The containers that `pauseUsers` has paused. "Users" are the containers that use the volumes. `timer` is a systemd
  * timer that resumes them if `resumeUsers` is never called.
  */
-export type Pause = { readonly containerIds: readonly string[]; readonly timer: string };
+export type PausedContainers = { readonly containerIds: readonly string[]; readonly timer: string };
 
 /** Allows an import to delete the volume's data. `neededBytes` is the disk space that the archive's files need. */
-export type DeletePrevious = { readonly neededBytes: number };
+export type DeletePreviousOptions = { readonly neededBytes: number };
 
 export type ImportedArchive = { readonly replacedFiles: number; readonly isPreviousDataDeleted: boolean };
 
@@ -74,9 +74,9 @@ export type TransferOperations = {
    * Lists the source's files, and selects those that have changed since they were sent to the target. `folderIds`
    * identifies the target's folders that may have received them.
    */
-  scanChanges: { request: CopySource & Pick<CopyState, "folderIds">; result: Changes };
+  scanChanges: { request: CopySource & Pick<CopyState, "folderIds">; result: ScanResult };
   /** Checks the free space, and creates the staging volume unless it exists. */
-  prepareCopy: { request: CopyTarget & { readonly needed: Space }; result: { readonly folderId: string } };
+  prepareCopy: { request: CopyTarget & { readonly needed: DiskSpace }; result: { readonly folderId: string } };
   sendFiles: { request: CopySource & { readonly step: SendStep; readonly peer: PeerRoute }; result: null };
   receiveFiles: { request: CopyNames & PassOptions & { readonly peer: PeerListener }; result: null };
   /**
@@ -87,22 +87,22 @@ export type TransferOperations = {
   /** Deletes the source's saved file lists, so that the next pass sends all files. */
   discardListings: { request: CopyNames; result: null };
   /** Rejects with `conflict` if the volume cannot leave this node. Returns its size. */
-  checkMoveSource: { request: { readonly volume: string }; result: Space };
+  checkMoveSource: { request: { readonly volume: string }; result: DiskSpace };
   /**
    * Rejects with `conflict` if the volumes cannot move to this node. `isKnown` is true if the coordinator's records
    * list this node as having current or outdated data of the volume. Data under the volume's name on this node then
    * belongs to the cluster.
    */
   checkMoveTarget: {
-    request: { readonly volumes: readonly (CopyNames & { readonly size: Space; readonly isKnown: boolean })[] };
+    request: { readonly volumes: readonly (CopyNames & { readonly size: DiskSpace; readonly isKnown: boolean })[] };
     result: null;
   };
-  pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: Pause };
+  pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: PausedContainers };
   /**
    * Resumes the paused containers. Rejects if something else has resumed one of them earlier, because that container
    * may have written during the copy.
    */
-  resumeUsers: { request: Pause & { readonly volumes: readonly string[] }; result: null };
+  resumeUsers: { request: PausedContainers & { readonly volumes: readonly string[] }; result: null };
   /** Outputs the volume's files as a tar archive. */
   exportArchive: { request: { readonly volume: string }; result: null };
   /**
@@ -111,7 +111,7 @@ export type TransferOperations = {
    * user learns of the deletion even if the upload breaks.
    */
   importArchive: {
-    request: CopyNames & { readonly deletePrevious?: DeletePrevious | undefined };
+    request: CopyNames & { readonly deletePrevious?: DeletePreviousOptions | undefined };
     result: ImportedArchive;
   };
 };

@@ -6,6 +6,7 @@ import { createNameTranslator, type SerializedNames } from "../model/serialized-
 import type { Frame } from "./frames.ts";
 
 const NODE_FIELDS = { fields: { networkError: "networkTrouble" } } as const;
+const CONFIG_FIELDS = { configId: "config" } as const;
 
 /**
  * Maps each frame's type in the code to its type on the wire (`type`) and to the wire names of its fields (`fields`).
@@ -16,7 +17,9 @@ const WIRE_NAMES: {
     readonly fields?: SerializedNames<Extract<Frame, { readonly type: Type }>>;
   };
 } = {
-  challenge: { fields: { canReportStoredState: "tellsHeld" } },
+  challenge: { fields: { canReportStoredState: "tellsHeld", trustedKeyIds: "knownKeys" } },
+  open: { fields: { epochHistory: "chain" } },
+  refuse: { fields: { otherCoordinatorToken: "proof" } },
   storedStateRequest: { type: "askHeld" },
   storedState: { type: "held" },
   welcome: {
@@ -28,7 +31,7 @@ const WIRE_NAMES: {
     },
   },
   heartbeat: { type: "beat" },
-  leaseRenewal: { type: "grant", fields: { assignmentsVersion: "work" } },
+  leaseRenewal: { type: "grant", fields: { assignmentsVersion: "work", coordinatorTimeMs: "issuerTimeMs" } },
   assignments: { type: "work" },
   resync: { fields: { document: "of" } },
   taskStatus: { type: "observe", fields: { removedTaskIds: "gone" } },
@@ -37,8 +40,9 @@ const WIRE_NAMES: {
   shuttingDown: { type: "leaving" },
   shutdownProgress: { type: "moving" },
   metrics: { type: "measured", fields: { metrics: "measured" } },
-  configRequest: { type: "wantConfig" },
-  configUnavailable: { type: "noConfig" },
+  configRequest: { type: "wantConfig", fields: CONFIG_FIELDS },
+  config: { fields: CONFIG_FIELDS },
+  configUnavailable: { type: "noConfig", fields: CONFIG_FIELDS },
 };
 
 const TRANSLATIONS = Object.entries(WIRE_NAMES).map(([codeType, { type = codeType, fields = {} }]) => ({
@@ -65,4 +69,5 @@ export function frameFromWire(json: { readonly type: string }): Frame {
 export const STATE_REPORT_NAMES = createNameTranslator<NodeStateReport>({
   hasCoordinator: "isDriven",
   stateBackups: "copies",
+  epochHistory: "chain",
 });

@@ -17,21 +17,21 @@ import type { TaskAssignment } from "../model/assignments.ts";
 import { versionKey } from "../model/world.ts";
 import { templateValues } from "../assignments/assignments.ts";
 import { adoptNetworks, adoptVolumes } from "./adopt-volumes.ts";
-import type { AdoptionDraft } from "./draft.ts";
+import type { AdoptionBuilder } from "./draft.ts";
 import type { AssignedTask } from "./reconstruct-container.ts";
-import { reconstructSpec, genericIdsOf } from "./reconstruct-spec.ts";
-import { type FoundTask, ingressRoutesOf, serviceRoutesOf } from "./reports.ts";
+import { reconstructSpec, genericResourceIdsOf } from "./reconstruct-spec.ts";
+import { type ReportedTask, ingressRoutesOf, serviceRoutesOf } from "./reports.ts";
 
 const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
 
 export type ServiceTasks = {
   /** The tasks that are missing from the backup, or whose template differs from the one in the backup. */
-  readonly newerTasks: readonly FoundTask[];
-  readonly allTasks: readonly FoundTask[];
+  readonly newerTasks: readonly ReportedTask[];
+  readonly allTasks: readonly ReportedTask[];
 };
 
 export function adoptService(
-  draft: AdoptionDraft,
+  draft: AdoptionBuilder,
   id: ServiceId,
   { newerTasks: newer, allTasks: all }: ServiceTasks,
   routes: readonly RoutesSection[],
@@ -47,16 +47,17 @@ export function adoptService(
     adoptTask(draft, service, foundTask, versions.get(foundTask.assignment.templateHash), run);
   for (const { assignment } of newer) adoptNetworks(draft, assignment, routes);
   adoptVolumes(draft, service, all);
-  const next = isJobMode(service.mode) ? service : withNewestVersion(draft, service, all, versions);
-  if (next !== existing) draft.apply({ op: "put", kind: "service", record: { ...next, index: service.index + 1 } });
-  draft.addNote(describeAdoption(existing, next, newer));
+  const updatedService = isJobMode(service.mode) ? service : withNewestVersion(draft, service, all, versions);
+  if (updatedService !== existing)
+    draft.apply({ op: "put", kind: "service", record: { ...updatedService, index: service.index + 1 } });
+  draft.addNote(describeAdoption(existing, updatedService, newer));
 }
 
 /** Builds the record of a service that is not in the backup. Returns undefined if it has no tasks. */
 function newService(
-  draft: AdoptionDraft,
+  draft: AdoptionBuilder,
   id: ServiceId,
-  allTasks: readonly FoundTask[],
+  allTasks: readonly ReportedTask[],
   routes: ServiceRoutes | undefined,
 ): Service | undefined {
   const [first] = allTasks;
@@ -78,16 +79,16 @@ function newService(
     updatedAtMs: nowMs,
     mode,
     version: specVersion,
-    force: 0,
+    forceUpdateCount: 0,
     isRollback: false,
     changeReason: ADOPTION_REASON,
-    ...(isJobMode(mode) ? { job: { suspended: false, requested: 0 } } : {}),
+    ...(isJobMode(mode) ? { job: { suspended: false, requestedRunCount: 0 } } : {}),
     ...(address === undefined ? {} : { address }),
     ...(routes === undefined || routes.ports.length === 0 ? {} : { ports: routes.ports }),
   };
 }
 
-function modeOf(allTasks: readonly FoundTask[]): ServiceMode {
+function modeOf(allTasks: readonly ReportedTask[]): ServiceMode {
   const highestSlot = Math.max(...allTasks.map(({ assignment }) => assignment.slot));
   const isJob = allTasks.some(({ assignment }) => assignment.isJob);
   if (highestSlot === 0) return isJob ? { kind: "global-job" } : { kind: "global" };
@@ -101,9 +102,9 @@ function modeOf(allTasks: readonly FoundTask[]): ServiceMode {
  * assignments.
  */
 function adoptVersion(
-  draft: AdoptionDraft,
+  draft: AdoptionBuilder,
   { id, mode, version }: Service,
-  tasks: readonly FoundTask[],
+  tasks: readonly ReportedTask[],
   routes: readonly RoutesSection[],
 ): ServiceVersion {
   const storedVersions = versionsOf(draft.state, id);
@@ -120,13 +121,13 @@ function adoptVersion(
   const { assignment } = first;
   const matchingVersion = storedVersions.findLast(({ templateHash }) => templateHash === assignment.templateHash);
   if (matchingVersion !== undefined) return matchingVersion;
-  const isTaken = storedVersions.some((candidate) => candidate.version === assignment.specVersion);
-  const number = isTaken ? (storedVersions.at(-1)?.version ?? 0) + 1 : assignment.specVersion;
+  const isVersionNumberTaken = storedVersions.some((candidate) => candidate.version === assignment.specVersion);
+  const number = isVersionNumberTaken ? (storedVersions.at(-1)?.version ?? 0) + 1 : assignment.specVersion;
   const spec = reconstructSpec({
     tasks: [first, ...others],
     mode,
     nodeIds: nodesOf(tasks),
-    base: (storedVersions.find((candidate) => candidate.version === version) ?? storedVersions.at(-1))?.spec,
+    backupSpec: (storedVersions.find((candidate) => candidate.version === version) ?? storedVersions.at(-1))?.spec,
     routes: serviceRoutesOf(routes, id),
     ingress: ingressRoutesOf(routes, id),
   });
@@ -144,22 +145,22 @@ function adoptVersion(
     createdAtMs: draft.context.nowMs,
     stable: true,
     reason: ADOPTION_REASON,
-    isAdopted: true,
+    isRebuiltFromTasks: true,
   };
   draft.apply({ op: "put", kind: "serviceVersion", record });
   return record;
 }
 
 function adoptTask(
-  draft: AdoptionDraft,
+  draft: AdoptionBuilder,
   service: Service,
-  { node, assignment, status }: FoundTask,
+  { node, assignment, status }: ReportedTask,
   version: ServiceVersion | undefined,
   run: JobRun | undefined,
 ): void {
   const { nowMs } = draft.context;
   const { taskId: id, slot, address, hostPorts } = assignment;
-  const generic = genericIdsOf(assignment);
+  const generic = genericResourceIdsOf(assignment);
   const fencingToken = assignment.leaseMs === undefined ? undefined : assignment.container.env[FENCING_TOKEN_VARIABLE];
   const existing = draft.state.task.get(id);
   const record: Task = {
@@ -175,8 +176,8 @@ function adoptTask(
     slot,
     ...(run === undefined ? {} : { run: run.number }),
     specVersion: version?.version ?? assignment.specVersion,
-    force: service.force,
-    ...(slot === 0 ? { onlyNode: node.id } : {}),
+    forceUpdateCount: service.forceUpdateCount,
+    ...(slot === 0 ? { boundNodeId: node.id } : {}),
     nodeId: node.id,
     address,
     hostPorts,
@@ -199,9 +200,9 @@ function mountedVolumes({ container }: TaskAssignment): readonly string[] {
  * job has already reacted to.
  */
 function adoptRun(
-  draft: AdoptionDraft,
+  draft: AdoptionBuilder,
   service: Service,
-  tasks: readonly FoundTask[],
+  tasks: readonly ReportedTask[],
   versions: ReadonlyMap<string, ServiceVersion>,
 ): JobRun | undefined {
   const version = versions.get(newestAssignment(tasks).templateHash);
@@ -212,7 +213,7 @@ function adoptRun(
     id,
     lastRunNumber: 0,
     lastSucceededRun: 0,
-    requested: 0,
+    requestedRunCount: 0,
     deploymentKey: deploymentKey(service, version),
     scheduleKey: "after",
     triggeringRuns: {},
@@ -241,18 +242,18 @@ function adoptRun(
  * tasks.
  */
 function withNewestVersion(
-  draft: AdoptionDraft,
+  draft: AdoptionBuilder,
   existing: Service,
-  allTasks: readonly FoundTask[],
+  allTasks: readonly ReportedTask[],
   versions: ReadonlyMap<string, ServiceVersion>,
 ): Service {
   const { nowMs } = draft.context;
-  const service = withReplicas(draft, existing, allTasks);
+  const service = fitServiceToRunningTasks(draft, existing, allTasks);
   const { templateHash } = newestAssignment(allTasks);
   const newestVersion = versions.get(templateHash);
   const currentVersion = draft.state.serviceVersion.get(versionKey(service.id, service.version));
   if (newestVersion === undefined || newestVersion.templateHash === currentVersion?.templateHash) return service;
-  const isMixed = allTasks.some(({ assignment }) => assignment.templateHash !== templateHash);
+  const hasMixedVersions = allTasks.some(({ assignment }) => assignment.templateHash !== templateHash);
   draft.apply({
     op: "put",
     kind: "rollout",
@@ -260,15 +261,15 @@ function withNewestVersion(
       id: service.id,
       ...(currentVersion === undefined ? {} : { fromVersion: currentVersion.version }),
       toVersion: newestVersion.version,
-      force: service.force,
+      forceUpdateCount: service.forceUpdateCount,
       startedAtMs: nowMs,
       failedTaskIds: [],
       // A half-finished update stays paused, as if a user had requested the pause. A restore is no reason to replace
       // the remaining tasks.
-      ...(isMixed
-        ? { state: "paused", paused: { from: "updating", atMs: nowMs, isManual: true } }
+      ...(hasMixedVersions
+        ? { state: "paused", paused: { previousState: "updating", atMs: nowMs, isManual: true } }
         : { state: "completed", convergedAtMs: nowMs, completedAtMs: nowMs }),
-      message: isMixed
+      message: hasMixedVersions
         ? `${ADOPTION_REASON} in the middle of an update: deploy the service again to finish it`
         : ADOPTION_REASON,
     },
@@ -276,7 +277,7 @@ function withNewestVersion(
   const { rolloutRequest: _, ...rest } = service;
   return {
     ...rest,
-    ...(isMixed ? { rolloutRequest: { paused: true, promotions: 0, resumes: 0 } } : {}),
+    ...(hasMixedVersions ? { rolloutRequest: { paused: true, promotions: 0, resumes: 0 } } : {}),
     version: newestVersion.version,
     ...(currentVersion === undefined ? {} : { previousVersion: currentVersion.version }),
     isRollback: false,
@@ -290,20 +291,24 @@ function withNewestVersion(
  * because the service has running tasks. Also clears `idleReplicas` (the reduced count of an idle service) if more
  * tasks than that are running.
  */
-function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly FoundTask[]): Service {
+function fitServiceToRunningTasks(
+  draft: AdoptionBuilder,
+  service: Service,
+  allTasks: readonly ReportedTask[],
+): Service {
   const { mode, idleReplicas, stopped, ...rest } = service;
   const highestSlot = Math.max(...allTasks.map(({ assignment }) => assignment.slot));
   const adoptedMode =
     mode.kind === "replicated" && mode.replicas < highestSlot ? { ...mode, replicas: highestSlot } : mode;
-  const isAsleep = idleReplicas !== undefined && idleReplicas >= highestSlot;
+  const staysIdle = idleReplicas !== undefined && idleReplicas >= highestSlot;
   const version = draft.state.serviceVersion.get(versionKey(service.id, service.version));
   const needsAddress = service.address === undefined && version !== undefined && needsVirtualAddress(version.spec);
-  if (adoptedMode === mode && isAsleep === (idleReplicas !== undefined) && !needsAddress && stopped !== true)
+  if (adoptedMode === mode && staysIdle === (idleReplicas !== undefined) && !needsAddress && stopped !== true)
     return service;
   return {
     ...rest,
     mode: adoptedMode,
-    ...(isAsleep ? { idleReplicas } : {}),
+    ...(staysIdle ? { idleReplicas } : {}),
     ...(needsAddress ? { address: createAddressAllocator(draft.state)() } : {}),
   };
 }
@@ -311,7 +316,7 @@ function withReplicas(draft: AdoptionDraft, service: Service, allTasks: readonly
 function describeAdoption(
   existing: Service | undefined,
   { name, mode }: Service,
-  newerTasks: readonly FoundTask[],
+  newerTasks: readonly ReportedTask[],
 ): string {
   const count = newerTasks.length === 1 ? "1 task" : `${newerTasks.length} tasks`;
   const nodeNames = [...new Set(newerTasks.map(({ node }) => node.name))].sort().join(", ");
@@ -324,7 +329,7 @@ function describeAdoption(
   return `${name}: ${count} on ${nodeNames} started after the backup was made, and go${newerTasks.length === 1 ? "es" : ""} on${replicas}`;
 }
 
-function newestAssignment(tasks: readonly FoundTask[]): TaskAssignment {
+function newestAssignment(tasks: readonly ReportedTask[]): TaskAssignment {
   const [first, ...rest] = tasks.map(({ assignment }) => assignment);
   if (first === undefined) throw new RangeError("cannot adopt a service without tasks");
   return rest.reduce(
@@ -333,6 +338,6 @@ function newestAssignment(tasks: readonly FoundTask[]): TaskAssignment {
   );
 }
 
-function nodesOf(tasks: readonly FoundTask[]): readonly NodeId[] {
+function nodesOf(tasks: readonly ReportedTask[]): readonly NodeId[] {
   return [...new Set(tasks.map(({ node }) => node.id))].sort();
 }

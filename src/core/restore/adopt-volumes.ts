@@ -8,17 +8,17 @@ import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Network, Service, Volume } from "../model/records.ts";
 import type { NetworkRoutes, RoutesSection } from "../model/routes.ts";
-import { isPinnedVolume } from "../model/service-spec.ts";
+import { isNodeLocalVolume } from "../model/service-spec.ts";
 import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
-import type { AdoptionDraft } from "./draft.ts";
+import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
-import type { FoundTask } from "./reports.ts";
+import type { ReportedTask } from "./reports.ts";
 
 /**
  * Creates any missing records for the volumes that a service's running tasks mount, and records which nodes hold their
  * data.
  */
-export function adoptVolumes(draft: AdoptionDraft, service: Service, tasks: readonly FoundTask[]): void {
+export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: readonly ReportedTask[]): void {
   const usageByVolume = new Map<
     string,
     { readonly assignment: VolumeAssignment; readonly slot: number; readonly nodeIds: Set<NodeId> }
@@ -35,12 +35,13 @@ export function adoptVolumes(draft: AdoptionDraft, service: Service, tasks: read
     }
   for (const { assignment, slot, nodeIds } of usageByVolume.values()) {
     const volume = volumeNamed(draft, assignment.name);
-    const record = volume ?? newVolume(draft, service, assignment, service.mode.kind === "replicated" ? slot : 0);
-    if (isPinnedVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
+    const record =
+      volume ?? createVolumeRecord(draft, service, assignment, service.mode.kind === "replicated" ? slot : 0);
+    if (isNodeLocalVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
   }
 }
 
-function volumeNamed(draft: AdoptionDraft, name: string): Volume | undefined {
+function volumeNamed(draft: AdoptionBuilder, name: string): Volume | undefined {
   return [...draft.state.volume.values()].find((volume) => volume.name === name);
 }
 
@@ -49,13 +50,18 @@ function volumeNamed(draft: AdoptionDraft, name: string): Volume | undefined {
  * instance of the declared volume `data` for slot 2. If the declared volume has no record, this function creates that
  * record too.
  */
-function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAssignment, slot: number): Volume {
+function createVolumeRecord(
+  draft: AdoptionBuilder,
+  service: Service,
+  assignment: VolumeAssignment,
+  slot: number,
+): Volume {
   const { name, driver, driverOpts, labels, external } = assignment;
   const { stack } = service;
   const declaredName = declaredVolumeName(name, slot);
   if (declaredName !== undefined) {
     const declaredVolume =
-      volumeNamed(draft, declaredName) ?? newVolume(draft, service, { ...assignment, name: declaredName }, 0);
+      volumeNamed(draft, declaredName) ?? createVolumeRecord(draft, service, { ...assignment, name: declaredName }, 0);
     if (declaredVolume.perReplica !== true)
       draft.apply({ op: "put", kind: "volume", record: { ...declaredVolume, perReplica: true } });
   }
@@ -77,15 +83,20 @@ function newVolume(draft: AdoptionDraft, service: Service, assignment: VolumeAss
 
 /**
  * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. The pin is the record of which nodes hold the
- * volume's data. `isPerNode` means that each node has its own data.
+ * volume's data.
  */
-function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet<NodeId>, isPerNode: boolean): void {
+function pinVolume(
+  draft: AdoptionBuilder,
+  volume: Volume,
+  nodesInUse: ReadonlySet<NodeId>,
+  hasDataPerNode: boolean,
+): void {
   const existing = draft.state.volumePin.get(volume.id);
   const previousNodeIds = existing?.nodeIds ?? [];
-  const expectedNodeIds = isPerNode ? previousNodeIds : (existing?.tiedNodeIds ?? previousNodeIds);
+  const expectedNodeIds = hasDataPerNode ? previousNodeIds : (existing?.tiedNodeIds ?? previousNodeIds);
   if ([...nodesInUse].every((id) => expectedNodeIds.includes(id))) return;
-  const keepsOtherNodes = isPerNode || existing?.tiedNodeIds !== undefined;
-  const tiedNodeIds = isPerNode ? tiedNodesOf(existing ?? { nodeIds: [] }) : [...nodesInUse];
+  const keepsOtherNodes = hasDataPerNode || existing?.tiedNodeIds !== undefined;
+  const tiedNodeIds = hasDataPerNode ? tiedNodesOf(existing ?? { nodeIds: [] }) : [...nodesInUse];
   const staleNodeIds = keepsOtherNodes ? [] : previousNodeIds.filter((id) => !nodesInUse.has(id));
   const nodeIds = [
     ...previousNodeIds.filter((id) => !staleNodeIds.includes(id)),
@@ -99,16 +110,17 @@ function pinVolume(draft: AdoptionDraft, volume: Volume, nodesInUse: ReadonlySet
   );
   const tie = keepsOtherNodes && (previousNodeIds.length < 2 || existing?.tiedNodeIds !== undefined) && { tiedNodeIds };
   draft.apply(putPin({ ...existing, id: volume.id, nodeIds, ...tie, createdOnNodeIds, staleNodeIds: allStaleNodeIds }));
-  // A node that has not answered would otherwise start its task from the backup again, on the stale data.
-  const stops = new ChangeSet();
-  const isLeft = (id: NodeId): boolean => !isPerNode && expectedNodeIds.includes(id) && !nodesInUse.has(id);
-  stopTasksOnNodes(draft.state, stops, volume, isLeft, draft.context.nowMs);
-  draft.apply(...stops.finish(undefined).changes);
+  // Stop the tasks on nodes with stale data. Otherwise a node that has not reported since the restore would start the
+  // task that the backup assigns to it.
+  const stopChanges = new ChangeSet();
+  const isLeft = (id: NodeId): boolean => !hasDataPerNode && expectedNodeIds.includes(id) && !nodesInUse.has(id);
+  stopTasksOnNodes(draft.state, stopChanges, volume, isLeft, draft.context.nowMs);
+  draft.apply(...stopChanges.finish(undefined).changes);
 }
 
 /** Creates the networks of a service that are missing from the backup. */
 export function adoptNetworks(
-  draft: AdoptionDraft,
+  draft: AdoptionBuilder,
   assignment: TaskAssignment,
   routes: readonly RoutesSection[],
 ): void {

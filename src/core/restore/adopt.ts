@@ -7,13 +7,13 @@ import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
-import { withoutSleep } from "../model/scale.ts";
+import { withoutIdleReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { deleteTaskRecords } from "../plan/step.ts";
 import { adoptService } from "./adopt-service.ts";
-import { type AdoptionContext, AdoptionDraft } from "./draft.ts";
-import { agreedRoutes, type FoundTask, foundTasks, type NodeReports } from "./reports.ts";
+import { type AdoptionContext, AdoptionBuilder } from "./draft.ts";
+import { majorityRoutes, type ReportedTask, tasksInReports, type NodeReports } from "./reports.ts";
 
 export type Adoption = {
   readonly changes: readonly Change[];
@@ -22,33 +22,33 @@ export type Adoption = {
 };
 
 /** `reports` come from the nodes that responded. The records for other nodes stay as in the backup. */
-export function adopt(backup: State, reports: NodeReports, context: AdoptionContext): Adoption {
-  const draft = new AdoptionDraft(backup, context);
-  const routes = agreedRoutes(reports);
-  const reportedTasks = foundTasks(backup, reports);
+export function adoptRunningTasks(backup: State, reports: NodeReports, context: AdoptionContext): Adoption {
+  const draft = new AdoptionBuilder(backup, context);
+  const routes = majorityRoutes(reports);
+  const tasksOnNodes = tasksInReports(backup, reports);
   /** True if the backup lacks the task, or expects it to run with another template. */
-  const isNewer = ({ assignment }: FoundTask): boolean => {
+  const isNewer = ({ assignment }: ReportedTask): boolean => {
     const backupTask = backup.task.get(assignment.taskId);
     return (
       backupTask === undefined ||
       (backupTask.desired === "running" && templateHashOf(backup, backupTask) !== assignment.templateHash)
     );
   };
-  const newerTasksByService = Map.groupBy(reportedTasks.filter(isNewer), ({ assignment }) => assignment.serviceId);
-  const endedTasks = tasksEndedSinceBackup(backup, reports, reportedTasks);
+  const newerTasksByService = Map.groupBy(tasksOnNodes.filter(isNewer), ({ assignment }) => assignment.serviceId);
+  const endedTasks = tasksEndedSinceBackup(backup, reports, tasksOnNodes);
   for (const task of endedTasks) draft.apply(...deleteTaskRecords(draft.state, task.id));
   for (const [id, tasks] of newerTasksByService) {
-    const allTasks = reportedTasks.filter(({ assignment }) => assignment.serviceId === id);
+    const allTasks = tasksOnNodes.filter(({ assignment }) => assignment.serviceId === id);
     adoptService(draft, id, { newerTasks: tasks, allTasks }, routes);
   }
   resetAttempts(draft, reports);
-  stopSupersededServices(draft, backup, reportedTasks);
+  stopSupersededServices(draft, backup, tasksOnNodes);
   cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
   cancelExpiries(draft);
   reportEmptySlots(draft, endedTasks);
   reportNodeChanges(draft, routes);
-  reportUnseenWriters(draft, reports);
+  warnOfDuplicateLeasedTasks(draft, reports);
   return { changes: draft.changes, notes: draft.notes };
 }
 
@@ -63,7 +63,7 @@ function templateHashOf(state: State, { serviceId, specVersion }: Task): string 
 function tasksEndedSinceBackup(
   state: State,
   reports: NodeReports,
-  reportedTasks: readonly FoundTask[],
+  reportedTasks: readonly ReportedTask[],
 ): readonly Task[] {
   const runningIds = new Set<string>(reportedTasks.map(({ assignment }) => assignment.taskId));
   const assignedIds = new Set<string>([...reports.values()].flatMap(({ tasks }) => tasks.map(({ taskId }) => taskId)));
@@ -79,7 +79,7 @@ function tasksEndedSinceBackup(
  * Lets the next report replace the status of each task on a node that has not answered. The node may have forgotten the
  * task since the backup. It then counts attempts from 1 again, and its reports would be dropped as outdated.
  */
-function resetAttempts(draft: AdoptionDraft, reports: NodeReports): void {
+function resetAttempts(draft: AdoptionBuilder, reports: NodeReports): void {
   for (const { id, nodeId } of draft.state.task.values()) {
     const status = draft.state.taskStatus.get(id);
     if (nodeId === undefined || reports.has(nodeId) || status === undefined || hasTerminated(status)) continue;
@@ -91,7 +91,7 @@ function resetAttempts(draft: AdoptionDraft, reports: NodeReports): void {
  * Stops a service from the backup if the user removed it after the backup was made, and a new service with the same
  * name now runs with volumes. Otherwise both services would write to the same data.
  */
-function stopSupersededServices(draft: AdoptionDraft, backup: State, reportedTasks: readonly FoundTask[]): void {
+function stopSupersededServices(draft: AdoptionBuilder, backup: State, reportedTasks: readonly ReportedTask[]): void {
   const assignments = reportedTasks.map(({ assignment }) => assignment);
   const successors = assignments.filter(
     ({ serviceId, volumes }) => !backup.service.has(serviceId) && volumes.length > 0,
@@ -100,7 +100,11 @@ function stopSupersededServices(draft: AdoptionDraft, backup: State, reportedTas
     const { id, name, index, mode } = service;
     if (isJobMode(mode) || !successors.some(({ serviceName }) => serviceName === name)) continue;
     if (assignments.some(({ serviceId }) => serviceId === id)) continue;
-    draft.apply({ op: "put", kind: "service", record: { ...withoutSleep(service), stopped: true, index: index + 1 } });
+    draft.apply({
+      op: "put",
+      kind: "service",
+      record: { ...withoutIdleReplicas(service), stopped: true, index: index + 1 },
+    });
     draft.addNote(
       `${name} is stopped, because a newer service of that name runs with its volumes. Deploy the stack again to replace both`,
     );
@@ -108,7 +112,7 @@ function stopSupersededServices(draft: AdoptionDraft, backup: State, reportedTas
 }
 
 /** Cancels job runs whose tasks have ended since the backup. Their result is unknown, so they are not run again. */
-function cancelRuns(draft: AdoptionDraft, backup: State, endedTasks: readonly Task[]): void {
+function cancelRuns(draft: AdoptionBuilder, backup: State, endedTasks: readonly Task[]): void {
   const { nowMs } = draft.context;
   for (const run of backup.run.values()) {
     const belongsToRun = (task: Task): boolean => task.serviceId === run.serviceId && task.run === run.number;
@@ -123,10 +127,12 @@ function cancelRuns(draft: AdoptionDraft, backup: State, endedTasks: readonly Ta
  * Cancels the pending deletions of volume data. The deletions may have run since the backup, and a node may now have
  * new data under the same name.
  */
-function cancelDeletions(draft: AdoptionDraft, backup: State): void {
+function cancelDeletions(draft: AdoptionBuilder, backup: State): void {
   for (const { id: volume, targets } of backup.volumeDeletion.values()) {
     draft.apply({ op: "delete", kind: "volumeDeletion", id: volume });
-    const nodes = targets.filter(({ wasUsed }) => wasUsed === true).map(({ nodeId }) => nodeName(backup, nodeId));
+    const nodes = targets
+      .filter(({ isKnownToHaveData }) => isKnownToHaveData === true)
+      .map(({ nodeId }) => nodeName(backup, nodeId));
     if (nodes.length === 0) continue;
     draft.addNote(
       `the deletion of volume ${volume} on ${nodes.join(", ")} is cancelled, because newer data may be there now. If the data is still there and you do not need it, run docker volume rm ${volume} on the host`,
@@ -139,7 +145,7 @@ function cancelDeletions(draft: AdoptionDraft, backup: State): void {
  * have extended or ended a preview's lifetime, or given its name to another stack. The old expiry would then delete
  * volumes that are still needed.
  */
-function cancelExpiries(draft: AdoptionDraft): void {
+function cancelExpiries(draft: AdoptionBuilder): void {
   for (const stack of previewExpiries(draft.state).keys())
     draft.addNote(
       `the preview ${stack} no longer expires, because its lifetime may have changed after the backup was made. To remove it: davit stack rm ${stack} --volumes`,
@@ -154,9 +160,9 @@ function cancelExpiries(draft: AdoptionDraft): void {
  * Tells the user which services will get new tasks in place of tasks that ended after the backup was made. Those tasks
  * may have ended on purpose, because the user removed the service or scaled it down.
  */
-function reportEmptySlots(draft: AdoptionDraft, endedTasks: readonly Task[]): void {
+function reportEmptySlots(draft: AdoptionBuilder, endedTasks: readonly Task[]): void {
   const { state } = draft;
-  const slotOf = ({ serviceId, slot, onlyNode }: Task): string => `${serviceId}/${slot}/${onlyNode ?? ""}`;
+  const slotOf = ({ serviceId, slot, boundNodeId }: Task): string => `${serviceId}/${slot}/${boundNodeId ?? ""}`;
   const filledSlots = new Set([...state.task.values()].filter(({ desired }) => desired === "running").map(slotOf));
   const tasksOfEmptySlots = endedTasks.filter(
     (task) =>
@@ -177,18 +183,18 @@ function reportEmptySlots(draft: AdoptionDraft, endedTasks: readonly Task[]): vo
 }
 
 /** Warns that a node which has not responded may run a task with a lease of which the backup knows nothing. */
-function reportUnseenWriters(draft: AdoptionDraft, reports: NodeReports): void {
+function warnOfDuplicateLeasedTasks(draft: AdoptionBuilder, reports: NodeReports): void {
   const { state } = draft;
-  const silentNames = [...state.node.values()].flatMap(({ id, name }) => (reports.has(id) ? [] : [name]));
-  const names = new Set(leasedTasks(state).map((task) => serviceNameOf(task, state)));
-  if (silentNames.length === 0 || names.size === 0) return;
+  const unresponsiveNodeNames = [...state.node.values()].flatMap(({ id, name }) => (reports.has(id) ? [] : [name]));
+  const serviceNames = new Set(leasedTasks(state).map((task) => serviceNameOf(task, state)));
+  if (unresponsiveNodeNames.length === 0 || serviceNames.size === 0) return;
   draft.addNote(
-    `make sure that the previous coordinator is off. Otherwise ${[...names].sort().join(", ")} can run twice despite on_lease_lost: stop, because ${silentNames.sort().join(", ")} did not answer`,
+    `make sure that the previous coordinator is off. Otherwise ${[...serviceNames].sort().join(", ")} can run twice despite on_lease_lost: stop, because ${unresponsiveNodeNames.sort().join(", ")} did not answer`,
   );
 }
 
 /** Reports the nodes that joined or were removed after the backup was made. */
-function reportNodeChanges(draft: AdoptionDraft, routes: readonly RoutesSection[]): void {
+function reportNodeChanges(draft: AdoptionBuilder, routes: readonly RoutesSection[]): void {
   const nodes = routes.flatMap((section): readonly MeshNode[] => (section.kind === "mesh" ? section.nodes : []));
   if (nodes.length === 0) return;
   const { node: knownNodes } = draft.state;

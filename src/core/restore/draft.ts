@@ -11,7 +11,7 @@ export type AdoptionContext = {
   readonly hash: (text: string) => string;
 };
 
-export class AdoptionDraft {
+export class AdoptionBuilder {
   /** The state with all changes so far applied. */
   readonly state: MutableState;
   readonly context: AdoptionContext;

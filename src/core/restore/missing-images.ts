@@ -1,11 +1,11 @@
 // Finds the images that were pushed after the backup was made. In the backup, such an image's name still refers to an
-// older image. That image is untagged, because the next deployment would otherwise bring the older code back. A node's
-// report can thus block a deployment until the next push, but it never decides what other services run. Pure.
+// older image. This module untags the older image, so that the next deployment does not bring old code back. So a
+// node's report can block a deployment until the next push, but cannot choose the image of another service. Pure.
 
-import { keptReferences } from "../commands/images.ts";
+import { imageReferencesToKeep } from "../commands/images.ts";
 import { currentVersion } from "../commands/versions.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
-import { isClusterImage, isReferenceOf, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
+import { isClusterImage, referenceHasName, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
 import type { StoredImage } from "../model/image.ts";
 import type { Change } from "../model/records.ts";
 import type { MissingImage } from "../model/restore.ts";
@@ -16,16 +16,19 @@ export function findMissingImages(
   backup: State,
   reports: NodeReports,
 ): { readonly missing: readonly MissingImage[]; readonly changes: readonly Change[] } {
-  const taggedImages = [...backup.image.values()].filter(({ isCurrent }) => isCurrent);
+  const taggedImages = [...backup.image.values()].filter(({ isTagged }) => isTagged);
   const tasks = tasksOfUnknownVersions(backup, reports);
-  const outdatedImages = new Set(taggedImages.filter((image) => tasks.some((task) => wasRemoved(backup, image, task))));
+  const outdatedImages = new Set(
+    taggedImages.filter((image) => tasks.some((task) => wasReplacedByRegistryImage(backup, image, task))),
+  );
   const missing: MissingImage[] = [];
-  for (const reference of newerReferences(backup, reports, tasks)) {
-    const users = tasks.filter(({ container }) => container.image === reference);
+  for (const reference of referencesPushedSinceBackup(backup, reports, tasks)) {
+    const tasksUsingImage = tasks.filter(({ container }) => container.image === reference);
     // If no task uses the image, it may belong to any stack.
     const olderImages = taggedImages.filter(
       (image) =>
-        isReferenceOf(reference, image.name) && (users.length === 0 || users.some((task) => isVisible(image, task))),
+        referenceHasName(reference, image.name) &&
+        (tasksUsingImage.length === 0 || tasksUsingImage.some((task) => isImageAvailableTo(image, task))),
     );
     if (olderImages.length === 0)
       missing.push({ kind: "image", name: splitDigest(shortReference(reference)).name, reference });
@@ -38,40 +41,44 @@ export function findMissingImages(
   const changes = [...outdatedImages].map((image): Change => ({
     op: "put",
     kind: "image",
-    record: { ...image, isCurrent: false },
+    record: { ...image, isTagged: false },
   }));
   return { missing, changes };
 }
 
-/** Returns the images on the nodes that the backup lacks, and its untagged images that were pushed once more. */
-function newerReferences(backup: State, reports: NodeReports, tasks: readonly TaskAssignment[]): readonly string[] {
-  const knownReferences = keptReferences(backup);
+/** Returns the images that nodes have but the backup lacks, and the backup's untagged images that were pushed again. */
+function referencesPushedSinceBackup(
+  backup: State,
+  reports: NodeReports,
+  tasks: readonly TaskAssignment[],
+): readonly string[] {
+  const knownReferences = imageReferencesToKeep(backup);
   const unknown = [
     ...tasks.map(({ container }) => container.image),
     ...[...reports.values()].flatMap(({ images = [] }) => images),
   ].filter((image) => isClusterImage(image) && !knownReferences.has(image));
-  // A rollback also returns to an untagged image, but it creates no version.
+  // Rollbacks can use untagged images too, but they create no new service version, so they are not among `tasks`.
   const pushedAgain = tasks
     .filter((task) => task.container.image !== imageInBackup(backup, task))
     .map(({ container }) => container.image)
     .filter((image) => {
       const records = [...backup.image.values()].filter(({ reference }) => reference === image);
-      return records.length > 0 && !records.some(({ isCurrent }) => isCurrent);
+      return records.length > 0 && !records.some(({ isTagged }) => isTagged);
     });
   return [...new Set([...unknown, ...pushedAgain])].sort();
 }
 
 /** True if a service has changed from a pushed image to the registry's image of that name, as after `image rm`. */
-function wasRemoved(backup: State, image: StoredImage, task: TaskAssignment): boolean {
+function wasReplacedByRegistryImage(backup: State, image: StoredImage, task: TaskAssignment): boolean {
   const { image: taskImage } = task.resolvedFrom ?? task.container;
   return (
-    isVisible(image, task) &&
+    isImageAvailableTo(image, task) &&
     normalizeImageName(taskImage) === image.name &&
-    isReferenceOf(imageInBackup(backup, task) ?? "", image.name)
+    referenceHasName(imageInBackup(backup, task) ?? "", image.name)
   );
 }
 
-function isVisible({ stack }: StoredImage, task: TaskAssignment): boolean {
+function isImageAvailableTo({ stack }: StoredImage, task: TaskAssignment): boolean {
   return stack === undefined || stack === task.stack;
 }
 

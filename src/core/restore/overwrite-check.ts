@@ -1,14 +1,14 @@
 // Decides whether a restore may overwrite the data in a directory without `--force`. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import type { EpochChain } from "../model/lease.ts";
+import type { EpochHistory } from "../model/lease.ts";
 import type { State } from "../model/world.ts";
 
 /**
- * The coordinator's data, from a directory or a backup. Each start of the coordinator begins a new epoch. `chain` lists
- * the epochs, oldest first.
+ * The coordinator's data, from a directory or a backup. Each start of the coordinator begins a new epoch. The epoch
+ * history is ordered oldest first.
  */
-export type ClusterData = { readonly state: State; readonly chain: EpochChain; readonly revision: number };
+export type ClusterData = { readonly state: State; readonly epochHistory: EpochHistory; readonly revision: number };
 
 const FORCE_HINT = "to replace the existing data, use --force: davit keeps the old files beside the new ones";
 
@@ -29,7 +29,8 @@ export function overwriteError(dataDir: string, existing: ClusterData, backup: C
       },
     );
   const isNewer =
-    (existing.chain.at(-1)?.epoch ?? 0) > (backup.chain.at(-1)?.epoch ?? 0) || existing.revision > backup.revision;
+    (existing.epochHistory.at(-1)?.epoch ?? 0) > (backup.epochHistory.at(-1)?.epoch ?? 0) ||
+    existing.revision > backup.revision;
   if (!isNewer) return undefined;
   return new DavitError("out_of_sequence", `cannot restore: the data in ${dataDir} is newer than the backup`, {
     hint: `start the coordinator with the existing data, or ${FORCE_HINT}`,

@@ -3,7 +3,7 @@
 // task's slot number. This file undoes both. Otherwise a new task in another slot would get the values of an existing
 // task. Pure.
 
-import { mountedName } from "../facts/per-replica-volumes.ts";
+import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import type { ContainerSpec, Mount, VolumeMount } from "../model/service-spec.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { fillTemplate, type TemplateValues } from "../assignments/templates.ts";
@@ -67,7 +67,7 @@ function reconstructVolumeMount(mount: VolumeMount, slot: number, base: Containe
   const baseMount = base?.mounts.find(
     (candidate): candidate is VolumeMount => candidate.kind === "volume" && candidate.target === mount.target,
   );
-  if (baseMount !== undefined && mountedName(baseMount, slot) === mount.volume)
+  if (baseMount !== undefined && mountedVolumeName(baseMount, slot) === mount.volume)
     return { ...mount, volume: baseMount.volume, ...(baseMount.perReplica === true ? { perReplica: true } : {}) };
   const declaredName = declaredVolumeName(mount.volume, slot);
   return declaredName === undefined ? mount : { ...mount, volume: declaredName, perReplica: true };

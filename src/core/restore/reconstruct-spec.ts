@@ -9,7 +9,7 @@ import type { PublishedPort } from "../model/published-port.ts";
 import type { GenericResourceIds } from "../model/records.ts";
 import type { IngressRoutes, ServiceRoutes } from "../model/routes.ts";
 import type { ContainerSpec, PortSpec, ServiceMode, ServiceSpec, TaskTemplate } from "../model/service-spec.ts";
-import { DEFAULT_UPDATE } from "../model/update-policy.ts";
+import { DEFAULT_UPDATE_POLICY } from "../model/update-policy.ts";
 import type { TaskAssignment } from "../model/assignments.ts";
 import { type AssignedTask, reconstructContainer } from "./reconstruct-container.ts";
 
@@ -19,7 +19,7 @@ import { type AssignedTask, reconstructContainer } from "./reconstruct-container
  */
 const RESOURCE_VARIABLE = /^DOCKER_RESOURCE_/;
 /** Settings for a job whose real settings are unknown: the current run finishes, and no further run starts. */
-const ADOPTED_JOB_DEFAULTS = {
+const RECONSTRUCTED_JOB_DEFAULTS = {
   after: [],
   overlap: "forbid",
   startingDeadlineMs: 3_600_000,
@@ -27,61 +27,61 @@ const ADOPTED_JOB_DEFAULTS = {
   keptRuns: 5,
 } as const;
 
-export type FoundVersion = {
+export type ReportedVersion = {
   /** The tasks that run this version. */
   readonly tasks: readonly [AssignedTask, ...AssignedTask[]];
   readonly mode: ServiceMode;
   /** The nodes on which those tasks run. */
   readonly nodeIds: readonly NodeId[];
   /** The service's specification in the backup, if it has one. */
-  readonly base: ServiceSpec | undefined;
+  readonly backupSpec: ServiceSpec | undefined;
   readonly routes: ServiceRoutes | undefined;
   readonly ingress: IngressRoutes | undefined;
 };
 
-export function reconstructSpec(foundVersion: FoundVersion): ServiceSpec {
-  const { tasks, mode, base, ingress, routes } = foundVersion;
+export function reconstructSpec(reportedVersion: ReportedVersion): ServiceSpec {
+  const { tasks, mode, backupSpec, ingress, routes } = reportedVersion;
   const [{ assignment }] = tasks;
   const ingressField = ingress === undefined ? {} : { ingress: ingress.routes };
   const imageCheckField = assignment.imageCheck === undefined ? {} : { imageCheck: assignment.imageCheck };
-  const template = reconstructTemplate(foundVersion);
-  if (base !== undefined) return { ...base, ...imageCheckField, ...ingressField, template };
+  const template = reconstructTemplate(reportedVersion);
+  if (backupSpec !== undefined) return { ...backupSpec, ...imageCheckField, ...ingressField, template };
   return {
     name: assignment.serviceName,
     ...(assignment.stack === undefined ? {} : { stack: assignment.stack }),
     labels: {},
     mode,
-    ...(assignment.isJob ? { job: ADOPTED_JOB_DEFAULTS } : {}),
+    ...(assignment.isJob ? { job: RECONSTRUCTED_JOB_DEFAULTS } : {}),
     template,
     ...imageCheckField,
     ...endpointSpecOf(routes),
     ...ingressField,
-    update: DEFAULT_UPDATE,
-    rollback: DEFAULT_UPDATE,
+    update: DEFAULT_UPDATE_POLICY,
+    rollback: DEFAULT_UPDATE_POLICY,
   };
 }
 
-function reconstructTemplate({ tasks, nodeIds, base: backupSpec, routes }: FoundVersion): TaskTemplate {
+function reconstructTemplate({ tasks, nodeIds, backupSpec: backupSpec, routes }: ReportedVersion): TaskTemplate {
   const [{ assignment }] = tasks;
-  const base = backupSpec?.template;
+  const backupTemplate = backupSpec?.template;
   const { resources, restart, health, settleMs, leaseMs } = assignment;
   const currentNodesConstraint = {
     attribute: "node.id",
     operator: "in",
     value: [...nodeIds].sort().join(", "),
   } as const;
-  const placement = base?.placement ?? { spreadOver: [], maxPerNode: 0, platforms: [], constraints: [] };
+  const placement = backupTemplate?.placement ?? { spreadOver: [], maxPerNode: 0, platforms: [], constraints: [] };
   return {
-    container: withoutAddedVariables(assignment, reconstructContainer(tasks, base?.container)),
+    container: withoutAddedVariables(assignment, reconstructContainer(tasks, backupTemplate?.container)),
     resources,
     placement: { ...placement, constraints: [...placement.constraints, currentNodesConstraint] },
     restart,
     health,
     ports:
       routes === undefined
-        ? (base?.ports ?? hostPortsOf(assignment))
+        ? (backupTemplate?.ports ?? hostPortsOf(assignment))
         : [...portsOf(routes), ...hostPortsOf(assignment)],
-    networks: routes?.networks ?? base?.networks ?? [],
+    networks: routes?.networks ?? backupTemplate?.networks ?? [],
     settleMs,
     ...(leaseMs === undefined ? { onLeaseLost: "keep" } : { onLeaseLost: "stop", leaseMs }),
   };
@@ -96,7 +96,7 @@ function withoutAddedVariables({ resources, leaseMs }: TaskAssignment, container
 }
 
 /** Reads the IDs of a task's generic resources from its container's environment. Resources without IDs are left out. */
-export function genericIdsOf({ container, resources }: TaskAssignment): GenericResourceIds {
+export function genericResourceIdsOf({ container, resources }: TaskAssignment): GenericResourceIds {
   const entries = Object.entries(resources.reservations.generic).flatMap(([kind, amount]) => {
     const value = container.env[`DOCKER_RESOURCE_${kind.toUpperCase().replaceAll(/[^A-Z0-9]/g, "_")}`];
     return value === undefined || value === String(amount) ? [] : [[kind, value.split(",")] as const];

@@ -1,22 +1,22 @@
-// Records what the nodes know and a restored state still lacks after the running tasks were adopted. `davit status`
+// Records the services, secrets and images that nodes report but the restored state still lacks. `davit status`
 // shows this record, and deployments use it to refuse an older image or an older value of a secret. Pure.
 
-import { missingItems } from "../commands/restore.ts";
-import { secretNamed } from "../commands/stacks/stack-secrets.ts";
+import { itemsMissingAfterRestore } from "../commands/restore.ts";
+import { findSecretByName } from "../commands/stacks/stack-secrets.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { canonicalJson } from "../model/canonical.ts";
 import type { Change } from "../model/records.ts";
 import type { MissingSecret, RestoreRecord } from "../model/restore.ts";
 import { secretUses } from "../model/secret.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
-import { describeUnknown, groupMissing } from "../problems/restore.ts";
+import { describeUndetectableChanges, groupMissing } from "../problems/restore.ts";
 import type { Adoption } from "./adopt.ts";
 import { findMissingImages } from "./missing-images.ts";
 import { dashboardNotes, findMissingServices } from "./missing-services.ts";
-import { foundTasks, type NodeReports, tasksOfUnknownVersions } from "./reports.ts";
+import { tasksInReports, type NodeReports, tasksOfUnknownVersions } from "./reports.ts";
 
 /** Returns `adoption` with the record added. `backupTime` is undefined if the coordinator keeps its own data. */
-export function recordMissing(
+export function recordUnadoptedItems(
   backup: State,
   reports: NodeReports,
   adoption: Adoption,
@@ -26,44 +26,44 @@ export function recordMissing(
   applyChanges(state, adoption.changes);
   const images = findMissingImages(backup, reports);
   const items = [
-    // The nodes have forgotten what an earlier restore found.
-    ...missingItems(backup),
+    // Keep the items that an earlier restore found missing, because the nodes no longer report them.
+    ...itemsMissingAfterRestore(backup),
     ...findMissingServices(backup, state, reports),
     ...findMissingSecrets(backup, reports),
     ...images.missing,
   ];
-  const runningIds = new Set(foundTasks(backup, reports).map(({ assignment }) => assignment.serviceId));
+  const runningIds = new Set(tasksInReports(backup, reports).map(({ assignment }) => assignment.serviceId));
   const restore: RestoreRecord = {
     ...(backupTime === undefined ? {} : { backupTime }),
     missing: [...new Map(items.map((item) => [canonicalJson(item), item])).values()],
     uncheckedServices: [...state.service.values()]
-      .flatMap(({ id, name, oneOffOf }) => (runningIds.has(id) || oneOffOf !== undefined ? [] : name))
+      .flatMap(({ id, name, oneOffSourceId }) => (runningIds.has(id) || oneOffSourceId !== undefined ? [] : name))
       .sort(),
     uncheckedNodes: [...state.node.values()]
       .flatMap(({ id, name }) => (reports.get(id)?.images === undefined ? name : []))
       .sort(),
   };
-  const record: Change = { op: "put", kind: "cluster", record: { ...clusterOf(state), restore } };
+  const clusterChange: Change = { op: "put", kind: "cluster", record: { ...clusterOf(state), restore } };
   return {
-    changes: [...adoption.changes, ...images.changes, record],
+    changes: [...adoption.changes, ...images.changes, clusterChange],
     notes: [
       ...adoption.notes,
       ...dashboardNotes(state, reports),
       ...groupMissing(restore.missing).map(
         ({ title, reason, remedy }) => `the state lacks ${title}: ${reason}. ${remedy}`,
       ),
-      describeUnknown(restore),
+      describeUndetectableChanges(restore),
     ],
   };
 }
 
-/** Without a record, only its name shows whether a secret belongs to the stack: Compose puts the stack's name first. */
+/** If the backup has no record of a secret, its stack is inferred from its name, which Compose prefixes with it. */
 function findMissingSecrets(backup: State, reports: NodeReports): readonly MissingSecret[] {
   return tasksOfUnknownVersions(backup, reports).flatMap((task) =>
     secretUses(task.container)
       .filter(({ value }) => value !== undefined && !backup.secretValue.has(value))
       .map(({ secret: name }): MissingSecret => {
-        const { stack } = secretNamed(backup, name) ?? (name.startsWith(`${task.stack}_`) ? task : {});
+        const { stack } = findSecretByName(backup, name) ?? (name.startsWith(`${task.stack}_`) ? task : {});
         return { kind: "secret", name, ...(stack === undefined ? {} : { stack }) };
       }),
   );

@@ -13,7 +13,7 @@ import { type State, versionKey } from "../model/world.ts";
 export type NodeReports = ReadonlyMap<NodeId, NodeStateReport>;
 
 /** A task that a node reported as assigned to it. */
-export type FoundTask = {
+export type ReportedTask = {
   readonly node: Node;
   readonly assignment: TaskAssignment;
   readonly status: TaskStatus | undefined;
@@ -23,7 +23,7 @@ export type FoundTask = {
  * Returns every task that a node is assigned to run. Tasks that are only prepared (created but not started) are left
  * out.
  */
-export function foundTasks({ node: nodes }: State, reports: NodeReports): readonly FoundTask[] {
+export function tasksInReports({ node: nodes }: State, reports: NodeReports): readonly ReportedTask[] {
   return [...reports].flatMap(([id, { tasks, statuses }]) => {
     const node = nodes.get(id);
     if (node === undefined) return [];
@@ -50,7 +50,7 @@ export function tasksOfUnknownVersions(backup: State, reports: NodeReports): rea
  * Returns the sections of the routes (the network configuration sent to nodes) that are identical on more than half of
  * the reporting nodes. Endpoints are left out, because they differ if the coordinator was lost while tasks changed.
  */
-export function agreedRoutes(reports: NodeReports): readonly RoutesSection[] {
+export function majorityRoutes(reports: NodeReports): readonly RoutesSection[] {
   const votes = new Map<string, { readonly section: RoutesSection; count: number }>();
   for (const { routes } of reports.values())
     for (const reported of routes) {

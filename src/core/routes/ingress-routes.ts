@@ -5,7 +5,7 @@
 import type { ServiceId } from "../model/ids.ts";
 import type { Certificate } from "../model/certificate.ts";
 import { DASHBOARD_SERVICE_ID, dashboardOf, dashboardRoute } from "../model/dashboard.ts";
-import { withKnownPages } from "../model/ingress.ts";
+import { withSupportedErrorPages } from "../model/ingress.ts";
 import type { CertificateRoutes, ChallengeRoutes, IngressRoutes } from "../model/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
 
@@ -35,12 +35,12 @@ export function buildIngressSection(state: State, serviceId: ServiceId): Ingress
   if (service === undefined || spec?.ingress === undefined || spec.ingress.length === 0) return undefined;
   const { name, maintenance = false } = service;
   // Commands refuse routes at the dashboard's host name, but an automatic rollback or a restore can bring one back.
-  const routes = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host).map(withKnownPages);
+  const routes = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host).map(withSupportedErrorPages);
   return { kind: "ingress", serviceId, name, maintenance, routes };
 }
 
 /**
- * Returns the dashboard's ingress section, or undefined if it is disabled. Older agents take it for a service without
+ * Returns the dashboard's ingress section, or undefined if it is disabled. Older agents treat it as a service without
  * tasks, and answer 503.
  */
 export function buildDashboardSection(state: State): IngressRoutes | undefined {
@@ -51,13 +51,13 @@ export function buildDashboardSection(state: State): IngressRoutes | undefined {
 }
 
 /**
- * Returns a certificate's section, or undefined if it has not been issued yet. `unseal` decrypts the stored PEM data.
+ * Returns a certificate's section, or undefined if it has not been issued yet. `decrypt` decrypts the stored PEM data.
  */
 export function buildCertificateSection(
-  { id, hosts, sealedPem }: Certificate,
-  unseal: (sealed: string) => string,
+  { id, hosts, encryptedPem }: Certificate,
+  decrypt: (encrypted: string) => string,
 ): CertificateRoutes | undefined {
-  return sealedPem === undefined ? undefined : { kind: "certificate", name: id, hosts, pem: unseal(sealedPem) };
+  return encryptedPem === undefined ? undefined : { kind: "certificate", name: id, hosts, pem: decrypt(encryptedPem) };
 }
 
 /** Returns the section with pending ACME challenges, or undefined if there are none. */

@@ -35,7 +35,7 @@ export function buildServiceSection(
 ): ServiceRoutes | undefined {
   const service = state.service.get(serviceId);
   const endpointTasks = [...tasks].filter((task) => isEndpoint(state, task)).sort(bySlot);
-  const versions = versionsOf(state, serviceId, service?.version, endpointTasks);
+  const versions = versionsInUse(state, serviceId, service?.version, endpointTasks);
   const [currentVersion] = versions;
   if (currentVersion === undefined || currentVersion.spec.template.container.networkMode !== undefined)
     return undefined;
@@ -63,7 +63,7 @@ export function buildServiceSection(
 }
 
 /** Returns the current version, followed by the other versions that still have tasks. */
-function versionsOf(
+function versionsInUse(
   state: State,
   serviceId: ServiceId,
   currentVersion: number | undefined,
@@ -116,14 +116,18 @@ function namedPortsOf(ports: readonly PortSpec[]): ServiceRoutes["namedPorts"] {
  * started with `davit run` get the same access as the service that they were copied from.
  */
 function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly PolicyRule[] {
-  const byName = new Map([...state.service.values()].map((service) => [service.name, service.id]));
-  const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
+  const serviceIdByName = new Map([...state.service.values()].map((service) => [service.name, service.id]));
+  const oneOffs = [...state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
   return policy.flatMap(({ from, ports }) => {
-    const id = byName.get(from);
-    // `davit run` creates a temporary copy of a service, and `oneOffOf` is the ID of the original. If the original is
-    // not deployed, `oneOffOf` is the copy's own ID, so the original is identified by the copy's name.
+    const id = serviceIdByName.get(from);
+    // `davit run` creates a temporary copy of a service, and `oneOffSourceId` is the ID of the original. If the original is
+    // not deployed, `oneOffSourceId` is the copy's own ID, so the original is identified by the copy's name.
     const oneOffIds = oneOffs
-      .filter((one) => (one.oneOffOf === one.id ? one.name.replace(/-run-\w+$/, "") === from : one.oneOffOf === id))
+      .filter((oneOff) =>
+        oneOff.oneOffSourceId === oneOff.id
+          ? oneOff.name.replace(/-run-\w+$/, "") === from
+          : oneOff.oneOffSourceId === id,
+      )
       .map((oneOff) => oneOff.id);
     return [...(id === undefined ? [] : [id]), ...oneOffIds].map((callerId) => ({ from: callerId, ports }));
   });

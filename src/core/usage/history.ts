@@ -6,7 +6,7 @@ import { METRIC_NAMES, roundMetric, sumMetrics } from "./metrics.ts";
 
 export const MINUTE_MS = 60_000;
 /** The series key for the sum over all nodes. Nodes and services use their IDs as keys. */
-export const WHOLE_CLUSTER = "cluster";
+export const CLUSTER_SERIES_KEY = "cluster";
 /**
  * The maximum number of series. At 9,792 bytes each, the history stays under 10 MB. Further services get no history.
  */
@@ -21,13 +21,13 @@ export const SERIES_LENGTH = METRIC_LENGTH * METRIC_NAMES.length;
 
 export type History = {
   /** The newest minute of all series, counted from the Unix epoch. */
-  minute: number;
+  newestMinute: number;
   /** The values by series key. NaN means that nothing was measured. */
   readonly series: Map<string, Float32Array>;
 };
 
 export function emptyHistory(): History {
-  return { minute: 0, series: new Map() };
+  return { newestMinute: 0, series: new Map() };
 }
 
 /**
@@ -37,13 +37,13 @@ export function emptyHistory(): History {
 export function recordUsage(history: History, minute: number, usage: UsageView, exists: (id: string) => boolean): void {
   const { series } = history;
   for (const [key, values] of series) {
-    if (key === WHOLE_CLUSTER || exists(key)) shiftSeries(values, history.minute, minute);
+    if (key === CLUSTER_SERIES_KEY || exists(key)) shiftSeries(values, history.newestMinute, minute);
     else series.delete(key);
   }
-  history.minute = minute;
+  history.newestMinute = minute;
   // Request metrics are summed over the services, all other metrics over the nodes.
   const total = usage.nodes.length === 0 ? {} : { ...sumMetrics(usage.services), ...sumMetrics(usage.nodes) };
-  for (const metrics of [{ id: WHOLE_CLUSTER, ...total }, ...usage.nodes, ...usage.services]) {
+  for (const metrics of [{ id: CLUSTER_SERIES_KEY, ...total }, ...usage.nodes, ...usage.services]) {
     if (!series.has(metrics.id) && series.size < MAX_SERIES) series.set(metrics.id, emptySeries());
     const values = series.get(metrics.id);
     if (values !== undefined) writeMinute(values, minute, metrics);
@@ -60,7 +60,7 @@ export function historyView(
   seconds: number,
 ): Omit<UsageHistoryView, "start"> & { readonly startMs: number } {
   const values = history.series.get(key)?.slice() ?? emptySeries();
-  shiftSeries(values, history.minute, minute);
+  shiftSeries(values, history.newestMinute, minute);
   const tier = seconds <= FINE.steps * 60 ? FINE : COARSE;
   const stepSeconds = tier.minutes * 60;
   const steps = Math.min(Math.ceil(seconds / stepSeconds), tier.steps);

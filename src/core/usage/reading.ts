@@ -33,7 +33,7 @@ export function parseReading(response: unknown): UsageReading {
 }
 
 /** Returns the tasks in a reading that are assigned to this node. A node may report only its own tasks. */
-export function tasksIn(
+export function assignedTasksInReading(
   state: State,
   nodeId: NodeId,
   reading: UsageReading,

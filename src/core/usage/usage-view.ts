@@ -6,7 +6,7 @@ import type { Node } from "../model/records.ts";
 import type { Counters, UsageReading } from "../model/usage-counters.ts";
 import type { State } from "../model/world.ts";
 import { metricsBetween, sumMetrics } from "./metrics.ts";
-import { tasksIn } from "./reading.ts";
+import { assignedTasksInReading } from "./reading.ts";
 
 type ReadingPair = { readonly node: Node; readonly before: UsageReading; readonly after: UsageReading };
 /** Two readings of a node, or the reason why there are none. */
@@ -16,10 +16,12 @@ const INITIAL_COUNTERS: Counters = { cpuSeconds: 0, receivedBytes: 0, sentBytes:
 const ZERO_USAGE: UsageMetrics = { cpuCores: 0, memoryBytes: 0, receivedBytesPerSecond: 0, sentBytesPerSecond: 0 };
 
 /**
- * Whether rates can be computed from two readings: they are from the same boot, in order, and at most `maxMs` apart.
+ * Whether rates can be computed from two readings: they are from the same boot, in order, and at most `maxIntervalMs` apart.
  */
-export function canComputeRates(before: UsageReading, after: UsageReading, maxMs: number): boolean {
-  return before.bootId === after.bootId && after.bootMs > before.bootMs && after.bootMs - before.bootMs <= maxMs;
+export function canComputeRates(before: UsageReading, after: UsageReading, maxIntervalMs: number): boolean {
+  return (
+    before.bootId === after.bootId && after.bootMs > before.bootMs && after.bootMs - before.bootMs <= maxIntervalMs
+  );
 }
 
 /** Builds the usage view. Each list is sorted by name. */
@@ -44,7 +46,7 @@ function nodeUsage(state: State, { node: { id, name }, before, after }: ReadingP
 
 function taskUsage(state: State, { node, before, after }: ReadingPair): UsageView["tasks"] {
   const intervalMs = after.bootMs - before.bootMs;
-  return tasksIn(state, node.id, after).map(({ task, counters }) => {
+  return assignedTasksInReading(state, node.id, after).map(({ task, counters }) => {
     const { id, serviceId } = task;
     const earlierCounters = before.tasks[id]?.containerId === counters.containerId ? before.tasks[id] : undefined;
     // A container that started between the two readings is compared with zero.
@@ -66,11 +68,11 @@ function serviceUsage(state: State, pairs: readonly ReadingPair[], tasks: UsageV
   for (const { id, serviceId } of state.task.values())
     if (state.taskStatus.get(id)?.state === "running") runningServiceIds.add(serviceId);
   return [...state.service.values()].map(({ id, name, stack }) => {
-    const resources = usageByService.get(id) ?? (runningServiceIds.has(id) ? [] : [ZERO_USAGE]);
-    const requests = pairs.map(({ before, after }) =>
+    const taskMetrics = usageByService.get(id) ?? (runningServiceIds.has(id) ? [] : [ZERO_USAGE]);
+    const requestMetrics = pairs.map(({ before, after }) =>
       metricsBetween(before.services[id], after.services[id] ?? {}, after.bootMs - before.bootMs),
     );
-    return { id, name, ...(stack === undefined ? {} : { stack }), ...sumMetrics([...resources, ...requests]) };
+    return { id, name, ...(stack === undefined ? {} : { stack }), ...sumMetrics([...taskMetrics, ...requestMetrics]) };
   });
 }
 

@@ -8,7 +8,7 @@ import type { NodeId } from "../model/ids.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { DataCopy } from "./inventory.ts";
 
-export type Choice =
+export type CopyChoice =
   /** The pin needs no new generation. */
   | { readonly kind: "unchanged" }
   /**
@@ -20,7 +20,7 @@ export type Choice =
   /** The newest generation is on a node that has not answered. `nodes` has its name, if a history records it. */
   | { readonly kind: "missing"; readonly nodes: readonly string[] };
 
-const UNCHANGED: Choice = { kind: "unchanged" };
+const UNCHANGED: CopyChoice = { kind: "unchanged" };
 
 export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[] {
   return copies.flatMap(({ history }) => (history === undefined ? [] : lineagesOf(history)));
@@ -31,10 +31,10 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
  * generations) is new, or was written by davit 0.2.0. The pinned data then counts as current regardless of the
  * histories, because 0.2.0 does not update them.
  */
-export function confirmPin(
+export function checkCopiesAgainstPin(
   { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,
   copies: readonly DataCopy[],
-): Choice {
+): CopyChoice {
   const current = copies.find((copy) => copy.nodeId === nodeId);
   if (current === undefined) return UNCHANGED;
   if (lineage === undefined) return { kind: "use", nodeId: current.nodeId };
@@ -54,10 +54,14 @@ export function confirmPin(
 }
 
 /**
- * Finds the newest data when the pin may be out of date. `busyNodeIds` are the nodes on which a task runs with the
+ * Finds the newest data when the pin may be out of date. `mountingNodeIds` are the nodes on which a task runs with the
  * volume. `copies` must contain only data of this cluster.
  */
-export function findNewest(pin: VolumePin, copies: readonly DataCopy[], busyNodeIds: readonly NodeId[]): Choice {
+export function findNewestCopy(
+  pin: VolumePin,
+  copies: readonly DataCopy[],
+  mountingNodeIds: readonly NodeId[],
+): CopyChoice {
   const lineages = [...reportedLineages(copies), ...(pin.lineage === undefined ? [] : [pin.lineage])];
   const newestGenerations = new Set(
     lineages
@@ -67,14 +71,14 @@ export function findNewest(pin: VolumePin, copies: readonly DataCopy[], busyNode
   const isPinCurrent = newestGenerations.size === 0 || newestGenerations.has(pin.lineage?.generation ?? "");
   const candidates = new Set(isPinCurrent ? pin.nodeIds : []);
   for (const { nodeId, history } of copies) {
-    const isBusy = busyNodeIds.includes(nodeId);
+    const isMounted = mountingNodeIds.includes(nodeId);
     // If data has no history and the pin does not list it, davit 0.2.0 copied it there after the backup was made.
-    const isUnlisted = ![...pin.nodeIds, ...(pin.staleNodeIds ?? [])].includes(nodeId) && busyNodeIds.length === 0;
+    const isUnlisted = ![...pin.nodeIds, ...(pin.staleNodeIds ?? [])].includes(nodeId) && mountingNodeIds.length === 0;
     const isPinnedByOldVersion = pin.lineage === undefined && pin.nodeIds.includes(nodeId);
     const isCandidate =
       history === undefined
-        ? isBusy || isUnlisted || isPinnedByOldVersion
-        : history.role === "primary" && (isBusy || newestGenerations.has(history.lineage.generation));
+        ? isMounted || isUnlisted || isPinnedByOldVersion
+        : history.role === "primary" && (isMounted || newestGenerations.has(history.lineage.generation));
     if (isCandidate) candidates.add(nodeId);
   }
   const nodeIds = [...candidates].sort();

@@ -22,7 +22,7 @@ export function copiesOf(inventories: Inventories, name: string): readonly DataC
 }
 
 /** Whether the node has listed its volumes, and the volume `name` is not among them. */
-export function isAbsent(inventories: Inventories, nodeId: NodeId, name: string): boolean {
+export function isMissingOnNode(inventories: Inventories, nodeId: NodeId, name: string): boolean {
   return inventories.get(nodeId)?.has(name) === false;
 }
 
@@ -30,7 +30,7 @@ export function isAbsent(inventories: Inventories, nodeId: NodeId, name: string)
  * Returns a cache key for each node's inventory. The key changes whenever the cluster state suggests that the node's
  * volumes have changed, and the inventory must then be requested again.
  */
-export function inventoryKeys(state: State): ReadonlyMap<NodeId, string> {
+export function inventoryCacheKeys(state: State): ReadonlyMap<NodeId, string> {
   const parts = new Map<NodeId, string[]>();
   for (const { id } of state.node.values()) parts.set(id, [String(state.nodeStatus.get(id)?.protocol)]);
   const add = (nodeIds: readonly (NodeId | undefined)[], ...values: readonly unknown[]): void => {

@@ -5,8 +5,8 @@
 // generation and its predecessors. Pure.
 
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
-import { hasHistory, volumeHold } from "../facts/volume-holds.ts";
+import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
+import { tracksDataHistory, volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { includesGeneration, isNewGeneration } from "../model/data-history.ts";
@@ -17,7 +17,11 @@ import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-feature
 import type { AssignRoleRequest, RoleAssignment } from "../protocol/volume-store-calls.ts";
 import type { Inventories } from "./inventory.ts";
 
-export function pendingRoles(state: State, inventories: Inventories, nodeId: NodeId): readonly AssignRoleRequest[] {
+export function pendingRoleAssignments(
+  state: State,
+  inventories: Inventories,
+  nodeId: NodeId,
+): readonly AssignRoleRequest[] {
   if ((state.nodeStatus.get(nodeId)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS) return [];
   return [...state.volume.values()].flatMap((volume) => {
     const assignment = pendingRole(state, inventories, volume, nodeId);
@@ -33,10 +37,10 @@ function pendingRole(
 ): RoleAssignment | undefined {
   const copyOnNode = inventories.get(nodeId)?.get(volume.name);
   const { lineage, nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
-  if (copyOnNode === undefined || copyOnNode.isMounted === true || lineage === undefined || !hasHistory(volume))
+  if (copyOnNode === undefined || copyOnNode.isMounted === true || lineage === undefined || !tracksDataHistory(volume))
     return undefined;
-  const isBusy = volumeHold(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
-  if (isBusy || isMountedGlobally(state, volume)) return undefined;
+  const isBusy = volumeBlockReason(state, volume) !== undefined || transferOf(state, volume.id) !== undefined;
+  if (isBusy || isMountedByGlobalService(state, volume)) return undefined;
   const { history } = copyOnNode;
   if (nodeIds.includes(nodeId))
     return history === undefined || isNewGeneration(history, lineage) ? { role: "primary", lineage } : undefined;
@@ -54,6 +58,6 @@ function pendingRole(
     history === undefined ||
     (history.role === "primary" && lineage.supersedes.includes(history.lineage.generation)) ||
     (history.role === "replica" && includesGeneration(lineage, history.lineage.generation));
-  const node = primaryNodeId === undefined ? {} : { node: nodeName(state, primaryNodeId) };
-  return isSuperseded ? { role: "stale", supersededBy: { lineage, ...node } } : undefined;
+  const primaryNodeField = primaryNodeId === undefined ? {} : { node: nodeName(state, primaryNodeId) };
+  return isSuperseded ? { role: "stale", supersededBy: { lineage, ...primaryNodeField } } : undefined;
 }

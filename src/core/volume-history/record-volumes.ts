@@ -5,15 +5,15 @@
 import { putPin } from "../commands/volumes/node-data.ts";
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
+import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { hasHistory } from "../facts/volume-holds.ts";
+import { tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
-import { copiesOf, isAbsent } from "./inventory.ts";
-import type { Review } from "./review-volume.ts";
+import { copiesOf, isMissingOnNode } from "./inventory.ts";
+import type { PinReconcileContext } from "./reconcile-pin.ts";
 
 /**
  * Matches the name of a per-replica volume, which belongs to one replica of a service. In `shop_data.2`, `shop_data` is
@@ -31,8 +31,8 @@ function isReplacedData({ name, history }: StoredVolume): boolean {
  * until a deployment declares them. A volume is skipped if its data is mounted from somewhere else (`isMounted`), for
  * example by a volume driver.
  */
-export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): readonly Volume[] {
-  const { state, inventories, changeSet, nowMs, newId } = review;
+export function recordUnknownVolumes(context: PinReconcileContext, nodes: readonly Node[]): readonly Volume[] {
+  const { state, inventories, changeSet, nowMs, newId } = context;
   const volumesByName = new Map([...state.volume.values()].map((volume) => [volume.name, volume]));
   const create = (name: string, fields: Partial<Volume>): Volume => {
     const spec = { name, driver: "local", driverOpts: {}, labels: {}, external: false, ...fields };
@@ -71,19 +71,19 @@ export function recordUnknownVolumes(review: Review, nodes: readonly Node[]): re
  * says where its volume is. If that data is deleted during the wait, it then counts as gone, and its service does not
  * start with an empty volume. The last answer still decides which copy is the newest.
  */
-export function recordEarlyAnswers(review: Review, nodes: readonly Node[]): void {
+export function recordEarlyAnswers(review: PinReconcileContext, nodes: readonly Node[]): void {
   const { state, inventories, changeSet } = review;
   for (const volume of [...state.volume.values(), ...recordUnknownVolumes(review, nodes)]) {
     const { id, name } = volume;
-    if (state.volumePin.has(id) || state.volumeDeletion.has(name) || !hasHistory(volume)) continue;
+    if (state.volumePin.has(id) || state.volumeDeletion.has(name) || !tracksDataHistory(volume)) continue;
     const { nodeId, history } = copiesOf(inventories, name).find((copy) => copy.history?.role === "primary") ?? {};
-    if (nodeId === undefined || history === undefined || isMountedGlobally(state, volume)) continue;
-    changeSet.change(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId], lineage: history.lineage }));
+    if (nodeId === undefined || history === undefined || isMountedByGlobalService(state, volume)) continue;
+    changeSet.addChange(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId], lineage: history.lineage }));
   }
 }
 
 /** Records replaced data, so that users can list it, bring it back and prune it. */
-export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, newId }: Review): void {
+export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, newId }: PinReconcileContext): void {
   const volumesByName = new Map([...state.volume.values()].map((volume) => [volume.name, volume]));
   const recordedNames = new Set<string>();
   for (const [nodeId, inventory] of inventories) {
@@ -94,34 +94,34 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
       const { name, history } = stored;
       const hasRecord = volumesByName.has(name) || recordedNames.has(name) || state.volumeDeletion.has(name);
       if (history === undefined || !isReplacedData(stored)) continue;
-      const isKeptCopy = history.keptBytes !== undefined;
+      const isKeptAfterDataLoss = history.keptBytes !== undefined;
       const record = volumesByName.get(name);
-      // A move onto the node of the second copy has created the record, without knowing why the copy was kept.
-      if (isKeptCopy && record?.originalName !== undefined && record.isKeptCopy !== true)
-        changeSet.replace("volume", record, { ...record, isKeptCopy });
+      // If the volume moved to the node of its second copy, the move created this record without the flag.
+      if (isKeptAfterDataLoss && record?.originalName !== undefined && record.isKeptAfterDataLoss !== true)
+        changeSet.replace("volume", record, { ...record, isKeptAfterDataLoss });
       if (hasRecord) continue;
       recordedNames.add(name);
       const original = volumesByName.get(history.volume) ?? { name: history.volume };
       const id = newId<"volume">();
-      recordReplacedData(changeSet, original, { id, name, nodeId, atMs: nowMs, isKeptCopy });
-      if (!isKeptCopy) continue;
+      recordReplacedData(changeSet, original, { id, name, nodeId, atMs: nowMs, isKeptCopy: isKeptAfterDataLoss });
+      if (!isKeptAfterDataLoss) continue;
       const message = `most of the data of volume ${original.name} was deleted or rewritten, so its earlier second copy stays as volume ${name} on ${nodeName(state, nodeId)}`;
-      changeSet.event({ type: "volume.copy_kept", subject: { kind: "volume", id, name }, message });
+      changeSet.addEvent({ type: "volume.copy_kept", subject: { kind: "volume", id, name }, message });
     }
   }
 }
 
 /** Removes the records of replaced data that was deleted outside davit, for example with `docker volume prune`. */
-export function removeLostReplacedVolumes({ state, inventories, changeSet }: Review): void {
+export function removeLostReplacedVolumes({ state, inventories, changeSet }: PinReconcileContext): void {
   for (const volume of state.volume.values()) {
     const { id, name, originalName } = volume;
     const [nodeId] = state.volumePin.get(id)?.nodeIds ?? [];
-    if (originalName === undefined || nodeId === undefined || !isAbsent(inventories, nodeId, name)) continue;
+    if (originalName === undefined || nodeId === undefined || !isMissingOnNode(inventories, nodeId, name)) continue;
     // A transfer that brings the data back removes the record itself.
     if ([...state.volumeTransfer.values()].some(({ to }) => to === nodeId)) continue;
     changeSet.remove("volume", volume);
-    changeSet.change({ op: "delete", kind: "volumePin", id });
+    changeSet.addChange({ op: "delete", kind: "volumePin", id });
     const message = `volume ${name}, with replaced data of ${originalName}, is gone from ${nodeName(state, nodeId)}`;
-    changeSet.event({ type: "volume.removed", subject: { kind: "volume", id, name }, message });
+    changeSet.addEvent({ type: "volume.removed", subject: { kind: "volume", id, name }, message });
   }
 }

@@ -2,10 +2,10 @@
 
 import type { EventView } from "../../contract/system.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { isCurrentFailure } from "../../core/facts/volume-backups.ts";
+import { isUnresolvedFailure } from "../../core/facts/volume-backups.ts";
 import type { Status, Tone } from "./status.ts";
 
-export type Activity = {
+export type OperationSummary = {
   readonly tone: Tone;
   readonly title: string;
   readonly details: readonly string[];
@@ -17,7 +17,7 @@ const OPERATION_NOUNS = { backup: "backup", verify: "test restore", restore: "re
 const RUNNING_LABELS = { backup: "backing up", verify: "testing a restore", restore: "restoring" } as const;
 
 /** The events that end an operation. A restore has succeeded only when its data is in place, not when it has arrived. */
-const RESULTS: Readonly<Record<string, Status>> = {
+const RESULT_BY_EVENT_TYPE: Readonly<Record<string, Status>> = {
   "volume.backed_up": ["good", "The backup is complete"],
   "volume.backup_failed": ["bad", "The backup failed"],
   "volume.backup_verified": ["good", "The test restore succeeded"],
@@ -35,15 +35,15 @@ export function backupStatus({ backup, transfer }: VolumeView): Status {
   const { run, obstacles, failures, warnings, lastAt } = backup;
   if (run !== undefined) return run.isOverdue === true ? ["warn", "overdue"] : ["busy", RUNNING_LABELS[run.kind]];
   if (obstacles !== undefined) return ["bad", "cannot be backed up"];
-  const failure = failures?.find((candidate) => isCurrentFailure(candidate, backup));
+  const failure = failures?.find((candidate) => isUnresolvedFailure(candidate, backup));
   if (failure !== undefined) return ["bad", `${OPERATION_NOUNS[failure.kind]} failed`];
   if (lastAt === undefined) return ["quiet", "no backup yet"];
   return warnings === undefined ? ["good", "backed up"] : ["warn", "backed up with a warning"];
 }
 
 /** Describes the operation that is running. A restore first downloads the backup (`run`), then swaps it in. */
-export function progressOf({ backup, transfer }: VolumeView): Activity | undefined {
-  const running = (title: string, detail: string, message: string | undefined): Activity => ({
+export function progressOf({ backup, transfer }: VolumeView): OperationSummary | undefined {
+  const running = (title: string, detail: string, message: string | undefined): OperationSummary => ({
     tone: message === undefined ? "busy" : "warn",
     title,
     details: [detail, ...(message === undefined ? [] : [`davit is waiting, and tries again: ${message}`])],
@@ -66,10 +66,14 @@ export function progressOf({ backup, transfer }: VolumeView): Activity | undefin
  * Returns the result of the last operation. `events` are the volume's own, oldest first. `since` is the start of the
  * newest operation that the page knows of: results from before that time are ignored.
  */
-export function resultOf({ backup }: VolumeView, events: readonly EventView[], since = ""): Activity | undefined {
-  const index = events.findLastIndex(({ type }) => type in RESULTS);
+export function lastOperationResult(
+  { backup }: VolumeView,
+  events: readonly EventView[],
+  since = "",
+): OperationSummary | undefined {
+  const index = events.findLastIndex(({ type }) => type in RESULT_BY_EVENT_TYPE);
   const event = events[index];
-  const [tone, title] = RESULTS[event?.type ?? ""] ?? [];
+  const [tone, title] = RESULT_BY_EVENT_TYPE[event?.type ?? ""] ?? [];
   if (event === undefined || tone === undefined || title === undefined || event.at < since) return undefined;
   const { type, at, message } = event;
   if (type === "volume.backed_up" && backup?.warnings !== undefined)

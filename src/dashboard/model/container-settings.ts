@@ -11,40 +11,40 @@ import type {
 import { BUNDLE_FOLDER, FUNCTION_IMAGE, RUNTIME_VARIABLES } from "../../core/model/function.ts";
 import { shortReference } from "../../core/model/image.ts";
 import {
-  converted,
-  duration,
-  fields,
-  items,
+  describeConverted,
+  formatComposeDuration,
+  describeFields,
+  describeItems,
   itemSetting,
-  masked,
+  maskValues,
   maskedSetting,
   nonEmpty,
   type Setting,
   settingsAt,
-  size,
+  formatComposeSize,
 } from "./settings.ts";
 
 const microseconds = (amount: number): string => `${amount}us`;
-const byteRate = ({ path, rate }: DeviceRate): object => ({ path, rate: size(rate) });
+const byteRate = ({ path, rate }: DeviceRate): object => ({ path, rate: formatComposeSize(rate) });
 
-const blockIoSettings = fields<BlockIoLimits>({
+const blockIoSettings = describeFields<BlockIoLimits>({
   weight: "blkio_config.weight",
-  weightDevices: items("blkio_config.weight_device"),
-  readBytes: items("blkio_config.device_read_bps", byteRate),
-  writeBytes: items("blkio_config.device_write_bps", byteRate),
-  readOperations: items("blkio_config.device_read_iops"),
-  writeOperations: items("blkio_config.device_write_iops"),
+  weightDevices: describeItems("blkio_config.weight_device"),
+  readBytes: describeItems("blkio_config.device_read_bps", byteRate),
+  writeBytes: describeItems("blkio_config.device_write_bps", byteRate),
+  readOperations: describeItems("blkio_config.device_read_iops"),
+  writeOperations: describeItems("blkio_config.device_write_iops"),
 });
 
-const runtimeSettings = fields<RuntimeOptions>({
+const runtimeSettings = describeFields<RuntimeOptions>({
   capAdd: "cap_add",
   capDrop: "cap_drop",
   privileged: "privileged",
   securityOpt: "security_opt",
   sysctls: "sysctls",
   ulimits: (limits) => limits.flatMap(({ name, ...limit }) => settingsAt(`ulimits.${name}`, limit)),
-  shmSizeBytes: converted("shm_size", size),
-  devices: items("devices", ({ source, target, permissions }) => `${source}:${target}:${permissions}`),
+  shmSizeBytes: describeConverted("shm_size", formatComposeSize),
+  devices: describeItems("devices", ({ source, target, permissions }) => `${source}:${target}:${permissions}`),
   extraHosts: "extra_hosts",
   dns: "dns",
   dnsSearch: "dns_search",
@@ -59,29 +59,32 @@ const runtimeSettings = fields<RuntimeOptions>({
   oomKillDisable: "oom_kill_disable",
   annotations: "annotations",
   deviceCgroupRules: "device_cgroup_rules",
-  deviceRequests: items("deploy.resources.reservations.devices", ({ driver, count, ids, capabilities, options }) => ({
-    driver,
-    count: count === -1 ? "all" : count,
-    device_ids: ids,
-    capabilities: capabilities.flat(),
-    options: Object.keys(options).length === 0 ? undefined : options,
-  })),
+  deviceRequests: describeItems(
+    "deploy.resources.reservations.devices",
+    ({ driver, count, ids, capabilities, options }) => ({
+      driver,
+      count: count === -1 ? "all" : count,
+      device_ids: ids,
+      capabilities: capabilities.flat(),
+      options: Object.keys(options).length === 0 ? undefined : options,
+    }),
+  ),
   runtimeName: "runtime",
   storageOptions: "storage_opt",
   blkio: blockIoSettings,
   cpuShares: "cpu_shares",
-  cpuPeriodUs: converted("cpu_period", microseconds),
-  cpuQuotaUs: converted("cpu_quota", microseconds),
-  cpuRealtimePeriodUs: converted("cpu_rt_period", microseconds),
-  cpuRealtimeRuntimeUs: converted("cpu_rt_runtime", microseconds),
+  cpuPeriodUs: describeConverted("cpu_period", microseconds),
+  cpuQuotaUs: describeConverted("cpu_quota", microseconds),
+  cpuRealtimePeriodUs: describeConverted("cpu_rt_period", microseconds),
+  cpuRealtimeRuntimeUs: describeConverted("cpu_rt_runtime", microseconds),
   cpuset: "cpuset",
-  memorySwapBytes: converted("memswap_limit", size),
+  memorySwapBytes: describeConverted("memswap_limit", formatComposeSize),
   memorySwappiness: "mem_swappiness",
 });
 
-export const containerSettings = fields<ContainerSpec>({
-  image: converted("image", (image) => (image === FUNCTION_IMAGE ? undefined : shortReference(image))),
-  pullPolicy: converted("pull_policy", (policy) => (policy === "missing" ? undefined : policy)),
+export const containerSettings = describeFields<ContainerSpec>({
+  image: describeConverted("image", (image) => (image === FUNCTION_IMAGE ? undefined : shortReference(image))),
+  pullPolicy: describeConverted("pull_policy", (policy) => (policy === "missing" ? undefined : policy)),
   entrypoint: "entrypoint",
   command: "command",
   mounts: (mounts) => mounts.map((mount) => itemSetting(...describeMount(mount), mount)),
@@ -100,9 +103,9 @@ export const containerSettings = fields<ContainerSpec>({
   readOnly: "read_only",
   logging: "logging",
   networkMode: "network_mode",
-  postStart: items("post_start", describeHook),
-  preStop: items("pre_stop", describeHook),
-  stopGraceMs: converted("stop_grace_period", duration),
+  postStart: describeItems("post_start", describeHook),
+  preStop: describeItems("pre_stop", describeHook),
+  stopGraceMs: describeConverted("stop_grace_period", formatComposeDuration),
   stopSignal: "stop_signal",
   runtime: runtimeSettings,
 });
@@ -113,11 +116,11 @@ function variableSettings(name: string, value: string): readonly Setting[] {
   if (name !== RUNTIME_VARIABLES.timeoutMs) return [maskedSetting(`environment.${name}`, value)];
   // viewers get a placeholder instead of the number
   const key = "x-davit.function.timeout";
-  return Number(value) > 0 ? settingsAt(key, duration(Number(value))) : [maskedSetting(key, value)];
+  return Number(value) > 0 ? settingsAt(key, formatComposeDuration(Number(value))) : [maskedSetting(key, value)];
 }
 
 function describeHook({ argv, user, workingDir, privileged, env }: Hook): object {
-  return { command: argv, user, working_dir: workingDir, privileged, environment: masked(env) };
+  return { command: argv, user, working_dir: workingDir, privileged, environment: maskValues(env) };
 }
 
 function describeMount(mount: Mount): readonly [key: string, value: unknown] {
@@ -139,7 +142,7 @@ function describeMount(mount: Mount): readonly [key: string, value: unknown] {
         : ["volumes", shortSyntax(mount.name, ["ro"])];
     case "tmpfs": {
       const { sizeBytes, mode, options = [] } = mount;
-      const sizeOption = sizeBytes !== undefined && `size=${size(sizeBytes)}`;
+      const sizeOption = sizeBytes !== undefined && `size=${formatComposeSize(sizeBytes)}`;
       return ["tmpfs", shortSyntax("", [sizeOption, mode !== undefined && `mode=${octal(mode)}`, ...options])];
     }
     case "config":

@@ -12,20 +12,20 @@ export type Difference = {
 };
 
 /** Lists the differences by key. Scaling makes no new version, so the number of replicas is ignored. */
-export function differences(beforeSpec: ServiceSpec, afterSpec: ServiceSpec): readonly Difference[] {
+export function diffServiceSettings(beforeSpec: ServiceSpec, afterSpec: ServiceSpec): readonly Difference[] {
   const [before, after] = [versionedSettings(beforeSpec), versionedSettings(afterSpec)];
   const removed = [...before].filter(([line]) => !after.has(line));
   const all = [
     ...removed.map(([, { key, value }]): Difference => ({ kind: "removed", key, value })),
-    ...[...after].flatMap(([line, { key, value, hidden }]): readonly Difference[] => {
+    ...[...after].flatMap(([line, { key, value, hiddenValue }]): readonly Difference[] => {
       if (!before.has(line)) return [{ kind: "added", key, value }];
-      return before.get(line)?.hidden === hidden ? [] : [{ kind: "changed", key, value }];
+      return before.get(line)?.hiddenValue === hiddenValue ? [] : [{ kind: "changed", key, value }];
     }),
   ];
   return groupedByKey(all);
 }
 
-/** Returns the settings by their visible text. */
+/** Returns the settings that belong to a version, keyed by their displayed line ("key: value"). */
 function versionedSettings(spec: ServiceSpec): ReadonlyMap<string, Setting> {
   const settings = serviceSettings(spec).filter(({ key }) => key !== "deploy.replicas" || spec.job !== undefined);
   return new Map(settings.map((setting) => [`${setting.key}: ${setting.value}`, setting]));

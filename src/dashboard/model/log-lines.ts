@@ -10,7 +10,7 @@ export type LogFilter = {
   readonly until?: string | undefined;
 };
 
-/** Returns the query for all kept lines that pass the filter. A search ignores case. */
+/** Returns the query for all stored lines that pass the filter. A search ignores case. */
 export function toLogQuery({ text, isRegex, since, until }: LogFilter): LogQuery {
   const grep = isRegex ? text : text.replaceAll(/[.*+?^${}()|[\]\\]/g, "\\$&");
   return {
@@ -29,7 +29,7 @@ export function toUrlQuery({ text, isRegex, since = "", until = "" }: LogFilter)
 }
 
 /** Reads the filter from a URL's fragment. An invalid time is kept, so that the API explains what is wrong with it. */
-export function filterOfUrl(fragment: string): LogFilter {
+export function parseUrlFilter(fragment: string): LogFilter {
   const query = new URLSearchParams(/\?.*/.exec(fragment)?.[0]);
   const [since, until] = [query.get("since") ?? undefined, query.get("until") ?? undefined];
   return { text: query.get("search") ?? "", isRegex: query.get("regex") === "1", since, until };
@@ -44,8 +44,8 @@ export function lineKey({ taskId, task, attempt, stream, at, text }: LogLine): s
 export function mergeLines(known: readonly LogLine[], received: readonly LogLine[]): readonly LogLine[] {
   const knownTimes = new Set(known.map(({ at }) => at));
   const repeatedTimes = new Set(received.map(({ at }) => at).filter((at) => knownTimes.has(at)));
-  const knownKeys = new Set(known.filter(({ at }) => repeatedTimes.has(at)).map(lineKey));
-  const newLines = received.filter((line) => !repeatedTimes.has(line.at) || !knownKeys.has(lineKey(line)));
+  const trustedKeyIds = new Set(known.filter(({ at }) => repeatedTimes.has(at)).map(lineKey));
+  const newLines = received.filter((line) => !repeatedTimes.has(line.at) || !trustedKeyIds.has(lineKey(line)));
   if (newLines.length === 0) return known;
   return [...known, ...newLines].sort((a, b) => (a.at < b.at ? -1 : Number(a.at > b.at)));
 }

@@ -19,12 +19,12 @@ export function pointsOf({ start, stepSeconds, ...series }: History): readonly P
 }
 
 /**
- * Appends a point and keeps only the last `seconds`. The points stay in order even if the coordinator's clock was set
- * back.
+ * Appends a point and drops those older than `windowSeconds`. The points stay in order even if the coordinator's clock
+ * was set back.
  */
-export function appendPoint(points: readonly Point[], point: Point, seconds: number): readonly Point[] {
+export function appendPoint(points: readonly Point[], point: Point, windowSeconds: number): readonly Point[] {
   return [
-    ...points.filter(({ atSeconds }) => atSeconds < point.atSeconds && atSeconds >= point.atSeconds - seconds),
+    ...points.filter(({ atSeconds }) => atSeconds < point.atSeconds && atSeconds >= point.atSeconds - windowSeconds),
     point,
   ];
 }

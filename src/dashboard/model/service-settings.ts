@@ -6,84 +6,88 @@ import type { IngressSpec } from "../../contract/ingress-spec.ts";
 import type * as specs from "../../contract/service-spec.ts";
 import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "../../contract/update-policy.ts";
 import { DEFAULT_SETTLE_MS } from "../../core/model/service-spec.ts";
-import { DEFAULT_UPDATE } from "../../core/model/update-policy.ts";
+import { DEFAULT_UPDATE_POLICY } from "../../core/model/update-policy.ts";
 import { renderConstraint } from "../../core/place/constraint.ts";
 import { containerSettings } from "./container-settings.ts";
 import {
-  converted,
-  duration,
-  fields,
+  describeConverted,
+  formatComposeDuration,
+  describeFields,
   groupedByKey,
-  items,
-  masked,
+  describeItems,
+  maskValues,
   nonEmpty,
   nonZero,
   type Setting,
   settingsAt,
-  size,
+  formatComposeSize,
 } from "./settings.ts";
 
 /** For fields that have no key, or that `serviceSettings` shows together with another field. */
 const omitted = (): readonly Setting[] => [];
-const durationUnlessZero = (ms: number): string | undefined => duration(nonZero(ms));
+const durationUnlessZero = (ms: number): string | undefined => formatComposeDuration(nonZero(ms));
 
-const placementSettings = fields<specs.PlacementSpec>({
-  constraints: items("deploy.placement.constraints", renderConstraint),
-  spreadOver: items("deploy.placement.preferences", (spread) => ({ spread })),
-  maxPerNode: converted("deploy.placement.max_replicas_per_node", nonZero),
-  platforms: items("platform"),
-  affinity: items("x-davit.affinity"),
-  antiAffinity: items("x-davit.anti_affinity"),
+const placementSettings = describeFields<specs.PlacementSpec>({
+  constraints: describeItems("deploy.placement.constraints", renderConstraint),
+  spreadOver: describeItems("deploy.placement.preferences", (spread) => ({ spread })),
+  maxPerNode: describeConverted("deploy.placement.max_replicas_per_node", nonZero),
+  platforms: describeItems("platform"),
+  affinity: describeItems("x-davit.affinity"),
+  antiAffinity: describeItems("x-davit.anti_affinity"),
   with: "x-davit.with",
   priority: "x-davit.priority",
   preempt: "x-davit.preempt",
   strategy: "x-davit.strategy",
 });
 
-const templateSettings = fields<specs.TaskTemplate>({
+const templateSettings = describeFields<specs.TaskTemplate>({
   container: containerSettings,
-  ports: items("ports", describePort),
-  networks: items("networks", ({ network, aliases }) => (aliases.length === 0 ? network : { [network]: { aliases } })),
+  ports: describeItems("ports", describePort),
+  networks: describeItems("networks", ({ network, aliases }) =>
+    aliases.length === 0 ? network : { [network]: { aliases } },
+  ),
   health: omitted,
-  resources: converted("deploy.resources", describeResources),
+  resources: describeConverted("deploy.resources", describeResources),
   placement: placementSettings,
-  restart: fields<specs.RestartPolicy>({
+  restart: describeFields<specs.RestartPolicy>({
     condition: "deploy.restart_policy.condition",
-    delayMs: converted("deploy.restart_policy.delay", duration),
-    maxAttempts: converted("deploy.restart_policy.max_attempts", nonZero),
-    windowMs: converted("deploy.restart_policy.window", durationUnlessZero),
+    delayMs: describeConverted("deploy.restart_policy.delay", formatComposeDuration),
+    maxAttempts: describeConverted("deploy.restart_policy.max_attempts", nonZero),
+    windowMs: describeConverted("deploy.restart_policy.window", durationUnlessZero),
   }),
-  settleMs: converted("x-davit.settle", (ms) => (ms === DEFAULT_SETTLE_MS ? undefined : duration(ms))),
-  onLeaseLost: converted("x-davit.on_lease_lost", (action) => (action === "keep" ? undefined : action)),
-  leaseMs: converted("x-davit.lease", duration),
+  settleMs: describeConverted("x-davit.settle", (ms) =>
+    ms === DEFAULT_SETTLE_MS ? undefined : formatComposeDuration(ms),
+  ),
+  onLeaseLost: describeConverted("x-davit.on_lease_lost", (action) => (action === "keep" ? undefined : action)),
+  leaseMs: describeConverted("x-davit.lease", formatComposeDuration),
 });
 
-const jobSettings = fields<specs.JobSpec>({
+const jobSettings = describeFields<specs.JobSpec>({
   schedule: "x-davit.schedule",
-  after: converted("x-davit.after", nonEmpty),
+  after: describeConverted("x-davit.after", nonEmpty),
   overlap: "x-davit.job.overlap",
-  startingDeadlineMs: converted("x-davit.job.starting_deadline", duration),
-  timeoutMs: converted("x-davit.job.timeout", durationUnlessZero),
+  startingDeadlineMs: describeConverted("x-davit.job.starting_deadline", formatComposeDuration),
+  timeoutMs: describeConverted("x-davit.job.timeout", durationUnlessZero),
   keptRuns: "x-davit.job.history",
 });
 
-const endpointSettings = fields<specs.EndpointSpec>({
-  names: items("container_name"),
+const endpointSettings = describeFields<specs.EndpointSpec>({
+  names: describeItems("container_name"),
   endpointMode: "deploy.endpoint_mode",
   balance: "x-davit.balance",
-  drainMs: converted("x-davit.drain", duration),
-  policy: converted("x-davit.policy", (callers) =>
+  drainMs: describeConverted("x-davit.drain", formatComposeDuration),
+  policy: describeConverted("x-davit.policy", (callers) =>
     callers.map(({ from, ports }) => ({ from, ports: ports.map(({ port, protocol }) => `${port}/${protocol}`) })),
   ),
 });
 
-const specSettings = fields<specs.ServiceSpec>({
+const specSettings = describeFields<specs.ServiceSpec>({
   name: omitted,
   stack: omitted,
   template: templateSettings,
   imageCheck: omitted,
   exposed: "expose",
-  ingress: items("x-davit.ingress", describeRoute),
+  ingress: describeItems("x-davit.ingress", describeRoute),
   dependsOn: (dependencies) =>
     dependencies.flatMap(({ service, condition, required, restart }) =>
       settingsAt(`depends_on.${service}`, {
@@ -93,15 +97,15 @@ const specSettings = fields<specs.ServiceSpec>({
         restart: restart || undefined,
       }),
     ),
-  links: items("links", ({ service, name }) => `${service}:${name}`),
+  links: describeItems("links", ({ service, name }) => `${service}:${name}`),
   mode: modeSettings,
   labels: "deploy.labels",
   update: (policy) => policySettings("update", policy),
   rollback: (policy) => policySettings("rollback", policy),
   job: jobSettings,
   reach: endpointSettings,
-  replaceAfterMs: converted("x-davit.replace_after", duration),
-  scale: converted("x-davit.scale", ({ min, idleMs }) => ({ min, idle: duration(idleMs) })),
+  replaceAfterMs: describeConverted("x-davit.replace_after", formatComposeDuration),
+  scale: describeConverted("x-davit.scale", ({ min, idleMs }) => ({ min, idle: formatComposeDuration(idleMs) })),
   rebalance: "x-davit.rebalance",
 });
 
@@ -134,10 +138,14 @@ function describeResources({ limits, reservations }: specs.ResourceSpec): object
     discrete_resource_spec: { kind, value },
   }));
   return {
-    limits: { cpus: nonZero(limits.cpus), memory: size(nonZero(limits.memoryBytes)), pids: nonZero(limits.pids) },
+    limits: {
+      cpus: nonZero(limits.cpus),
+      memory: formatComposeSize(nonZero(limits.memoryBytes)),
+      pids: nonZero(limits.pids),
+    },
     reservations: {
       cpus: nonZero(reservations.cpus),
-      memory: size(nonZero(reservations.memoryBytes)),
+      memory: formatComposeSize(nonZero(reservations.memoryBytes)),
       generic_resources: nonEmpty(generic),
     },
   };
@@ -152,11 +160,11 @@ function healthSettings(health: HealthSpec, overriddenFields: readonly string[] 
   const [key, check] = describeProbe(probe);
   return settingsAt(key, {
     ...check,
-    interval: duration(timing("intervalMs")),
-    timeout: duration(timing("timeoutMs")),
+    interval: formatComposeDuration(timing("intervalMs")),
+    timeout: formatComposeDuration(timing("timeoutMs")),
     retries: timing("retries"),
-    start_period: duration(timing("startPeriodMs")),
-    start_interval: duration(timing("startIntervalMs")),
+    start_period: formatComposeDuration(timing("startPeriodMs")),
+    start_interval: formatComposeDuration(timing("startIntervalMs")),
   });
 }
 
@@ -170,31 +178,31 @@ function describeProbe(probe: Probe): readonly [key: string, check: object] {
 
 /** Omits the values that equal davit's defaults, which would otherwise take twelve rows for each service. */
 function policySettings(name: "update" | "rollback", policy: UpdatePolicy): readonly Setting[] {
-  const changed = <Field extends keyof UpdatePolicy>(field: Field): UpdatePolicy[Field] | undefined =>
-    policy[field] === DEFAULT_UPDATE[field] ? undefined : policy[field];
+  const unlessDefault = <Field extends keyof UpdatePolicy>(field: Field): UpdatePolicy[Field] | undefined =>
+    policy[field] === DEFAULT_UPDATE_POLICY[field] ? undefined : policy[field];
   const { parallelismPercent: percent, progressDeadlineMs, strategy } = policy;
   return [
     ...settingsAt(`deploy.${name}_config`, {
-      parallelism: changed("parallelism"),
-      delay: duration(changed("delayMs")),
-      order: changed("order"),
-      failure_action: changed("failureAction"),
-      max_failure_ratio: changed("maxFailureRatio"),
-      monitor: duration(changed("monitorMs")),
+      parallelism: unlessDefault("parallelism"),
+      delay: formatComposeDuration(unlessDefault("delayMs")),
+      order: unlessDefault("order"),
+      failure_action: unlessDefault("failureAction"),
+      max_failure_ratio: unlessDefault("maxFailureRatio"),
+      monitor: formatComposeDuration(unlessDefault("monitorMs")),
     }),
     ...settingsAt(`x-davit.${name}`, {
       ...(strategy && describeStrategy(strategy)),
       parallelism: percent === undefined ? undefined : describeCount({ percent }),
-      progress_deadline: duration(progressDeadlineMs),
+      progress_deadline: formatComposeDuration(progressDeadlineMs),
     }),
   ];
 }
 
 function describeStrategy(strategy: UpdateStrategy): object {
-  const common = { strategy: strategy.kind, hold: duration(strategy.holdMs) ?? "until-promoted" };
+  const common = { strategy: strategy.kind, hold: formatComposeDuration(strategy.holdMs) ?? "until-promoted" };
   return strategy.kind === "canary"
     ? { ...common, canaries: describeCount(strategy.canaries), weight: strategy.weight }
-    : { ...common, keep: duration(strategy.keepMs) };
+    : { ...common, keep: formatComposeDuration(strategy.keepMs) };
 }
 
 function describeCount(count: CountOrPercent): string | number {
@@ -213,13 +221,13 @@ function describeRoute(route: IngressSpec): object {
     protocol,
     sticky,
     strip_path: route.stripPath,
-    timeout: duration(route.responseTimeoutMs),
-    tunnel_timeout: duration(route.tunnelTimeoutMs),
-    max_body: size(route.maxBodyBytes),
+    timeout: formatComposeDuration(route.responseTimeoutMs),
+    tunnel_timeout: formatComposeDuration(route.tunnelTimeoutMs),
+    max_body: formatComposeSize(route.maxBodyBytes),
     users: route.users?.map(({ name }) => name),
-    request_headers: masked(route.requestHeaders),
+    request_headers: maskValues(route.requestHeaders),
     response_headers: route.responseHeaders,
-    rate_limit: rateLimit && { requests: rateLimit.requests, per: duration(rateLimit.perMs) },
+    rate_limit: rateLimit && { requests: rateLimit.requests, per: formatComposeDuration(rateLimit.perMs) },
     allow,
     deny,
     maintenance_page: route.maintenancePage === undefined ? undefined : "…",

@@ -6,7 +6,7 @@ export type Setting = {
   readonly key: string;
   readonly value: string;
   /** The data that `value` omits, such as a password or the id of a file's content. It is compared, but never shown. */
-  readonly hidden?: string;
+  readonly hiddenValue?: string;
 };
 
 /** Replaces values that are often passwords, because screens get shared. */
@@ -20,7 +20,7 @@ export type Describer<Value> = string | ((value: Value) => readonly Setting[]);
 export type Describers<Spec> = { readonly [Field in keyof Spec]-?: Describer<NonNullable<Spec[Field]>> };
 
 /** Returns a function that lists the settings of an object, in the order of `describers`. */
-export function fields<Spec extends object>(describers: Describers<Spec>): (spec: Spec) => readonly Setting[] {
+export function describeFields<Spec extends object>(describers: Describers<Spec>): (spec: Spec) => readonly Setting[] {
   return (spec) =>
     Object.entries<Describer<never>>(describers).flatMap(([field, describer]) => {
       const value = spec[field as keyof Spec];
@@ -32,58 +32,61 @@ export function fields<Spec extends object>(describers: Describers<Spec>): (spec
 /** Returns one setting for each entry of a mapping, and one for any other value. */
 export function settingsAt(key: string, value: unknown): readonly Setting[] {
   if (value === undefined) return [];
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return [{ key, value: inline(value) }];
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return [{ key, value: formatInline(value) }];
   return Object.entries(value).flatMap(([name, child]) => settingsAt(`${key}.${name}`, child));
 }
 
 /** Returns a describer that converts the value. The setting is omitted if `convert` returns undefined. */
-export function converted<Value>(key: string, convert: (value: Value) => unknown): Describer<Value> {
+export function describeConverted<Value>(key: string, convert: (value: Value) => unknown): Describer<Value> {
   return (value) => settingsAt(key, convert(value));
 }
 
 /** Returns a describer with one setting for each item of a list. */
-export function items<Item>(
+export function describeItems<Item>(
   key: string,
   convert: (item: Item) => unknown = (item) => item,
 ): Describer<readonly Item[]> {
   return (list) => list.map((item) => itemSetting(key, convert(item), item));
 }
 
-export function itemSetting(key: string, shown: unknown, item: unknown): Setting {
-  return { key, value: inline(shown), hidden: JSON.stringify(item) };
+export function itemSetting(key: string, displayValue: unknown, item: unknown): Setting {
+  return { key, value: formatInline(displayValue), hiddenValue: JSON.stringify(item) };
 }
 
-export function masked(values: Readonly<Record<string, string>> | undefined): Record<string, string> | undefined {
+export function maskValues(values: Readonly<Record<string, string>> | undefined): Record<string, string> | undefined {
   const names = Object.keys(values ?? {});
   return names.length === 0 ? undefined : Object.fromEntries(names.map((name) => [name, MASK]));
 }
 
 export function maskedSetting(key: string, value: string): Setting {
-  return { key, value: MASK, hidden: value };
+  return { key, value: MASK, hiddenValue: value };
 }
 
 /** Writes a value on one line, in YAML's flow style. Entries without a value are omitted. */
-function inline(value: unknown): string {
+function formatInline(value: unknown): string {
   if (typeof value !== "object" || value === null) return String(value);
   if (Array.isArray(value))
-    return `[${value.map((item) => (typeof item === "string" ? JSON.stringify(item) : inline(item))).join(", ")}]`;
+    return `[${value.map((item) => (typeof item === "string" ? JSON.stringify(item) : formatInline(item))).join(", ")}]`;
   const entries = Object.entries(value).filter(([, child]) => child !== undefined);
-  return `{${entries.map(([name, child]) => `${name}: ${inline(child)}`).join(", ")}}`;
+  return `{${entries.map(([name, child]) => `${name}: ${formatInline(child)}`).join(", ")}}`;
 }
 
 /** Writes a duration without rounding: "5m", "90s" or "250ms". */
-export function duration(ms: number | undefined): string | undefined {
+export function formatComposeDuration(ms: number | undefined): string | undefined {
   return ms === 0 ? "0s" : withUnit(ms, DURATION_UNITS, "ms");
 }
 
 /** Writes a size without rounding: "256m", "1g" or "1000". */
-export function size(bytes: number | undefined): string | undefined {
+export function formatComposeSize(bytes: number | undefined): string | undefined {
   return withUnit(bytes, BYTE_UNITS, "");
 }
 
 function withUnit(amount: number | undefined, units: Record<string, number>, baseUnit: string): string | undefined {
   if (amount === undefined) return undefined;
-  const [unit, factor] = Object.entries(units).find(([, each]) => amount > 0 && amount % each === 0) ?? [baseUnit, 1];
+  const [unit, factor] = Object.entries(units).find(([, unitSize]) => amount > 0 && amount % unitSize === 0) ?? [
+    baseUnit,
+    1,
+  ];
   return `${amount / factor}${unit}`;
 }
 

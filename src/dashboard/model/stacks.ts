@@ -1,7 +1,7 @@
 // Groups services by stack, chooses the display names of serverless functions, and sums up the state of a stack. Pure.
 
 import type { ServiceView } from "../../contract/services.ts";
-import { functionStackName, isFunction } from "../../core/model/function.ts";
+import { functionStackName, isServerlessFunction } from "../../core/model/function.ts";
 import { type Cluster, problemsOf, sortedByName } from "./cluster.ts";
 import { serviceStatus, type Status, type Tone } from "./status.ts";
 
@@ -22,7 +22,7 @@ const TONES_WORST_FIRST: readonly Tone[] = ["bad", "warn", "busy", "good", "quie
  * shown as hello, and its tasks as hello.1. All other names stay as they are.
  */
 export function displayName({ name, stack, image }: Workload): string {
-  if (!isFunction({ image })) return name;
+  if (!isServerlessFunction({ image })) return name;
   const shortName = name.slice(`${stack}_`.length);
   const functionName = stack?.slice(functionStackName("").length) ?? "";
   return stack === functionStackName(functionName) && shortName.startsWith(functionName) ? shortName : name;
@@ -38,10 +38,10 @@ export function groupServices(services: Iterable<ServiceView>): readonly Service
     if (service.stack === undefined) return "other";
     return displayName(service) === service.name ? "stack" : "functions";
   });
-  const stacks = [...Map.groupBy(inStacks, ({ stack = "" }) => stack)].map(([name, members]): ServiceGroup => ({
+  const stacks = [...Map.groupBy(inStacks, ({ stack = "" }) => stack)].map(([name, stackServices]): ServiceGroup => ({
     kind: "stack",
     name,
-    services: members,
+    services: stackServices,
   }));
   const groups: readonly ServiceGroup[] = [
     ...sortedByName(stacks),
@@ -55,19 +55,19 @@ export function groupServices(services: Iterable<ServiceView>): readonly Service
  * Returns the worst status among the services, and says how many have it unless all do. A failed job counts only if no
  * service is down.
  */
-export function stackStatus(cluster: Cluster, members: readonly ServiceView[]): Status {
-  const statuses = members.filter(({ id }) => !cluster.jobs.has(id)).map((service) => serviceStatus(cluster, service));
+export function stackStatus(cluster: Cluster, services: readonly ServiceView[]): Status {
+  const statuses = services.filter(({ id }) => !cluster.jobs.has(id)).map((service) => serviceStatus(cluster, service));
   const [worst] = statuses.toSorted(([a], [b]) => TONES_WORST_FIRST.indexOf(a) - TONES_WORST_FIRST.indexOf(b));
   const [tone, label]: Status = worst ?? ["quiet", "only jobs"];
-  const hasFailedJob = members.some(({ id }) => cluster.jobs.get(id)?.lastRun?.state === "failed");
+  const hasFailedJob = services.some(({ id }) => cluster.jobs.get(id)?.lastRun?.state === "failed");
   if (hasFailedJob && tone !== "bad") return ["bad", "a job failed"];
-  const isAllWell = tone === "good" || tone === "quiet";
+  const isOk = tone === "good" || tone === "quiet";
   const hasProblem = problemsOf(cluster).some(
     ({ subject: { kind, name } }) =>
-      (kind === "service" || kind === "job") && members.some((member) => member.name === name),
+      (kind === "service" || kind === "job") && services.some((service) => service.name === name),
   );
-  if (isAllWell && hasProblem) return ["warn", "has a problem"];
+  if (isOk && hasProblem) return ["warn", "has a problem"];
   const count = statuses.filter((status) => status[1] === label).length;
-  const appliesToAll = isAllWell || count === statuses.length;
+  const appliesToAll = isOk || count === statuses.length;
   return [tone, appliesToAll ? label : `${label}: ${count} of ${statuses.length} services`];
 }

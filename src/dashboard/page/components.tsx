@@ -3,7 +3,7 @@
 import type { ComponentChildren, FunctionComponent, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { formatDuration, shortImage } from "../../cli/render/units.ts";
-import { functionStackName, isFunction } from "../../core/model/function.ts";
+import { functionStackName, isServerlessFunction } from "../../core/model/function.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";
 import type { Status } from "../model/status.ts";
@@ -51,9 +51,9 @@ export function ImageName({ image }: { readonly image: string }): VNode {
   return <span title={image}>{describeImage(image).split("/").at(-1)}</span>;
 }
 
-/** A function has only a placeholder for an image. */
+/** Returns the short image name, or "function" for the placeholder image of a serverless function. */
 export function describeImage(image: string): string {
-  return isFunction({ image }) ? "function" : shortImage(image);
+  return isServerlessFunction({ image }) ? "function" : shortImage(image);
 }
 
 export function Badge({ status: [tone, label] }: { readonly status: Status }): VNode {
@@ -141,10 +141,14 @@ export function Bar({ fraction }: { readonly fraction: number }): VNode {
 }
 
 /** Renders a definition list, omitting entries without a value. */
-export function Facts({ facts }: { readonly facts: Readonly<Record<string, ComponentChildren>> }): VNode {
+export function DefinitionList({
+  properties,
+}: {
+  readonly properties: Readonly<Record<string, ComponentChildren>>;
+}): VNode {
   return (
     <dl>
-      {Object.entries(facts).map(
+      {Object.entries(properties).map(
         ([term, value]) =>
           Boolean(value) && (
             <div>
@@ -162,7 +166,7 @@ export function FailureNotice({
   children,
 }: { readonly failure: Failure | undefined } & WithChildren): VNode | null {
   if (failure === undefined) return null;
-  // the message may already contain a detail
+  // Omit details that only repeat the failure's message and hint.
   const details = (failure.details ?? []).filter(
     ({ at, message, hint }) =>
       at !== undefined || !failure.message.includes(message) || (hint !== undefined && hint !== failure.hint),
@@ -196,16 +200,22 @@ export function LoadingOrFailure({
   return failure === undefined ? <p class="empty">Loading {description}…</p> : <FailureNotice failure={failure} />;
 }
 
-/** `logsOf` names a service that may have been removed. The nodes keep its logs for a while. */
-export function NotFound({ description, logsOf }: { readonly description: string; readonly logsOf?: string }): VNode {
+/** Can link to a service's logs, because the nodes keep them for a while after the service is removed. */
+export function NotFound({
+  description,
+  logsOf: logsServiceName,
+}: {
+  readonly description: string;
+  readonly logsOf?: string;
+}): VNode {
   return (
     <>
       <Heading title="Not found" />
       <p class="empty">
         There is no {description}. <a href="#/">Go to the overview</a>
-        {logsOf !== undefined && (
+        {logsServiceName !== undefined && (
           <>
-            , or <a href={href("logs", logsOf)}>read its logs</a> if it was removed.
+            , or <a href={href("logs", logsServiceName)}>read its logs</a> if it was removed.
           </>
         )}
       </p>

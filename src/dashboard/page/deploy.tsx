@@ -6,12 +6,12 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { formatBytes } from "../../cli/render/units.ts";
 import { textOfFile } from "../../compose/tree/disk.ts";
 import type { DeployView } from "../../contract/stacks.ts";
-import { MAX_UPLOAD_BYTES, type Upload } from "../protocol.ts";
+import { MAX_UPLOAD_BYTES, type ComposeUpload } from "../protocol.ts";
 import { toastStore, useSubmission } from "./dialog.tsx";
 import { Badge, pluralize, FailureNotice, Heading } from "./components.tsx";
 import { base64Of } from "./files.ts";
 import { mayDeploy } from "./live.ts";
-import { call } from "./socket.ts";
+import { startCall } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Table } from "./table.tsx";
 
@@ -19,9 +19,9 @@ const STEP_TONES = { create: "good", update: "busy", remove: "bad", unchanged: "
 const EXAMPLE = 'services:\n  web:\n    image: nginx:1.27-alpine\n    ports: ["8080:80"]';
 
 /** Keeps the draft while the user visits other pages. It stays in memory only, because it may contain passwords. */
-const draftStore = new Store<Upload>({ name: "", compose: "", variables: "", files: [] });
+const draftStore = new Store<ComposeUpload>({ name: "", compose: "", variables: "", files: [] });
 
-function editDraft(change: Partial<Upload>): void {
+function editDraft(change: Partial<ComposeUpload>): void {
   draftStore.set({ ...draftStore.value, ...change });
 }
 
@@ -37,7 +37,7 @@ export function Deploy(): VNode {
 
 function DeployForm(): VNode {
   const draft = useStore(draftStore);
-  const [plannedDeploy, setPlannedDeploy] = useState<{ readonly draft: Upload; readonly plan: DeployView }>();
+  const [plannedDeploy, setPlannedDeploy] = useState<{ readonly draft: ComposeUpload; readonly plan: DeployView }>();
   const { isBusy, failure, submit } = useSubmission();
   const resultPanel = useRef<HTMLDivElement>(null);
   useEffect(() => {
@@ -91,7 +91,7 @@ function DraftFields({
   draft,
   submit,
 }: {
-  readonly draft: Upload;
+  readonly draft: ComposeUpload;
   readonly submit: (action: () => Promise<void>) => void;
 }): VNode {
   const textFieldProps = (key: "name" | "compose" | "variables") => ({
@@ -162,7 +162,7 @@ function DeployPlan({
         Plan for {stack}: {changes.length === 0 ? "nothing to change" : pluralize(changes.length, "change")}
       </h2>
       <Table
-        itemsName="steps"
+        pluralNoun="steps"
         rows={[...new Set([...changes, ...steps])]}
         keyOf={({ subject }) => `${subject.kind} ${subject.name}`}
         columns={{
@@ -189,11 +189,11 @@ function DeployPlan({
   );
 }
 
-async function sendUpload(upload: Upload): Promise<DeployView> {
+async function sendUpload(upload: ComposeUpload): Promise<DeployView> {
   const { compose, variables, files } = upload;
   // `data` is base64, so each character holds 0.75 bytes.
   checkSize(files.reduce((sum, { data }) => sum + data.length * 0.75, new Blob([compose, variables]).size));
-  return (await call({ kind: "deploy", upload: { ...upload, name: upload.name.trim() } }).result) as DeployView;
+  return (await startCall({ kind: "deploy", upload: { ...upload, name: upload.name.trim() } }).result) as DeployView;
 }
 
 function checkSize(size: number): void {
@@ -205,7 +205,7 @@ function checkSize(size: number): void {
 
 async function readFileText(file: File): Promise<string> {
   const decoded = textOfFile({ kind: "file", bytes: new Uint8Array(await file.arrayBuffer()), isExecutable: false });
-  if ("fault" in decoded) throw new Error(`${file.name} ${decoded.fault}: save it as UTF-8`);
+  if ("error" in decoded) throw new Error(`${file.name} ${decoded.error}: save it as UTF-8`);
   return decoded.text;
 }
 

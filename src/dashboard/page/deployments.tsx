@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { shortImage } from "../../cli/render/units.ts";
 import type { RolloutDetailView } from "../../contract/rollouts.ts";
 import type { ServiceView } from "../../contract/services.ts";
-import { isFunction } from "../../core/model/function.ts";
+import { isServerlessFunction } from "../../core/model/function.ts";
 import { canRollBack, type DeployedVersion, type Deployment, deploymentsOf } from "../model/deployments.ts";
 import type { Status } from "../model/status.ts";
 import {
@@ -17,8 +17,8 @@ import {
   titleOf,
   type WithChildren,
 } from "./components.tsx";
-import { type Change, ChangeButton } from "./dialog.tsx";
-import { clusterStore, mayChange, useLoaded, useQuery } from "./live.ts";
+import { type DialogAction, DialogActionButton } from "./dialog.tsx";
+import { clusterStore, mayChange, useAsyncValue, useQuery } from "./live.ts";
 import { servicesKey } from "./routes.tsx";
 import { callApi } from "./socket.ts";
 import { useStore } from "./store.ts";
@@ -32,7 +32,7 @@ type DeploymentsProps = { readonly stack: string; readonly services: readonly Se
 
 export function Deployments({ stack, services }: DeploymentsProps): VNode {
   const refreshKey = services.map(({ id, index, rolloutState, running }) => [id, index, rolloutState, running]).join();
-  const { value, failure } = useLoaded(() => loadHistories(services), [refreshKey]);
+  const { value, failure } = useAsyncValue(() => loadHistories(services), [refreshKey]);
   const [deployments, showMoreButton] = useShowMore(deploymentsOf(value ?? []), INITIAL_DEPLOYMENT_COUNT);
   if (value === undefined) return <LoadingOrFailure failure={failure} description="the deployments" />;
   return (
@@ -40,7 +40,7 @@ export function Deployments({ stack, services }: DeploymentsProps): VNode {
       {deployments.map((deployment, index) => (
         <DeploymentPanel key={deployment.createdAt} deployment={deployment} services={services}>
           {index === 0 && canRollBack(deployment) && mayChange({ stack }) && (
-            <ChangeButton change={rollBackStack(stack)} />
+            <DialogActionButton action={rollBackStackAction(stack)} />
           )}
         </DeploymentPanel>
       ))}
@@ -76,8 +76,8 @@ function DeploymentPanel({ deployment: { createdAt, by, source, versions }, serv
         <span class="end">{children}</span>
       </div>
       <Table
-        itemsName="changes"
-        hasNoFilter
+        pluralNoun="changes"
+        hideFilter
         rows={versions}
         keyOf={({ service, version }) => `${service} ${version}`}
         columns={{
@@ -98,7 +98,7 @@ function DeploymentPanel({ deployment: { createdAt, by, source, versions }, serv
 
 function describeChange({ version, image, changes, reason }: DeployedVersion): string {
   if (version > 1) return reason ?? changes.join(", ");
-  return isFunction({ image }) ? "created" : `created with image ${shortImage(image)}`;
+  return isServerlessFunction({ image }) ? "created" : `created with image ${shortImage(image)}`;
 }
 
 function versionStatus(
@@ -114,11 +114,11 @@ function versionStatus(
   return isRollingOut ? ["busy", "rolling out"] : ["good", "current"];
 }
 
-function rollBackStack(name: string): Change {
+function rollBackStackAction(name: string): DialogAction {
   return {
-    verb: "Roll back",
+    buttonLabel: "Roll back",
     subject: name,
-    effect:
+    effectText:
       "The services of the last deployment return to their previous versions. Correct your Compose file too, or its next deployment applies the change again.",
     fields: <RollbackPlan name={name} />,
     run: () => callApi("POST /v1/stacks/{name}/rollback", { name }),

@@ -9,13 +9,13 @@ import { Store, useStore } from "./store.ts";
 
 const TOAST_MS = 5_000;
 
-export type Change = {
-  /** The label of the button that opens the dialog. It also labels the confirm button, unless `confirm` is set. */
-  readonly verb: string;
-  readonly confirm?: string;
-  /** Absent if the change creates its subject. */
+export type DialogAction = {
+  /** The label of the button that opens the dialog. It also labels the confirm button, unless `confirmLabel` is set. */
+  readonly buttonLabel: string;
+  readonly confirmLabel?: string;
+  /** The name of the service, node or other object that the action changes. Absent if the action creates it. */
   readonly subject?: string;
-  readonly effect: string;
+  readonly effectText: string;
   readonly fields?: ComponentChildren;
   /** Set if the change replaces or deletes data. The confirm button is then red. */
   readonly isDestructive?: boolean;
@@ -25,19 +25,25 @@ export type Change = {
   readonly run: (field: (name: string) => string, form: FormData) => Promise<unknown>;
 };
 
-const changeStore = new Store<Change | undefined>(undefined);
+const openActionStore = new Store<DialogAction | undefined>(undefined);
 export const toastStore = new Store("");
 
-export function ChangeButton({ change, isMain }: { readonly change: Change; readonly isMain?: boolean }): VNode {
+export function DialogActionButton({
+  action,
+  isPrimary,
+}: {
+  readonly action: DialogAction;
+  readonly isPrimary?: boolean;
+}): VNode {
   return (
-    <button class={isMain === true ? "main" : ""} onClick={() => changeStore.set(change)}>
-      {change.verb}
+    <button class={isPrimary === true ? "main" : ""} onClick={() => openActionStore.set(action)}>
+      {action.buttonLabel}
     </button>
   );
 }
 
 export function Dialogs(): VNode {
-  const change = useStore(changeStore);
+  const change = useStore(openActionStore);
   const toast = useStore(toastStore);
   useEffect(() => {
     const timer = setTimeout(() => toastStore.set(""), TOAST_MS);
@@ -71,34 +77,43 @@ export function useSubmission(): Submission {
   return { isBusy, failure, submit };
 }
 
-function Dialog({ change }: { readonly change: Change }): VNode {
-  const { verb, confirm = verb, subject, effect, fields, isDestructive, successMessage, run } = change;
+function Dialog({ change }: { readonly change: DialogAction }): VNode {
+  const {
+    buttonLabel,
+    confirmLabel = buttonLabel,
+    subject,
+    effectText,
+    fields,
+    isDestructive,
+    successMessage,
+    run,
+  } = change;
   const dialog = useRef<HTMLDialogElement>(null);
   const { isBusy, failure, submit } = useSubmission();
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const runChange = async (form: FormData): Promise<void> => {
+  const runAction = async (form: FormData): Promise<void> => {
     await run((name) => (form.get(name) as string | null) ?? "", form).catch((error: Failure) => {
       // the user closed the dialog while waiting, so show the error as a toast
       if (dialog.current === null) toastStore.set(error.message);
       throw error;
     });
-    toastStore.set(successMessage ?? `${verb}: accepted for ${subject}`);
+    toastStore.set(successMessage ?? `${buttonLabel}: accepted for ${subject}`);
     dialog.current?.close();
   };
   return (
     <dialog
       ref={dialog}
       aria-labelledby="change"
-      onClose={() => changeStore.value === change && changeStore.set(undefined)}
+      onClose={() => openActionStore.value === change && openActionStore.set(undefined)}
     >
       <form
         onSubmit={(event) => {
           event.preventDefault();
-          submit(() => runChange(new FormData(event.currentTarget)));
+          submit(() => runAction(new FormData(event.currentTarget)));
         }}
       >
-        <h2 id="change">{subject === undefined ? verb : `${verb}: ${titleOf("services", subject)}`}</h2>
-        <p>{effect}</p>
+        <h2 id="change">{subject === undefined ? buttonLabel : `${buttonLabel}: ${titleOf("services", subject)}`}</h2>
+        <p>{effectText}</p>
         {fields}
         <FailureNotice failure={failure} />
         <div class="row end">
@@ -106,7 +121,7 @@ function Dialog({ change }: { readonly change: Change }): VNode {
             {isBusy ? "Close" : "Cancel"}
           </button>
           <button class={isDestructive ? "main bad" : "main"}>
-            {isBusy ? "Waiting for the coordinator…" : confirm}
+            {isBusy ? "Waiting for the coordinator…" : confirmLabel}
           </button>
         </div>
       </form>

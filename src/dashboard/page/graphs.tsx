@@ -11,35 +11,40 @@ import { pluralize, percent, LoadingOrFailure } from "./components.tsx";
 import { useStore } from "./store.ts";
 
 /**
- * Defines one graph. Its y-axis reaches at least `minAxisMax`, so that noise looks flat. With `isBinary`, the steps of
- * the y-axis are powers of two.
+ * Defines one graph. Its y-axis reaches at least `minAxisMax`, so that noise looks flat.
  */
 type Graph = {
   readonly title: string;
   readonly lines: readonly (readonly [MetricName, label: string])[];
-  readonly render: (value: number) => string;
+  readonly formatValue: (value: number) => string;
   readonly minAxisMax: number;
-  readonly isBinary?: true;
+  readonly hasPowerOfTwoTicks?: true;
 };
 
 function cpuGraph(cores: number): Graph {
   return {
     title: "CPU",
     lines: [["cpuCores", `of ${pluralize(cores, "core")}`]],
-    render: (used) => percent(used / cores),
+    formatValue: (used) => percent(used / cores),
     minAxisMax: 0.02 * cores,
   };
 }
 
 const GRAPHS: readonly Graph[] = [
-  { title: "Memory", lines: [["memoryBytes", "used"]], render: formatBytes, minAxisMax: 1_048_576, isBinary: true },
+  {
+    title: "Memory",
+    lines: [["memoryBytes", "used"]],
+    formatValue: formatBytes,
+    minAxisMax: 1_048_576,
+    hasPowerOfTwoTicks: true,
+  },
   {
     title: "Requests",
     lines: [
       ["requestsPerSecond", "all"],
       ["errorsPerSecond", "errors"],
     ],
-    render: (value) => `${Number(value.toFixed(1))}/s`,
+    formatValue: (value) => `${Number(value.toFixed(1))}/s`,
     minAxisMax: 1,
   },
   {
@@ -48,9 +53,9 @@ const GRAPHS: readonly Graph[] = [
       ["receivedBytesPerSecond", "in"],
       ["sentBytesPerSecond", "out"],
     ],
-    render: (value) => `${formatBytes(value)}/s`,
+    formatValue: (value) => `${formatBytes(value)}/s`,
     minAxisMax: 1_024,
-    isBinary: true,
+    hasPowerOfTwoTicks: true,
   },
 ];
 const RANGE_SECONDS = { "15 min": 900, "1 h": 3_600, "6 h": 21_600, "24 h": 86_400 };
@@ -143,14 +148,18 @@ function Plot({
     <figure class="panel">
       <figcaption class="row apart">
         <b>{graph.title}</b>
-        <span class="dim">peak {graph.render(peak)}</span>
+        <span class="dim">peak {graph.formatValue(peak)}</span>
       </figcaption>
       <div ref={container} />
     </figure>
   );
 }
 
-function plotOptions({ lines, render, minAxisMax, isBinary }: Graph, width: number, seconds: number): UPlot.Options {
+function plotOptions(
+  { lines, formatValue, minAxisMax, hasPowerOfTwoTicks }: Graph,
+  width: number,
+  seconds: number,
+): UPlot.Options {
   const axis = { stroke: COLORS.text, grid: { stroke: COLORS.grid, width: 1 }, ticks: { show: false } };
   // the legend shows the newest values unless the pointer is over the graph
   const legendValue =
@@ -170,13 +179,18 @@ function plotOptions({ lines, render, minAxisMax, isBinary }: Graph, width: numb
     },
     axes: [
       { ...axis, size: 26, space: 70, values: (_plot, ticks) => ticks.map(formatTime) },
-      { ...axis, size: 66, values: (_plot, ticks) => ticks.map(render), ...(isBinary && { incrs: POWERS_OF_TWO }) },
+      {
+        ...axis,
+        size: 66,
+        values: (_plot, ticks) => ticks.map(formatValue),
+        ...(hasPowerOfTwoTicks && { incrs: POWERS_OF_TWO }),
+      },
     ],
     series: [
       { label: "at", value: legendValue(formatTime) },
       ...lines.map(([, label], index) => ({
         label,
-        value: legendValue(render),
+        value: legendValue(formatValue),
         stroke: `${COLORS.lines[index]}`,
         fill: `${COLORS.lines[index]}20`,
         width: 1.5,

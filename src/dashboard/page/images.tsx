@@ -5,12 +5,12 @@ import { useState } from "preact/hooks";
 import { formatBytes, shortImage } from "../../cli/render/units.ts";
 import type { ImageCheckView, ImageView } from "../../contract/images.ts";
 import type { ServiceView } from "../../contract/services.ts";
-import { isFunction } from "../../core/model/function.ts";
-import { hexOf, isClusterImage, shortReference } from "../../core/model/image.ts";
+import { isServerlessFunction } from "../../core/model/function.ts";
+import { digestHex, isClusterImage, shortReference } from "../../core/model/image.ts";
 import { sortedByName } from "../model/cluster.ts";
 import type { Status } from "../model/status.ts";
 import { Badge, FailureNotice, Heading, Links, LoadingOrFailure, type PageProps, RelativeTime } from "./components.tsx";
-import { type Change, ChangeButton, useSubmission } from "./dialog.tsx";
+import { type DialogAction, DialogActionButton, useSubmission } from "./dialog.tsx";
 import { mayChange, useLastEvent, useQuery } from "./live.ts";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
@@ -21,8 +21,12 @@ const CHECK_STATUSES = {
   unknown: ["quiet", "cannot be checked"],
 } as const;
 
-/** An image with the services that use it. They all have the same image and digest as the `first`. */
-type UsedImage = { readonly name: string; readonly services: readonly ServiceView[]; readonly first: ServiceView };
+/** An image with the services that use it. They all have the same image and digest. */
+type UsedImage = {
+  readonly name: string;
+  readonly services: readonly ServiceView[];
+  readonly firstService: ServiceView;
+};
 
 export function Images(props: PageProps): VNode {
   return (
@@ -35,23 +39,22 @@ export function Images(props: PageProps): VNode {
   );
 }
 
-/** Asks the registries only on request, because that takes seconds and reaches other people's servers. */
+/** Asks the registries only on request, because that takes seconds and contacts external servers. */
 function UsedImages({ cluster }: PageProps): VNode {
   const [checks, setChecks] = useState<readonly ImageCheckView[]>();
   const { isBusy, failure, submit } = useSubmission();
-  // The services are grouped by the image that they use.
-  const users = Map.groupBy(
-    sortedByName(cluster.services.values()).filter((service) => !isFunction(service)),
+  const servicesByImage = Map.groupBy(
+    sortedByName(cluster.services.values()).filter((service) => !isServerlessFunction(service)),
     ({ image, imageDigest }) => `${shortImage(image)} ${imageDigest}`,
   );
   const rows = sortedByName<UsedImage>(
-    [...users].map(([name, services]) => ({ name, services, first: services[0] as ServiceView })),
+    [...servicesByImage].map(([name, services]) => ({ name, services, firstService: services[0] as ServiceView })),
   );
   return (
     <>
       <div class="row section">
         <h2>Used by services</h2>
-        {rows.some(({ first }) => !isClusterImage(first.image)) && (
+        {rows.some(({ firstService }) => !isClusterImage(firstService.image)) && (
           <button onClick={() => submit(async () => setChecks(await callApi("GET /v1/image-checks", {})))}>
             {isBusy ? "Asking the registries…" : "Check for newer images"}
           </button>
@@ -62,17 +65,19 @@ function UsedImages({ cluster }: PageProps): VNode {
         <p class="notice warn">To get the newer images, run davit deploy --pull in the folder of their stack.</p>
       )}
       <Table
-        itemsName="images in use"
+        pluralNoun="images in use"
         rows={rows}
         keyOf={({ name }) => name}
-        textOf={({ name, services }) => [name, ...services.map((service) => service.name)].join(" ")}
+        filterTextOf={({ name, services }) => [name, ...services.map((service) => service.name)].join(" ")}
         columns={{
-          Name: ({ first }) => shortImage(first.image),
-          Source: ({ first }) => (isClusterImage(first.image) ? "this cluster" : "a registry"),
-          Digest: ({ first: { imageDigest } }) =>
-            imageDigest && <code title={imageDigest}>{hexOf(imageDigest).slice(0, 12)}</code>,
+          Name: ({ firstService }) => shortImage(firstService.image),
+          Source: ({ firstService }) => (isClusterImage(firstService.image) ? "this cluster" : "a registry"),
+          Digest: ({ firstService: { imageDigest } }) =>
+            imageDigest && <code title={imageDigest}>{digestHex(imageDigest).slice(0, 12)}</code>,
           "Used by": ({ services }) => <Links page="services" names={services.map(({ name }) => name)} />,
-          ...(checks && { State: ({ first }: UsedImage) => <CheckResult service={first} checks={checks} /> }),
+          ...(checks && {
+            State: ({ firstService }: UsedImage) => <CheckResult service={firstService} checks={checks} />,
+          }),
         }}
       />
     </>
@@ -99,8 +104,8 @@ function StoredImages(): VNode {
   if (value === undefined) return <LoadingOrFailure failure={failure} description="the stored images" />;
   return (
     <Table
-      itemsName="stored images"
-      hint="davit image push and davit deploy --build send images to the cluster, so that you need no registry."
+      pluralNoun="stored images"
+      emptyHint="davit image push and davit deploy --build send images to the cluster, so that you need no registry."
       rows={value}
       keyOf={({ stack = "", reference }) => `${stack} ${reference}`}
       columns={{
@@ -113,7 +118,7 @@ function StoredImages(): VNode {
         "Used by": ({ services }) => (services.length === 0 ? "nothing" : <Links page="services" names={services} />),
         Actions: (image) =>
           mayChange(image) &&
-          (image.isCurrent || image.services.length === 0) && <ChangeButton change={removeImage(image, value)} />,
+          (image.isCurrent || image.services.length === 0) && <DialogActionButton action={removeImage(image, value)} />,
       }}
     />
   );
@@ -128,7 +133,7 @@ function storedImageStatus({ isCurrent, isComplete }: ImageView): Status {
  * Removing an image that belongs to no stack also removes each stack's own entry for that image. The dialog therefore
  * names those stacks.
  */
-function removeImage({ name, reference, stack, services }: ImageView, allImages: readonly ImageView[]): Change {
+function removeImage({ name, reference, stack, services }: ImageView, allImages: readonly ImageView[]): DialogAction {
   const subject = shortReference(reference);
   const otherStacks = allImages.flatMap((other) =>
     stack === undefined && other.reference === reference ? (other.stack ?? []) : [],
@@ -138,9 +143,10 @@ function removeImage({ name, reference, stack, services }: ImageView, allImages:
     ? `Versions of ${services.join(", ")} need this image, so it stays until they are gone. It only loses the name ${name}: later deployments cannot use that name until you push it again.`
     : "davit deletes the image from the coordinator and all nodes.";
   return {
-    verb: "Remove",
+    buttonLabel: "Remove",
     subject,
-    effect: otherStacks.length === 0 ? effect : `${effect} This also applies to the stacks ${otherStacks.join(", ")}.`,
+    effectText:
+      otherStacks.length === 0 ? effect : `${effect} This also applies to the stacks ${otherStacks.join(", ")}.`,
     isDestructive: true,
     successMessage: `The ${isNeeded ? `name ${name}` : `image ${subject}`} was removed`,
     run: () => callApi("DELETE /v1/images/{name}", { name: subject, ...(stack && { stack }) }),

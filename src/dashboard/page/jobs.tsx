@@ -6,14 +6,14 @@ import type { JobView } from "../../contract/jobs.ts";
 import { sortedByName } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";
 import { runStatus } from "../model/status.ts";
-import { ChangeButton } from "./dialog.tsx";
+import { DialogActionButton } from "./dialog.tsx";
 import { Logs } from "./lazy-components.ts";
 import { mayChange, useQuery } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import {
   Badge,
   describeImage,
-  Facts,
+  DefinitionList,
   Heading,
   href,
   Link,
@@ -41,8 +41,8 @@ export function Jobs(props: PageProps): VNode {
       <Heading title="Jobs" />
       <Notices cluster={cluster} page="jobs" />
       <Table
-        itemsName="jobs"
-        hint="A service with x-davit.schedule is a job."
+        pluralNoun="jobs"
+        emptyHint="A service with x-davit.schedule is a job."
         rows={jobs}
         keyOf={(job) => job.name}
         columns={{
@@ -76,9 +76,14 @@ function renderNextRun({ suspended, nextRunAt }: JobView): VNode | false {
 
 function JobButtons({ job }: { readonly job: JobView }): VNode | null {
   if (!mayChange(job)) return null;
-  const button = (action: "run" | "suspend" | "resume", verb: string, effect: string): VNode => (
-    <ChangeButton
-      change={{ verb, subject: job.name, effect, run: () => callApi(`POST /v1/jobs/{ref}/${action}`, { ref: job.id }) }}
+  const button = (action: "run" | "suspend" | "resume", buttonLabel: string, effectText: string): VNode => (
+    <DialogActionButton
+      action={{
+        buttonLabel,
+        subject: job.name,
+        effectText,
+        run: () => callApi(`POST /v1/jobs/{ref}/${action}`, { ref: job.id }),
+      }}
     />
   );
   return (
@@ -102,8 +107,8 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
           Settings
         </a>
       </Heading>
-      <Facts
-        facts={{ Image: describeImage(job.image), Starts: describeTrigger(job), "Next run": renderNextRun(job) }}
+      <DefinitionList
+        properties={{ Image: describeImage(job.image), Starts: describeTrigger(job), "Next run": renderNextRun(job) }}
       />
       <Notices cluster={cluster} page="jobs" name={name} />
       {job.active.length > 0 && <TaskTable tasks={cluster.tasksByService.get(job.id) ?? []} />}
@@ -112,7 +117,7 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
         <LoadingOrFailure failure={failure} description="the runs" />
       ) : (
         <Table
-          itemsName="runs"
+          pluralNoun="runs"
           rows={value.runs}
           keyOf={({ number }) => number}
           columns={{
@@ -136,7 +141,7 @@ function JobPage({ cluster, name, tab, job }: PageProps & { readonly job: JobVie
       {run !== undefined && (
         <>
           <h2>Logs of run {run}</h2>
-          <Logs resource="jobs" id={job.id} only={{ run }} hasEnded={!job.active.includes(run)} />
+          <Logs resource="jobs" id={job.id} scope={{ run }} hasEnded={!job.active.includes(run)} />
         </>
       )}
     </>

@@ -3,7 +3,7 @@
 
 import { lazy } from "./components.tsx";
 
-export const Differences = lazy("the differences", async () => (await import("./differences.tsx")).Differences);
+export const VersionDiff = lazy("the differences", async () => (await import("./differences.tsx")).VersionDiff);
 export const Graphs = lazy("the graphs", async () => (await import("./graphs.tsx")).Graphs);
 export const Logs = lazy("the logs", async () => (await import("./logs.tsx")).Logs);
 export const Shell = lazy("the terminal", async () => (await import("./shell.tsx")).Shell);

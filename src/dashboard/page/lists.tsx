@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import type { EventView } from "../../contract/system.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
-import { ChangeButton } from "./dialog.tsx";
+import { DialogActionButton } from "./dialog.tsx";
 import { EventLinks } from "./event-links.tsx";
 import { isAdmin, useQuery, useStream } from "./live.ts";
 import { Notices } from "./notices.tsx";
@@ -27,14 +27,14 @@ const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as 
 
 /** Lists the certificates. Those with the source "own" were supplied by a user, so davit cannot renew them. */
 export function Certificates({ cluster }: PageProps): VNode {
-  const effect = "davit asks for a new certificate now. Public authorities limit how often you may ask.";
+  const effectText = "davit asks for a new certificate now. Public authorities limit how often you may ask.";
   return (
     <>
       <Heading title="Certificates" />
       <Notices cluster={cluster} page="certificates" />
       <Table
-        itemsName="certificates"
-        hint="Each host name under x-davit.ingress gets a certificate."
+        pluralNoun="certificates"
+        emptyHint="Each host name under x-davit.ingress gets a certificate."
         rows={sortedByName(cluster.certificates.values())}
         keyOf={({ name }) => name}
         columns={{
@@ -47,11 +47,11 @@ export function Certificates({ cluster }: PageProps): VNode {
           Actions: ({ name, source }) =>
             source !== "own" &&
             isAdmin() && (
-              <ChangeButton
-                change={{
-                  verb: "Renew",
+              <DialogActionButton
+                action={{
+                  buttonLabel: "Renew",
                   subject: name,
-                  effect,
+                  effectText,
                   run: () => callApi("POST /v1/certificates/{name}/renew", { name }),
                 }}
               />
@@ -81,10 +81,10 @@ export function Events({ cluster }: PageProps): VNode {
       </Heading>
       <FailureNotice failure={failure} />
       <Table
-        itemsName="events"
+        pluralNoun="events"
         rows={items}
         keyOf={({ seq }) => seq}
-        textOf={({ type, subject, message }) => `${type} ${subject.name} ${message}`}
+        filterTextOf={({ type, subject, message }) => `${type} ${subject.name} ${message}`}
         columns={{
           Time: ({ at }) => <DateTime at={at} />,
           Event: ({ type }) => type,
@@ -99,8 +99,10 @@ export function Events({ cluster }: PageProps): VNode {
 
 export function Audit(): VNode {
   // the audit log has no stream, but every change also causes an event, so each event triggers a reload
-  const { items } = useStream("GET /v1/events", {}, (_previous: readonly unknown[], events) => events.slice(-1));
-  const { value, failure } = useQuery("GET /v1/audit", { last: MAX_ENTRIES }, items[0]);
+  const { items: latestEvents } = useStream("GET /v1/events", {}, (_previous: readonly unknown[], events) =>
+    events.slice(-1),
+  );
+  const { value, failure } = useQuery("GET /v1/audit", { last: MAX_ENTRIES }, latestEvents[0]);
   return (
     <>
       <Heading title="Audit log">
@@ -110,10 +112,10 @@ export function Audit(): VNode {
         <LoadingOrFailure failure={failure} description="the audit log" />
       ) : (
         <Table
-          itemsName="entries"
+          pluralNoun="entries"
           rows={value.toReversed()}
           keyOf={({ seq }) => seq}
-          textOf={(entry) => Object.values(entry).join(" ")}
+          filterTextOf={(entry) => Object.values(entry).join(" ")}
           columns={{
             Time: ({ at }) => <DateTime at={at} />,
             Who: ({ actor }) => actorName(actor),

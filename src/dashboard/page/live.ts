@@ -7,10 +7,10 @@ import type { EventView, VersionView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import type { UsageView } from "../../contract/usage.ts";
 import type { WatchState } from "../../contract/watch.ts";
-import { isFunction } from "../../core/model/function.ts";
+import { isServerlessFunction } from "../../core/model/function.ts";
 import { applyWatchState, type Cluster } from "../model/cluster.ts";
 import type { RequestRoute, Failure, StreamRoute } from "../protocol.ts";
-import { callApi, connect, follow, type StreamEvent } from "./socket.ts";
+import { callApi, connect, subscribe, type StreamEvent } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 
@@ -47,8 +47,8 @@ export function mayChange({ stack }: { readonly stack?: string }): boolean {
   return caller?.role !== "viewer" && (caller?.stack === undefined || matchesStack(caller.stack, stack));
 }
 
-export function hasShell(task: TaskView): boolean {
-  return task.state === "running" && mayChange(task) && !isFunction(task);
+export function canOpenShell(task: TaskView): boolean {
+  return task.state === "running" && mayChange(task) && !isServerlessFunction(task);
 }
 
 export function mayDeploy(): boolean {
@@ -65,7 +65,7 @@ export function isAdmin(): boolean {
 }
 
 /** Watches the cluster and reconnects after errors. Resolves only when a retry cannot help. */
-export async function keepWatching(): Promise<void> {
+export async function watchCluster(): Promise<void> {
   for (;;) {
     const error = await watch().then(
       () => CONNECTION_CLOSED,
@@ -81,7 +81,7 @@ async function watch(): Promise<void> {
   await connect();
   versionStore.set(await callApi("GET /v1/version", {}));
   let cluster: Cluster | undefined;
-  await follow("GET /v1/watch", {}, (events, skippedCount) => {
+  await subscribe("GET /v1/watch", {}, (events, skippedCount) => {
     if (skippedCount > 0) throw new Error("this browser tab has missed some updates");
     for (const { event, data } of events) {
       if (event === "state") cluster = applyWatchState(cluster, data as WatchState);
@@ -111,17 +111,19 @@ export function useQuery<R extends RequestRoute>(
   input: RouteInput<R>,
   refreshKey?: unknown,
 ): QueryState<ResponseOf<R>> {
-  return useLoaded(() => callApi(route, input), [route, JSON.stringify(input), refreshKey]);
+  return useAsyncValue(() => callApi(route, input), [route, JSON.stringify(input), refreshKey]);
 }
 
 /**
  * Calls `load`, and calls it again when a dependency changes or after a reconnect. Calls run one at a time, and each
  * result is shown. So the page still updates if a dependency changes faster than results arrive.
  */
-export function useLoaded<Value>(load: () => Promise<Value>, dependencies: readonly unknown[]): QueryState<Value> {
+export function useAsyncValue<Value>(load: () => Promise<Value>, dependencies: readonly unknown[]): QueryState<Value> {
   const request = useMemo(() => ({ load }), [...dependencies, useStore(versionStore)]);
-  // `answered` is the request that produced the current value or failure.
-  const [{ answered = request, ...state }, setState] = useState<QueryState<Value> & { answered?: object }>({});
+  // `completedRequest` produced the current value or failure.
+  const [{ answered: completedRequest = request, ...state }, setState] = useState<
+    QueryState<Value> & { answered?: object }
+  >({});
   const [queue] = useState({ last: Promise.resolve() });
   useEffect(() => {
     let isCurrent = true;
@@ -136,7 +138,7 @@ export function useLoaded<Value>(load: () => Promise<Value>, dependencies: reado
     });
     return () => void (isCurrent = false);
   }, [request]);
-  return { ...state, isReloading: answered !== request };
+  return { ...state, isReloading: completedRequest !== request };
 }
 
 /**
@@ -163,7 +165,7 @@ export function useStream<R extends StreamRoute, Item>(
   useEffect(() => {
     setItems([]);
     setFailure(undefined);
-    const { result, cancel } = follow(route, input, (events, skippedCount) => {
+    const { result, cancel } = subscribe(route, input, (events, skippedCount) => {
       setItems((previousItems) => reduce(previousItems, events, skippedCount));
       return pause(BATCH_PAUSE_MS);
     });

@@ -51,11 +51,11 @@ export function DownloadButton({ request, onFailure }: DownloadProps): VNode {
 class LogFile {
   bytes = 0;
   readonly #parts: Blob[] = [];
-  #name = "davit";
+  #baseName = "davit";
   #lineCount = 0;
   #isIncomplete = false;
 
-  /** Notes go into the file too, so that its reader learns of missing lines. */
+  /** Also writes the server's notes to the file, because they report missing lines. */
   append({ lines, notes }: LogBatch): void {
     const part = new Blob([
       ...notes.map(({ message }) => `davit: ${message}\n`),
@@ -63,7 +63,7 @@ class LogFile {
     ]);
     this.#parts.push(part);
     this.bytes += part.size;
-    this.#name = lines[0]?.service ?? this.#name;
+    this.#baseName = lines[0]?.service ?? this.#baseName;
     this.#lineCount += lines.length;
     this.#isIncomplete ||= notes.some(({ node }) => node !== undefined);
   }
@@ -71,7 +71,7 @@ class LogFile {
   save(): void {
     const link = document.createElement("a");
     link.href = URL.createObjectURL(new Blob(this.#parts, { type: "text/plain" }));
-    link.download = `${this.#name}.log`;
+    link.download = `${this.#baseName}.log`;
     link.click();
     URL.revokeObjectURL(link.href);
     const warning = this.#isIncomplete ? ". Some are missing: see the lines that start with 'davit:'" : "";

@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { filterOfUrl, type LogFilter, toUrlQuery } from "../model/log-lines.ts";
+import { parseUrlFilter, type LogFilter, toUrlQuery } from "../model/log-lines.ts";
 import { nowMs } from "./live.ts";
 
 /** Each search makes the nodes read their logs, so it starts only when the user pauses. */
@@ -20,7 +20,7 @@ const RANGES_MS: Readonly<Record<string, number>> = {
 
 /** Returns the form's fields, and the filter that they describe. The page's URL holds the filter. */
 export function useLogFilter(): readonly [fields: VNode, filter: LogFilter] {
-  const [draft, setDraft] = useState(() => filterOfUrl(location.hash));
+  const [draft, setDraft] = useState(() => parseUrlFilter(location.hash));
   const [filter, setFilter] = useState(draft);
   const [range, setRange] = useState((draft.since ?? draft.until) === undefined ? ALL_TIME : CUSTOM_RANGE);
   useEffect(() => {
@@ -31,11 +31,14 @@ export function useLogFilter(): readonly [fields: VNode, filter: LogFilter] {
     }, TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [draft]);
-  const change = (fields: Partial<LogFilter>): void => setDraft((previous) => ({ ...previous, ...fields }));
+  const updateDraft = (fields: Partial<LogFilter>): void => setDraft((previous) => ({ ...previous, ...fields }));
   const chooseRange = (name: string): void => {
     const rangeMs = RANGES_MS[name];
     setRange(name);
-    change({ since: rangeMs === undefined ? undefined : new Date(nowMs() - rangeMs).toISOString(), until: undefined });
+    updateDraft({
+      since: rangeMs === undefined ? undefined : new Date(nowMs() - rangeMs).toISOString(),
+      until: undefined,
+    });
   };
   const fields = (
     <>
@@ -45,13 +48,13 @@ export function useLogFilter(): readonly [fields: VNode, filter: LogFilter] {
         placeholder="Search the logs"
         maxLength={500}
         value={draft.text}
-        onInput={(event) => change({ text: event.currentTarget.value })}
+        onInput={(event) => updateDraft({ text: event.currentTarget.value })}
       />
       <label class="inline">
         <input
           type="checkbox"
           checked={draft.isRegex}
-          onChange={(event) => change({ isRegex: event.currentTarget.checked })}
+          onChange={(event) => updateDraft({ isRegex: event.currentTarget.checked })}
         />
         Regular expression
       </label>
@@ -61,9 +64,11 @@ export function useLogFilter(): readonly [fields: VNode, filter: LogFilter] {
         ))}
       </select>
       {range === CUSTOM_RANGE && (
-        <TimeField label="From" initial={draft.since} onChange={(since) => change({ since })} />
+        <TimeField label="From" initial={draft.since} onChange={(since) => updateDraft({ since })} />
       )}
-      {range === CUSTOM_RANGE && <TimeField label="To" initial={draft.until} onChange={(until) => change({ until })} />}
+      {range === CUSTOM_RANGE && (
+        <TimeField label="To" initial={draft.until} onChange={(until) => updateDraft({ until })} />
+      )}
     </>
   );
   return [fields, filter];
@@ -75,7 +80,7 @@ type TimeFieldProps = {
   readonly onChange: (time: string | undefined) => void;
 };
 
-/** Takes a time in the browser's time zone, in which the lines are shown too. */
+/** An input for a time in the browser's time zone, which is also used to show the log lines. */
 function TimeField({ label, initial, onChange }: TimeFieldProps): VNode {
   const [defaultValue] = useState(() => toLocalMinute(Date.parse(initial ?? "")));
   return (

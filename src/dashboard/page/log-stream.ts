@@ -6,19 +6,18 @@ import type { LogLine, LogNote, LogQuery } from "../../contract/tasks.ts";
 import { mergeLines } from "../model/log-lines.ts";
 import type { Failure } from "../protocol.ts";
 import { BATCH_PAUSE_MS, clusterStore, pause, versionStore } from "./live.ts";
-import { call, type OpenCall, type StreamEvent } from "./socket.ts";
+import { startCall, type PendingCall, type StreamEvent } from "./socket.ts";
 import { useStore } from "./store.ts";
 
 /** The number of lines that are loaded at first, and by each click on "Earlier lines". */
 export const PAGE_LINES = 500;
 const MAX_LIVE_LINES = 2_000;
 /**
- * After a failure or a warning about a node, the logs are read again. The delay starts at `first` and doubles with each
- * retry, up to `last`.
+ * After a failure or a warning about a node, the logs are read again. The delay doubles with each retry.
  */
-const RETRY_DELAY_MS = { first: 2_000, last: 60_000 };
+const RETRY_DELAY_MS = { initial: 2_000, max: 60_000 };
 /** How long the notes of the previous stream stay on the page after a new stream has opened. */
-const OLD_NOTES_MS = 1_500;
+const KEEP_OLD_NOTES_MS = 1_500;
 const RETRIED_CODES: ReadonlySet<Failure["code"]> = new Set(["unavailable", "timeout", "too_many", "too_large"]);
 
 export type LogRequest = {
@@ -28,9 +27,9 @@ export type LogRequest = {
 export type LogBatch = { readonly lines: readonly LogLine[]; readonly notes: readonly LogNote[] };
 
 /** Without `follow`, no line is dropped, however slowly `receive` handles them. */
-export function readLogs({ resource, query }: LogRequest, receive: (batch: LogBatch) => unknown): OpenCall {
+export function readLogs({ resource, query }: LogRequest, receive: (batch: LogBatch) => unknown): PendingCall {
   const route = `GET /v1/${resource}/{ref}/logs` as const;
-  return call<StreamEvent>(
+  return startCall<StreamEvent>(
     { kind: "follow", route, input: query, lossless: query.follow !== true },
     (events, skipped) => {
       const dataOf = (kind: string): unknown[] => events.filter(({ event }) => event === kind).map(({ data }) => data);
@@ -61,7 +60,7 @@ const NOT_LOADED: LogState = { lines: [], notes: [], isLoaded: false };
 
 /**
  * Returns the newest lines, and with `isLive` adds new ones. The lines stay when the connection or a node is lost, and
- * the gap is filled when it returns. The caller must mount a new component for another request.
+ * the gap is filled after reconnecting. The caller must mount a new component for another request.
  */
 export function useLogs(request: LogRequest, isLive: boolean): LogState {
   const [state, setState] = useState(NOT_LOADED);
@@ -72,19 +71,19 @@ export function useLogs(request: LogRequest, isLive: boolean): LogState {
   useEffect(() => {
     let retryTimer: ReturnType<typeof setTimeout> | undefined;
     const retryLater = (): void => {
-      const delayMs = Math.min(RETRY_DELAY_MS.last, RETRY_DELAY_MS.first * 2 ** retryCount);
+      const delayMs = Math.min(RETRY_DELAY_MS.max, RETRY_DELAY_MS.initial * 2 ** retryCount);
       retryTimer ??= setTimeout(() => setRetryCount(retryCount + 1), delayMs);
     };
-    // The new stream repeats the notes that still apply. Until it has had time for that, the old ones stay.
+    // The new stream resends the notes that still apply. After a short wait, drop the notes that it did not resend.
     const currentMessages = new Set<string>();
     const dropOldNotes = (): void =>
       setState((previous) => ({
         ...previous,
         notes: previous.notes.filter(({ message }) => currentMessages.has(message)),
       }));
-    const notesTimer = setTimeout(dropOldNotes, OLD_NOTES_MS);
+    const notesTimer = setTimeout(dropOldNotes, KEEP_OLD_NOTES_MS);
     setState((previous) => ({ ...previous, failure: undefined }));
-    const query = { ...request.query, ...windowOf(state), follow };
+    const query = { ...request.query, ...rangeToRead(state), follow };
     const { result, cancel } = readLogs({ ...request, query }, (batch) => {
       for (const { message } of batch.notes) currentMessages.add(message);
       setState((previous) => withBatch(previous, batch));
@@ -107,7 +106,7 @@ export function useLogs(request: LogRequest, isLive: boolean): LogState {
  * Selects the lines to read. A reopened stream reads the whole time span of the shown lines again. Continuing after the
  * newest line would lose the lines of a node that was slower, or whose clock is behind.
  */
-function windowOf({ lines, isLoaded }: LogState): LogQuery {
+function rangeToRead({ lines, isLoaded }: LogState): LogQuery {
   if (!isLoaded) return { last: PAGE_LINES };
   const since = lines.length < PAGE_LINES ? undefined : lines[0]?.at;
   return { last: MAX_LIVE_LINES, ...(since === undefined ? {} : { since }) };

@@ -1,5 +1,5 @@
 // Shows the logs of a service by its name, which also works after the service was removed. The URL is #/logs/SERVICE,
-// or #/logs/SERVICE/TASK.ATTEMPT for one container. The event of a crash links to the second form.
+// or #/logs/SERVICE/TASK.ATTEMPT for one container. Crash events link to the second form.
 
 import type { VNode } from "preact";
 import type { EventView } from "../../contract/system.ts";
@@ -8,8 +8,8 @@ import { FailureNotice, Heading, href, Links, type PageProps } from "./component
 import { useStream } from "./live.ts";
 import { Logs } from "./logs.tsx";
 
-/** The number of removals that are listed. Older ones can be opened by name. */
-const MAX_REMOVALS = 100;
+/** The logs of services that are not listed can still be opened by name. */
+const MAX_LISTED_REMOVED_SERVICES = 100;
 
 export function LogsPage({ cluster, name, tab }: PageProps): VNode {
   if (name === "") return <ServiceChooser cluster={cluster} />;
@@ -31,7 +31,7 @@ export function LogsPage({ cluster, name, tab }: PageProps): VNode {
           All logs of {name}
         </a>
       </Heading>
-      <Logs key={tab} resource="services" id={name} only={{ task, attempt: Number(attempt) }} hasEnded />
+      <Logs key={tab} resource="services" id={name} scope={{ task, attempt: Number(attempt) }} hasEnded />
     </>
   );
 }
@@ -47,7 +47,9 @@ function ServiceChooser({ cluster }: { readonly cluster: Cluster }): VNode {
     (names: readonly string[], events) => [...names, ...events.map(({ data }) => (data as EventView).subject.name)],
   );
   const names = serviceNames(cluster);
-  const removedNames = [...new Set(items.slice(-MAX_REMOVALS))].filter((name) => !names.includes(name)).sort();
+  const removedNames = [...new Set(items.slice(-MAX_LISTED_REMOVED_SERVICES))]
+    .filter((name) => !names.includes(name))
+    .sort();
   return (
     <>
       <Heading title="Logs" />

@@ -9,7 +9,7 @@ import { sourceOf, toLogQuery } from "../model/log-lines.ts";
 import type { Failure } from "../protocol.ts";
 import { FailureNotice, href, pluralize } from "./components.tsx";
 import { useSubmission } from "./dialog.tsx";
-import { clusterStore, connectionErrorStore, hasShell, nowMs } from "./live.ts";
+import { clusterStore, connectionErrorStore, canOpenShell, nowMs } from "./live.ts";
 import { DownloadButton } from "./log-download.tsx";
 import { useLogFilter } from "./log-filter.tsx";
 import { type LogRequest, type LogState, PAGE_LINES, readEarlier, useLogs } from "./log-stream.ts";
@@ -26,11 +26,11 @@ type LogsProps = {
   readonly resource: LogRequest["resource"];
   readonly id: string;
   /** Selects one run of a job, or one container of a service. */
-  readonly only?: { readonly run: number } | { readonly task: string; readonly attempt: number };
+  readonly scope?: { readonly run: number } | { readonly task: string; readonly attempt: number };
   readonly hasEnded?: boolean;
 };
 
-/** Starts afresh when the user opens another URL, because the URL holds the filter. */
+/** Remounts the log view when the URL changes, because the URL holds the filter. */
 export function Logs(props: LogsProps): VNode {
   const [navigationCount, setNavigationCount] = useState(0);
   useLayoutEffect(() => {
@@ -41,9 +41,9 @@ export function Logs(props: LogsProps): VNode {
   return <FilteredLogs key={navigationCount} {...props} />;
 }
 
-function FilteredLogs({ resource, id, only, hasEnded = false }: LogsProps): VNode {
+function FilteredLogs({ resource, id, scope, hasEnded = false }: LogsProps): VNode {
   const [filterFields, filter] = useLogFilter();
-  const request = { resource, query: { ref: id, ...only, ...toLogQuery(filter) } };
+  const request = { resource, query: { ref: id, ...scope, ...toLogQuery(filter) } };
   const isLive = !hasEnded && filter.until === undefined;
   return (
     <>
@@ -62,47 +62,48 @@ type PausedView = {
 
 function LogView({ request, isLive }: { readonly request: LogRequest; readonly isLive: boolean }): VNode {
   const state = useLogs(request, isLive);
-  const [paused, setPaused] = useState<PausedView>();
+  const [pausedView, setPausedView] = useState<PausedView>();
   const [downloadFailure, setDownloadFailure] = useState<Failure>();
-  // `earlier` is the state of the request for earlier lines.
-  const earlier = useSubmission();
-  const { lines } = paused ?? state;
-  const pauseView = (): void => setPaused((previous) => previous ?? { lines });
-  const { container, handleScroll, keepInPlace } = useLogScroll(
+  const earlierLinesRequest = useSubmission();
+  const { lines } = pausedView ?? state;
+  const pauseView = (): void => setPausedView((previous) => previous ?? { lines });
+  const { container, handleScroll, saveScrollAnchor } = useLogScroll(
     lines,
-    paused !== undefined,
+    pausedView !== undefined,
     () => isLive && pauseView(),
   );
   const loadEarlier = async (): Promise<void> => {
     pauseView();
     const page = await readEarlier(request, lines[0]?.at ?? "");
-    keepInPlace();
+    saveScrollAnchor();
     const allLines = [...page.lines, ...lines].slice(0, MAX_PAUSED_LINES);
-    setPaused({ lines: allLines, notes: page.notes, isAtStart: page.lines.length < PAGE_LINES });
+    setPausedView({ lines: allLines, notes: page.notes, isAtStart: page.lines.length < PAGE_LINES });
   };
-  const hasEarlier = lines.length >= PAGE_LINES && paused?.isAtStart !== true;
+  const hasEarlier = lines.length >= PAGE_LINES && pausedView?.isAtStart !== true;
   return (
     <>
       <div class="row tools">
-        <button disabled={!hasEarlier} onClick={() => earlier.submit(loadEarlier)}>
-          {earlier.isBusy ? "Loading…" : "Earlier lines"}
+        <button disabled={!hasEarlier} onClick={() => earlierLinesRequest.submit(loadEarlier)}>
+          {earlierLinesRequest.isBusy ? "Loading…" : "Earlier lines"}
         </button>
-        {paused === undefined && isLive && <button onClick={pauseView}>Stop following</button>}
-        {paused !== undefined && (
-          <button class="main" onClick={() => setPaused(undefined)}>
+        {pausedView === undefined && isLive && <button onClick={pauseView}>Stop following</button>}
+        {pausedView !== undefined && (
+          <button class="main" onClick={() => setPausedView(undefined)}>
             {isLive ? "Follow" : "Last lines"}
           </button>
         )}
         <DownloadButton request={request} onFailure={setDownloadFailure} />
         <span class="dim">
-          {describeState({ ...state, lines }, hasEarlier, isLive && paused === undefined, isLive)}
+          {describeState({ ...state, lines }, hasEarlier, isLive && pausedView === undefined, isLive)}
         </span>
       </div>
       {/* The page's own notice already explains a lost connection. */}
       <FailureNotice
-        failure={downloadFailure ?? earlier.failure ?? (connectionErrorStore.value ? undefined : state.failure)}
+        failure={
+          downloadFailure ?? earlierLinesRequest.failure ?? (connectionErrorStore.value ? undefined : state.failure)
+        }
       />
-      <Notes notes={[...state.notes, ...(paused?.notes ?? [])]} />
+      <Notes notes={[...state.notes, ...(pausedView?.notes ?? [])]} />
       <div
         ref={container}
         class="screen logs"
@@ -113,7 +114,7 @@ function LogView({ request, isLive }: { readonly request: LogRequest; readonly i
         onScroll={(event) => handleScroll(event.currentTarget)}
       >
         {state.isLoaded && lines.length === 0 && describeEmptyLog(request, state.notes, isLive)}
-        {lines.map(viewOf)}
+        {lines.map(renderLineCached)}
       </div>
     </>
   );
@@ -153,7 +154,7 @@ type LogScroll = {
   readonly container: RefObject<HTMLDivElement | null>;
   readonly handleScroll: (element: HTMLElement) => void;
   /** Call it before adding earlier lines. The log then shows the line that was first, with the new ones above it. */
-  readonly keepInPlace: () => void;
+  readonly saveScrollAnchor: () => void;
 };
 
 /** Keeps the end of the log in view unless it is paused. Calls `onScrollUp` when the user leaves the end. */
@@ -178,17 +179,17 @@ function useLogScroll(lines: readonly LogLine[], isPaused: boolean, onScrollUp: 
       if (scrollTop < lastScrollTop.current && scrollHeight - scrollTop - clientHeight > FOLLOW_THRESHOLD_PIXELS)
         onScrollUp();
     },
-    keepInPlace: () => void (anchor.current = container.current?.firstElementChild),
+    saveScrollAnchor: () => void (anchor.current = container.current?.firstElementChild),
   };
 }
 
 /** Each line is rendered once, so that Preact skips the lines that it has already seen. */
-const views = new WeakMap<LogLine, VNode>();
+const renderedLines = new WeakMap<LogLine, VNode>();
 let lastKey = 0;
 
-function viewOf(line: LogLine): VNode {
-  const view = views.get(line) ?? renderLine(line);
-  views.set(line, view);
+function renderLineCached(line: LogLine): VNode {
+  const view = renderedLines.get(line) ?? renderLine(line);
+  renderedLines.set(line, view);
   return view;
 }
 
@@ -208,7 +209,7 @@ function renderLine(line: LogLine): VNode {
           {sourceOf(line)}
         </a>
       )}{" "}
-      {sourceTask && hasShell(sourceTask) && (
+      {sourceTask && canOpenShell(sourceTask) && (
         <a class="prompt" href={href("tasks", taskId, "shell")} title={`Shell in ${task}`} tabIndex={-1} />
       )}
       {parts.map(({ content, fg }) =>

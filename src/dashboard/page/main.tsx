@@ -7,7 +7,7 @@ import { Dialogs, toastStore } from "./dialog.tsx";
 import {
   clusterStore,
   isAdmin,
-  keepWatching,
+  watchCluster,
   mayDeploy,
   seesCluster,
   connectionErrorStore,
@@ -17,7 +17,7 @@ import {
 import { Nodes } from "./nodes.tsx";
 import { Overview } from "./overview.tsx";
 import { actorName, FailureNotice, href, lazy, NotFound, type PageProps, titleOf } from "./components.tsx";
-import { IS_SHARED, logIn, logOut } from "./socket.ts";
+import { IS_SERVED_BY_INGRESS, logIn, logOut } from "./socket.ts";
 import { Store, useStore } from "./store.ts";
 import { Tasks } from "./tasks.tsx";
 
@@ -25,7 +25,7 @@ type Page = {
   readonly path: string;
   readonly title: string;
   readonly View: FunctionComponent<PageProps>;
-  readonly isListed?: () => boolean;
+  readonly isShownInMenu?: () => boolean;
 };
 
 /** Loads a page's code when it is first opened, which keeps the overview small. */
@@ -34,7 +34,7 @@ const lazyPage = (load: () => Promise<Page["View"]>): Page["View"] => lazy("the 
 const PAGES: readonly Page[] = [
   { path: "", title: "Overview", View: Overview },
   { path: "stacks", title: "Stacks", View: lazyPage(async () => (await import("./stacks.tsx")).Stacks) },
-  { path: "services", title: "Services", View: lazyPage(async () => (await import("./service.tsx")).Service) },
+  { path: "services", title: "Services", View: lazyPage(async () => (await import("./service.tsx")).ServicePage) },
   { path: "nodes", title: "Nodes", View: Nodes },
   { path: "tasks", title: "Tasks", View: Tasks },
   { path: "jobs", title: "Jobs", View: lazyPage(async () => (await import("./jobs.tsx")).Jobs) },
@@ -51,7 +51,7 @@ const PAGES: readonly Page[] = [
     path: "notifications",
     title: "Notifications",
     View: lazyPage(async () => (await import("./notifications.tsx")).Notifications),
-    isListed: seesCluster,
+    isShownInMenu: seesCluster,
   },
   { path: "logs", title: "Logs", View: lazyPage(async () => (await import("./logs-page.tsx")).LogsPage) },
   { path: "events", title: "Events", View: lazyPage(async () => (await import("./lists.tsx")).Events) },
@@ -59,13 +59,13 @@ const PAGES: readonly Page[] = [
     path: "audit",
     title: "Audit log",
     View: lazyPage(async () => (await import("./lists.tsx")).Audit),
-    isListed: isAdmin,
+    isShownInMenu: isAdmin,
   },
   {
     path: "deploy",
     title: "Deploy",
     View: lazyPage(async () => (await import("./deploy.tsx")).Deploy),
-    isListed: mayDeploy,
+    isShownInMenu: mayDeploy,
   },
 ];
 const LOGIN_PREFIX = "#login=";
@@ -87,10 +87,10 @@ function App(): VNode {
   const page = PAGES.find((entry) => entry.path === path);
   const problemCount = cluster?.problems?.size ?? 0;
   const task = cluster?.tasks.get(name);
-  const subject = task === undefined ? titleOf(path, name) : displayName(task);
-  const title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${subject || (page?.title ?? "Not found")} · davit`;
+  const resourceName = task === undefined ? titleOf(path, name) : displayName(task);
+  const title = `${problemCount > 0 ? `(${problemCount}) ` : ""}${resourceName || (page?.title ?? "Not found")} · davit`;
   useEffect(() => void (document.title = title), [title]);
-  if (IS_SHARED && connectionError?.code === "unauthenticated") return <Login />;
+  if (IS_SERVED_BY_INGRESS && connectionError?.code === "unauthenticated") return <Login />;
   return (
     <>
       <header>
@@ -102,7 +102,7 @@ function App(): VNode {
           {cluster &&
             PAGES.map(
               (entry) =>
-                entry.isListed?.() !== false && (
+                entry.isShownInMenu?.() !== false && (
                   <a href={href(entry.path)} aria-current={entry === page && "page"}>
                     {entry.title}
                   </a>
@@ -115,13 +115,13 @@ function App(): VNode {
             {caller?.stack && ` of ${caller.stack}`} · {connectionError === undefined ? "live" : "not connected"}
           </span>
         )}
-        {cluster && IS_SHARED && <LogoutButton />}
+        {cluster && IS_SERVED_BY_INGRESS && <LogoutButton />}
       </header>
       <main tabIndex={-1}>
         {cluster === undefined && (
           <h1 class="heading">{connectionError === undefined ? "Connecting to the coordinator…" : "Not connected"}</h1>
         )}
-        <div class="trouble">
+        <div class="connection-error">
           <FailureNotice failure={connectionError}>
             {cluster && <p>This page shows the last known state, and keeps trying to connect.</p>}
           </FailureNotice>
@@ -145,7 +145,7 @@ function LogoutButton(): VNode {
 
 function currentPath(): readonly string[] {
   try {
-    // A query after the path holds the filter of a log.
+    // Drop the query string, which holds the filter of the logs page.
     return location.hash.slice(2).replace(/\?.*/, "").split("/").map(decodeURIComponent);
   } catch {
     return [location.hash];
@@ -168,7 +168,7 @@ function focusFilterOnSlash(event: KeyboardEvent): void {
   document.querySelector<HTMLElement>("[type=search]")?.focus();
 }
 
-if (!IS_SHARED && location.hash.startsWith(LOGIN_PREFIX)) {
+if (!IS_SERVED_BY_INGRESS && location.hash.startsWith(LOGIN_PREFIX)) {
   await logIn(location.hash.slice(LOGIN_PREFIX.length)).catch(() => undefined);
   history.replaceState(null, "", "#/");
 }
@@ -180,5 +180,5 @@ if (location.hash.startsWith(INVITATION_PREFIX)) {
   render(<Login invitation={location.hash.slice(INVITATION_PREFIX.length)} />, document.body);
 } else {
   render(<App />, document.body);
-  void keepWatching();
+  void watchCluster();
 }

@@ -5,12 +5,23 @@ import { formatBytes } from "../../cli/render/units.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { nodeStatus } from "../model/status.ts";
-import { type Change, ChangeButton } from "./dialog.tsx";
+import { type DialogAction, DialogActionButton } from "./dialog.tsx";
 import { Graphs } from "./lazy-components.ts";
 import { isAdmin, seesCluster, usageStore } from "./live.ts";
 import { Notices } from "./notices.tsx";
-import { changedPairs, PairFields } from "./pair-fields.tsx";
-import { Badge, Bar, pluralize, Facts, Heading, href, Link, NotFound, type PageProps, percent } from "./components.tsx";
+import { changedKeyValues, KeyValueFields } from "./pair-fields.tsx";
+import {
+  Badge,
+  Bar,
+  pluralize,
+  DefinitionList,
+  Heading,
+  href,
+  Link,
+  NotFound,
+  type PageProps,
+  percent,
+} from "./components.tsx";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 import { TaskTable } from "./tasks.tsx";
@@ -60,7 +71,7 @@ function NodeCard({ node }: { readonly node: NodeView }): VNode {
   );
 }
 
-const NODE_FACTS: Readonly<Record<string, (node: NodeView) => string | undefined>> = {
+const NODE_DETAILS: Readonly<Record<string, (node: NodeView) => string | undefined>> = {
   Address: ({ address }) => address,
   Reserved: ({ reservedByTasks: reserved, resources: total }) =>
     `${Number(reserved.cpus.toFixed(2))} of ${pluralize(total.cpus, "core")}, ${formatBytes(reserved.memoryBytes)} of ${formatBytes(total.memoryBytes)}`,
@@ -87,15 +98,15 @@ export function Nodes({ cluster, name }: PageProps): VNode {
       <Heading title="Nodes" />
       <Notices cluster={cluster} page="nodes" />
       <Table
-        itemsName="nodes"
-        hint={ADD_NODE_HINT}
+        pluralNoun="nodes"
+        emptyHint={ADD_NODE_HINT}
         rows={nodes}
         keyOf={(node) => node.name}
         columns={{
           Node: (node) => <Link page="nodes" name={node.name} />,
           State: (node) => <Badge status={nodeStatus(node)} />,
           Tasks: (node) => node.tasks,
-          ...NODE_FACTS,
+          ...NODE_DETAILS,
         }}
       />
     </>
@@ -108,7 +119,9 @@ function NodePage({ cluster, node }: { readonly cluster: Cluster; readonly node:
       <Heading title={node.name} status={nodeStatus(node)}>
         <NodeButtons node={node} withStopActions />
       </Heading>
-      <Facts facts={Object.fromEntries(Object.entries(NODE_FACTS).map(([term, format]) => [term, format(node)]))} />
+      <DefinitionList
+        properties={Object.fromEntries(Object.entries(NODE_DETAILS).map(([term, format]) => [term, format(node)]))}
+      />
       <Notices cluster={cluster} page="nodes" name={node.name} />
       {seesCluster() && <Graphs kind="node" id={node.id} cores={node.resources.cpus} />}
       <h2>Tasks</h2>
@@ -117,11 +130,11 @@ function NodePage({ cluster, node }: { readonly cluster: Cluster; readonly node:
   );
 }
 
-function confirmDead({ id: ref, name }: NodeView): Change {
+function confirmDeadAction({ id: ref, name }: NodeView): DialogAction {
   return {
-    verb: "Confirm dead",
+    buttonLabel: "Confirm dead",
     subject: name,
-    effect:
+    effectText:
       "davit stops waiting for this node and replaces its tasks. Make sure that the host is off: otherwise the tasks run twice, also those with on_lease_lost: stop.",
     run: () => callApi("POST /v1/nodes/{ref}/confirm-dead", { ref }),
   };
@@ -143,25 +156,34 @@ export function NodeButtons({
 }): VNode | null {
   if (node === undefined || !isAdmin()) return null;
   const { id: ref, name: subject } = node;
-  const labelsChange: Change = {
-    verb: proposedLabel === undefined ? "Change labels" : `Set label ${proposedLabel.join("=")}`,
-    confirm: "Save",
+  const labelsChange: DialogAction = {
+    buttonLabel: proposedLabel === undefined ? "Change labels" : `Set label ${proposedLabel.join("=")}`,
+    confirmLabel: "Save",
     subject,
-    effect: "Placement constraints of services choose nodes by these labels.",
-    fields: <PairFields values={node.labels} proposed={proposedLabel} />,
-    run: (field) => callApi("PATCH /v1/nodes/{ref}", { ref, body: { labels: changedPairs(field) } }),
+    effectText: "Placement constraints of services choose nodes by these labels.",
+    fields: <KeyValueFields values={node.labels} prefilledPair={proposedLabel} />,
+    run: (field) => callApi("PATCH /v1/nodes/{ref}", { ref, body: { labels: changedKeyValues(field) } }),
   };
-  const availabilityButton = (availability: NodeView["availability"], verb: string, effect: string): VNode => (
-    <ChangeButton
-      change={{ verb, subject, effect, run: () => callApi("PATCH /v1/nodes/{ref}", { ref, body: { availability } }) }}
+  const availabilityButton = (
+    availability: NodeView["availability"],
+    buttonLabel: string,
+    effectText: string,
+  ): VNode => (
+    <DialogActionButton
+      action={{
+        buttonLabel,
+        subject,
+        effectText,
+        run: () => callApi("PATCH /v1/nodes/{ref}", { ref, body: { availability } }),
+      }}
     />
   );
   const isActive = node.availability === "active" && node.presence !== "confirmed dead";
   return (
     <span class="row">
-      <ChangeButton change={labelsChange} />
+      <DialogActionButton action={labelsChange} />
       {withStopActions && (node.presence === "lost" || node.presence === "silent") && (
-        <ChangeButton change={confirmDead(node)} />
+        <DialogActionButton action={confirmDeadAction(node)} />
       )}
       {isActive
         ? withStopActions && availabilityButton("pause", "Pause", "The node keeps its tasks and gets no new ones.")

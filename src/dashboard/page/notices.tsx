@@ -6,7 +6,7 @@ import type { FailureCause, ServiceView } from "../../contract/services.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { type Cluster, problemsOf } from "../model/cluster.ts";
 import { isPaused, problemTone, taskStatus } from "../model/status.ts";
-import { ChangeButton } from "./dialog.tsx";
+import { DialogActionButton } from "./dialog.tsx";
 import { mayChange } from "./live.ts";
 import { Bar, href, Link, useShowMore, RelativeTime } from "./components.tsx";
 import { changeCommand, changeEnvironment, changeImage, undoUpdate } from "./service-changes.tsx";
@@ -78,7 +78,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
   const isCrashLoop = kind === "service_degraded" && problem.isCrashLoop === true;
   const reason = (!isCrashLoop && task?.reason) || problem.reason;
   const output = task?.lastOutput ?? (isCrashLoop ? task?.lastFailure?.lastOutput : undefined);
-  const logsHref = endedLogsHref(problem);
+  const logsHref = endedTaskLogsHref(problem);
   const service = task && cluster.services.get(task.serviceId);
   return (
     <article class={`notice ${problemTone(problem)}`} aria-label={`Problem of ${name}`}>
@@ -119,7 +119,7 @@ function ProblemNotice({ cluster, problem }: { readonly cluster: Cluster; readon
 }
 
 /** Returns the address of the logs for a problem whose task has ended. */
-function endedLogsHref(problem: ClusterProblem): string | undefined {
+function endedTaskLogsHref(problem: ClusterProblem): string | undefined {
   if (problem.kind === "job_failed") return href("jobs", problem.subject.name);
   return problem.kind === "service_rolled_back" && problem.taskId ? href("tasks", problem.taskId, "logs") : undefined;
 }
@@ -147,7 +147,7 @@ function RemedyButton({ remedy, service }: { readonly remedy: Remedy; readonly s
   const change = { image: changeImage, command: changeCommand, environment: changeEnvironment, rollback: undoUpdate }[
     remedy
   ](service);
-  return change !== undefined && mayChange(service) ? <ChangeButton change={change} /> : null;
+  return change !== undefined && mayChange(service) ? <DialogActionButton action={change} /> : null;
 }
 
 /**
@@ -202,10 +202,10 @@ function RolloutNotice({ cluster, rollout }: { readonly cluster: Cluster; readon
  */
 function RolloutButtons({ rollout }: { readonly rollout: RolloutView }): VNode {
   const { service: subject, serviceId: ref, state, strategy, fromVersion, toVersion } = rollout;
-  const button = (action: "pause" | "resume" | "promote" | "abort", verb: string, effect: string): VNode => (
-    <ChangeButton
-      isMain={action === "promote"}
-      change={{ verb, subject, effect, run: () => callApi(`POST /v1/rollouts/{ref}/${action}`, { ref }) }}
+  const button = (action: "pause" | "resume" | "promote" | "abort", buttonLabel: string, effectText: string): VNode => (
+    <DialogActionButton
+      isPrimary={action === "promote"}
+      action={{ buttonLabel, subject, effectText, run: () => callApi(`POST /v1/rollouts/{ref}/${action}`, { ref }) }}
     />
   );
   return (

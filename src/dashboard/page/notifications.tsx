@@ -8,7 +8,7 @@ import type { NotificationChannelView, NotificationView } from "../../contract/n
 import type { Tone } from "../model/status.ts";
 import type { Failure } from "../protocol.ts";
 import { Badge, DateTime, Heading, LoadingOrFailure, pluralize, RelativeTime, useShowMore } from "./components.tsx";
-import { type Change, ChangeButton } from "./dialog.tsx";
+import { type DialogAction, DialogActionButton } from "./dialog.tsx";
 import { isAdmin, usageStore, useQuery, versionStore } from "./live.ts";
 import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
@@ -19,34 +19,37 @@ const DELIVERY_TONES = { pending: "busy", delivered: "good", failed: "bad" } as 
 const MESSAGE_TONES = { error: "bad", warning: "warn", info: "quiet" } as const;
 
 /** The name of each kind of channel, and the form of its address. */
-const KINDS: Readonly<Record<NotificationChannelKind, readonly [label: string, example: string]>> = {
-  webhook: ["Webhook", "https://example.org/davit"],
-  ntfy: ["ntfy", "https://ntfy.example.org/TOPIC"],
-  slack: ["Slack", "https://hooks.slack.com/services/…"],
-  discord: ["Discord", "https://discord.com/api/webhooks/…"],
-  telegram: ["Telegram", "https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT"],
-  email: ["E-mail", "smtp://USER:PASSWORD@HOST:587?from=davit@example.org&to=you@example.org"],
-  ping: ["Ping each minute", "https://hc-ping.com/UUID"],
-};
+const LABEL_AND_EXAMPLE_BY_KIND: Readonly<Record<NotificationChannelKind, readonly [label: string, example: string]>> =
+  {
+    webhook: ["Webhook", "https://example.org/davit"],
+    ntfy: ["ntfy", "https://ntfy.example.org/TOPIC"],
+    slack: ["Slack", "https://hooks.slack.com/services/…"],
+    discord: ["Discord", "https://discord.com/api/webhooks/…"],
+    telegram: ["Telegram", "https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT"],
+    email: ["E-mail", "smtp://USER:PASSWORD@HOST:587?from=davit@example.org&to=you@example.org"],
+    ping: ["Ping each minute", "https://hc-ping.com/UUID"],
+  };
 
 type SigningSecret = { readonly channel: string; readonly secret: string };
 
 export function Notifications(): VNode {
   const [changeCount, setChangeCount] = useState(0);
-  const [signing, setSigning] = useState<SigningSecret>();
+  const [signingSecret, setSigningSecret] = useState<SigningSecret>();
   const reload = (): void => setChangeCount((count) => count + 1);
   // deliveries cause no event, so the lists are reloaded with each usage update, every five seconds
   const refreshKey = `${changeCount} ${usageStore.value?.at}`;
   const { value: channels, failure } = useQuery("GET /v1/notification-channels", {}, refreshKey);
   const onAdded = (secret: SigningSecret | undefined): void => {
-    setSigning(secret ?? signing);
+    setSigningSecret(secret ?? signingSecret);
     reload();
   };
   return (
     <>
-      <Heading title="Notifications">{isAdmin() && <ChangeButton isMain change={addChannel(onAdded)} />}</Heading>
+      <Heading title="Notifications">
+        {isAdmin() && <DialogActionButton isPrimary action={addChannel(onAdded)} />}
+      </Heading>
       <p class="tools dim">davit sends each problem and its end to all channels.</p>
-      {signing && <SigningSecretNotice {...signing} onHide={() => setSigning(undefined)} />}
+      {signingSecret && <SigningSecretNotice {...signingSecret} onHide={() => setSigningSecret(undefined)} />}
       {channels === undefined ? (
         <LoadingOrFailure failure={failure} description="the channels" />
       ) : (
@@ -76,13 +79,13 @@ type ChannelTableProps = { readonly channels: readonly NotificationChannelView[]
 function ChannelTable({ channels, onChange }: ChannelTableProps): VNode {
   return (
     <Table
-      itemsName="channels"
-      hint="Without one, nobody is told when something breaks."
+      pluralNoun="channels"
+      emptyHint="Without one, nobody is told when something breaks."
       rows={channels}
       keyOf={({ name }) => name}
       columns={{
         Channel: ({ name }) => name,
-        Kind: ({ kind }) => KINDS[kind][0],
+        Kind: ({ kind }) => LABEL_AND_EXAMPLE_BY_KIND[kind][0],
         State: ({ state, error, pending }) => (
           <span>
             <Badge status={[CHANNEL_TONES[state], state]} /> {error}
@@ -93,8 +96,8 @@ function ChannelTable({ channels, onChange }: ChannelTableProps): VNode {
         Actions: (channel) =>
           isAdmin() && (
             <span class="row tight">
-              <ChangeButton change={testChannel(channel, onChange)} />
-              <ChangeButton change={removeChannel(channel, onChange)} />
+              <DialogActionButton action={testChannel(channel, onChange)} />
+              <DialogActionButton action={removeChannel(channel, onChange)} />
             </span>
           ),
       }}
@@ -144,11 +147,11 @@ function Message({ message }: { readonly message: NotificationView }): VNode {
   );
 }
 
-function addChannel(onAdded: (secret: SigningSecret | undefined) => void): Change {
+function addChannel(onAdded: (secret: SigningSecret | undefined) => void): DialogAction {
   return {
-    verb: "Add channel",
-    confirm: "Add",
-    effect: "The coordinator stores the address encrypted, and never shows it again.",
+    buttonLabel: "Add channel",
+    confirmLabel: "Add",
+    effectText: "The coordinator stores the address encrypted, and never shows it again.",
     successMessage: 'The channel was added. Press "Test" to try it',
     fields: <ChannelFields />,
     run: async (field) => {
@@ -176,7 +179,7 @@ function ChannelFields(): VNode {
           onChange={(event) => setKind(event.currentTarget.value as NotificationChannelKind)}
         >
           {NOTIFICATION_CHANNEL_KINDS.map((option) => (
-            <option value={option}>{KINDS[option][0]}</option>
+            <option value={option}>{LABEL_AND_EXAMPLE_BY_KIND[option][0]}</option>
           ))}
         </select>
       </label>
@@ -185,7 +188,7 @@ function ChannelFields(): VNode {
         <input name="address" required autocomplete="off" autocapitalize="off" spellcheck={false} />
       </label>
       <p class="dim">
-        For example <code>{KINDS[kind][1]}</code>
+        For example <code>{LABEL_AND_EXAMPLE_BY_KIND[kind][1]}</code>
         {kind === "ping" && ". It gets no messages. A service that expects the pings notices a dead coordinator."}
       </p>
       <label>
@@ -196,12 +199,12 @@ function ChannelFields(): VNode {
   );
 }
 
-function testChannel({ name, kind }: NotificationChannelView, onChange: () => void): Change {
+function testChannel({ name, kind }: NotificationChannelView, onChange: () => void): DialogAction {
   return {
-    verb: "Test",
-    confirm: "Send",
+    buttonLabel: "Test",
+    confirmLabel: "Send",
     subject: name,
-    effect: `The coordinator sends ${kind === "ping" ? "a ping" : "a test message"} to this channel now.`,
+    effectText: `The coordinator sends ${kind === "ping" ? "a ping" : "a test message"} to this channel now.`,
     successMessage: `${name} has accepted the test`,
     run: async () => {
       const { ok, error } = await callApi("POST /v1/notification-channels/{name}/test", { name });
@@ -211,11 +214,11 @@ function testChannel({ name, kind }: NotificationChannelView, onChange: () => vo
   };
 }
 
-function removeChannel({ name }: NotificationChannelView, onChange: () => void): Change {
+function removeChannel({ name }: NotificationChannelView, onChange: () => void): DialogAction {
   return {
-    verb: "Remove",
+    buttonLabel: "Remove",
     subject: name,
-    effect: "davit sends nothing more to this channel, and deletes its address and its waiting messages.",
+    effectText: "davit sends nothing more to this channel, and deletes its address and its waiting messages.",
     isDestructive: true,
     successMessage: `The channel ${name} was removed`,
     run: () => callApi("DELETE /v1/notification-channels/{name}", { name }).then(onChange),

@@ -6,17 +6,17 @@ import { useState } from "preact/hooks";
 type Values = Readonly<Record<string, string>>;
 type Pair = readonly [name: string, value: string];
 
-/** `proposed` is a pair that is already filled in when the form opens, and counts as a change. */
-export function PairFields({
+/** `prefilledPair` counts as a change. */
+export function KeyValueFields({
   values,
-  proposed,
+  prefilledPair,
 }: {
   readonly values: Values;
-  readonly proposed?: Pair | undefined;
+  readonly prefilledPair?: Pair | undefined;
 }): VNode {
   const [originalValues] = useState(values);
   const [pairs, setPairs] = useState<readonly Pair[]>(
-    Object.entries({ ...values, ...(proposed && { [proposed[0]]: proposed[1] }) }),
+    Object.entries({ ...values, ...(prefilledPair && { [prefilledPair[0]]: prefilledPair[1] }) }),
   );
   // the last row is empty, for adding a pair
   const rows: readonly Pair[] = [...pairs, ["", ""]];
@@ -68,10 +68,10 @@ export function submitOnEnter(event: KeyboardEvent): void {
 }
 
 /**
- * Returns the changed pairs of a form that contains `PairFields`. A removed name has the value `null`. Throws if
+ * Returns the changed pairs of a form that contains `KeyValueFields`. A removed name has the value `null`. Throws if
  * nothing changed or a name appears twice.
  */
-export function changedPairs(readField: (name: string) => string): Record<string, string | null> {
+export function changedKeyValues(readField: (name: string) => string): Record<string, string | null> {
   const [originalValues, rows] = JSON.parse(readField("pairs") || "[{},[]]") as [Values, readonly Pair[]];
   const pairs = rows.filter(([name]) => name !== "");
   const names = pairs.map(([name]) => name);

@@ -8,7 +8,7 @@ import type { SecretView } from "../../contract/secrets.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { Failure } from "../protocol.ts";
 import { Heading, Link, Links, LoadingOrFailure, type PageProps, RelativeTime } from "./components.tsx";
-import { type Change, ChangeButton } from "./dialog.tsx";
+import { type DialogAction, DialogActionButton } from "./dialog.tsx";
 import { base64Of } from "./files.ts";
 import { mayChange, useLastEvent, useQuery } from "./live.ts";
 import { submitOnEnter } from "./pair-fields.tsx";
@@ -16,11 +16,11 @@ import { callApi } from "./socket.ts";
 import { Table } from "./table.tsx";
 
 export function Secrets({ cluster }: PageProps): VNode {
-  // services and volumes change who uses a secret, so an event of any type triggers a reload
+  // Changes to services and volumes affect the "Used by" column, so reload after an event of any type.
   const { value, failure } = useQuery("GET /v1/secrets", {}, useLastEvent());
   return (
     <>
-      <Heading title="Secrets">{mayChange({}) && <ChangeButton isMain change={CREATE_SECRET} />}</Heading>
+      <Heading title="Secrets">{mayChange({}) && <DialogActionButton isPrimary action={CREATE_SECRET} />}</Heading>
       <p class="tools dim">
         davit never shows a value. A secret of a stack gets a new value when you deploy its Compose file. You can remove
         a secret once nothing uses it.
@@ -29,16 +29,16 @@ export function Secrets({ cluster }: PageProps): VNode {
         <LoadingOrFailure failure={failure} description="the secrets" />
       ) : (
         <Table
-          itemsName="secrets"
-          hint="A secret holds a password, a key or a token for your services."
+          pluralNoun="secrets"
+          emptyHint="A secret holds a password, a key or a token for your services."
           rows={value}
           keyOf={({ name }) => name}
-          textOf={({ name, stack, services }) => [name, stack, ...services].join(" ")}
+          filterTextOf={({ name, stack, services }) => [name, stack, ...services].join(" ")}
           columns={{
             Secret: ({ name }) => name,
             Stack: (secret) =>
               belongsToStack(cluster, secret) ? <Link page="stacks" name={secret.stack} /> : "none (shared)",
-            "Used by": renderUsers,
+            "Used by": renderUsedBy,
             Changed: ({ updatedAt }) => <RelativeTime at={updatedAt} />,
             Actions: (secret) => <SecretButtons cluster={cluster} secret={secret} />,
           }}
@@ -60,7 +60,7 @@ function isUsed({ services, volumes = [] }: SecretView): boolean {
   return services.length + volumes.length > 0;
 }
 
-function renderUsers(secret: SecretView): VNode | string {
+function renderUsedBy(secret: SecretView): VNode | string {
   if (!isUsed(secret)) return "nothing";
   return (
     <span class="row">
@@ -80,16 +80,16 @@ function SecretButtons({ cluster, secret }: { readonly cluster: Cluster; readonl
   if (!canChange && !canRemove) return null;
   return (
     <span class="row tight">
-      {canChange && <ChangeButton change={changeSecret(secret)} />}
-      {canRemove && <ChangeButton change={removeSecret(secret)} />}
+      {canChange && <DialogActionButton action={changeSecret(secret)} />}
+      {canRemove && <DialogActionButton action={removeSecret(secret)} />}
     </span>
   );
 }
 
-const CREATE_SECRET: Change = {
-  verb: "Create secret",
-  confirm: "Create",
-  effect: "All stacks can use this secret. In a Compose file, declare it under secrets with external: true.",
+const CREATE_SECRET: DialogAction = {
+  buttonLabel: "Create secret",
+  confirmLabel: "Create",
+  effectText: "All stacks can use this secret. In a Compose file, declare it under secrets with external: true.",
   successMessage: "The secret was created",
   fields: (
     <>
@@ -100,8 +100,8 @@ const CREATE_SECRET: Change = {
       <ValueFields />
     </>
   ),
-  run: async (field, form) => {
-    const name = field("name").trim();
+  run: async (fieldValue, form) => {
+    const name = fieldValue("name").trim();
     // an empty name, "." and ".." cannot be a part of the request's path
     if (/^\.{0,2}$/.test(name)) throw new Error("the name needs letters or digits, such as smtp_password");
     await callApi("PUT /v1/secrets/{name}", { name, body: { data: await readValue(form) } }).catch((error: Failure) =>
@@ -114,11 +114,11 @@ const CREATE_SECRET: Change = {
   },
 };
 
-function changeSecret({ name, services, volumes }: SecretView): Change {
+function changeSecret({ name, services, volumes }: SecretView): DialogAction {
   return {
-    verb: "Change value",
+    buttonLabel: "Change value",
     subject: name,
-    effect:
+    effectText:
       services.length === 0
         ? "The new value replaces the present one. No service uses this secret."
         : `davit makes a new version of ${services.join(", ")} and replaces the tasks.`,
@@ -139,11 +139,11 @@ function changeSecret({ name, services, volumes }: SecretView): Change {
   };
 }
 
-function removeSecret({ id, name }: SecretView): Change {
+function removeSecret({ id, name }: SecretView): DialogAction {
   return {
-    verb: "Remove",
+    buttonLabel: "Remove",
     subject: name,
-    effect: "davit removes the secret. You cannot get its value back.",
+    effectText: "davit removes the secret. You cannot get its value back.",
     isDestructive: true,
     successMessage: `The secret ${name} was removed`,
     run: () => callApi("DELETE /v1/secrets/{name}", { name: id }),

@@ -2,11 +2,11 @@
 
 import type { VNode } from "preact";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
-import { isFunction } from "../../core/model/function.ts";
-import type { Change } from "./dialog.tsx";
-import { Differences } from "./lazy-components.ts";
+import { isServerlessFunction } from "../../core/model/function.ts";
+import type { DialogAction } from "./dialog.tsx";
+import { VersionDiff } from "./lazy-components.ts";
 import { clusterStore, useQuery } from "./live.ts";
-import { changedPairs, PairFields } from "./pair-fields.tsx";
+import { changedKeyValues, KeyValueFields } from "./pair-fields.tsx";
 import { LoadingOrFailure } from "./components.tsx";
 import { callApi } from "./socket.ts";
 
@@ -17,40 +17,45 @@ const NEW_VERSION_EFFECT = `davit makes a new version and replaces the tasks. ${
  * Returns the action that changes the image, or undefined for a serverless function, which has no image or command of
  * its own.
  */
-export function changeImage({ id: ref, name, image }: ServiceView): Change | undefined {
-  if (isFunction({ image })) return undefined;
+export function changeImage({ id: ref, name, image }: ServiceView): DialogAction | undefined {
+  if (isServerlessFunction({ image })) return undefined;
   return {
-    verb: "Change image",
-    confirm: "Update",
+    buttonLabel: "Change image",
+    confirmLabel: "Update",
     subject: name,
-    effect: NEW_VERSION_EFFECT,
+    effectText: NEW_VERSION_EFFECT,
     fields: (
       <label>
         Image
         <input name="image" defaultValue={image} required spellcheck={false} />
       </label>
     ),
-    run: async (field) => {
-      const body = { image: field("image").trim() };
+    run: async (readField) => {
+      const body = { image: readField("image").trim() };
       if (body.image === image) throw new Error("the service has this image already: change its name or tag");
       await callApi("POST /v1/services/{ref}/update", { ref, body });
     },
   };
 }
 
-export function changeEnvironment({ id: ref, name }: ServiceView): Change {
+export function changeEnvironment({ id: ref, name }: ServiceView): DialogAction {
   return {
-    verb: "Change environment",
-    confirm: "Update",
+    buttonLabel: "Change environment",
+    confirmLabel: "Update",
     subject: name,
-    effect: NEW_VERSION_EFFECT,
-    fields: <WithDetail id={ref} renderDetail={({ spec }) => <PairFields values={spec.template.container.env} />} />,
-    run: (field) => callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedPairs(field) } }),
+    effectText: NEW_VERSION_EFFECT,
+    fields: (
+      <ServiceDetailLoader
+        id={ref}
+        renderDetail={({ spec }) => <KeyValueFields values={spec.template.container.env} />}
+      />
+    ),
+    run: (readField) => callApi("POST /v1/services/{ref}/update", { ref, body: { env: changedKeyValues(readField) } }),
   };
 }
 
-export function changeCommand({ id: ref, name, image }: ServiceView): Change | undefined {
-  if (isFunction({ image })) return undefined;
+export function changeCommand({ id: ref, name, image }: ServiceView): DialogAction | undefined {
+  if (isServerlessFunction({ image })) return undefined;
   const renderDetail = ({ spec }: ServiceDetailView): VNode => (
     <label>
       Command, as a list in JSON
@@ -63,13 +68,13 @@ export function changeCommand({ id: ref, name, image }: ServiceView): Change | u
     </label>
   );
   return {
-    verb: "Change command",
-    confirm: "Update",
+    buttonLabel: "Change command",
+    confirmLabel: "Update",
     subject: name,
-    effect: NEW_VERSION_EFFECT,
-    fields: <WithDetail id={ref} renderDetail={renderDetail} />,
-    run: (field) =>
-      callApi("POST /v1/services/{ref}/update", { ref, body: { command: parseCommand(field("command")) } }),
+    effectText: NEW_VERSION_EFFECT,
+    fields: <ServiceDetailLoader id={ref} renderDetail={renderDetail} />,
+    run: (readField) =>
+      callApi("POST /v1/services/{ref}/update", { ref, body: { command: parseCommand(readField("command")) } }),
   };
 }
 
@@ -82,40 +87,46 @@ function parseCommand(text: string): readonly string[] {
   }
 }
 
-export function scale({ id: ref, name }: ServiceView, replicas: number): Change {
+export function scale({ id: ref, name }: ServiceView, replicas: number): DialogAction {
   return {
-    verb: "Scale",
+    buttonLabel: "Scale",
     subject: name,
-    effect: `davit starts or stops tasks; 0 stops the service. ${COMPOSE_FILE_REMINDER}`,
+    effectText: `davit starts or stops tasks; 0 stops the service. ${COMPOSE_FILE_REMINDER}`,
     fields: (
       <label>
         Replicas
         <input name="replicas" type="number" min={0} defaultValue={String(replicas)} required />
       </label>
     ),
-    run: (field) => callApi("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(field("replicas")) } }),
+    run: (readField) =>
+      callApi("POST /v1/services/{ref}/scale", { ref, body: { replicas: Number(readField("replicas")) } }),
   };
 }
 
-export function restart({ id: ref, name }: ServiceView): Change {
-  const effect = "davit replaces all tasks with new ones of the same version, as in an update.";
-  return { verb: "Restart", subject: name, effect, run: () => callApi("POST /v1/services/{ref}/restart", { ref }) };
+export function restart({ id: ref, name }: ServiceView): DialogAction {
+  const effectText = "davit replaces all tasks with new ones of the same version, as in an update.";
+  return {
+    buttonLabel: "Restart",
+    subject: name,
+    effectText,
+    run: () => callApi("POST /v1/services/{ref}/restart", { ref }),
+  };
 }
 
-export function rollBack({ id: ref, name, version }: ServiceView, to: number): Change {
+export function rollBack({ id: ref, name, version }: ServiceView, to: number): DialogAction {
   const renderDetail = (detail: ServiceDetailView): VNode => (
     <>
-      <Differences detail={detail} from={version} to={to} />
+      <VersionDiff detail={detail} fromVersion={version} toVersion={to} />
       {detail.versions.some((entry) => entry.version === to && !entry.stable) && (
         <p class="notice warn">Version {to} has never run without a failure for its whole monitor period.</p>
       )}
     </>
   );
   return {
-    verb: to < version ? "Roll back" : "Switch to it",
+    buttonLabel: to < version ? "Roll back" : "Switch to it",
     subject: name,
-    effect: `The service goes from version ${version} to version ${to}.`,
-    fields: <WithDetail id={ref} renderDetail={renderDetail} />,
+    effectText: `The service goes from version ${version} to version ${to}.`,
+    fields: <ServiceDetailLoader id={ref} renderDetail={renderDetail} />,
     run: () => callApi("POST /v1/services/{ref}/rollback", { ref, body: { to } }),
   };
 }
@@ -125,17 +136,17 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): C
  * has its own rollback button. Also returns undefined after a rollback, because the previous version is then the one
  * that the rollback abandoned.
  */
-export function undoUpdate(service: ServiceView): Change | undefined {
+export function undoUpdate(service: ServiceView): DialogAction | undefined {
   const { version, previousVersion = version } = service;
   const isUpdating = clusterStore.value?.rollouts.get(service.id)?.isUnderWay === true;
   return previousVersion < version && !isUpdating ? rollBack(service, previousVersion) : undefined;
 }
 
-export function maintenance({ id: ref, name }: ServiceView, on: boolean): Change {
+export function setMaintenance({ id: ref, name }: ServiceView, on: boolean): DialogAction {
   return {
-    verb: on ? "Show maintenance page" : "End maintenance",
+    buttonLabel: on ? "Show maintenance page" : "End maintenance",
     subject: name,
-    effect: on
+    effectText: on
       ? "Visitors to the service's host names get the maintenance page. The tasks keep running."
       : "Visitors reach the service again.",
     run: () => callApi("POST /v1/services/{ref}/maintenance", { ref, body: { on } }),
@@ -152,7 +163,7 @@ type DetailProps = {
  * Loads a service's details, including its specifications, and reloads them when `index` (the service's revision
  * number) changes.
  */
-export function WithDetail({ id, index, renderDetail: show }: DetailProps): VNode {
+export function ServiceDetailLoader({ id, index, renderDetail: render }: DetailProps): VNode {
   const { value, failure } = useQuery("GET /v1/services/{ref}", { ref: id }, index);
-  return value === undefined ? <LoadingOrFailure failure={failure} description="the settings" /> : show(value);
+  return value === undefined ? <LoadingOrFailure failure={failure} description="the settings" /> : render(value);
 }

@@ -6,13 +6,13 @@ import { useState } from "preact/hooks";
 import { shortImage } from "../../cli/render/units.ts";
 import type { VersionHistoryView } from "../../contract/rollouts.ts";
 import type { ServiceDetailView, ServiceView } from "../../contract/services.ts";
-import { isFunction } from "../../core/model/function.ts";
+import { isServerlessFunction } from "../../core/model/function.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { serviceSettings } from "../model/service-settings.ts";
 import { displayName } from "../model/stacks.ts";
 import { serviceStatus } from "../model/status.ts";
-import { Differences } from "./differences.tsx";
-import { ChangeButton } from "./dialog.tsx";
+import { VersionDiff } from "./differences.tsx";
+import { DialogActionButton } from "./dialog.tsx";
 import { Graphs, Logs } from "./lazy-components.ts";
 import { mayChange, useQuery } from "./live.ts";
 import { NodeButtons } from "./nodes.tsx";
@@ -21,7 +21,7 @@ import { ServiceCards } from "./overview.tsx";
 import {
   actorName,
   Badge,
-  Facts,
+  DefinitionList,
   Heading,
   href,
   Link,
@@ -35,12 +35,12 @@ import {
   changeCommand,
   changeEnvironment,
   changeImage,
-  maintenance,
+  setMaintenance,
   restart,
   rollBack,
   scale,
   undoUpdate,
-  WithDetail,
+  ServiceDetailLoader,
 } from "./service-changes.tsx";
 import { RouteLinks } from "./routes.tsx";
 import { Table } from "./table.tsx";
@@ -61,7 +61,7 @@ const TABS: Readonly<Record<string, (props: ServiceProps) => VNode>> = {
   Settings,
 };
 
-export function Service({ cluster, name, tab }: PageProps): VNode {
+export function ServicePage({ cluster, name, tab }: PageProps): VNode {
   if (name === "")
     return (
       <ServiceCards cluster={cluster}>
@@ -90,13 +90,13 @@ function ServiceHeader({ cluster, service }: ServiceProps): VNode {
   const isInMaintenance = service.maintenance === true;
   const rollout = cluster.rollouts.get(id);
   const isJob = cluster.jobs.has(id);
-  const changes = [
+  const actions = [
     changeImage(service),
     changeEnvironment(service),
     mode.kind === "replicated" && scale(service, mode.replicas),
     !isJob && restart(service),
     undoUpdate(service),
-    routes.length > 0 && maintenance(service, !isInMaintenance),
+    routes.length > 0 && setMaintenance(service, !isInMaintenance),
   ];
   return (
     <>
@@ -106,13 +106,13 @@ function ServiceHeader({ cluster, service }: ServiceProps): VNode {
             Runs
           </a>
         )}
-        {mayChange(service) && changes.map((change) => change && <ChangeButton change={change} />)}
+        {mayChange(service) && actions.map((action) => action && <DialogActionButton action={action} />)}
       </Heading>
-      <Facts
-        facts={{
+      <DefinitionList
+        properties={{
           Stack: displayName(service) === name && service.stack && <Link page="stacks" name={service.stack} />,
           "Function's service": displayName(service) !== name && name,
-          Image: !isFunction(service) && shortImage(service.image),
+          Image: !isServerlessFunction(service) && shortImage(service.image),
           Version: service.version,
           Healthy:
             !isJob && `${service.healthy} of ${service.desired}${mode.kind === "global" ? ", one on each node" : ""}`,
@@ -178,7 +178,7 @@ function Versions({ service }: ServiceProps): VNode {
   const { value, failure } = useQuery("GET /v1/rollouts/{ref}", { ref: id }, `${index} ${rolloutState}`);
   if (value === undefined) return <LoadingOrFailure failure={failure} description="the versions" />;
   return (
-    <WithDetail
+    <ServiceDetailLoader
       id={id}
       index={index}
       renderDetail={(detail) => (
@@ -205,17 +205,17 @@ function Version({ detail, entry }: { readonly detail: ServiceDetailView; readon
           {author && ` by ${actorName(author)}`}
         </span>
         <span class="end">
-          {!isCurrent && mayChange(detail) && <ChangeButton change={rollBack(detail, version)} />}
+          {!isCurrent && mayChange(detail) && <DialogActionButton action={rollBack(detail, version)} />}
         </span>
       </div>
       <p>
         {comparedTo === undefined
-          ? isFunction({ image })
+          ? isServerlessFunction({ image })
             ? "a function"
             : `image ${shortImage(image)}`
           : `Compared with version ${comparedTo}: ${changes.join(", ")}`}
       </p>
-      {comparedTo !== undefined && <Differences detail={detail} from={comparedTo} to={version} />}
+      {comparedTo !== undefined && <VersionDiff detail={detail} fromVersion={comparedTo} toVersion={version} />}
       {outcome && (
         <p class="dim">
           Result: {outcome.state === "rolled_back" ? "a rollback returned to this version" : describeOutcome(outcome)}
@@ -232,7 +232,7 @@ function Placement({ cluster, service }: ServiceProps): VNode {
     <>
       <p class="tools">{value.summary}</p>
       <Table
-        itemsName="nodes"
+        pluralNoun="nodes"
         rows={value.nodes}
         keyOf={({ node }) => node}
         columns={{
@@ -256,10 +256,10 @@ function Placement({ cluster, service }: ServiceProps): VNode {
 }
 
 function Settings({ service }: ServiceProps): VNode {
-  const command = mayChange(service) && changeCommand(service);
+  const changeCommandAction = mayChange(service) && changeCommand(service);
   const renderDetail = ({ spec }: ServiceDetailView): VNode => (
     <Table
-      itemsName="settings"
+      pluralNoun="settings"
       rows={serviceSettings(spec)}
       keyOf={({ key, value }) => `${key} ${value}`}
       columns={{ Setting: ({ key }) => key, Value: ({ value }) => <code>{value}</code> }}
@@ -269,9 +269,9 @@ function Settings({ service }: ServiceProps): VNode {
     <>
       <div class="row tools">
         <p class="dim">The current version, with the keys of a Compose file. Most defaults are not listed.</p>
-        <span class="end">{command && <ChangeButton change={command} />}</span>
+        <span class="end">{changeCommandAction && <DialogActionButton action={changeCommandAction} />}</span>
       </div>
-      <WithDetail id={service.id} index={service.index} renderDetail={renderDetail} />
+      <ServiceDetailLoader id={service.id} index={service.index} renderDetail={renderDetail} />
     </>
   );
 }

@@ -5,7 +5,7 @@ import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../protocol.ts";
 import { FailureNotice } from "./components.tsx";
-import { call } from "./socket.ts";
+import { startCall } from "./socket.ts";
 import type { TerminalWindow } from "./terminal-frame.ts";
 
 type ShellStatus = { readonly text: string; readonly failure?: Failure };
@@ -60,12 +60,12 @@ function openShell({ task, frame, setStatus, leaveTerminal }: ShellOptions): (()
   }
   setStatus(OPENING);
   terminal.focus();
-  const { result, send, cancel } = call<string>(
+  const { result, send, cancel } = startCall<string>(
     { kind: "shell", task, cols: terminal.cols, rows: terminal.rows },
-    (texts, skipped) => {
+    (chunks, droppedCount) => {
       setStatus(OPEN);
-      if (skipped > 0) terminal.write("\r\ndavit: output came too fast, and some is left out\r\n");
-      return new Promise<void>((resolve) => terminal.write(texts.join(""), resolve));
+      if (droppedCount > 0) terminal.write("\r\ndavit: output came too fast, and some is left out\r\n");
+      return new Promise<void>((resolve) => terminal.write(chunks.join(""), resolve));
     },
   );
   result.then(

@@ -8,8 +8,8 @@ const SESSION_KEY_NAME = "davit-key";
  * True for the dashboard that colleagues share, which the ingress serves over HTTPS. False for a user's local dashboard,
  * which `davit dashboard` serves over HTTP.
  */
-export const IS_SHARED = location.protocol === "https:";
-const CONNECTION_LOST: Failure = IS_SHARED
+export const IS_SERVED_BY_INGRESS = location.protocol === "https:";
+const CONNECTION_LOST: Failure = IS_SERVED_BY_INGRESS
   ? { code: "unavailable", message: "lost the connection to the coordinator" }
   : {
       code: "unavailable",
@@ -59,7 +59,10 @@ export async function connect(): Promise<void> {
   const response = await post("check");
   // The ingress answers 503 while the coordinator restarts, and the session is still valid afterwards.
   if (!response.ok) throw response.status === 401 ? LOGGED_OUT : CONNECTION_LOST;
-  const newSocket = new WebSocket(`${IS_SHARED ? "wss" : "ws"}://${location.host}/session/socket`, sessionKey());
+  const newSocket = new WebSocket(
+    `${IS_SERVED_BY_INGRESS ? "wss" : "ws"}://${location.host}/session/socket`,
+    sessionKey(),
+  );
   newSocket.onmessage = ({ data }: MessageEvent<string>) => {
     const message = JSON.parse(data) as ServerMessage;
     pendingCalls.get(message.id)?.(message);
@@ -77,14 +80,14 @@ export async function connect(): Promise<void> {
 /** Handles a batch of items. The next batch is requested after it returns or resolves. If it throws, the call fails. */
 type BatchHandler<Item> = (items: readonly Item[], skippedCount: number) => unknown;
 
-export type OpenCall = {
+export type PendingCall = {
   /** Rejects with a Failure. Never settles after `cancel`. */
   readonly result: Promise<unknown>;
   readonly send: (control: CallControl) => void;
   readonly cancel: () => void;
 };
 
-export function call<Item>(request: Call, receive?: BatchHandler<Item>): OpenCall {
+export function startCall<Item>(request: Call, receive?: BatchHandler<Item>): PendingCall {
   const id = ++lastId;
   const send = (message: Call | CallControl): void => socket?.send(JSON.stringify({ id, ...message }));
   const cancel = (): void => {
@@ -109,15 +112,15 @@ export function call<Item>(request: Call, receive?: BatchHandler<Item>): OpenCal
 }
 
 export function callApi<R extends RequestRoute>(route: R, input: RouteInput<R>): Promise<ResponseOf<R>> {
-  return call({ kind: "ask", route, input }).result as Promise<ResponseOf<R>>;
+  return startCall({ kind: "ask", route, input }).result as Promise<ResponseOf<R>>;
 }
 
 export type StreamEvent = { readonly event: string; readonly data: unknown };
 
-export function follow<R extends StreamRoute>(
+export function subscribe<R extends StreamRoute>(
   route: R,
   input: RouteInput<R>,
   receive: BatchHandler<StreamEvent>,
-): OpenCall {
-  return call({ kind: "follow", route, input }, receive);
+): PendingCall {
+  return startCall({ kind: "follow", route, input }, receive);
 }

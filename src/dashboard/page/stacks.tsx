@@ -7,7 +7,7 @@ import { groupServices, stackStatus } from "../model/stacks.ts";
 import { runStatus } from "../model/status.ts";
 import {
   Badge,
-  Facts,
+  DefinitionList,
   FailureNotice,
   Heading,
   Link,
@@ -38,8 +38,8 @@ function StackList({ cluster }: PageProps): VNode {
       <Heading title="Stacks" />
       <FailureNotice failure={failure} />
       <Table
-        itemsName="stacks"
-        hint="Each Compose file that you deploy becomes a stack."
+        pluralNoun="stacks"
+        emptyHint="Each Compose file that you deploy becomes a stack."
         rows={groupServices(cluster.services.values()).filter(({ kind }) => kind === "stack")}
         keyOf={({ name }) => name}
         columns={{
@@ -90,8 +90,8 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
     <>
       <Heading title={name} status={stackStatus(cluster, services)} />
       <FailureNotice failure={failure ?? stacks.failure} />
-      <Facts
-        facts={{
+      <DefinitionList
+        properties={{
           "Healthy tasks": describeTasks({ cluster, services }),
           Routes: routes.length > 0 && <RouteLinks routes={routes} />,
           Volumes: volumes.length > 0 && <Links page="volumes" names={volumes} />,
@@ -122,7 +122,7 @@ function StackJobs({ cluster, services }: StackProps): VNode | null {
     <>
       <h2>Jobs</h2>
       <Table
-        itemsName="jobs"
+        pluralNoun="jobs"
         rows={jobs}
         keyOf={({ name }) => name}
         columns={{

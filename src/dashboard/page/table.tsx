@@ -9,32 +9,40 @@ const MIN_ROWS_FOR_FILTER = 9;
 
 type TableProps<Row> = {
   /** The plural noun for the rows, such as "tasks". */
-  readonly itemsName: string;
+  readonly pluralNoun: string;
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string | number;
   /** Returns the text that the filter searches (default: the row's key). */
-  readonly textOf?: (row: Row) => string;
+  readonly filterTextOf?: (row: Row) => string;
   readonly columns: Readonly<Record<string, (row: Row) => ComponentChildren>>;
   /** Shown if there are no rows. */
-  readonly hint?: string;
+  readonly emptyHint?: string;
   /** Set for one of many small tables on a page. */
-  readonly hasNoFilter?: boolean;
+  readonly hideFilter?: boolean;
 };
 
-export function Table<Row>({ itemsName, rows, keyOf, textOf, columns, hint, hasNoFilter }: TableProps<Row>): VNode {
-  const [filterInput, matchesFilter] = useFilter(`Filter ${itemsName}`);
-  const matchingRows = rows.filter((row) => matchesFilter(String((textOf ?? keyOf)(row))));
+export function Table<Row>({
+  pluralNoun,
+  rows,
+  keyOf,
+  filterTextOf,
+  columns,
+  emptyHint,
+  hideFilter,
+}: TableProps<Row>): VNode {
+  const [filterInput, matchesFilter] = useFilter(`Filter ${pluralNoun}`);
+  const matchingRows = rows.filter((row) => matchesFilter(String((filterTextOf ?? keyOf)(row))));
   const [visibleRows, showMoreButton] = useShowMore(matchingRows, INITIAL_ROW_COUNT);
-  const cells = Object.entries(columns);
+  const columnEntries = Object.entries(columns);
   if (rows.length === 0)
     return (
       <p class="empty">
-        There are no {itemsName}. {hint}
+        There are no {pluralNoun}. {emptyHint}
       </p>
     );
   return (
     <>
-      {!hasNoFilter && (rows.length >= MIN_ROWS_FOR_FILTER || matchingRows.length < rows.length) && (
+      {!hideFilter && (rows.length >= MIN_ROWS_FOR_FILTER || matchingRows.length < rows.length) && (
         <div class="row tools">
           {filterInput}
           <span class="dim">
@@ -42,10 +50,10 @@ export function Table<Row>({ itemsName, rows, keyOf, textOf, columns, hint, hasN
           </span>
         </div>
       )}
-      <table class="list" aria-label={itemsName}>
+      <table class="list" aria-label={pluralNoun}>
         <thead>
           <tr>
-            {cells.map(([title]) => (
+            {columnEntries.map(([title]) => (
               <th data-title={title}>{title}</th>
             ))}
           </tr>
@@ -53,7 +61,7 @@ export function Table<Row>({ itemsName, rows, keyOf, textOf, columns, hint, hasN
         <tbody>
           {visibleRows.map((row) => (
             <tr key={keyOf(row)}>
-              {cells.map(([title, cell]) => (
+              {columnEntries.map(([title, cell]) => (
                 <td data-title={title}>{cell(row)}</td>
               ))}
             </tr>

@@ -8,11 +8,11 @@ import { sortedByName } from "../model/cluster.ts";
 import { displayName } from "../model/stacks.ts";
 import { taskStatus } from "../model/status.ts";
 import { Logs, Shell } from "./lazy-components.ts";
-import { clusterStore, hasShell, usageStore, useQuery } from "./live.ts";
+import { clusterStore, canOpenShell, usageStore, useQuery } from "./live.ts";
 import {
   Badge,
   describeImage,
-  Facts,
+  DefinitionList,
   Heading,
   href,
   ImageName,
@@ -37,7 +37,7 @@ export function TaskLinks({ task }: { readonly task: TaskView | undefined }): VN
       <a class="button" href={href("tasks", task.id, "logs")} aria-label={`Logs of ${task.name}`}>
         Logs
       </a>
-      {hasShell(task) && (
+      {canOpenShell(task) && (
         <a class="button" href={href("tasks", task.id, "shell")} aria-label={`Shell in ${task.name}`}>
           Shell
         </a>
@@ -58,10 +58,10 @@ export function TaskTable({
     value === undefined ? undefined : render(value);
   return (
     <Table
-      itemsName={itemsName}
+      pluralNoun={itemsName}
       rows={sortedByName(tasks)}
       keyOf={({ id }) => id}
-      textOf={(task) => [task.name, task.node, task.image, task.reason, taskStatus(task)[1]].join(" ")}
+      filterTextOf={(task) => [task.name, task.node, task.image, task.reason, taskStatus(task)[1]].join(" ")}
       columns={{
         Task: (task) => <a href={href("services", task.service)}>{displayName(task)}</a>,
         State: (task) => (
@@ -124,8 +124,8 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
   return (
     <>
       <Heading title={displayName(task)} status={taskStatus(task)} />
-      <Facts
-        facts={{
+      <DefinitionList
+        properties={{
           Service: <Link page="services" name={task.service} />,
           Node: <Link page="nodes" name={task.node} />,
           Image: describeImage(task.image),
@@ -136,7 +136,7 @@ function TaskPage({ cluster, name: id, tab }: PageProps): VNode {
       />
       <Tabs
         path={["tasks", id]}
-        tabs={hasShell(task) || tab === "shell" ? ["Logs", "Shell"] : ["Logs"]}
+        tabs={canOpenShell(task) || tab === "shell" ? ["Logs", "Shell"] : ["Logs"]}
         tab={tab || "logs"}
       />
       {tab === "shell" ? <Shell task={id} /> : <Logs resource="tasks" id={id} hasEnded={!cluster.tasks.has(id)} />}

@@ -7,18 +7,18 @@ import type { SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { type Cluster, sortedByName } from "../model/cluster.ts";
-import { DateTime, Facts, FailureNotice } from "./components.tsx";
-import type { Change } from "./dialog.tsx";
-import { mayChange, useLoaded } from "./live.ts";
+import { DateTime, DefinitionList, FailureNotice } from "./components.tsx";
+import type { DialogAction } from "./dialog.tsx";
+import { mayChange, useAsyncValue } from "./live.ts";
 import { callApi } from "./socket.ts";
 import { Store } from "./store.ts";
 
-/** The start of the last operation that this tab has requested, by volume id. */
-export const requestTimeStore = new Store<ReadonlyMap<string, string>>(new Map());
+/** The start time of the last operation that this tab has requested, by volume id. */
+export const operationStartTimeStore = new Store<ReadonlyMap<string, string>>(new Map());
 
 async function startOperation(id: string, request: Promise<VolumeBackupView>): Promise<void> {
   const { run } = await request;
-  if (run !== undefined) requestTimeStore.set(new Map(requestTimeStore.value).set(id, run.since));
+  if (run !== undefined) operationStartTimeStore.set(new Map(operationStartTimeStore.value).set(id, run.since));
 }
 
 /** Whether the user may start an operation now. A volume runs one at a time. */
@@ -27,13 +27,13 @@ export function mayStartOperation(volume: VolumeView): boolean {
 }
 
 /** Returns undefined for a volume that has no data of its own on a node. */
-export function backUp({ id: ref, name, nodes, driver, replaced, backup }: VolumeView): Change | undefined {
+export function backupAction({ id: ref, name, nodes, driver, replaced, backup }: VolumeView): DialogAction | undefined {
   if (nodes.length === 0 || driver !== "local" || replaced !== undefined) return undefined;
   const repository = backup?.repository;
   return {
-    verb: "Back up now",
+    buttonLabel: "Back up now",
     subject: name,
-    effect: `davit copies the volume to ${repository ?? "a repository, which later backups also use"}. Its services keep running.`,
+    effectText: `davit copies the volume to ${repository ?? "a repository, which later backups also use"}. Its services keep running.`,
     successMessage: `The backup of ${name} has started`,
     fields: (
       <>
@@ -42,8 +42,8 @@ export function backUp({ id: ref, name, nodes, driver, replaced, backup }: Volum
       </>
     ),
     run: (field) => {
-      const [place, node] = [field("repository").trim(), field("node")];
-      const body = { ...(place && { repository: place }), ...(node && { node }) };
+      const [enteredRepository, node] = [field("repository").trim(), field("node")];
+      const body = { ...(enteredRepository && { repository: enteredRepository }), ...(node && { node }) };
       return startOperation(ref, callApi("POST /v1/volumes/{ref}/backup", { ref, body }));
     },
   };
@@ -85,13 +85,13 @@ function NodeField({ label, names, onSelect }: NodeFieldProps): VNode {
   );
 }
 
-export function testRestore({ id: ref, name, backup }: VolumeView): Change | undefined {
+export function testRestoreAction({ id: ref, name, backup }: VolumeView): DialogAction | undefined {
   if (backup?.lastAt === undefined) return undefined;
   return {
-    verb: "Test the last backup",
-    confirm: "Test",
+    buttonLabel: "Test the last backup",
+    confirmLabel: "Test",
     subject: name,
-    effect:
+    effectText:
       "davit restores the newest backup beside the volume, compares the two, and deletes the copy. The volume does not change, but its disk needs space for the copy.",
     successMessage: `The test restore of ${name} has started`,
     run: () => startOperation(ref, callApi("POST /v1/volumes/{ref}/backup/verify", { ref })),
@@ -99,33 +99,37 @@ export function testRestore({ id: ref, name, backup }: VolumeView): Change | und
 }
 
 /** If no node with the volume's data answers, the user chooses the node to which the backup is restored. */
-export function restore(cluster: Cluster, volume: VolumeView, { id, at, bytes, isIncomplete }: SnapshotView): Change {
+export function restoreAction(
+  cluster: Cluster,
+  volume: VolumeView,
+  { id, at, bytes, isIncomplete }: SnapshotView,
+): DialogAction {
   const { id: ref, name, nodes } = volume;
   const readyNodes = sortedByName(cluster.nodes.values()).flatMap((node) =>
     node.presence === "ready" ? node.name : [],
   );
   const needsNode = !nodes.some((node) => readyNodes.includes(node));
-  const staleData = needsNode
+  const staleDataNotice = needsNode
     ? `It stays on ${nodes.join(", ")} as stale data`
     : `It stays as stale data in a volume named ${name}.replaced-…`;
   return {
-    verb: "Restore",
-    confirm: "Replace the data",
+    buttonLabel: "Restore",
+    confirmLabel: "Replace the data",
     subject: name,
-    effect: `This backup replaces all data of ${name}. Whatever was written after the backup will no longer be in the volume.`,
+    effectText: `This backup replaces all data of ${name}. Whatever was written after the backup will no longer be in the volume.`,
     isDestructive: true,
     successMessage: `The restore of ${name} has started`,
     fields: (
       <>
-        <Facts
-          facts={{ Backup: id, "Made at": <DateTime at={at} />, Size: bytes !== undefined && formatBytes(bytes) }}
+        <DefinitionList
+          properties={{ Backup: id, "Made at": <DateTime at={at} />, Size: bytes !== undefined && formatBytes(bytes) }}
         />
         {isIncomplete && <p class="notice bad">This backup failed, and lacks the files that could not be read.</p>}
         <p>davit downloads the backup first. {describeRestart(volume)}</p>
         {nodes.length > 0 && (
           <p>
-            The present data is not deleted. {staleData}, and you can switch back to it on this page until you run davit
-            volume prune.
+            The present data is not deleted. {staleDataNotice}, and you can switch back to it on this page until you run
+            davit volume prune.
           </p>
         )}
         {needsNode && <RestoreTargetField volume={volume} names={readyNodes} />}
@@ -162,7 +166,7 @@ type ConstraintWarningsProps = { readonly volume: VolumeView; readonly node: str
  */
 export function ConstraintWarnings({ volume, node, refreshKey }: ConstraintWarningsProps): VNode {
   const { services = [] } = volume;
-  const { value = [], failure } = useLoaded(
+  const { value = [], failure } = useAsyncValue(
     () => Promise.all(services.map((ref) => callApi("GET /v1/services/{ref}/explain", { ref }))),
     [services.join(), refreshKey],
   );
@@ -192,12 +196,12 @@ export type StaleData = {
   readonly lastUsedAt: string | undefined;
 };
 
-export function switchToStaleData(volume: VolumeView, { ref, description, node }: StaleData): Change {
+export function switchToStaleDataAction(volume: VolumeView, { ref, description, node }: StaleData): DialogAction {
   return {
-    verb: "Switch back",
-    confirm: "Replace the data",
+    buttonLabel: "Switch back",
+    confirmLabel: "Replace the data",
     subject: volume.name,
-    effect: `davit makes ${description} on ${node} the data of ${volume.name}. ${describeRestart(volume)} The present data stays as stale data.`,
+    effectText: `davit makes ${description} on ${node} the data of ${volume.name}. ${describeRestart(volume)} The present data stays as stale data.`,
     isDestructive: true,
     run: () => callApi("POST /v1/volumes/{ref}/use", { ref, body: ref === volume.id && node ? { node } : {} }),
   };

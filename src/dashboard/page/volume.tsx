@@ -5,13 +5,13 @@ import { useRef, useState } from "preact/hooks";
 import { formatBytes } from "../../cli/render/units.ts";
 import type { EventView } from "../../contract/system.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
-import { backupStatus, progressOf, resultOf } from "../model/backups.ts";
+import { backupStatus, progressOf, lastOperationResult } from "../model/backups.ts";
 import { type Cluster, problemsOf, sortedByName } from "../model/cluster.ts";
 import { runStatus, serviceStatus } from "../model/status.ts";
 import {
   Badge,
   DateTime,
-  Facts,
+  DefinitionList,
   FailureNotice,
   Heading,
   Link,
@@ -21,21 +21,21 @@ import {
   type PageProps,
   RelativeTime,
 } from "./components.tsx";
-import { ChangeButton } from "./dialog.tsx";
+import { DialogActionButton } from "./dialog.tsx";
 import { useQuery, useStream } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import { servicesKey } from "./routes.tsx";
 import { useStore } from "./store.ts";
 import { Table } from "./table.tsx";
 import {
-  backUp,
+  backupAction,
   ConstraintWarnings,
   mayStartOperation,
-  requestTimeStore,
-  restore,
+  operationStartTimeStore,
+  restoreAction,
   type StaleData,
-  switchToStaleData,
-  testRestore,
+  switchToStaleDataAction,
+  testRestoreAction,
 } from "./volume-changes.tsx";
 
 /** The page looks for the last operation's result in this many events of the cluster. The API allows no more. */
@@ -48,22 +48,24 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
   if (volume === undefined) return <NotFound description={`volume ${name}`} />;
   const { replaced, replicas } = volume;
   const [dataNode, ...otherNodes] = volume.nodes;
-  const hasBackups = replaced === undefined && replicas === undefined;
+  const supportsBackups = replaced === undefined && replicas === undefined;
   return (
     <>
       <Heading
         title={name}
-        status={hasBackups ? backupStatus(volume) : ["quiet", replaced ? "stale data" : "per replica"]}
+        status={supportsBackups ? backupStatus(volume) : ["quiet", replaced ? "stale data" : "per replica"]}
       >
         {mayStartOperation(volume) &&
-          [backUp(volume), testRestore(volume)].map((change) => change && <ChangeButton change={change} />)}
+          [backupAction(volume), testRestoreAction(volume)].map(
+            (change) => change && <DialogActionButton action={change} />,
+          )}
       </Heading>
-      <VolumeFacts cluster={cluster} volume={volume} />
+      <VolumeDetails cluster={cluster} volume={volume} />
       <Notices cluster={cluster} page="volumes" name={name} />
       {dataNode !== undefined && otherNodes.length === 0 && (
         <ConstraintWarnings volume={volume} node={dataNode} refreshKey={servicesKey(cluster)} />
       )}
-      {hasBackups && (
+      {supportsBackups && (
         <>
           <LastOperation cluster={cluster} volume={volume} />
           <h2>Snapshots</h2>
@@ -75,20 +77,20 @@ export function VolumePage({ cluster, name }: PageProps): VNode {
   );
 }
 
-function VolumeFacts({ cluster, volume }: VolumeProps): VNode {
+function VolumeDetails({ cluster, volume }: VolumeProps): VNode {
   const { nodes, services = [], replaced, replicas, backup } = volume;
-  const users = sortedByName(cluster.services.values()).filter(({ name }) => services.includes(name));
+  const mountingServices = sortedByName(cluster.services.values()).filter(({ name }) => services.includes(name));
   const time = (at: string | undefined): VNode | false => at !== undefined && <RelativeTime at={at} />;
   return (
-    <Facts
-      facts={{
+    <DefinitionList
+      properties={{
         "Previous data of": replaced && <Link page="volumes" name={replaced.volume} />,
         Replaced: time(replaced?.at),
         "Volumes of the replicas": replicas && <Links page="volumes" names={replicas} />,
         "Data on": nodes.length > 0 && <Links page="nodes" names={nodes} />,
-        "Used by": users.length > 0 && (
+        "Used by": mountingServices.length > 0 && (
           <span class="row">
-            {users.map((service) => {
+            {mountingServices.map((service) => {
               const job = cluster.jobs.get(service.id);
               return (
                 <span>
@@ -119,7 +121,7 @@ export function renderSecondCopy({ copy }: VolumeView): VNode | undefined {
   );
 }
 
-/** Results come from the coordinator's events, so they also appear after a reload, or if somebody else asked. */
+/** Results come from the coordinator's events, so they also appear after a reload, and for other users' operations. */
 function LastOperation({ cluster, volume }: VolumeProps): VNode {
   const { items: events, failure } = useStream(
     "GET /v1/events",
@@ -131,11 +133,13 @@ function LastOperation({ cluster, volume }: VolumeProps): VNode {
   );
   const lastSeenStart = useRef("");
   lastSeenStart.current = volume.backup?.run?.since ?? lastSeenStart.current;
-  // `since` is the start of the newest known operation. Results from before that time are not shown.
-  const since = [lastSeenStart.current, useStore(requestTimeStore).get(volume.id) ?? ""].sort().at(-1);
+  // Results from before the start of the newest known operation are not shown.
+  const latestOperationStart = [lastSeenStart.current, useStore(operationStartTimeStore).get(volume.id) ?? ""]
+    .sort()
+    .at(-1);
   const progress = progressOf(volume);
-  const activity = progress ?? resultOf(volume, events, since);
-  // the notice of a problem already gives the reason for a failure
+  const activity = progress ?? lastOperationResult(volume, events, latestOperationStart);
+  // Do not repeat a failure reason that a problem notice on this page already shows.
   const isShownAsProblem = (detail: string): boolean =>
     activity?.tone === "bad" &&
     problemsOf(cluster).some(
@@ -166,7 +170,7 @@ function LastOperation({ cluster, volume }: VolumeProps): VNode {
 function Snapshots({ cluster, volume }: VolumeProps): VNode {
   const [attempt, setAttempt] = useState(0);
   const { id: ref, backup } = volume;
-  // a node has to read the repository, so reload only after a backup has ended
+  // Listing snapshots makes a node read the repository, so reload only after a backup has ended.
   const refreshKey = JSON.stringify([attempt, backup?.lastAt, backup?.failures?.find(({ kind }) => kind === "backup")]);
   const { value, failure, isReloading } = useQuery("GET /v1/volumes/{ref}/snapshots", { ref }, refreshKey);
   if (failure !== undefined && !isReloading)
@@ -181,11 +185,11 @@ function Snapshots({ cluster, volume }: VolumeProps): VNode {
     return <LoadingOrFailure failure={undefined} description="the snapshots from the repository" />;
   return (
     <Table
-      itemsName="snapshots"
-      hint="Each backup makes one."
+      pluralNoun="snapshots"
+      emptyHint="Each backup makes one."
       rows={value.toReversed()}
       keyOf={({ id }) => id}
-      textOf={({ id, at }) => `${id} ${at}`}
+      filterTextOf={({ id, at }) => `${id} ${at}`}
       columns={{
         "Made at": ({ at }) => <DateTime at={at} />,
         State: ({ isIncomplete }) => <Badge status={isIncomplete ? ["bad", "incomplete"] : ["good", "complete"]} />,
@@ -193,7 +197,7 @@ function Snapshots({ cluster, volume }: VolumeProps): VNode {
         ID: ({ id }) => <code>{id}</code>,
         Size: ({ bytes }) => (bytes === undefined ? "unknown" : formatBytes(bytes)),
         Actions: (snapshot) =>
-          mayStartOperation(volume) && <ChangeButton change={restore(cluster, volume, snapshot)} />,
+          mayStartOperation(volume) && <DialogActionButton action={restoreAction(cluster, volume, snapshot)} />,
       }}
     />
   );
@@ -215,14 +219,15 @@ function StaleDataTable({ cluster, volume }: VolumeProps): VNode | null {
       <h2>Stale data</h2>
       <p class="tools dim">Earlier data of this volume. It takes disk space until you run davit volume prune.</p>
       <Table
-        itemsName="stale data"
+        pluralNoun="stale data"
         rows={rows}
         keyOf={({ description, node }) => `${description} ${node}`}
         columns={{
           Data: ({ description }) => description,
           Node: ({ node }) => <Link page="nodes" name={node} />,
           "In use until": ({ lastUsedAt }) => (lastUsedAt === undefined ? "unknown" : <DateTime at={lastUsedAt} />),
-          Actions: (data) => mayStartOperation(volume) && <ChangeButton change={switchToStaleData(volume, data)} />,
+          Actions: (data) =>
+            mayStartOperation(volume) && <DialogActionButton action={switchToStaleDataAction(volume, data)} />,
         }}
       />
     </>

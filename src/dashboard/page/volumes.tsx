@@ -6,10 +6,10 @@ import type { VolumeView } from "../../contract/volumes.ts";
 import { backupStatus } from "../model/backups.ts";
 import { type Cluster, sortedByName } from "../model/cluster.ts";
 import { Badge, Heading, href, Link, Links, type PageProps, RelativeTime } from "./components.tsx";
-import { ChangeButton } from "./dialog.tsx";
+import { DialogActionButton } from "./dialog.tsx";
 import { Notices } from "./notices.tsx";
 import { Table } from "./table.tsx";
-import { backUp, mayStartOperation } from "./volume-changes.tsx";
+import { backupAction, mayStartOperation } from "./volume-changes.tsx";
 import { renderSecondCopy, VolumePage } from "./volume.tsx";
 
 const EMPTY_HINT = "A named volume in a Compose file keeps the data of a service.";
@@ -26,8 +26,8 @@ export function Volumes(props: PageProps): VNode {
       <Heading title="Volumes" />
       <Notices cluster={props.cluster} page="volumes" />
       <Table
-        itemsName="volumes"
-        hint={EMPTY_HINT}
+        pluralNoun="volumes"
+        emptyHint={EMPTY_HINT}
         rows={dataVolumes(props.cluster)}
         keyOf={({ name }) => name}
         columns={{
@@ -58,8 +58,8 @@ export function Backups({ cluster }: PageProps): VNode {
       <Heading title="Backups" />
       <Notices cluster={cluster} page="volumes" />
       <Table
-        itemsName="volumes to back up"
-        hint={EMPTY_HINT}
+        pluralNoun="volumes to back up"
+        emptyHint={EMPTY_HINT}
         rows={dataVolumes(cluster).filter(({ replaced }) => replaced === undefined)}
         keyOf={({ name }) => name}
         columns={{
@@ -71,13 +71,13 @@ export function Backups({ cluster }: PageProps): VNode {
             backup?.nextAt === undefined ? "no schedule" : <RelativeTime at={backup.nextAt} />,
           Repository: ({ backup }) => backup?.repository,
           Actions: (volume) => {
-            const change = mayStartOperation(volume) && backUp(volume);
+            const change = mayStartOperation(volume) && backupAction(volume);
             return (
               <span class="row tight">
                 <a class="button" href={href("volumes", volume.name)} aria-label={`Snapshots of ${volume.name}`}>
                   Snapshots
                 </a>
-                {change && <ChangeButton change={change} />}
+                {change && <DialogActionButton action={change} />}
               </span>
             );
           },

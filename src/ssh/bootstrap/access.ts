@@ -5,7 +5,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import type { HostFacts } from "./facts.ts";
-import { AGENT_BINARY, AGENT_DIR, USER, USER_HOME } from "../paths.ts";
+import { AGENT_BINARY, AGENT_DIR, SSH_USER, USER_HOME } from "../paths.ts";
 import { REMOVAL_FIFO, REMOVAL_LOG } from "./removal.ts";
 import type { StepOutcome } from "./steps.ts";
 import { scriptArgv, withVariables } from "../script.ts";
@@ -25,20 +25,20 @@ export function authorizedKeysLine(publicKey: string): string {
   return `restrict,port-forwarding,command="exec /bin/sh ${SSH_COMMAND_FILE}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} davit\n`;
 }
 
-const CREATE_USER_SCRIPT = withVariables(createUserScript, { DAVIT_USER: USER, USER_HOME });
+const CREATE_USER_SCRIPT = withVariables(createUserScript, { DAVIT_USER: SSH_USER, USER_HOME });
 
 /** Ensures that the cluster's key can log in as the user `davit`. */
-export async function ensureAccess(
+export async function ensureSshAccess(
   shell: HostCommands,
   facts: HostFacts,
   publicKey: string,
 ): Promise<StepOutcome<void>> {
   const line = authorizedKeysLine(publicKey);
   const path = authorizedKeysPath(facts);
-  if (facts.userGroups.includes(USER) && facts.installed.authorizedKeys === line.trim()) {
+  if (facts.userGroups.includes(SSH_USER) && facts.davitInstallation.authorizedKeys === line.trim()) {
     return {
       value: undefined,
-      message: `the user ${USER} and the cluster's key exist`,
+      message: `the user ${SSH_USER} and the cluster's key exist`,
       skipped: true,
     };
   }
@@ -46,9 +46,9 @@ export async function ensureAccess(
   if (result.exitCode !== 0)
     throw new DavitError(
       "bootstrap_failed",
-      `cannot create the user ${USER} on ${shell.target}: ${lastLine(result.stderr)}`,
+      `cannot create the user ${SSH_USER} on ${shell.target}: ${lastLine(result.stderr)}`,
     );
-  return { value: undefined, message: `created the user ${USER}, for logins with the cluster's key` };
+  return { value: undefined, message: `created the user ${SSH_USER}, for logins with the cluster's key` };
 }
 
 /**
@@ -57,7 +57,9 @@ export async function ensureAccess(
  */
 export function authorizedKeysPath(facts: HostFacts): string {
   const files = facts.sshd["authorizedkeysfile"] ?? [];
-  const first = files.includes(".ssh/authorized_keys") ? ".ssh/authorized_keys" : (files[0] ?? ".ssh/authorized_keys");
-  const path = first.replaceAll("%u", USER).replaceAll("%h", USER_HOME).replaceAll("%%", "%");
+  const pathPattern = files.includes(".ssh/authorized_keys")
+    ? ".ssh/authorized_keys"
+    : (files[0] ?? ".ssh/authorized_keys");
+  const path = pathPattern.replaceAll("%u", SSH_USER).replaceAll("%h", USER_HOME).replaceAll("%%", "%");
   return path.startsWith("/") ? path : `${USER_HOME}/${path}`;
 }

@@ -4,11 +4,11 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
-import { type PackableBinary, uploadBinary } from "./binary.ts";
+import { type CompressibleBinary, uploadBinary } from "./binary.ts";
 import type { HostFacts } from "./facts.ts";
-import { AGENT_BINARY, ISSUERS_FILE, NODE_FILE, SESSIONS_FILE, UNIT, UNIT_FILE } from "../paths.ts";
+import { AGENT_BINARY, ISSUERS_FILE, NODE_FILE, SESSION_DROP_IN_FILE, AGENT_UNIT_NAME, UNIT_FILE } from "../paths.ts";
 import {
-  REMOVAL_PROGRAM,
+  REMOVAL_SCRIPT_FILE,
   REMOVAL_SCRIPT,
   REMOVAL_SERVICE_FILE,
   REMOVAL_SERVICE_UNIT,
@@ -42,13 +42,13 @@ export type UploadReporter = {
 export async function ensureBinary(
   shell: HostCommands,
   installedSha256: string,
-  { sha256, pack }: PackableBinary,
+  { sha256, compress }: CompressibleBinary,
   { reportProgress, nowMs }: UploadReporter,
 ): Promise<StepOutcome<boolean>> {
   if (installedSha256 === sha256)
     return { value: false, message: `the agent is current (${sha256.slice(0, 12)})`, skipped: true };
   reportProgress("compress the agent's binary (only once for all hosts)");
-  const gz = await pack();
+  const gz = await compress();
   const startMs = nowMs();
   let lastProgressAtMs = startMs;
   const formatSpeed = (bytes: number): string =>
@@ -106,14 +106,14 @@ export function agentFiles(config: AgentConfig): readonly HostFile[] {
 /** Files that are identical on every node. */
 const COMMON_FILES: readonly HostFile[] = [
   { path: UNIT_FILE, mode: 0o644, content: AGENT_UNIT },
-  { path: SESSIONS_FILE, mode: 0o644, content: SESSIONS_DROP_IN },
+  { path: SESSION_DROP_IN_FILE, mode: 0o644, content: SESSIONS_DROP_IN },
   { path: SSH_COMMAND_FILE, mode: 0o644, content: SSH_COMMAND_SCRIPT },
-  { path: REMOVAL_PROGRAM, mode: 0o755, content: REMOVAL_SCRIPT },
+  { path: REMOVAL_SCRIPT_FILE, mode: 0o755, content: REMOVAL_SCRIPT },
   { path: REMOVAL_SERVICE_FILE, mode: 0o644, content: REMOVAL_SERVICE_UNIT },
   { path: REMOVAL_SOCKET_FILE, mode: 0o644, content: REMOVAL_SOCKET_UNIT },
 ];
 
-export type WrittenFiles = { readonly agentKey: string; readonly changed: readonly string[] };
+export type WrittenFiles = { readonly agentKey: string; readonly changedPaths: readonly string[] };
 
 /** Writes the files that differ, generates the agent's key pair if it is missing, and returns the public key. */
 export async function ensureFiles(shell: HostCommands, config: AgentConfig): Promise<StepOutcome<WrittenFiles>> {
@@ -134,9 +134,9 @@ export async function ensureFiles(shell: HostCommands, config: AgentConfig): Pro
       },
     );
   }
-  const changed = parseChangedPaths(result.stdout);
-  const message = changed.length === 0 ? "the agent's files and its key exist" : describeChanged(changed);
-  return { value: { agentKey, changed }, message, skipped: changed.length === 0 };
+  const changedPaths = parseChangedPaths(result.stdout);
+  const message = changedPaths.length === 0 ? "the agent's files and its key exist" : describeChanged(changedPaths);
+  return { value: { agentKey, changedPaths }, message, skipped: changedPaths.length === 0 };
 }
 
 /** Updates the files that are identical on every node to this davit version. Returns the paths that changed. */
@@ -182,22 +182,22 @@ function isPublicJwk(text: string): boolean {
   }
 }
 
-const START_SCRIPT = withVariables(startAgentScript, { AGENT_BINARY, UNIT });
+const START_SCRIPT = withVariables(startAgentScript, { AGENT_BINARY, UNIT: AGENT_UNIT_NAME });
 
 /**
  * Enables and starts the agent's systemd unit. Restarts the agent if its binary or files changed. Resolves when the
  * agent reports that it is ready. `isInsideAgent` means that the shell runs inside the agent, so a restart would kill
  * the shell. In that case the script runs detached, and the function resolves before the restart.
  */
-export async function ensureRunning(
+export async function ensureAgentRunning(
   shell: HostCommands,
   facts: HostFacts,
-  hasChanged: boolean,
+  hasInstallationChanged: boolean,
   isInsideAgent = false,
 ): Promise<StepOutcome<boolean>> {
-  if (!hasChanged && facts.installed.unitActive && !facts.installed.unitStale)
+  if (!hasInstallationChanged && facts.davitInstallation.unitActive && !facts.davitInstallation.unitNeedsRestart)
     return { value: false, message: "the agent is running", skipped: true };
-  const verb = facts.installed.unitActive ? "restart" : "start";
+  const verb = facts.davitInstallation.unitActive ? "restart" : "start";
   const detachPrefix = isInsideAgent ? ["systemd-run", "--quiet", "--collect", "--no-block"] : [];
   const result = await shell.exec([...detachPrefix, ...scriptArgv("davit-start", START_SCRIPT, verb)], {
     root: true,
@@ -211,14 +211,14 @@ export async function ensureRunning(
           ? "the agent is running and starts at boot"
           : "the agent was restarted; containers kept running",
     };
-  const journal = await shell.exec(["journalctl", "-u", UNIT, "-n", "15", "-o", "cat", "--no-pager"], {
+  const journal = await shell.exec(["journalctl", "-u", AGENT_UNIT_NAME, "-n", "15", "-o", "cat", "--no-pager"], {
     root: true,
   });
   throw new DavitError("bootstrap_failed", `cannot start the agent on ${shell.target}: ${lastLine(result.stderr)}`, {
-    hint: `see \`journalctl -u ${UNIT}\` on the host, then run the same command again`,
+    hint: `see \`journalctl -u ${AGENT_UNIT_NAME}\` on the host, then run the same command again`,
     details: journal.stdout
       .trim()
       .split("\n")
-      .map((message) => ({ where: UNIT, message })),
+      .map((message) => ({ where: AGENT_UNIT_NAME, message })),
   });
 }

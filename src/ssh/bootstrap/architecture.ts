@@ -13,7 +13,7 @@ export function architectureOf(machine: string): Architecture | undefined {
 }
 
 /** Returns the architecture of a host that has passed the preflight check, which rejects unsupported ones. */
-export function architectureOfHost({ machine }: HostFacts): Architecture {
+export function architectureOfHost({ architecture: machine }: HostFacts): Architecture {
   const architecture = architectureOf(machine);
   invariant(architecture !== undefined, `the preflight check accepted the unsupported machine ${machine}`);
   return architecture;

@@ -9,7 +9,7 @@ import { lastLine } from "../host-shell.ts";
 import { scriptArgv } from "../script.ts";
 import uploadScript from "../scripts/upload-binary.sh" with { type: "text" };
 
-export type Binary = {
+export type CompressedBinary = {
   /** The gzip-compressed binary. */
   readonly gz: Uint8Array;
   /** SHA-256 of the uncompressed binary, in lower-case hex. */
@@ -23,11 +23,11 @@ export async function hashOfFile(path: string): Promise<string> {
 }
 
 /** A binary that is compressed lazily, when a host needs it. */
-export type PackableBinary = {
+export type CompressibleBinary = {
   /** SHA-256 of the uncompressed binary, in lower-case hex. */
   readonly sha256: string;
   /** Returns the gzip-compressed binary. */
-  readonly pack: () => Promise<Uint8Array>;
+  readonly compress: () => Promise<Uint8Array>;
 };
 
 /** The size of a chunk to compress. Each chunk blocks the event loop for about 20 ms, which delays heartbeats. */
@@ -48,7 +48,7 @@ export async function* gzipParts(path: string, hash: Hash): AsyncGenerator<Uint8
 }
 
 /** Compresses and hashes a binary for an upload. */
-export async function packBinary(path: string): Promise<Binary> {
+export async function compressBinary(path: string): Promise<CompressedBinary> {
   const hash = createHash("sha256");
   const gz = Buffer.concat(await Array.fromAsync(gzipParts(path, hash)));
   return { gz, sha256: hash.digest("hex") };
@@ -62,7 +62,7 @@ const TEST_RUN_FAILED = 3;
 
 type UploadOptions = {
   /** False if the binary is meant for other machines, so that it cannot be test-run on this host. */
-  readonly isForHost?: boolean;
+  readonly shouldTestRun?: boolean;
   /** Called with the number of bytes sent so far. */
   readonly onSent?: (bytes: number) => void;
 };
@@ -71,10 +71,10 @@ type UploadOptions = {
 export async function uploadBinary(
   shell: HostCommands,
   path: string,
-  { gz, sha256 }: Binary,
-  { isForHost = true, onSent }: UploadOptions = {},
+  { gz, sha256 }: CompressedBinary,
+  { shouldTestRun = true, onSent }: UploadOptions = {},
 ): Promise<void> {
-  const argv = scriptArgv("davit-upload", uploadScript, path, sha256, isForHost ? "--version" : "");
+  const argv = scriptArgv("davit-upload", uploadScript, path, sha256, shouldTestRun ? "--version" : "");
   const progressOption = onSent === undefined ? {} : { onSent };
   const result = await shell.exec(argv, { root: true, stdin: gz, timeoutMs: UPLOAD_TIMEOUT_MS, ...progressOption });
   if (result.exitCode === 0) return;

@@ -5,7 +5,7 @@ import { isIPv6 } from "node:net";
 import type { HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
 import { DAVIT_INTERFACES } from "./leftovers.ts";
-import { planFirewall, planTools } from "./network-plan.ts";
+import { planFirewall, planToolInstallation } from "./network-plan.ts";
 import { overlaps } from "./subnets.ts";
 
 /** Returns the findings of all network checks, in no particular order. */
@@ -23,11 +23,11 @@ export function checkNetwork(facts: HostFacts, context: PreflightContext): reado
 function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly Finding[] {
   // On a host that has already joined, service addresses are routed to the loopback interface.
   const isDavitLink = (link: string): boolean =>
-    DAVIT_INTERFACES.has(link) || (link === "lo" && facts.installed.node !== "");
+    DAVIT_INTERFACES.has(link) || (link === "lo" && facts.davitInstallation.nodeFileText !== "");
   const colliding = facts.networks.filter(
-    ({ link, cidr }) => !isDavitLink(link) && overlaps(cidr, context.addressPool),
+    ({ interfaceName, cidr }) => !isDavitLink(interfaceName) && overlaps(cidr, context.addressPool),
   );
-  const descriptions = new Set(colliding.map(({ link, cidr }) => `${cidr} on ${link}`));
+  const descriptions = new Set(colliding.map(({ interfaceName, cidr }) => `${cidr} on ${interfaceName}`));
   if (descriptions.size === 0) return [];
   return [
     {
@@ -41,7 +41,9 @@ function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly
 
 /** Checks that the mesh's UDP port is free. On a host that has already joined, the mesh itself uses the port. */
 function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
-  const hasMesh = facts.networks.some(({ link }) => link === "davit-wg") || facts.installed.node !== "";
+  const hasMesh =
+    facts.networks.some(({ interfaceName }) => interfaceName === "davit-wg") ||
+    facts.davitInstallation.nodeFileText !== "";
   if (mesh.encryption === "off" || hasMesh || !facts.listeningPorts.includes(`udp/${mesh.port}`)) return [];
   return [
     {
@@ -57,12 +59,15 @@ function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly F
  * Checks that no program on the host uses a port that a service publishes. A deploy makes the same check. A host that
  * is already a node is skipped, because the cluster's own services use these ports there.
  */
-function checkPublishedPorts(facts: HostFacts, { published }: PreflightContext): readonly Finding[] {
-  if (facts.installed.node !== "") return [];
-  return facts.listeningPorts.flatMap((listening) => {
-    const service = published.get(listening);
+function checkPublishedPorts(
+  facts: HostFacts,
+  { published: servicesByPublishedPort }: PreflightContext,
+): readonly Finding[] {
+  if (facts.davitInstallation.nodeFileText !== "") return [];
+  return facts.listeningPorts.flatMap((listeningPort) => {
+    const service = servicesByPublishedPort.get(listeningPort);
     if (service === undefined) return [];
-    const [protocol = "", port = ""] = listening.split("/");
+    const [protocol = "", port = ""] = listeningPort.split("/");
     return [
       {
         where: "ports",
@@ -87,7 +92,7 @@ function checkEndpoint({ host }: PreflightContext): readonly Finding[] {
 }
 
 function checkTools(facts: HostFacts): readonly Finding[] {
-  const plan = planTools(facts);
+  const plan = planToolInstallation(facts);
   if (plan.kind !== "impossible") return [];
   return [{ where: "packages", isBlocking: true, message: plan.message, hint: plan.hint }];
 }

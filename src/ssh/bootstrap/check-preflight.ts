@@ -1,7 +1,7 @@
-// Checks the facts of a host for problems that prevent a join, and gives a hint for each. All problems are reported
+// Checks the information gathered from a host for problems that prevent a join, and gives a hint for each. All problems are reported
 // together, so that the user can fix them in one pass. Has no side effects.
 
-import { USER } from "../paths.ts";
+import { SSH_USER } from "../paths.ts";
 import { architectureOf } from "./architecture.ts";
 import { minimumApiVersion, planEngine } from "./engine-plan.ts";
 import { CLOCK_ERROR_MS, type HostFacts } from "./facts.ts";
@@ -15,9 +15,9 @@ const MIB = 1024 * 1024;
 /** Space for the agent's state and logs. Images are not included: Docker reports a full disk itself. */
 const MIN_STATE_BYTES = 512 * MIB;
 /** The free space in `/usr` for the agent binary. It needs 110 MiB, and twice that during an upgrade. */
-const MIN_PROGRAM_BYTES = 300 * MIB;
+const MIN_USR_BYTES = 300 * MIB;
 /** The extra space in `/usr` if Docker must be installed. `docker.io`, `containerd` and `runc` need about 300 MiB. */
-const ENGINE_PROGRAM_BYTES = 350 * MIB;
+const DOCKER_USR_BYTES = 350 * MIB;
 /** The minimum memory. Machines sold as "512 MB" report about 460 MiB. */
 const MIN_MEMORY_BYTES = 440 * MIB;
 /**
@@ -40,7 +40,7 @@ const CHECKS: readonly Check[] = [
   checkProcessor,
   checkSelinux,
   checkSystemd,
-  checkFeatures,
+  checkKernelFeatures,
   checkCgroups,
   checkDisk,
   checkMemory,
@@ -49,8 +49,8 @@ const CHECKS: readonly Check[] = [
   checkMembership,
   checkEngine,
   checkPackageManager,
-  checkLogin,
-  checkForwarding,
+  checkSshLogin,
+  checkSshForwarding,
 ];
 
 function blocker(
@@ -83,8 +83,8 @@ function checkOperatingSystem(facts: HostFacts): readonly Finding[] {
 }
 
 function checkArchitecture(facts: HostFacts): readonly Finding[] {
-  if (architectureOf(facts.machine) !== undefined) return [];
-  return blocker("architecture", `${facts.machine} is not supported`, "use a 64-bit host: x86_64 or aarch64");
+  if (architectureOf(facts.architecture) !== undefined) return [];
+  return blocker("architecture", `${facts.architecture} is not supported`, "use a 64-bit host: x86_64 or aarch64");
 }
 
 /**
@@ -113,7 +113,7 @@ function checkSystemd(facts: HostFacts): readonly Finding[] {
   if (facts.hasSystemd) return [];
   return blocker(
     "systemd",
-    `the host does not run systemd: process 1 is ${facts.init || "unknown"}`,
+    `the host does not run systemd: process 1 is ${facts.initProcessName || "unknown"}`,
     "use a host that runs systemd. A normal container does not",
   );
 }
@@ -127,7 +127,7 @@ const REQUIRED_KERNEL_FEATURES: Readonly<Record<string, string>> = {
   br_netfilter: "isolation on one host",
 };
 
-function checkFeatures(facts: HostFacts): readonly Finding[] {
+function checkKernelFeatures(facts: HostFacts): readonly Finding[] {
   // Rocky Linux and AlmaLinux 10 have br_netfilter in this package.
   const hint =
     facts.packageManager === "dnf"
@@ -149,10 +149,10 @@ function checkCgroups(facts: HostFacts): readonly Finding[] {
 }
 
 function checkDisk(facts: HostFacts): readonly Finding[] {
-  const programBytes = MIN_PROGRAM_BYTES + (facts.docker.installed ? 0 : ENGINE_PROGRAM_BYTES);
+  const usrBytes = MIN_USR_BYTES + (facts.docker.installed ? 0 : DOCKER_USR_BYTES);
   const requirements: readonly (readonly [string, number])[] = [
     ["/var/lib", MIN_STATE_BYTES],
-    ["/usr", programBytes],
+    ["/usr", usrBytes],
     ["/etc", MIB],
     ["/run", MIB],
   ];
@@ -181,9 +181,9 @@ function formatMib(bytes: number): string {
 }
 
 function checkClock(facts: HostFacts, context: PreflightContext): readonly Finding[] {
-  const skewMs = facts.wallMs - context.wallMs;
+  const skewMs = facts.wallMs - context.coordinatorTimeMs;
   // Subtract the margins of error of the measurement. The real skew is at least this large.
-  const minSkewMs = Math.abs(skewMs) - context.wallErrorMs - CLOCK_ERROR_MS;
+  const minSkewMs = Math.abs(skewMs) - context.clockUncertaintyMs - CLOCK_ERROR_MS;
   if (!(minSkewMs > WARN_SKEW_MS)) return [];
   const message = `its clock is ${(Math.abs(skewMs) / 1000).toFixed(0)} s ${skewMs > 0 ? "ahead of" : "behind"} the coordinator's`;
   const hint = "turn on time synchronisation on both machines (timedatectl set-ntp true)";
@@ -191,15 +191,15 @@ function checkClock(facts: HostFacts, context: PreflightContext): readonly Findi
 }
 
 function checkMembership(facts: HostFacts, context: PreflightContext): readonly Finding[] {
-  const node = parseNodeFile(facts.installed.node);
+  const node = parseNodeFile(facts.davitInstallation.nodeFileText);
   if (node === undefined) return [];
   if (node.clusterId !== context.clusterId) return checkOtherCluster(facts, node);
-  const name = context.members.get(node.nodeId);
+  const name = context.nodeNamesById.get(node.nodeId);
   if (name === undefined) return [];
   return blocker(
     "membership",
     `the host is already node ${name} of this cluster`,
-    facts.installed.isCoordinatorConnected
+    facts.davitInstallation.isCoordinatorConnected
       ? `to reach it at this address from now on: davit node update ${name} --address ${context.sshAddress}`
       : `if it is ${name} with a new address: davit node update ${name} --address ${context.sshAddress}. If it is a clone of ${name}, start ${name} and add the clone again`,
     { kind: "already_node", node: name },
@@ -210,12 +210,13 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
  * A node of another cluster cannot join. The user can take it over with --take-over, but only if no coordinator is
  * connected to it.
  */
-function checkOtherCluster({ installed }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
+function checkOtherCluster({ davitInstallation }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
   const message = `the host is node ${nodeName} of another davit cluster (${clusterId.slice(0, 8)})`;
   const hint = `first remove it from that cluster: davit node rm ${nodeName}`;
-  if (installed.isCoordinatorConnected)
+  if (davitInstallation.isCoordinatorConnected)
     return blocker("membership", `${message}, whose coordinator is connected to it`, hint);
-  const count = installed.containers === 1 ? "1 container" : `${installed.containers} containers`;
+  const count =
+    davitInstallation.containerCount === 1 ? "1 container" : `${davitInstallation.containerCount} containers`;
   return blocker(
     "membership",
     `${message}, and has ${count} of that cluster; no coordinator is connected to it now`,
@@ -233,7 +234,7 @@ function checkEngine(facts: HostFacts): readonly Finding[] {
       "save the data that you need, run snap remove docker, then run the same command again: davit installs the distribution's Docker",
     );
   if (installed) {
-    if (apiVersion === undefined || isAtLeast(apiVersion, minimumApiVersion)) return [];
+    if (apiVersion === undefined || isMinorVersionAtLeast(apiVersion, minimumApiVersion)) return [];
     return blocker(
       "engine",
       `Docker ${version ?? ""} is too old: it has API ${apiVersion}, but davit needs ${minimumApiVersion}`,
@@ -244,7 +245,7 @@ function checkEngine(facts: HostFacts): readonly Finding[] {
   return plan.kind === "impossible" ? blocker("engine", plan.message, plan.hint) : [];
 }
 
-function isAtLeast(version: string, minimum: string): boolean {
+function isMinorVersionAtLeast(version: string, minimum: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [minMajor = 0, minMinor = 0] = minimum.split(".").map(Number);
   return major > minMajor || (major === minMajor && minor >= minMinor);
@@ -263,11 +264,11 @@ function checkPackageManager(facts: HostFacts): readonly Finding[] {
     );
   }
   if (facts.dpkgLockHolder !== "") {
-    const holder = facts.dpkgLockHolder.split("\n")[0] ?? "";
+    const lockingProcess = facts.dpkgLockHolder.split("\n")[0] ?? "";
     findings.push(
       ...warning(
         "packages",
-        `another process is installing packages: ${holder}`,
+        `another process is installing packages: ${lockingProcess}`,
         "nothing to do: davit waits until it ends",
       ),
     );
@@ -275,7 +276,7 @@ function checkPackageManager(facts: HostFacts): readonly Finding[] {
   return findings;
 }
 
-function checkLogin(facts: HostFacts): readonly Finding[] {
+function checkSshLogin(facts: HostFacts): readonly Finding[] {
   const { sshd } = facts;
   const findings: Finding[] = [];
   const valuesOf = (name: string): readonly string[] => (sshd[name] ?? []).filter((word) => word !== "none");
@@ -284,19 +285,19 @@ function checkLogin(facts: HostFacts): readonly Finding[] {
       ...blocker(
         "sshd",
         `the SSH server allows only the users ${valuesOf("allowusers").join(", ")} (AllowUsers)`,
-        `add ${USER} to AllowUsers in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
+        `add ${SSH_USER} to AllowUsers in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
       ),
     );
   }
   findings.push(...checkDeniedUsers(valuesOf("denyusers")));
-  const groups = facts.userGroups.length > 0 ? facts.userGroups : [USER];
+  const groups = facts.userGroups.length > 0 ? facts.userGroups : [SSH_USER];
   const matchesGroup = (pattern: string): boolean => groups.some((group) => matchesPattern(group, pattern));
   if (valuesOf("allowgroups").length > 0 && !valuesOf("allowgroups").some(matchesGroup)) {
     findings.push(
       ...blocker(
         "sshd",
         `the SSH server allows only the groups ${valuesOf("allowgroups").join(", ")} (AllowGroups)`,
-        `add the group ${USER} to AllowGroups in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
+        `add the group ${SSH_USER} to AllowGroups in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
       ),
     );
   }
@@ -305,7 +306,7 @@ function checkLogin(facts: HostFacts): readonly Finding[] {
       ...blocker(
         "sshd",
         "the SSH server does not accept keys (PubkeyAuthentication no)",
-        `set PubkeyAuthentication yes for the user ${USER}, ${RELOAD_HINT}`,
+        `set PubkeyAuthentication yes for the user ${SSH_USER}, ${RELOAD_HINT}`,
       ),
     );
   }
@@ -314,7 +315,7 @@ function checkLogin(facts: HostFacts): readonly Finding[] {
       ...blocker(
         "sshd",
         "the SSH server ignores authorized keys (AuthorizedKeysFile none)",
-        `set AuthorizedKeysFile .ssh/authorized_keys for the user ${USER}, ${RELOAD_HINT}`,
+        `set AuthorizedKeysFile .ssh/authorized_keys for the user ${SSH_USER}, ${RELOAD_HINT}`,
       ),
     );
   }
@@ -328,19 +329,19 @@ function checkDeniedUsers(patterns: readonly string[]): readonly Finding[] {
   if (matching.some((pattern) => !pattern.includes("@") || pattern.endsWith("@*")))
     return blocker(
       "sshd",
-      `the SSH server denies the user ${USER} (DenyUsers)`,
-      `change DenyUsers in /etc/ssh/sshd_config so that it does not match ${USER}, ${RELOAD_HINT}`,
+      `the SSH server denies the user ${SSH_USER} (DenyUsers)`,
+      `change DenyUsers in /etc/ssh/sshd_config so that it does not match ${SSH_USER}, ${RELOAD_HINT}`,
     );
   return warning(
     "sshd",
-    `the SSH server denies the user ${USER} from some hosts (DenyUsers ${matching.join(" ")})`,
+    `the SSH server denies the user ${SSH_USER} from some hosts (DenyUsers ${matching.join(" ")})`,
     `if this includes the coordinator, change DenyUsers in /etc/ssh/sshd_config, ${RELOAD_HINT}`,
   );
 }
 
 /** A user pattern can have the form user@host. The host part cannot be evaluated here and is ignored. */
 function matchesUser(pattern: string): boolean {
-  return matchesPattern(USER, pattern.split("@")[0] ?? "");
+  return matchesPattern(SSH_USER, pattern.split("@")[0] ?? "");
 }
 
 /** Matches a name as sshd does: `*` stands for any number of characters, and `?` for exactly one. */
@@ -352,7 +353,7 @@ function matchesPattern(name: string, pattern: string): boolean {
   return new RegExp(`^${source}$`).test(name);
 }
 
-function checkForwarding(facts: HostFacts): readonly Finding[] {
+function checkSshForwarding(facts: HostFacts): readonly Finding[] {
   const { sshd } = facts;
   const isAllDisabled = sshd["disableforwarding"]?.[0] === "yes";
   const areSocketsDisabled =

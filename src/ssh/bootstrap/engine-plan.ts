@@ -11,9 +11,9 @@ export type EnginePlan =
   | { readonly kind: "start" }
   | {
       readonly kind: "install";
-      readonly with: "apt" | "dnf";
+      readonly packageManager: "apt" | "dnf";
       readonly packages: readonly string[];
-      /** True if the package lists are missing and must be refreshed first. */ readonly refresh: boolean;
+      /** True if the package lists are missing and must be refreshed first. */ readonly refreshPackageIndex: boolean;
     }
   | { readonly kind: "impossible"; readonly message: string; readonly hint: string };
 
@@ -25,9 +25,9 @@ export function planEngine(facts: HostFacts): EnginePlan {
   if (facts.packageManager === "apt")
     return {
       kind: "install",
-      with: "apt",
+      packageManager: "apt",
       packages: aptPackages(facts),
-      refresh: !facts.availablePackages.includes("docker.io"),
+      refreshPackageIndex: !facts.availablePackages.includes("docker.io"),
     };
   if (facts.packageManager === "dnf") return planDnf(facts);
   return {
@@ -42,9 +42,9 @@ export function planEngine(facts: HostFacts): EnginePlan {
  * that Docker needs: CA certificates for pulling images, and the AppArmor parser if AppArmor is enabled.
  */
 function aptPackages(facts: HostFacts): readonly string[] {
-  const client = facts.os.id === "debian" && Number.parseInt(facts.os.version, 10) >= 13 ? ["docker-cli"] : [];
-  const appArmor = facts.appArmor.enabled && !facts.appArmor.parser ? ["apparmor"] : [];
-  return ["docker.io", ...client, "iptables", "ca-certificates", ...appArmor];
+  const cliPackages = facts.os.id === "debian" && Number.parseInt(facts.os.version, 10) >= 13 ? ["docker-cli"] : [];
+  const appArmor = facts.appArmor.enabled && !facts.appArmor.hasParser ? ["apparmor"] : [];
+  return ["docker.io", ...cliPackages, "iptables", "ca-certificates", ...appArmor];
 }
 
 /**
@@ -53,15 +53,20 @@ function aptPackages(facts: HostFacts): readonly string[] {
  */
 function planDnf(facts: HostFacts): EnginePlan {
   const available = new Set(facts.availablePackages);
-  const client = available.has("docker-cli") ? ["docker-cli"] : [];
+  const cliPackages = available.has("docker-cli") ? ["docker-cli"] : [];
   if (available.has("moby-engine"))
-    return { kind: "install", with: "dnf", packages: ["moby-engine", ...client], refresh: false };
+    return {
+      kind: "install",
+      packageManager: "dnf",
+      packages: ["moby-engine", ...cliPackages],
+      refreshPackageIndex: false,
+    };
   if (available.has("docker-ce"))
     return {
       kind: "install",
-      with: "dnf",
+      packageManager: "dnf",
       packages: ["docker-ce", "docker-ce-cli", "containerd.io"],
-      refresh: false,
+      refreshPackageIndex: false,
     };
   return {
     kind: "impossible",
@@ -71,11 +76,15 @@ function planDnf(facts: HostFacts): EnginePlan {
 }
 
 /** Packages to install, for Docker or for other tools. */
-export type PackageInstallation = Pick<Extract<EnginePlan, { kind: "install" }>, "with" | "packages" | "refresh">;
+export type PackageInstallation = Pick<
+  Extract<EnginePlan, { kind: "install" }>,
+  "packageManager" | "packages" | "refreshPackageIndex"
+>;
 
 /** Returns the install command. It waits if another process holds the package manager's lock. */
-export function installArgv(plan: Pick<PackageInstallation, "with" | "packages">): readonly string[] {
-  if (plan.with === "dnf") return ["dnf", "-y", "--setopt=install_weak_deps=False", "install", ...plan.packages];
+export function installArgv(plan: Pick<PackageInstallation, "packageManager" | "packages">): readonly string[] {
+  if (plan.packageManager === "dnf")
+    return ["dnf", "-y", "--setopt=install_weak_deps=False", "install", ...plan.packages];
   const options =
     "-q -y --no-install-recommends -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold -o Acquire::Retries=3";
   return ["apt-get", ...options.split(" "), "install", ...plan.packages];

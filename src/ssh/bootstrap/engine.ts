@@ -9,7 +9,7 @@ import { lastLine } from "../host-shell.ts";
 import { quoteArgv } from "../quote.ts";
 import { type PackageInstallation, installArgv, planEngine } from "./engine-plan.ts";
 import type { HostFacts } from "./facts.ts";
-import { planTools } from "./network-plan.ts";
+import { planToolInstallation } from "./network-plan.ts";
 import { ENGINE_MARKER } from "../paths.ts";
 import type { StepOutcome } from "./steps.ts";
 import { scriptArgv, withVariables } from "../script.ts";
@@ -32,13 +32,14 @@ export async function ensureEngine(
   reportProgress: (message: string) => void,
 ): Promise<StepOutcome<void>> {
   const plan = planEngine(facts);
-  const tools = planTools(facts);
+  const tools = planToolInstallation(facts);
   if (tools.kind === "impossible") throw new DavitError("preflight_failed", tools.message, { hint: tools.hint });
   const toolPackages = tools.kind === "install" ? tools.packages : [];
   switch (plan.kind) {
     case "present":
     case "start": {
-      if (tools.kind === "install") await install(shell, { ...tools, refresh: false }, reportProgress);
+      if (tools.kind === "install")
+        await runInstallation(shell, { ...tools, refreshPackageIndex: false }, reportProgress);
       if (plan.kind === "start") await startEngine(shell);
       const engineMessage =
         plan.kind === "start"
@@ -52,8 +53,8 @@ export async function ensureEngine(
     }
     case "install": {
       const fullPlan = { ...plan, packages: [...plan.packages, ...toolPackages] };
-      await install(shell, { ...fullPlan, withDocker: true }, reportProgress);
-      return { value: undefined, message: `installed ${fullPlan.packages.join(", ")} with ${plan.with}` };
+      await runInstallation(shell, { ...fullPlan, withDocker: true }, reportProgress);
+      return { value: undefined, message: `installed ${fullPlan.packages.join(", ")} with ${plan.packageManager}` };
     }
     case "impossible":
       throw new DavitError("preflight_failed", plan.message, { hint: plan.hint });
@@ -75,10 +76,10 @@ async function startEngine(shell: HostCommands): Promise<void> {
 
 /** Installs packages that need no further setup, with the host's package manager. */
 export async function installPackages(shell: HostCommands, plan: PackageInstallation): Promise<void> {
-  await install(shell, plan, () => undefined);
+  await runInstallation(shell, plan, () => undefined);
 }
 
-async function install(
+async function runInstallation(
   shell: HostCommands,
   plan: Installation,
   reportProgress: (message: string) => void,
@@ -99,14 +100,14 @@ async function install(
   });
 }
 
-/** Returns the command that performs an installation as root. `root` is a path prefix for tests. */
-export function installScriptArgv(plan: Installation, root = ""): readonly string[] {
+/** Returns the command that performs an installation as root. `pathPrefix` is for tests. */
+export function installScriptArgv(plan: Installation, pathPrefix = ""): readonly string[] {
   const script = withVariables(installPackagesScript, {
-    REFRESH: plan.refresh ? "yes" : "no",
+    REFRESH: plan.refreshPackageIndex ? "yes" : "no",
     WITH_DOCKER: plan.withDocker === true ? "yes" : "no",
     LOCK_TIMEOUT_S,
     ENGINE_MARKER,
-    ROOT: root,
+    ROOT: pathPrefix,
   });
   return scriptArgv("davit-install", script, ...installArgv(plan));
 }

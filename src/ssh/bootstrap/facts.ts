@@ -18,17 +18,17 @@ export type HostFacts = {
   readonly wallMs: number;
   readonly os: {
     readonly id: string;
-    readonly like: readonly string[];
+    readonly idLike: readonly string[];
     readonly version: string;
     readonly name: string;
   };
   /** The output of `uname -m`: "x86_64", "aarch64". */
-  readonly machine: string;
+  readonly architecture: string;
   /** The flags of an x86 processor in /proc/cpuinfo. Empty for other processors. */
   readonly cpuFlags: readonly string[];
   readonly kernel: string;
   /** The name of process 1. */
-  readonly init: string;
+  readonly initProcessName: string;
   readonly hasSystemd: boolean;
   readonly features: Readonly<Record<string, FeatureSupport>>;
   readonly cgroupControllers: readonly string[];
@@ -38,22 +38,22 @@ export type HostFacts = {
   /** Listening ports such as "tcp/22", sorted. Ports bound only to loopback are omitted. */
   readonly listeningPorts: readonly string[];
   /** The host's IPv4 addresses and routes, each with its network interface. */
-  readonly networks: readonly { readonly link: string; readonly cidr: string }[];
+  readonly networks: readonly { readonly interfaceName: string; readonly cidr: string }[];
   /** The source address of the host's default route. Empty if it has none. */
-  readonly ownAddress: string;
+  readonly defaultRouteAddress: string;
   readonly packageManager: "apt" | "dnf" | undefined;
   /** The output of `dpkg --audit`, which lists partly installed packages. */
   readonly dpkgAudit: string;
   readonly dpkgLockHolder: string;
   /** The Docker packages that the configured repositories offer. */
   readonly availablePackages: readonly string[];
-  /** `apiVersion` is set only if the daemon responded. `byDavit` is true if davit installed Docker. */
+  /** `apiVersion` is set only if the daemon responded. */
   readonly docker: {
     readonly installed: boolean;
     readonly active: boolean;
     readonly version?: string;
     readonly apiVersion?: string;
-    readonly byDavit: boolean;
+    readonly installedByDavit: boolean;
     readonly isSnap: boolean;
   };
   /** The installed network tools: "nft", "wg". */
@@ -64,24 +64,21 @@ export type HostFacts = {
   readonly sshd: Readonly<Record<string, readonly string[]>>;
   /** The groups of the user `davit`. */
   readonly userGroups: readonly string[];
-  /**
-   * `enabled`: AppArmor is enabled in the kernel. `parser`: its parser is installed. Docker needs the parser if
-   * AppArmor is enabled.
-   */
-  readonly appArmor: { readonly enabled: boolean; readonly parser: boolean };
+  /** Docker needs AppArmor's parser if AppArmor is enabled in the kernel. */
+  readonly appArmor: { readonly enabled: boolean; readonly hasParser: boolean };
   readonly isSelinuxEnforcing: boolean;
-  readonly installed: {
-    readonly node: string;
-    readonly issuers: string;
-    readonly unit: string;
+  readonly davitInstallation: {
+    readonly nodeFileText: string;
+    readonly issuersFileText: string;
+    readonly unitFileText: string;
     readonly unitActive: boolean;
     /** The agent's binary or files are newer than its process, because a join was interrupted before the restart. */
-    readonly unitStale: boolean;
+    readonly unitNeedsRestart: boolean;
     readonly authorizedKeys: string;
     /** Hex SHA-256 of the agent binary. Empty if there is no binary. */
     readonly binarySha256: string;
     /** The number of davit containers, running or stopped, of any cluster. */
-    readonly containers: number;
+    readonly containerCount: number;
     /** The user `davit` has a login session, which means that a coordinator is connected. */
     readonly isCoordinatorConnected: boolean;
   };
@@ -103,10 +100,10 @@ export function parseFacts(output: string): HostFacts {
     isRoot: text("uid") === "0",
     wallMs: Number(text("time")) * 1_000 + CLOCK_ERROR_MS,
     os: parseOs(lines("os")),
-    machine: text("machine"),
+    architecture: text("machine"),
     cpuFlags: text("cpu-flags").split(/\s+/).slice(2),
     kernel: text("kernel"),
-    init: lines("init")[0] ?? "",
+    initProcessName: lines("init")[0] ?? "",
     hasSystemd: lines("init").includes("systemd-is-running"),
     features: parseFeatures(lines("features")),
     cgroupControllers: text("cgroups").split(/\s+/),
@@ -124,8 +121,8 @@ export function parseFacts(output: string): HostFacts {
     listeningPorts: parseListening(lines("listening")),
     networks: [...lines("addresses"), ...lines("routes")]
       .map((line) => firstTwoWords(line))
-      .map(([link, cidr]) => ({ link, cidr })),
-    ownAddress: text("own-address"),
+      .map(([interfaceName, cidr]) => ({ interfaceName, cidr })),
+    defaultRouteAddress: text("own-address"),
     packageManager: packageManagers.includes("apt-get") ? "apt" : packageManagers.includes("dnf") ? "dnf" : undefined,
     dpkgAudit: text("dpkg-audit"),
     dpkgLockHolder: text("dpkg-lock"),
@@ -137,31 +134,30 @@ export function parseFacts(output: string): HostFacts {
     userGroups: text("user").split(/\s+/).filter(Boolean),
     appArmor: {
       enabled: lines("apparmor")[0] === "Y",
-      parser: lines("apparmor").some((line) => line.endsWith("apparmor_parser")),
+      hasParser: lines("apparmor").some((line) => line.endsWith("apparmor_parser")),
     },
     isSelinuxEnforcing: text("selinux") === "1",
-    installed: parseInstalled(text, lines),
+    davitInstallation: parseDavitInstallation(text, lines),
   };
 }
 
 /**
- * Parses the sections that describe an existing davit installation. The fields `node`, `issuers` and `unit` hold the
- * text of the agent's files: its node identity, the token issuer's keys and its systemd unit. The section "driven" is
- * non-empty while a coordinator is connected.
+ * Parses the sections that describe an existing davit installation, including the agent's files: its node identity, the
+ * token issuer's keys and its systemd unit.
  */
-function parseInstalled(
+function parseDavitInstallation(
   text: (name: string) => string,
   lines: (name: string) => readonly string[],
-): HostFacts["installed"] {
+): HostFacts["davitInstallation"] {
   return {
-    node: text("node"),
-    issuers: text("issuers"),
-    unit: text("unit"),
+    nodeFileText: text("node"),
+    issuersFileText: text("issuers"),
+    unitFileText: text("unit"),
     unitActive: text("unit-active") === "active",
-    unitStale: text("unit-stale") !== "",
+    unitNeedsRestart: text("unit-stale") !== "",
     authorizedKeys: text("keys"),
     binarySha256: text("binary"),
-    containers: lines("containers").length,
+    containerCount: lines("containers").length,
     isCoordinatorConnected: text("driven") !== "",
   };
 }
@@ -189,7 +185,7 @@ function parseOs(lines: readonly string[]): HostFacts["os"] {
   const id = values.get("ID") ?? "unknown";
   return {
     id,
-    like: (values.get("ID_LIKE") ?? "").split(" ").filter((word) => word !== ""),
+    idLike: (values.get("ID_LIKE") ?? "").split(" ").filter((word) => word !== ""),
     version: values.get("VERSION_ID") ?? "",
     name: values.get("PRETTY_NAME") ?? id,
   };
@@ -222,7 +218,7 @@ function parseDocker(lines: readonly string[]): HostFacts["docker"] {
     installed: lines.some((line) => line.endsWith("/dockerd")) || apiVersion !== undefined,
     active: lines.includes("active") || apiVersion !== undefined,
     isSnap: lines.some((line) => line === "from-snap" || line.includes("/snap/bin/")),
-    byDavit: lines.includes("by-davit"),
+    installedByDavit: lines.includes("by-davit"),
     ...(version === undefined ? {} : { version }),
     ...(apiVersion === undefined ? {} : { apiVersion }),
   };

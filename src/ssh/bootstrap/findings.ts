@@ -1,7 +1,7 @@
-// Defines the types for the preflight checks of a host: their cluster context and their findings.
+// Defines the input and the findings of a host's preflight checks.
 
 import type { ErrorDetail } from "../../core/model/errors.ts";
-import type { Membership } from "./leftovers.ts";
+import type { ClusterMembership } from "./leftovers.ts";
 import type { MeshSettings } from "./network-plan.ts";
 
 /**
@@ -15,7 +15,7 @@ export type Finding = Pick<ErrorDetail, "kind" | "node"> & {
   readonly hint: string;
 };
 
-export type PreflightContext = Membership & {
+export type PreflightContext = ClusterMembership & {
   readonly addressPool: string;
   readonly mesh: MeshSettings;
   /** Maps each port that is published on every node ("tcp/8100") to the name of its service. */
@@ -25,7 +25,7 @@ export type PreflightContext = Membership & {
   /** The SSH address as the user wrote it, for hints. */
   readonly sshAddress: string;
   /** The coordinator's wall clock time halfway through the preflight script. */
-  readonly wallMs: number;
+  readonly coordinatorTimeMs: number;
   /** The margin of error when clocks are compared. It is half of the script's duration. */
-  readonly wallErrorMs: number;
+  readonly clockUncertaintyMs: number;
 };

@@ -25,7 +25,7 @@ export function jumpKeyLine(publicKey: string): string {
 /**
  * Authorizes the cluster's key on the jump hosts and returns them with their host keys. Runs one step per jump host.
  */
-export async function authorizeOnHops(
+export async function authorizeKeyOnJumpHosts(
   steps: StepRunner,
   hops: readonly Connection[],
   publicKey: string,

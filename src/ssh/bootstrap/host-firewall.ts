@@ -9,7 +9,7 @@ import { type MeshSettings, planFirewall } from "./network-plan.ts";
 import type { StepOutcome } from "./steps.ts";
 
 /** Adds the rules that the cluster network needs. Both ufw and firewalld accept rules that already exist. */
-export async function ensureFirewall(
+export async function ensureFirewallRules(
   shell: HostShell,
   facts: HostFacts,
   mesh: MeshSettings,

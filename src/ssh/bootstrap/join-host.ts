@@ -5,23 +5,23 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { BULK_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
+import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
 import { dialSocket } from "../dial.ts";
 import { openFrameStream } from "../frame-stream.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
 import { SshHostShell } from "../host-shell.ts";
 import { listVolumes } from "../volumes/host-volumes.ts";
-import { ensureAccess } from "./access.ts";
-import { ensureBinary, ensureFiles, ensureRunning } from "./agent.ts";
+import { ensureSshAccess } from "./access.ts";
+import { ensureBinary, ensureFiles, ensureAgentRunning } from "./agent.ts";
 import { type Architecture, architectureOfHost } from "./architecture.ts";
-import type { PackableBinary } from "./binary.ts";
+import type { CompressibleBinary } from "./binary.ts";
 import { ensureEngine } from "./engine.ts";
 import type { HostFacts } from "./facts.ts";
-import { ensureFirewall } from "./host-firewall.ts";
-import { authorizeOnHops, type PinnedHop } from "./hops.ts";
+import { ensureFirewallRules } from "./host-firewall.ts";
+import { authorizeKeyOnJumpHosts, type PinnedHop } from "./hops.ts";
 import type { MeshSettings } from "./network-plan.ts";
-import { CONTROL_SOCKET, USER } from "../paths.ts";
-import { originalOf, removeLeftovers } from "./leftovers.ts";
+import { CONTROL_SOCKET, SSH_USER } from "../paths.ts";
+import { cloneSourceNameOf, removeLeftovers } from "./leftovers.ts";
 import { preflight } from "./preflight.ts";
 import { type StepProgress, type StepRunner, createStepRunner } from "./steps.ts";
 import {
@@ -30,45 +30,45 @@ import {
   JOIN_TIMEOUTS,
   openRootShell,
   type RootShell,
-  type UserAccess,
+  type UserSshLogin,
 } from "./user-connection.ts";
 import { formatAddress, isLoopback } from "../target.ts";
 import { type ChosenAddress, chooseOwnAddress } from "./own-address.ts";
 import { parseNodeFile } from "./node-file.ts";
 
 export type JoinInput = {
-  readonly request: UserAccess;
+  readonly request: UserSshLogin;
   readonly clusterId: string;
   readonly nodeId: string;
   /** Derives the node name from the host name. Returns a different name if the host name is taken or invalid. */
-  readonly nameOf: (hostName: string) => string;
+  readonly chooseNodeName: (hostName: string) => string;
   readonly addressPool: string;
   readonly mesh: MeshSettings;
   /** Maps each port that is published on every node ("tcp/8100") to the name of its service. */
-  readonly published: ReadonlyMap<string, string>;
+  readonly servicesByPublishedPort: ReadonlyMap<string, string>;
   /** The host name or address at which other nodes reach the host, if it differs from the SSH address. */
   readonly meshHost?: string;
   /** The names of the cluster's nodes, by ID. */
-  readonly members: ReadonlyMap<string, string>;
+  readonly nodeNamesById: ReadonlyMap<string, string>;
   /**
    * `ids` lists the nodes that were connected when the join began. `isAlive` checks whether the connection to one of
    * them still works.
    */
-  readonly connected?: { readonly ids: ReadonlySet<string>; readonly isAlive: (id: string) => Promise<boolean> };
+  readonly connectedNodes?: { readonly ids: ReadonlySet<string>; readonly isAlive: (id: string) => Promise<boolean> };
   /** Called after the login, with the host key that the user has accepted. */
   readonly onHostKey?: (hostKey: string) => void;
   /** The IDs of removed nodes, and the volumes that may still be on their hosts. Absent if there are none. */
-  readonly removed?: { readonly ids: ReadonlySet<string>; readonly volumes: readonly string[] };
+  readonly removedNodes?: { readonly ids: ReadonlySet<string>; readonly volumes: readonly string[] };
   /** The token issuer's public keys, as JWK JSON. */
   readonly issuerKeys: readonly string[];
   /** The cluster's SSH key pair: an OpenSSH public key line and a PEM private key. */
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
-  readonly binaryFor: (architecture: Architecture) => Promise<PackableBinary>;
+  readonly binaryFor: (architecture: Architecture) => Promise<CompressibleBinary>;
   readonly handshakeLimits: HandshakeLimits;
   /** The coordinator's wall clock, milliseconds since 1970. */
   readonly wallNowMs: () => number;
   /** A clock for durations, in milliseconds. */
-  readonly nowMs: () => number;
+  readonly monotonicNowMs: () => number;
   readonly report: (progress: StepProgress) => void;
 };
 
@@ -79,12 +79,12 @@ export type JoinOutcome = {
   /** The agent's public key, as JWK JSON. */
   readonly agentKey: string;
   /** The jump hosts and their host keys, to be stored with the node. */
-  readonly jump: readonly PinnedHop[];
+  readonly jumpHosts: readonly PinnedHop[];
   readonly facts: HostFacts;
   /** The previous node ID, if the host's files show that it was a node that has since been removed. */
   readonly formerId?: string;
-  /** For each volume in `JoinInput.removed`, whether the host has it. */
-  readonly volumes: ReadonlyMap<string, boolean>;
+  /** For each volume in `JoinInput.removedNodes`, whether the host has it. */
+  readonly volumeExistsByName: ReadonlyMap<string, boolean>;
 };
 
 /**
@@ -94,28 +94,28 @@ const CHALLENGE_TIMEOUT_MS = 15_000;
 
 /** Sets up a host as a node. Rejects with a DavitError: `ssh_failed`, `preflight_failed` or `bootstrap_failed`. */
 export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
-  const steps = createStepRunner(input.report, input.nowMs);
+  const steps = createStepRunner(input.report, input.monotonicNowMs);
   const connection = await connectStep(steps, input.request, input.handshakeLimits);
   input.onHostKey?.(connection.hostKey);
   let uploadConnection: Connection | undefined;
   try {
-    const { root, facts, formerId } = await preflightStep(steps, input, connection);
+    const { root, facts, formerId: previousNodeId } = await preflightStep(steps, input, connection);
     // The upload uses its own connection, because it would delay all other commands.
     uploadConnection = await connectAsUser(input.request, input.handshakeLimits, connection);
     const uploadShell = new SshHostShell(uploadConnection, root.options);
-    const nodeName = input.nameOf(facts.hostName);
-    const [, preparedAgent] = await allOrFirstFailure([
+    const nodeName = input.chooseNodeName(facts.hostName);
+    const [, preparedAgent] = await allAfterSettled([
       steps.run("engine", "install and start Docker", (reportProgress) =>
         ensureEngine(root.shell, facts, reportProgress),
       ),
-      prepareAgent(steps, input, { shell: root.shell, uploadShell, facts, nodeName, formerId }),
+      prepareAgent(steps, input, { shell: root.shell, uploadShell, facts, nodeName, previousNodeId }),
     ]);
-    const volumes = await findVolumes(root.shell, input.removed?.volumes ?? []);
-    await steps.run("firewall", "open the host's firewall", () => ensureFirewall(root.shell, facts, input.mesh));
-    await steps.run("start", "start the agent", () => ensureRunning(root.shell, facts, preparedAgent.changed));
-    const jump = await authorizeOnHops(steps, connection.jump, input.clusterKey.publicKey);
+    const volumeExistsByName = await findVolumes(root.shell, input.removedNodes?.volumes ?? []);
+    await steps.run("firewall", "open the host's firewall", () => ensureFirewallRules(root.shell, facts, input.mesh));
+    await steps.run("start", "start the agent", () => ensureAgentRunning(root.shell, facts, preparedAgent.changed));
+    const jumpHosts = await authorizeKeyOnJumpHosts(steps, connection.jumpConnections, input.clusterKey.publicKey);
     await steps.run("answer", "connect to the agent with the cluster's key", () =>
-      verifyAgentConnection(input, connection.hostKey, jump),
+      verifyAgentConnection(input, connection.hostKey, jumpHosts),
     );
     const address = await addressStep(steps, input, facts, connection.hostKey);
     const outcome = {
@@ -123,11 +123,11 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
       address,
       hostKey: connection.hostKey,
       agentKey: preparedAgent.agentKey,
-      jump,
+      jumpHosts,
       facts,
-      volumes,
+      volumeExistsByName,
     };
-    return formerId === undefined ? outcome : { ...outcome, formerId };
+    return previousNodeId === undefined ? outcome : { ...outcome, formerId: previousNodeId };
   } finally {
     uploadConnection?.close();
     connection.close();
@@ -137,7 +137,7 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
 /**
  * Like Promise.all, but waits until both promises have settled, so that no work continues after a failure is reported.
  */
-async function allOrFirstFailure<A, B>(promises: readonly [Promise<A>, Promise<B>]): Promise<[A, B]> {
+async function allAfterSettled<A, B>(promises: readonly [Promise<A>, Promise<B>]): Promise<[A, B]> {
   await Promise.allSettled(promises);
   return await Promise.all(promises);
 }
@@ -147,33 +147,33 @@ type AgentSetup = {
   readonly uploadShell: SshHostShell;
   readonly facts: HostFacts;
   readonly nodeName: string;
-  readonly formerId: string | undefined;
+  readonly previousNodeId: string | undefined;
 };
 
 /** Sets up the agent's user, binary and files. They do not need Docker, so this runs while packages are installed. */
 async function prepareAgent(
   steps: StepRunner,
   input: JoinInput,
-  { shell, uploadShell, facts, nodeName, formerId }: AgentSetup,
+  { shell, uploadShell, facts, nodeName, previousNodeId }: AgentSetup,
 ): Promise<{ readonly agentKey: string; readonly changed: boolean }> {
   const { clusterId, nodeId, issuerKeys, clusterKey } = input;
-  const [, wasUploaded] = await allOrFirstFailure([
-    steps.run("access", `allow logins with the cluster's key as ${USER}`, () =>
-      ensureAccess(shell, facts, clusterKey.publicKey),
+  const [, wasUploaded] = await allAfterSettled([
+    steps.run("access", `allow logins with the cluster's key as ${SSH_USER}`, () =>
+      ensureSshAccess(shell, facts, clusterKey.publicKey),
     ),
     steps.run("agent", "upload the agent", async (reportProgress) => {
       const binary = await input.binaryFor(architectureOfHost(facts));
-      return await ensureBinary(uploadShell, facts.installed.binarySha256, binary, {
+      return await ensureBinary(uploadShell, facts.davitInstallation.binarySha256, binary, {
         reportProgress,
-        nowMs: input.nowMs,
+        nowMs: input.monotonicNowMs,
       });
     }),
   ]);
-  const formerIdField = formerId === undefined ? {} : { formerId };
+  const formerIdField = previousNodeId === undefined ? {} : { formerId: previousNodeId };
   const files = await steps.run("files", "write the agent's files", () =>
     ensureFiles(shell, { clusterId, nodeId, nodeName, issuerKeys, ...formerIdField }),
   );
-  return { agentKey: files.agentKey, changed: wasUploaded || files.changed.length > 0 };
+  return { agentKey: files.agentKey, changed: wasUploaded || files.changedPaths.length > 0 };
 }
 
 function preflightStep(
@@ -181,32 +181,38 @@ function preflightStep(
   input: JoinInput,
   connection: Connection,
 ): Promise<{ readonly root: RootShell; readonly facts: HostFacts; readonly formerId: string | undefined }> {
-  const { clusterId, addressPool, mesh, published, members, removed, request } = input;
+  const { clusterId, addressPool, mesh, servicesByPublishedPort, nodeNamesById, removedNodes, request } = input;
   const membership = {
     clusterId,
-    members,
-    connected: input.connected?.ids ?? new Set<string>(),
-    removed: removed?.ids ?? new Set(),
+    nodeNamesById,
+    connectedNodeIds: input.connectedNodes?.ids ?? new Set<string>(),
+    removedNodeIds: removedNodes?.ids ?? new Set(),
     takesOver: request.takeOver === true,
   };
   const host = input.meshHost ?? request.host;
   return steps.run("preflight", "check the host", async (reportProgress) => {
     const root = await openRootShell(connection, request.sudoPassword);
-    const { facts, warnings, formerId } = await preflight({
+    const { facts, warnings, previousNodeId } = await preflight({
       shell: root.shell,
-      context: { ...membership, addressPool, mesh, published, host, sshAddress: formatAddress(request) },
-      rootErrors: root.problems,
+      context: {
+        ...membership,
+        addressPool,
+        mesh,
+        published: servicesByPublishedPort,
+        host,
+        sshAddress: formatAddress(request),
+      },
+      rootAccessErrors: root.problems,
       wallNowMs: input.wallNowMs,
-      cleanUp: (currentFacts) =>
+      removeLeftovers: (currentFacts) =>
         steps.run("leftovers", "remove the leftovers of an earlier installation", async () => {
-          // `originalOf` returns the name of the node that this host seems to be a clone of.
-          if (originalOf(currentFacts, membership) !== undefined) await confirmClone(input, currentFacts);
+          if (cloneSourceNameOf(currentFacts, membership) !== undefined) await confirmClone(input, currentFacts);
           return await removeLeftovers(root.shell, currentFacts, membership);
         }),
     });
     for (const finding of warnings) reportProgress(`${finding.message}; ${finding.hint}`);
-    const message = `${facts.os.name}, ${facts.machine}, kernel ${facts.kernel}: the host can join`;
-    return { value: { root, facts, formerId }, message };
+    const message = `${facts.os.name}, ${facts.architecture}, kernel ${facts.kernel}: the host can join`;
+    return { value: { root, facts, formerId: previousNodeId }, message };
   });
 }
 
@@ -215,9 +221,9 @@ function preflightStep(
  * a clone or the node itself. It is a clone only if the connection to the original node still works. A node that has
  * just rebooted looks like a clone until its old connection times out, but it must not get a new identity.
  */
-async function confirmClone({ connected, request }: JoinInput, facts: HostFacts): Promise<void> {
-  const node = parseNodeFile(facts.installed.node);
-  if (node !== undefined && (await connected?.isAlive(node.nodeId)) === true) return;
+async function confirmClone({ connectedNodes, request }: JoinInput, facts: HostFacts): Promise<void> {
+  const node = parseNodeFile(facts.davitInstallation.nodeFileText);
+  if (node !== undefined && (await connectedNodes?.isAlive(node.nodeId)) === true) return;
   throw new DavitError(
     "unavailable",
     `cannot tell whether ${request.host} is an existing node or a clone of it: the node has just disconnected`,
@@ -239,13 +245,13 @@ async function addressStep(
 ): Promise<ChosenAddress> {
   const { request } = input;
   if (!isLoopback(request.host) || request.jump.length > 0) return { host: request.host };
-  const answersAt = (host: string): Promise<boolean> =>
+  const isAgentReachableAt = (host: string): Promise<boolean> =>
     verifyAgentConnection({ ...input, request: { ...request, host } }, hostKey, []).then(
       () => true,
       () => false,
     );
   return await steps.run("address", "find the host's own address", () =>
-    chooseOwnAddress(request.host, facts, answersAt),
+    chooseOwnAddress(request.host, facts, isAgentReachableAt),
   );
 }
 
@@ -263,17 +269,17 @@ async function findVolumes(shell: HostCommands, names: readonly string[]): Promi
 async function verifyAgentConnection(
   input: JoinInput,
   hostKey: string,
-  jump: readonly PinnedHop[],
+  jumpHosts: readonly PinnedHop[],
 ): Promise<{ readonly value: void; readonly message: string }> {
   const { request, clusterKey } = input;
   const credentials = { identities: [clusterKey.privateKey] };
-  const jumpHops = jump.map(({ hostKey: key, ...target }): Hop => ({
+  const jumpHops = jumpHosts.map(({ hostKey: key, ...target }): Hop => ({
     target,
     credentials,
     hostKeyRule: { kind: "pinned", hostKey: key },
   }));
   const nodeHop: Hop = {
-    target: { user: USER, host: request.host, port: request.port },
+    target: { user: SSH_USER, host: request.host, port: request.port },
     credentials,
     hostKeyRule: { kind: "pinned", hostKey },
   };
@@ -281,7 +287,7 @@ async function verifyAgentConnection(
   const connection = await connect([first ?? nodeHop, ...rest], {
     handshakeLimits: input.handshakeLimits,
     ...JOIN_TIMEOUTS,
-    keepAlive: BULK_KEEP_ALIVE,
+    keepAlive: TRANSFER_KEEP_ALIVE,
   });
   try {
     const frame = await readFirstFrame(connection);

@@ -13,14 +13,14 @@ import { scriptArgv } from "../script.ts";
 /** The network interfaces that davit creates on a node. */
 export const DAVIT_INTERFACES: ReadonlySet<string> = new Set(["davit0", "davit-wg", "davit-vx"]);
 
-export type Membership = {
+export type ClusterMembership = {
   readonly clusterId: string;
   /** The names of the cluster's nodes, by ID. */
-  readonly members: ReadonlyMap<string, string>;
+  readonly nodeNamesById: ReadonlyMap<string, string>;
   /** The IDs of the nodes that the coordinator is connected to. */
-  readonly connected?: ReadonlySet<string>;
+  readonly connectedNodeIds?: ReadonlySet<string>;
   /** The IDs of the removed nodes that the cluster has records of. */
-  readonly removed?: ReadonlySet<string>;
+  readonly removedNodeIds?: ReadonlySet<string>;
   /** True for --take-over: the user confirms that the host's previous cluster no longer exists. */
   readonly takesOver?: boolean;
 };
@@ -28,22 +28,29 @@ export type Membership = {
 /**
  * Returns the host's previous node ID if its node.json names a removed node of this cluster, and undefined otherwise.
  */
-export function formerIdOf({ installed }: HostFacts, { clusterId, removed }: Membership): string | undefined {
-  const node = parseNodeFile(installed.node);
+export function previousNodeIdOf(
+  { davitInstallation }: HostFacts,
+  { clusterId, removedNodeIds }: ClusterMembership,
+): string | undefined {
+  const node = parseNodeFile(davitInstallation.nodeFileText);
   if (node === undefined || node.clusterId !== clusterId) return undefined;
   // Check `formerId` too. If an earlier join was interrupted, it may have written a new `nodeId` and moved the old one
   // to `formerId`.
-  return [node.nodeId, node.formerId].find((id) => id !== undefined && removed?.has(id) === true);
+  return [node.nodeId, node.formerId].find((id) => id !== undefined && removedNodeIds?.has(id) === true);
 }
 
 /**
  * Returns the name of the node that the host was cloned from, or undefined. A host is a clone if it has the identity of
  * a connected node, but the coordinator is not connected to this host.
  */
-export function originalOf({ installed }: HostFacts, { members, connected }: Membership): string | undefined {
-  const node = parseNodeFile(installed.node);
-  if (node === undefined || installed.isCoordinatorConnected || connected?.has(node.nodeId) !== true) return undefined;
-  return members.get(node.nodeId);
+export function cloneSourceNameOf(
+  { davitInstallation }: HostFacts,
+  { nodeNamesById, connectedNodeIds }: ClusterMembership,
+): string | undefined {
+  const node = parseNodeFile(davitInstallation.nodeFileText);
+  if (node === undefined || davitInstallation.isCoordinatorConnected || connectedNodeIds?.has(node.nodeId) !== true)
+    return undefined;
+  return nodeNamesById.get(node.nodeId);
 }
 
 /**
@@ -51,14 +58,16 @@ export function originalOf({ installed }: HostFacts, { members, connected }: Mem
  * agent had no tasks yet. Leftovers of another cluster count only with --take-over, and never while that cluster's
  * coordinator is connected.
  */
-export function hasLeftovers(facts: HostFacts, membership: Membership): boolean {
-  if (originalOf(facts, membership) !== undefined) return true;
-  const node = parseNodeFile(facts.installed.node);
-  if (node === undefined || membership.members.has(node.nodeId)) return false;
+export function hasLeftovers(facts: HostFacts, membership: ClusterMembership): boolean {
+  if (cloneSourceNameOf(facts, membership) !== undefined) return true;
+  const node = parseNodeFile(facts.davitInstallation.nodeFileText);
+  if (node === undefined || membership.nodeNamesById.has(node.nodeId)) return false;
   if (node.clusterId !== membership.clusterId)
-    return membership.takesOver === true && !facts.installed.isCoordinatorConnected;
-  const hasNetwork = facts.networks.some(({ link }) => DAVIT_INTERFACES.has(link));
-  return hasNetwork || facts.installed.containers > 0 || membership.removed?.has(node.nodeId) === true;
+    return membership.takesOver === true && !facts.davitInstallation.isCoordinatorConnected;
+  const hasNetwork = facts.networks.some(({ interfaceName }) => DAVIT_INTERFACES.has(interfaceName));
+  return (
+    hasNetwork || facts.davitInstallation.containerCount > 0 || membership.removedNodeIds?.has(node.nodeId) === true
+  );
 }
 
 /**
@@ -71,19 +80,20 @@ const TIMEOUT_MS = 180_000;
 export async function removeLeftovers(
   shell: HostShell,
   facts: HostFacts,
-  membership: Membership,
+  membership: ClusterMembership,
 ): Promise<StepOutcome<void>> {
-  const original = originalOf(facts, membership);
+  const cloneSourceName = cloneSourceNameOf(facts, membership);
   const keepsNodeFile =
-    original === undefined && parseNodeFile(facts.installed.node)?.clusterId === membership.clusterId;
-  // With "own", the script keeps node.json, so that a repeated join still finds the previous node ID.
+    cloneSourceName === undefined &&
+    parseNodeFile(facts.davitInstallation.nodeFileText)?.clusterId === membership.clusterId;
+  // With "own" (same cluster), the script keeps node.json, so that a repeated join still finds the previous node ID.
   const argv = scriptArgv("davit-leftovers", REMOVAL_SCRIPT, "keep-volumes", keepsNodeFile ? "own" : "foreign");
   const result = await shell.exec(argv, { root: true, timeoutMs: TIMEOUT_MS });
   const outputLines = [...result.stdout.trim().split("\n"), ...result.stderr.trim().split("\n")].filter(
     (line) => line !== "" && line !== REMOVAL_FAILURE_LINE,
   );
   const cloneNote =
-    original === undefined ? [] : [`the host is a clone of node ${original}, so it gets a new identity`];
+    cloneSourceName === undefined ? [] : [`the host is a clone of node ${cloneSourceName}, so it gets a new identity`];
   if (result.exitCode === 0) return { value: undefined, message: [...cloneNote, ...outputLines].join("; ") };
   throw new DavitError(
     "bootstrap_failed",

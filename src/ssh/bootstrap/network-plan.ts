@@ -22,38 +22,42 @@ export const TOOL_PROGRAMS: readonly string[] = [...TOOLS, WIREGUARD_GO].map(({ 
 
 export type ToolPlan =
   | { readonly kind: "present" }
-  | { readonly kind: "install"; readonly with: "apt" | "dnf"; readonly packages: readonly string[] }
+  | { readonly kind: "install"; readonly packageManager: "apt" | "dnf"; readonly packages: readonly string[] }
   | { readonly kind: "impossible"; readonly message: string; readonly hint: string };
 
 /** Plans the installation of missing tools. wireguard-go is required unless the kernel's WireGuard module was found. */
-export function planTools(facts: HostFacts): ToolPlan {
+export function planToolInstallation(facts: HostFacts): ToolPlan {
   const needsWireguardGo = facts.features["wireguard"] !== "yes";
   const missingTools = [...TOOLS, ...(needsWireguardGo ? [WIREGUARD_GO] : [])].filter(
     ({ program }) => !facts.tools.includes(program),
   );
-  const { packageManager: packager } = facts;
+  const { packageManager: packageManager } = facts;
   if (missingTools.length === 0) return { kind: "present" };
-  if (packager === undefined)
+  if (packageManager === undefined)
     return {
       kind: "impossible",
       message: `the host lacks ${missingTools.map(({ program }) => program).join(", ")}, and has neither apt nor dnf to install packages`,
       hint: "install the missing programs yourself, then run the same command again",
     };
-  const unpackagedTool = missingTools.find((tool) => tool[packager] === "");
+  const unpackagedTool = missingTools.find((tool) => tool[packageManager] === "");
   if (unpackagedTool !== undefined)
     return {
       kind: "impossible",
       message: `the kernel ${facts.kernel} has no WireGuard, and ${facts.os.name} has no package of ${unpackagedTool.program}`,
       hint: "use a kernel of the distribution (with the package kernel-modules), or install wireguard-go yourself",
     };
-  return { kind: "install", with: packager, packages: missingTools.map((tool) => tool[packager]) };
+  return {
+    kind: "install",
+    packageManager: packageManager,
+    packages: missingTools.map((tool) => tool[packageManager]),
+  };
 }
 
 /**
  * The comment on davit's rules in ufw, and davit's service name in firewalld. Uninstalling finds the rules by this
  * name.
  */
-export const FIREWALL_NAME = "davit-mesh";
+export const FIREWALL_RULE_NAME = "davit-mesh";
 
 /** The cluster-wide settings for connections between nodes. */
 export type MeshSettings = { readonly port: number; readonly encryption: "wireguard" | "off" };
@@ -72,10 +76,10 @@ export type FirewallPlan = {
  * filters that traffic itself), and DNS from the bridge. Returns undefined if no firewall is active.
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
-  const port = mesh.encryption === "wireguard" ? mesh.port : TUNNEL_PORT;
+  const port = mesh.encryption === "wireguard" ? mesh.port : VXLAN_PORT;
   const description = `port ${port}/udp for the mesh, all traffic on the mesh interfaces, and DNS (port 53) for containers`;
   if (facts.firewalls.includes("ufw")) {
-    const comment = ["comment", FIREWALL_NAME];
+    const comment = ["comment", FIREWALL_RULE_NAME];
     return {
       firewall: "ufw",
       description,
@@ -105,5 +109,5 @@ export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan
 
 const MESH_INTERFACES = ["davit-wg", "davit-vx"];
 const BRIDGE = "davit0";
-/** The VXLAN port. Without encryption, nodes send VXLAN packets to each other directly. */
-export const TUNNEL_PORT = 7_373;
+/** Without encryption, nodes send VXLAN packets to each other directly. */
+export const VXLAN_PORT = 7_373;

@@ -9,19 +9,18 @@ import type { StepOutcome } from "./steps.ts";
 /** `host` is for SSH. `meshHost` is set if other nodes need a different address. */
 export type ChosenAddress = { readonly host: string; readonly meshHost?: string };
 
-/** `answersAt` returns whether the same SSH server answers at an address. */
 export async function chooseOwnAddress(
   loopbackHost: string,
   facts: HostFacts,
-  answersAt: (host: string) => Promise<boolean>,
+  isSameSshServerAt: (host: string) => Promise<boolean>,
 ): Promise<StepOutcome<ChosenAddress>> {
-  const address = facts.ownAddress || firstExternalAddress(facts);
+  const address = facts.defaultRouteAddress || firstExternalAddress(facts);
   if (address === undefined) {
     const message =
       "the host has no address that other nodes can reach; set one later with davit node update --address";
     return { value: { host: loopbackHost }, message };
   }
-  if (await answersAt(address))
+  if (await isSameSshServerAt(address))
     return {
       value: { host: address },
       message: `davit uses the host's own address ${address} instead of ${loopbackHost}`,
@@ -34,5 +33,5 @@ export async function chooseOwnAddress(
 
 function firstExternalAddress({ networks }: HostFacts): string | undefined {
   const isExternal = (link: string): boolean => !DAVIT_INTERFACES.has(link) && !/^(lo$|docker|br-|virbr)/.test(link);
-  return networks.find(({ link }) => isExternal(link))?.cidr.split("/")[0];
+  return networks.find(({ interfaceName }) => isExternal(interfaceName))?.cidr.split("/")[0];
 }

@@ -7,9 +7,9 @@ import {
   ENGINE_MARKER,
   ISSUERS_FILE,
   NODE_FILE,
-  UNIT,
+  AGENT_UNIT_NAME,
   UNIT_FILE,
-  USER,
+  SSH_USER,
   USER_HOME,
 } from "../paths.ts";
 import { TOOL_PROGRAMS } from "./network-plan.ts";
@@ -22,13 +22,13 @@ const MODULES = ["overlay", "bridge", "veth", "nf_tables", "ip_tables", "vxlan",
 export const PREFLIGHT_SCRIPT = withVariables(gatherFactsScript, {
   MODULES: MODULES.join(" "),
   TOOLS: TOOL_PROGRAMS.join(" "),
-  DAVIT_USER: USER,
+  DAVIT_USER: SSH_USER,
   AGENT_BINARY,
   CONTROL_SOCKET,
   ENGINE_MARKER,
   ISSUERS_FILE,
   NODE_FILE,
-  UNIT,
+  UNIT: AGENT_UNIT_NAME,
   UNIT_FILE,
   USER_HOME,
 });

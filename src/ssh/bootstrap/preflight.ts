@@ -6,7 +6,7 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import { type HostFacts, parseFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
 import { checkPreflight } from "./check-preflight.ts";
-import { formerIdOf, hasLeftovers } from "./leftovers.ts";
+import { previousNodeIdOf, hasLeftovers } from "./leftovers.ts";
 import { PREFLIGHT_SCRIPT } from "./preflight-script.ts";
 import { scriptArgv } from "../script.ts";
 
@@ -21,40 +21,45 @@ export async function gatherFacts(shell: HostCommands, hasRoot: boolean): Promis
 
 export type PreflightInput = {
   readonly shell: HostCommands;
-  readonly context: Omit<PreflightContext, "wallMs" | "wallErrorMs">;
+  readonly context: Omit<PreflightContext, "coordinatorTimeMs" | "clockUncertaintyMs">;
   /** The reasons why root access failed, such as a sudo error. They are reported together with the findings. */
-  readonly rootErrors: readonly DavitError[];
+  readonly rootAccessErrors: readonly DavitError[];
   readonly wallNowMs: () => number;
   /** Removes the leftovers of an earlier membership, so that the checks do not mistake them for unrelated software. */
-  readonly cleanUp: (facts: HostFacts) => Promise<void>;
+  readonly removeLeftovers: (facts: HostFacts) => Promise<void>;
 };
 
 export type PreflightResult = {
   readonly facts: HostFacts;
   readonly warnings: readonly Finding[];
   /** The previous node ID, if the host's files show that it was a node that has since been removed. */
-  readonly formerId: string | undefined;
+  readonly previousNodeId: string | undefined;
 };
 
 /** Collects and checks the facts. Returns them with the warnings, or rejects with `preflight_failed`. */
 export async function preflight(input: PreflightInput): Promise<PreflightResult> {
-  const { shell, context, rootErrors, cleanUp } = input;
+  const { shell, context, rootAccessErrors, removeLeftovers } = input;
   const firstReading = await gatherTimedFacts(input);
-  const formerId = formerIdOf(firstReading.facts, context);
-  const needsCleanup = rootErrors.length === 0 && hasLeftovers(firstReading.facts, context);
-  if (needsCleanup) await cleanUp(firstReading.facts);
+  const previousNodeId = previousNodeIdOf(firstReading.facts, context);
+  const needsCleanup = rootAccessErrors.length === 0 && hasLeftovers(firstReading.facts, context);
+  if (needsCleanup) await removeLeftovers(firstReading.facts);
   const { facts, ...clockFields } = needsCleanup ? await gatherTimedFacts(input) : firstReading;
   const findings = checkPreflight(facts, { ...context, ...clockFields });
   const blockers = findings.filter((finding) => finding.isBlocking);
   const details = [
-    ...rootErrors.map(({ kind, message, hint = "" }) => ({ where: "root", message, hint, ...(kind && { kind }) })),
+    ...rootAccessErrors.map(({ kind, message, hint = "" }) => ({
+      where: "root",
+      message,
+      hint,
+      ...(kind && { kind }),
+    })),
     ...blockers.map(({ isBlocking: _isBlocking, ...detail }) => detail),
   ];
-  if (details.length === 0) return { facts, warnings: findings, formerId };
-  const count = details.length === 1 ? "" : `${details.length} problems: `;
+  if (details.length === 0) return { facts, warnings: findings, previousNodeId };
+  const countPrefix = details.length === 1 ? "" : `${details.length} problems: `;
   throw new DavitError(
     "preflight_failed",
-    `${shell.target} cannot join: ${count}${details.map(({ message }) => message).join("; ")}`,
+    `${shell.target} cannot join: ${countPrefix}${details.map(({ message }) => message).join("; ")}`,
     {
       hint: details.length === 1 ? (details[0]?.hint ?? "") : "solve these problems, then run the same command again",
       details,
@@ -66,13 +71,13 @@ export async function preflight(input: PreflightInput): Promise<PreflightResult>
  * Collects the facts. Also returns the coordinator's time halfway through the script, for comparison with the host's
  * clock.
  */
-async function gatherTimedFacts({
-  shell,
-  rootErrors,
-  wallNowMs,
-}: PreflightInput): Promise<{ readonly facts: HostFacts; readonly wallMs: number; readonly wallErrorMs: number }> {
+async function gatherTimedFacts({ shell, rootAccessErrors, wallNowMs }: PreflightInput): Promise<{
+  readonly facts: HostFacts;
+  readonly coordinatorTimeMs: number;
+  readonly clockUncertaintyMs: number;
+}> {
   const beforeMs = wallNowMs();
-  const facts = await gatherFacts(shell, rootErrors.length === 0);
+  const facts = await gatherFacts(shell, rootAccessErrors.length === 0);
   const afterMs = wallNowMs();
-  return { facts, wallMs: (beforeMs + afterMs) / 2, wallErrorMs: (afterMs - beforeMs) / 2 };
+  return { facts, coordinatorTimeMs: (beforeMs + afterMs) / 2, clockUncertaintyMs: (afterMs - beforeMs) / 2 };
 }

@@ -8,20 +8,20 @@ import {
   CONFIG_DIR,
   ISSUERS_FILE,
   NODE_FILE,
-  PRIORITY_FILE,
+  PRIORITY_DROP_IN_NAME,
   RUNTIME_DIR,
-  SESSIONS_FILE,
+  SESSION_DROP_IN_FILE,
   STATE_DIR,
-  UNIT,
+  AGENT_UNIT_NAME,
   UNIT_FILE,
-  USER,
+  SSH_USER,
   USER_HOME,
 } from "../paths.ts";
 import { withVariables } from "../script.ts";
 import removeScript from "../scripts/remove.sh" with { type: "text" };
-import { FIREWALL_NAME, TUNNEL_PORT } from "./network-plan.ts";
+import { FIREWALL_RULE_NAME, VXLAN_PORT } from "./network-plan.ts";
 
-export const REMOVAL_PROGRAM = `${AGENT_DIR}/remove`;
+export const REMOVAL_SCRIPT_FILE = `${AGENT_DIR}/remove`;
 export const REMOVAL_SERVICE_FILE = "/etc/systemd/system/davit-remove.service";
 export const REMOVAL_SOCKET_FILE = "/etc/systemd/system/davit-remove.socket";
 export const REMOVAL_FIFO = "/run/davit-remove.fifo";
@@ -37,14 +37,14 @@ export const REMOVAL_SUCCESS_LINE = "davit: removed";
 export const REMOVAL_FAILURE_LINE = "davit: not removed";
 
 export const REMOVAL_SCRIPT = withVariables(removeScript, {
-  DAVIT_USER: USER,
+  DAVIT_USER: SSH_USER,
   AGENT_BINARY,
   AGENT_DIR,
   CONFIG_DIR,
-  FIREWALL_NAME,
+  FIREWALL_NAME: FIREWALL_RULE_NAME,
   ISSUERS_FILE,
   NODE_FILE,
-  PRIORITY_FILE,
+  PRIORITY_FILE: PRIORITY_DROP_IN_NAME,
   REMOVAL_FAILURE_LINE,
   REMOVAL_LOG,
   REMOVAL_SERVICE_FILE,
@@ -52,10 +52,10 @@ export const REMOVAL_SCRIPT = withVariables(removeScript, {
   REMOVAL_SUCCESS_LINE,
   REMOVED_VOLUMES_PREFIX,
   RUNTIME_DIR,
-  SESSIONS_FILE,
+  SESSIONS_FILE: SESSION_DROP_IN_FILE,
   STATE_DIR,
-  TUNNEL_PORT,
-  UNIT,
+  TUNNEL_PORT: VXLAN_PORT,
+  UNIT: AGENT_UNIT_NAME,
   UNIT_FILE,
   USER_HOME,
 });
@@ -66,7 +66,7 @@ Description=Request to take davit away from this host
 [Socket]
 ListenFIFO=${REMOVAL_FIFO}
 SocketUser=root
-SocketGroup=${USER}
+SocketGroup=${SSH_USER}
 SocketMode=0660
 RemoveOnStop=yes
 ExecStartPre=-/bin/rm -f ${REMOVAL_FIFO}
@@ -83,5 +83,5 @@ Type=oneshot
 KillMode=process
 StandardOutput=truncate:${REMOVAL_LOG}
 StandardError=inherit
-ExecStart=/bin/sh -c 'read -r mode <&3 && exec ${REMOVAL_PROGRAM} "$mode"'
+ExecStart=/bin/sh -c 'read -r mode <&3 && exec ${REMOVAL_SCRIPT_FILE} "$mode"'
 `;

@@ -6,7 +6,7 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import { REMOVAL_FAILURE_LINE, REMOVAL_SUCCESS_LINE, REMOVED_VOLUMES_PREFIX, type RemovalMode } from "./removal.ts";
 import { type StepProgress, createStepRunner } from "./steps.ts";
 
-export type RemoveInput = {
+export type UninstallInput = {
   /** A shell of the user `davit`, such as the one from NodeLinks. */
   readonly shell: HostCommands;
   readonly mode: RemovalMode;
@@ -25,7 +25,7 @@ const REMOVAL_TIMEOUT_MS = 180_000;
  * Resolves when davit is completely uninstalled, with the names of the deleted volumes. Volumes are deleted only if
  * `mode` requests it, and Docker is always kept. Rejects with `bootstrap_failed`.
  */
-export async function removeHost(input: RemoveInput): Promise<readonly string[]> {
+export async function uninstallFromHost(input: UninstallInput): Promise<readonly string[]> {
   const { shell, mode } = input;
   return await createStepRunner(input.report, input.nowMs).run(
     "remove",

@@ -1,7 +1,7 @@
 // Defines the agent's systemd unit, and a drop-in for login sessions. During a host shutdown, the drop-in keeps the
 // sessions open until the agent has stopped.
 
-import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, UNIT, USER } from "../paths.ts";
+import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, AGENT_UNIT_NAME, SSH_USER } from "../paths.ts";
 
 /**
  * The agent's systemd unit. `/run/davit` is kept when the agent restarts, because it stores the remaining lease time.
@@ -23,7 +23,7 @@ Type=notify
 # Under SELinux, a program outside a bin folder would stay in systemd's own domain. env makes it a normal service.
 ExecStart=/usr/bin/env ${AGENT_BINARY} agent
 SyslogIdentifier=davit
-Group=${USER}
+Group=${SSH_USER}
 RuntimeDirectory=${RUNTIME_DIR.slice("/run/".length)}
 RuntimeDirectoryMode=0750
 RuntimeDirectoryPreserve=yes
@@ -51,5 +51,5 @@ WantedBy=multi-user.target
  */
 export const SESSIONS_DROP_IN = `# Written by davit.
 [Unit]
-Before=${UNIT}
+Before=${AGENT_UNIT_NAME}
 `;

@@ -5,25 +5,25 @@ import type { NodeLogin } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { BULK_KEEP_ALIVE, connect, type Hop } from "../connection.ts";
+import { TRANSFER_KEEP_ALIVE, connect, type Hop } from "../connection.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
-import { ensureAccess } from "./access.ts";
-import { ensureBinary, ensureCommonFiles, ensureRunning } from "./agent.ts";
+import { ensureSshAccess } from "./access.ts";
+import { ensureBinary, ensureCommonFiles, ensureAgentRunning } from "./agent.ts";
 import { type Architecture, architectureOfHost } from "./architecture.ts";
-import type { PackableBinary } from "./binary.ts";
+import type { CompressibleBinary } from "./binary.ts";
 import { ensureEngine } from "./engine.ts";
 import { gatherFacts } from "./preflight.ts";
 import { type StepOutcome, type StepProgress, createStepRunner } from "./steps.ts";
 import { JOIN_TIMEOUTS, openRootShell } from "./user-connection.ts";
 import type { HostFacts } from "./facts.ts";
-import { planTools } from "./network-plan.ts";
+import { planToolInstallation } from "./network-plan.ts";
 
 export type UpdateInput = {
   /** A shell with root access to the node. */
   readonly shell: HostCommands;
   /** True if the shell runs inside the agent, so that restarting the agent kills it. */
   readonly isInsideAgent: boolean;
-  readonly binaryFor: (architecture: Architecture) => Promise<PackableBinary>;
+  readonly binaryFor: (architecture: Architecture) => Promise<CompressibleBinary>;
   /** The cluster's public key, as an OpenSSH line. */
   readonly clusterKey: string;
   /** A clock for durations, in milliseconds. */
@@ -37,11 +37,11 @@ export type UpdateInput = {
  */
 export async function updateAgent(
   input: UpdateInput,
-): Promise<{ readonly isRestarted: boolean; readonly sha256: string }> {
+): Promise<{ readonly wasRestarted: boolean; readonly sha256: string }> {
   const { shell, isInsideAgent } = input;
   const steps = createStepRunner(input.report, input.nowMs);
   const facts = await gatherFacts(shell, true);
-  if (facts.installed.node === "") {
+  if (facts.davitInstallation.nodeFileText === "") {
     throw new DavitError("bootstrap_failed", `cannot update the agent on ${shell.target}: the host is not a node`, {
       hint: "add it first: davit node add",
     });
@@ -52,14 +52,16 @@ export async function updateAgent(
   );
   const changedFiles = await steps.run("files", "write the agent's files", () => ensureCommonFiles(shell));
   // The authorized_keys line refers to one of the files written above, so this step comes after them.
-  await steps.run("access", "allow logins with the cluster's key", () => ensureAccess(shell, facts, input.clusterKey));
+  await steps.run("access", "allow logins with the cluster's key", () =>
+    ensureSshAccess(shell, facts, input.clusterKey),
+  );
   const wasUploaded = await steps.run("agent", "upload the agent", (reportProgress) =>
-    ensureBinary(shell, facts.installed.binarySha256, binary, { reportProgress, nowMs: input.nowMs }),
+    ensureBinary(shell, facts.davitInstallation.binarySha256, binary, { reportProgress, nowMs: input.nowMs }),
   );
-  const isRestarted = await steps.run("start", "restart the agent", () =>
-    ensureRunning(shell, facts, wasUploaded || changedFiles.length > 0, isInsideAgent),
+  const wasRestarted = await steps.run("start", "restart the agent", () =>
+    ensureAgentRunning(shell, facts, wasUploaded || changedFiles.length > 0, isInsideAgent),
   );
-  return { isRestarted, sha256: binary.sha256 };
+  return { wasRestarted, sha256: binary.sha256 };
 }
 
 /**
@@ -75,7 +77,7 @@ export async function ensureDependencies(
     return await ensureEngine(shell, facts, reportProgress);
   } catch (error) {
     const lacksOnlyRsync =
-      facts.docker.active && planTools({ ...facts, tools: [...facts.tools, "rsync"] }).kind === "present";
+      facts.docker.active && planToolInstallation({ ...facts, tools: [...facts.tools, "rsync"] }).kind === "present";
     if (!lacksOnlyRsync) throw error;
     return {
       value: undefined,
@@ -106,7 +108,11 @@ export async function openNodeAsRoot(
     hostKeyRule: { kind: "pinned", hostKey: node.hostKey },
   };
   const [first, ...rest] = [...jumpHops, nodeHop];
-  const connection = await connect([first, ...rest], { handshakeLimits, keepAlive: BULK_KEEP_ALIVE, ...JOIN_TIMEOUTS });
+  const connection = await connect([first, ...rest], {
+    handshakeLimits,
+    keepAlive: TRANSFER_KEEP_ALIVE,
+    ...JOIN_TIMEOUTS,
+  });
   try {
     const { shell, problems } = await openRootShell(connection, sudoPassword);
     const [problem] = problems;

@@ -3,16 +3,16 @@
 
 import type { JoinRequest } from "../../contract/nodes.ts";
 import type { DavitError } from "../../core/model/errors.ts";
-import { BULK_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
+import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
-import { fingerprintOf } from "../host-keys.ts";
+import { fingerprintOfKeyLine } from "../host-keys.ts";
 import { type ShellOptions, SshHostShell } from "../host-shell.ts";
 import { findRootAccess } from "../root-access.ts";
 import { formatTarget } from "../target.ts";
 import type { StepRunner } from "./steps.ts";
 
 /** The fields of a JoinRequest that are needed to connect. */
-export type UserAccess = Omit<JoinRequest, "name" | "labels">;
+export type UserSshLogin = Omit<JoinRequest, "name" | "labels">;
 
 /** The timeouts for a join. They are longer than those for existing nodes, because a user is waiting for the result. */
 export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_000 } as const;
@@ -22,13 +22,13 @@ export const JOIN_TIMEOUTS = { connectTimeoutMs: 10_000, handshakeTimeoutMs: 20_
  * connection. Uses the slower keep-alive, which tolerates a host that is busy for a few seconds.
  */
 export function connectAsUser(
-  access: UserAccess,
+  access: UserSshLogin,
   handshakeLimits: HandshakeLimits,
   previousConnection?: Connection,
 ): Promise<Connection> {
   return connect(buildHops(access, previousConnection), {
     handshakeLimits,
-    keepAlive: BULK_KEEP_ALIVE,
+    keepAlive: TRANSFER_KEEP_ALIVE,
     ...JOIN_TIMEOUTS,
   });
 }
@@ -36,12 +36,15 @@ export function connectAsUser(
 /** Join step: connects and reports the fingerprint of the pinned host key. */
 export function connectStep(
   steps: StepRunner,
-  access: UserAccess,
+  access: UserSshLogin,
   handshakeLimits: HandshakeLimits,
 ): Promise<Connection> {
   return steps.run("connect", `connect to ${formatTarget(access)}`, async () => {
     const connection = await connectAsUser(access, handshakeLimits);
-    return { value: connection, message: `connected; its host key is pinned: ${fingerprintOf(connection.hostKey)}` };
+    return {
+      value: connection,
+      message: `connected; its host key is pinned: ${fingerprintOfKeyLine(connection.hostKey)}`,
+    };
   });
 }
 
@@ -67,14 +70,15 @@ export async function openRootShell(connection: Connection, sudoPassword: string
   };
 }
 
-function buildHops(access: UserAccess, previousConnection: Connection | undefined): readonly [Hop, ...Hop[]] {
+function buildHops(access: UserSshLogin, previousConnection: Connection | undefined): readonly [Hop, ...Hop[]] {
   const { identities, agentSocket, identitiesOnly } = access;
   const credentials = {
     identities,
     ...(agentSocket === undefined ? {} : { agentSocket }),
     ...(identitiesOnly === undefined ? {} : { identitiesOnly }),
   };
-  const previousHops = previousConnection === undefined ? [] : [...previousConnection.jump, previousConnection];
+  const previousHops =
+    previousConnection === undefined ? [] : [...previousConnection.jumpConnections, previousConnection];
   const rule = { kind: "known", knownHosts: access.knownHosts, acceptNew: access.acceptNewHostKey } as const;
   const toHop = (target: Hop["target"], index: number): Hop => {
     const hostKey = previousHops[index]?.hostKey;

@@ -40,7 +40,7 @@ export function parseKnownHosts(text: string): readonly KnownHost[] {
  */
 export function knownHostLinesFor(text: string, address: SshAddress): readonly string[] {
   const matchesAddress = (hosts: string): boolean =>
-    matchesHost(hosts, address) || matchesHost(hosts, withoutPort(address));
+    matchesHost(hosts, address) || matchesHost(hosts, withDefaultPort(address));
   return text.split("\n").filter((line) => parseKnownHosts(line).some(({ hosts }) => matchesAddress(hosts)));
 }
 
@@ -57,7 +57,7 @@ export function aliasLinesFor(text: string, alias: string, address: SshAddress):
 }
 
 /** Formats a known_hosts line. `hostKey` has the form "type base64". */
-export function knownHostsLine(address: SshAddress, hostKey: string): string {
+export function formatKnownHostsLine(address: SshAddress, hostKey: string): string {
   return `${formatHost(address)} ${hostKey}`;
 }
 
@@ -80,7 +80,7 @@ export function verifyHostKey(entries: readonly KnownHost[], address: SshAddress
     // Like ssh, also accept a key from an entry that names the host without a port. If that entry has a different key,
     // the result is `unknown`, not `changed`.
     const isKnownWithoutPort =
-      address.port !== DEFAULT_PORT && verifyHostKey(entries, withoutPort(address), key).kind === "known";
+      address.port !== DEFAULT_PORT && verifyHostKey(entries, withDefaultPort(address), key).kind === "known";
     return { kind: isKnownWithoutPort ? "known" : "unknown" };
   }
   return { kind: "changed", expected: trusted.map((entry) => entry.key) };
@@ -88,7 +88,7 @@ export function verifyHostKey(entries: readonly KnownHost[], address: SshAddress
 
 const DEFAULT_PORT = 22;
 
-function withoutPort({ host }: SshAddress): SshAddress {
+function withDefaultPort({ host }: SshAddress): SshAddress {
   return { host, port: DEFAULT_PORT };
 }
 

@@ -42,14 +42,14 @@ export function parseConfigLines(text: string, file: string): readonly ConfigLin
 
 function splitValues(text: string): readonly string[] {
   const words = text.match(/"[^"]*"|\S+/g) ?? [];
-  const comment = words.findIndex((word) => word.startsWith("#"));
-  return (comment === -1 ? words : words.slice(0, comment)).map((word) =>
+  const commentIndex = words.findIndex((word) => word.startsWith("#"));
+  return (commentIndex === -1 ? words : words.slice(0, commentIndex)).map((word) =>
     word.startsWith('"') ? word.slice(1, -1) : word,
   );
 }
 
 /** Returns the parsed lines of each file that matches an Include pattern. The caller does the file access. */
-export type IncludeReader = (pattern: string, from: string) => readonly (readonly ConfigLine[])[];
+export type IncludeReader = (pattern: string, includingFile: string) => readonly (readonly ConfigLine[])[];
 
 const MAX_INCLUDE_DEPTH = 16;
 
@@ -57,17 +57,17 @@ const MAX_INCLUDE_DEPTH = 16;
  * The connection whose settings are resolved. `host` is the name as the user typed it. `Match` lines can test `user`
  * and `localUser`.
  */
-export type ConfigSubject = { readonly host: string; readonly user?: string; readonly localUser: string };
+export type ConnectionParams = { readonly host: string; readonly user?: string; readonly localUser: string };
 
 /**
  * Resolves the settings for a host. Throws `not_supported` or `invalid_input`, with the file and line in the message.
  */
 export function settingsFor(
-  subject: ConfigSubject,
+  connection: ConnectionParams,
   lines: readonly ConfigLine[],
   include: IncludeReader,
 ): HostSettings {
-  const collector = new SettingsCollector(subject, include);
+  const collector = new SettingsCollector(connection, include);
   collector.read(lines, 0, true);
   if (collector.beginFinalPass()) collector.read(lines, 0, true);
   return collector.settings();
@@ -80,19 +80,19 @@ export function settingsFor(
 type BlockApplies = boolean | DavitError;
 
 class SettingsCollector {
-  readonly #subject: ConfigSubject;
-  readonly #include: IncludeReader;
+  readonly #connection: ConnectionParams;
+  readonly #readInclude: IncludeReader;
   readonly #values = new Map<string, readonly string[]>();
   readonly #identityFiles: string[] = [];
   /** The name that Host patterns are matched against: the name as typed, or the resolved HostName in the final pass. */
-  #host: string;
+  #hostToMatch: string;
   #isFinalPass = false;
   #needsFinalPass = false;
 
-  constructor(subject: ConfigSubject, include: IncludeReader) {
-    this.#subject = subject;
-    this.#host = subject.host;
-    this.#include = include;
+  constructor(connection: ConnectionParams, include: IncludeReader) {
+    this.#connection = connection;
+    this.#hostToMatch = connection.host;
+    this.#readInclude = include;
   }
 
   /**
@@ -100,7 +100,7 @@ class SettingsCollector {
    * Hat systems, requests that pass once the real host name is known.
    */
   beginFinalPass(): boolean {
-    this.#host = this.#hostName();
+    this.#hostToMatch = this.#hostName();
     this.#isFinalPass = true;
     return this.#needsFinalPass;
   }
@@ -109,16 +109,16 @@ class SettingsCollector {
     if (depth > MAX_INCLUDE_DEPTH) throw configError(lines[0], "Include is nested too deeply");
     let active = parentActive;
     for (const line of lines) {
-      if (line.keyword === "host") active = matchesPatterns(line.values, this.#host) && parentActive;
-      else if (line.keyword === "match") active = bothApply(parentActive, this.#matches(line));
+      if (line.keyword === "host") active = matchesPatterns(line.values, this.#hostToMatch) && parentActive;
+      else if (line.keyword === "match") active = bothApply(parentActive, this.#evaluateMatch(line));
       else if (line.keyword === "include") {
         for (const pattern of line.values)
-          for (const file of this.#include(pattern, line.file)) this.read(file, depth + 1, active);
+          for (const file of this.#readInclude(pattern, line.file)) this.read(file, depth + 1, active);
       } else if (active !== false) this.#applyLine(line, active);
     }
   }
 
-  #matches(line: ConfigLine): BlockApplies {
+  #evaluateMatch(line: ConfigLine): BlockApplies {
     const words = [...line.values];
     let matched: BlockApplies = true;
     while (words.length > 0) {
@@ -133,7 +133,7 @@ class SettingsCollector {
   }
 
   #evaluateCriterion(criterion: string, argument: string, line: ConfigLine): BlockApplies {
-    const { host, user, localUser } = this.#subject;
+    const { host, user, localUser } = this.#connection;
     const patterns = argument.split(",");
     switch (criterion) {
       case "all":
@@ -168,14 +168,14 @@ class SettingsCollector {
     if (active !== true) throw active;
     if (first === undefined) throw configError(line, `${line.keyword} has no value`);
     if (line.keyword === "proxycommand" && first.toLowerCase() !== "none")
-      throw configError(line, `ProxyCommand is not supported for ${this.#host}`, "use ProxyJump");
+      throw configError(line, `ProxyCommand is not supported for ${this.#hostToMatch}`, "use ProxyJump");
     if (keyword === "port" && !/^\d{1,5}$/.test(first)) throw configError(line, `Port ${first} is not a port`);
     if (keyword !== "identityfile") this.#values.set(keyword, line.values);
     else if (!this.#identityFiles.includes(first)) this.#identityFiles.push(first);
   }
 
   #hostName(): string {
-    const { host } = this.#subject;
+    const { host } = this.#connection;
     const name = this.#values.get("hostname")?.[0];
     return name === undefined ? host : name.replaceAll(/%([h%])/g, (_, letter) => (letter === "h" ? host : "%"));
   }

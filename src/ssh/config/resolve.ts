@@ -21,7 +21,7 @@ export type ResolvedTarget = {
   readonly jump: readonly SshTarget[];
   readonly knownHosts: readonly string[];
   /** One message for each key file that was found but cannot be used. They are shown if the login fails. */
-  readonly skippedKeys: readonly string[];
+  readonly skippedKeyMessages: readonly string[];
   /** Key files that are protected by a passphrase. Once unlocked, they can be added to `identities`. */
   readonly lockedKeys: readonly LockedKey[];
 };
@@ -71,7 +71,7 @@ export function parseTarget(text: string): {
 type ResolvedHost = {
   readonly target: SshTarget;
   readonly settings: HostSettings;
-  readonly paths: PathContext;
+  readonly pathContext: PathContext;
 };
 
 type ParsedTarget = ReturnType<typeof parseTarget>;
@@ -81,16 +81,16 @@ export function resolveTarget(text: string, options: ResolveOptions): ResolvedTa
   const home = options.home ?? homedir();
   const resolver = new HostResolver(readConfig(options, home), options.environment, home);
   const resolvedHost = resolver.resolveHost(parseTarget(text));
-  const jump = resolver.resolveJumpHosts(resolvedHost, 0);
+  const jumpHosts = resolver.resolveJumpHosts(resolvedHost, 0);
   const keys = readKeys(options.identityFiles, resolvedHost);
   const agentSocket = agentSocketOf(resolvedHost);
   return {
     ...resolvedHost.target,
     identities: keys.texts,
     identitiesOnly: resolvedHost.settings.identitiesOnly || options.identityFiles !== undefined,
-    jump: jump.map(({ target }) => target),
-    knownHosts: [...new Set([...jump, resolvedHost].flatMap(knownHostsOf))],
-    skippedKeys: keys.skipped,
+    jump: jumpHosts.map(({ target }) => target),
+    knownHosts: [...new Set([...jumpHosts, resolvedHost].flatMap(knownHostsOf))],
+    skippedKeyMessages: keys.skipMessages,
     lockedKeys: keys.locked,
     ...(agentSocket === undefined ? {} : { agentSocket }),
   };
@@ -129,38 +129,44 @@ class HostResolver {
 
   resolveHost(parsed: ParsedTarget): ResolvedHost {
     const localUser = userInfo().username;
-    const subject = { host: parsed.host, localUser, ...(parsed.user === undefined ? {} : { user: parsed.user }) };
-    const settings = settingsFor(subject, this.#lines, (pattern, from) => this.#readIncludes(pattern, from));
+    const matchCriteria = { host: parsed.host, localUser, ...(parsed.user === undefined ? {} : { user: parsed.user }) };
+    const settings = settingsFor(matchCriteria, this.#lines, (pattern, includingFile) =>
+      this.#readIncludes(pattern, includingFile),
+    );
     const target = {
       user: parsed.user ?? settings.user ?? localUser,
       host: settings.hostName ?? parsed.host,
       port: parsed.port ?? settings.port ?? 22,
     };
-    const jump = isNone(settings.proxyJump) ? "" : (settings.proxyJump ?? "");
-    const tokens = tokensOf(target, parsed.host, settings.hostKeyAlias, jump);
-    return { target, settings, paths: { home: this.#home, environment: this.#environment, tokens } };
+    const proxyJump = isNone(settings.proxyJump) ? "" : (settings.proxyJump ?? "");
+    const tokens = tokensOf(target, parsed.host, settings.hostKeyAlias, proxyJump);
+    return { target, settings, pathContext: { home: this.#home, environment: this.#environment, tokens } };
   }
 
   /**
    * Resolves the jump hosts. `ProxyJump a,b` connects through `a`, then through `b`. Each jump host is resolved with
    * its own `Host` entries. If the first jump host has jump hosts of its own, they come first.
    */
-  resolveJumpHosts({ settings, paths }: ResolvedHost, depth: number): readonly ResolvedHost[] {
+  resolveJumpHosts({ settings, pathContext }: ResolvedHost, depth: number): readonly ResolvedHost[] {
     if (settings.proxyJump === undefined || isNone(settings.proxyJump)) return [];
     if (depth >= MAX_HOPS)
       throw new DavitError(
         "invalid_input",
-        `cannot connect to ${paths.tokens["n"]}: its ProxyJump is circular, or has more than ${MAX_HOPS} hosts`,
+        `cannot connect to ${pathContext.tokens["n"]}: its ProxyJump is circular, or has more than ${MAX_HOPS} hosts`,
       );
     return settings.proxyJump.split(",").flatMap((text, index) => {
-      const hop = this.resolveHost(parseTarget(expandPath(text.trim(), paths) ?? text));
+      const hop = this.resolveHost(parseTarget(expandPath(text.trim(), pathContext) ?? text));
       return [...(index === 0 ? this.resolveJumpHosts(hop, depth + 1) : []), hop];
     });
   }
 
-  #readIncludes(pattern: string, from: string): readonly (readonly ConfigLine[])[] {
+  #readIncludes(pattern: string, includingFile: string): readonly (readonly ConfigLine[])[] {
     const home = this.#home;
-    const base = from.startsWith("/etc/ssh/") ? "/etc/ssh" : from.startsWith(home) ? join(home, ".ssh") : dirname(from);
+    const base = includingFile.startsWith("/etc/ssh/")
+      ? "/etc/ssh"
+      : includingFile.startsWith(home)
+        ? join(home, ".ssh")
+        : dirname(includingFile);
     const path = expandPath(pattern, { home, environment: this.#environment, tokens: {} });
     if (path === undefined) return [];
     const files = globSync(isAbsolute(path) ? path : join(base, path)).toSorted();
@@ -174,20 +180,20 @@ function isNone(value: string | undefined): boolean {
 
 type KeyFiles = {
   readonly texts: readonly string[];
-  readonly skipped: readonly string[];
+  readonly skipMessages: readonly string[];
   readonly locked: readonly LockedKey[];
 };
 
-function readKeys(explicitFiles: readonly string[] | undefined, { settings, paths }: ResolvedHost): KeyFiles {
+function readKeys(explicitFiles: readonly string[] | undefined, { settings, pathContext }: ResolvedHost): KeyFiles {
   const texts: string[] = [];
-  const skipped: string[] = [];
+  const skipMessages: string[] = [];
   const locked: LockedKey[] = [];
   const configuredFiles = settings.identityFiles.filter((file) => !isNone(file));
   const files =
     explicitFiles ??
     (settings.identityFiles.length > 0 ? configuredFiles : DEFAULT_KEYS.map((name) => `~/.ssh/${name}`));
   for (const file of files) {
-    const path = expandPath(file, paths);
+    const path = expandPath(file, pathContext);
     if (path === undefined) continue;
     if (!existsSync(path) && !existsSync(`${path}.pub`)) {
       if (explicitFiles !== undefined)
@@ -197,21 +203,21 @@ function readKeys(explicitFiles: readonly string[] | undefined, { settings, path
     const text = existsSync(path) ? readOrThrow(path) : "";
     const publicText = existsSync(`${path}.pub`) ? readOrThrow(`${path}.pub`) : "";
     if (isSecurityKey(text) || isSecurityKey(publicText)) {
-      skipped.push(`${path} needs a security key (FIDO), which davit does not support: name another key`);
+      skipMessages.push(`${path} needs a security key (FIDO), which davit does not support: name another key`);
       continue;
     }
     if (text !== "" && !isEncrypted(text)) texts.push(text);
     else if (publicText !== "") texts.push(publicText);
     if (!isEncrypted(text)) continue;
-    skipped.push(`${path} has a passphrase: load it into ssh-agent (ssh-add ${path})`);
+    skipMessages.push(`${path} has a passphrase: load it into ssh-agent (ssh-add ${path})`);
     locked.push({ path, text });
   }
-  return { texts, skipped, locked };
+  return { texts, skipMessages, locked };
 }
 
 /** Detects a FIDO security key by its `sk-` key type, which appears in both the public and the private key file. */
 function isSecurityKey(text: string): boolean {
-  return /^\s*sk-/.test(text) || /sk-[\w-]+@openssh\.com/.test(bodyOf(text)?.toString("latin1") ?? "");
+  return /^\s*sk-/.test(text) || /sk-[\w-]+@openssh\.com/.test(decodeOpenSshKey(text)?.toString("latin1") ?? "");
 }
 
 /**
@@ -220,27 +226,27 @@ function isSecurityKey(text: string): boolean {
  */
 export function isEncrypted(text: string): boolean {
   if (text.includes("ENCRYPTED")) return true;
-  const bytes = bodyOf(text);
+  const bytes = decodeOpenSshKey(text);
   const cipherOffset = "openssh-key-v1\0".length + 4;
   return bytes !== undefined && bytes.subarray(cipherOffset, cipherOffset + 4).toString("latin1") !== "none";
 }
 
-function bodyOf(text: string): Buffer | undefined {
+function decodeOpenSshKey(text: string): Buffer | undefined {
   const body = /-----BEGIN OPENSSH PRIVATE KEY-----([A-Za-z0-9+/=\s]+)-----END/.exec(text)?.[1];
   return body === undefined ? undefined : Buffer.from(body, "base64");
 }
 
-function agentSocketOf({ settings, paths }: ResolvedHost): string | undefined {
+function agentSocketOf({ settings, pathContext }: ResolvedHost): string | undefined {
   const setting = settings.identityAgent ?? "SSH_AUTH_SOCK";
   if (isNone(setting)) return undefined;
   const variable = setting === "SSH_AUTH_SOCK" ? setting : /^\$(\w+)$/.exec(setting)?.[1];
-  return (variable === undefined ? expandPath(setting, paths) : paths.environment[variable]) || undefined;
+  return (variable === undefined ? expandPath(setting, pathContext) : pathContext.environment[variable]) || undefined;
 }
 
-function knownHostsOf({ target, settings, paths }: ResolvedHost): readonly string[] {
+function knownHostsOf({ target, settings, pathContext }: ResolvedHost): readonly string[] {
   const userFiles = settings.userKnownHostsFiles ?? ["~/.ssh/known_hosts", "~/.ssh/known_hosts2"];
   const globalFiles = settings.globalKnownHostsFiles ?? ["/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2"];
-  const files = [...userFiles, ...globalFiles].flatMap((file) => expandPath(file, paths) ?? []);
+  const files = [...userFiles, ...globalFiles].flatMap((file) => expandPath(file, pathContext) ?? []);
   const { hostKeyAlias } = settings;
   return files
     .filter((file) => !isNone(file) && existsSync(file))

@@ -13,23 +13,23 @@ export type PathContext = {
 };
 
 /**
- * Returns the token values for one host. `originalHost` is the name as the user typed it. `jump` is its ProxyJump
+ * Returns the token values for one host. `originalHost` is the name as the user typed it. `proxyJump` is its ProxyJump
  * value, or empty.
  */
 export function tokensOf(
   { host, port, user }: SshTarget,
   originalHost: string,
   hostKeyAlias: string | undefined,
-  jump: string,
+  proxyJump: string,
 ): Readonly<Record<string, string>> {
   const { username, uid } = userInfo();
   const localHostName = hostname();
   return {
     "%": "%",
-    C: createHash("sha1").update(`${localHostName}${host}${port}${user}${jump}`).digest("hex"),
+    C: createHash("sha1").update(`${localHostName}${host}${port}${user}${proxyJump}`).digest("hex"),
     h: host,
     i: String(uid),
-    j: jump,
+    j: proxyJump,
     k: hostKeyAlias ?? originalHost,
     L: localHostName.split(".")[0] ?? localHostName,
     l: localHostName,

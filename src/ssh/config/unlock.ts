@@ -8,8 +8,8 @@ import { DavitError } from "../../core/model/errors.ts";
 import { renderPrivateKey } from "../key-pair.ts";
 
 /** Returns the decrypted key. Throws `invalid_input` if the passphrase is wrong or the key type is unknown. */
-export function unlockKey(path: string, text: string, passphrase: string): string {
-  const parsed = utils.parseKey(text, passphrase);
+export function unlockKey(path: string, keyText: string, passphrase: string): string {
+  const parsed = utils.parseKey(keyText, passphrase);
   const key = Array.isArray(parsed) ? parsed[0] : parsed;
   if (key === undefined || key instanceof Error) {
     throw new DavitError("invalid_input", `cannot unlock ${path}: ${key?.message ?? "the file has no key"}`, {

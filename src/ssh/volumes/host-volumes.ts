@@ -21,8 +21,8 @@ export async function listVolumes(shell: HostCommands): Promise<ReadonlyMap<stri
   const lines = result.stdout.split("\n").filter((line) => line !== "");
   return new Map(
     lines.map((line) => {
-      const [name = "", cluster = ""] = line.split(" ");
-      return [name, cluster];
+      const [name = "", clusterId = ""] = line.split(" ");
+      return [name, clusterId];
     }),
   );
 }

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { cgroupParentFor, sliceName } from "../../../workers/agent/fence/cgroups.ts";
-import { FENCE_FILES } from "../../../workers/agent/fence/units.ts";
+import { WATCHDOG_FILES } from "../../../workers/agent/fence/units.ts";
 
 const SCRIPT = join(import.meta.dirname, "..", "..", "..", "workers", "agent", "fence", "watchdog.sh");
 const FUTURE_MS = 10 ** 14;
@@ -52,7 +52,7 @@ function startTask(
 }
 
 function writeDeadlines(text: string): void {
-  writeFileSync(join(folder, FENCE_FILES.deadlines), text);
+  writeFileSync(join(folder, WATCHDOG_FILES.deadlines), text);
 }
 
 test("the watchdog freezes and kills the tasks whose deadline is past, missing or unreadable, and thaws a cgroup once it has a new deadline", async () => {
@@ -64,11 +64,11 @@ test("the watchdog freezes and kills the tasks whose deadline is past, missing o
     expect(overdue.map(({ child, state }) => `${child.signalCode} ${state()}`).join()).toBe(
       "SIGKILL 1,SIGKILL 1,SIGKILL 1",
     );
-    expect(Number(readFileSync(join(folder, FENCE_FILES.checked), "utf8"))).toBeGreaterThan(0);
+    expect(Number(readFileSync(join(folder, WATCHDOG_FILES.lastCheck), "utf8"))).toBeGreaterThan(0);
     expect(future.state()).toBe("0");
   }, WAIT);
   expect(future.child.signalCode).toBeNull();
-  const isMarked = (id: string): boolean => existsSync(join(folder, FENCE_FILES.killedPrefix + id));
+  const isMarked = (id: string): boolean => existsSync(join(folder, WATCHDOG_FILES.killedPrefix + id));
   expect(["past", "future"].map(isMarked)).toEqual([true, false]);
   writeDeadlines(`past ${FUTURE_MS}\n`);
   await vi.waitFor(() => expect(overdue[0]?.state()).toBe("0"), WAIT);
@@ -80,9 +80,9 @@ test("before the host sleeps, tasks are killed despite their deadline, and with 
   await Promise.all([once(runScript("sleep"), "exit"), once(child, "exit")]);
   expect([child.signalCode, state()]).toEqual(["SIGKILL", "FROZEN"]);
   expect(readFileSync(join(folder, "cgroup.procs"), "utf8")).toBe(`${child.pid}\n`);
-  expect(existsSync(join(folder, FENCE_FILES.sleeping))).toBe(true);
+  expect(existsSync(join(folder, WATCHDOG_FILES.sleeping))).toBe(true);
   await once(runScript("wake"), "exit");
-  expect(existsSync(join(folder, FENCE_FILES.sleeping))).toBe(false);
+  expect(existsSync(join(folder, WATCHDOG_FILES.sleeping))).toBe(false);
 });
 
 test("both of Docker's cgroup drivers get the same parent, and an engine without cgroups is refused", () => {

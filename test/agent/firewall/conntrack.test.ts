@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
 import { Conntrack, parseConnections, staleEndpoints } from "../../../workers/agent/network/firewall/conntrack.ts";
-import type { CommandResult, HostCommand } from "../../../workers/agent/network/run-command.ts";
+import type { CommandResult, RunHostCommand } from "../../../workers/agent/network/run-command.ts";
 import { endpoint, service, viewOf } from "./views.ts";
 
 const LISTING = [
@@ -23,9 +23,9 @@ const LISTING = [
 function fakeConntrack(
   end: Partial<CommandResult> = {},
   made: readonly string[] = [],
-): { readonly run: HostCommand; readonly calls: string[] } {
+): { readonly run: RunHostCommand; readonly calls: string[] } {
   const calls: string[] = [];
-  const run: HostCommand = (argv) => {
+  const run: RunHostCommand = (argv) => {
     calls.push(argv.join(" "));
     const nothing = "conntrack v1.4.7 (conntrack-tools): 0 flow entries have been deleted.";
     const state = argv[argv.indexOf("--state") + 1] ?? "";
@@ -54,14 +54,14 @@ describe("connection tracking", () => {
   });
 
   test("a container's connection counts as open only if it is established and the container did not open it", async () => {
-    expect(await new Conntrack(fakeConntrack().run).countOpenTo("10.210.1.10")).toBe(1);
+    expect(await new Conntrack(fakeConntrack().run).countOpenConnectionsTo("10.210.1.10")).toBe(1);
   });
 
   test("a recent TCP handshake counts as an open connection, because the client retransmits a dropped SYN to the same endpoint", async () => {
     const attempt = (state: string, leftS: number): string =>
       `tcp      6 ${leftS} ${state} src=192.0.2.9 dst=192.0.2.1 sport=40003 dport=8000 [UNREPLIED] src=10.210.1.10 dst=192.0.2.9 sport=8080 dport=40003 mark=65536 use=1`;
     const openWith = (line: string): Promise<number> =>
-      new Conntrack(fakeConntrack({}, [line]).run).countOpenTo("10.210.1.10");
+      new Conntrack(fakeConntrack({}, [line]).run).countOpenConnectionsTo("10.210.1.10");
     expect(await openWith(attempt("SYN_SENT", 112))).toBe(2);
     expect(await openWith(attempt("SYN_RECV", 52))).toBe(2);
     expect(await openWith(attempt("SYN_SENT", 110))).toBe(1);
@@ -70,13 +70,13 @@ describe("connection tracking", () => {
 
   test("a connection that becomes established while connections are being counted is not missed", async () => {
     const states = ["SYN_RECV"];
-    const run: HostCommand = (argv) => {
+    const run: RunHostCommand = (argv) => {
       const state = states.shift() ?? "ESTABLISHED";
       const line = LISTING.split("\n")[0]?.replace("ESTABLISHED", state) ?? "";
       const isListed = !argv.includes("--state") || argv.includes(state);
       return Promise.resolve({ exitCode: 0, stdout: isListed ? line : "", stderr: "" });
     };
-    expect(await new Conntrack(run).countOpenTo("10.210.1.10")).toBe(1);
+    expect(await new Conntrack(run).countOpenConnectionsTo("10.210.1.10")).toBe(1);
   });
 
   /** Lists closed connections to 10.210.1.10. `to` is the address that the client called. */
@@ -94,7 +94,7 @@ describe("connection tracking", () => {
     const counts: number[] = [];
     for (const listing of listings) {
       stdout = listing.join("\n");
-      counts.push(await table.countOpenTo("10.210.1.10"));
+      counts.push(await table.countOpenConnectionsTo("10.210.1.10"));
     }
     return counts;
   }
@@ -119,7 +119,10 @@ describe("connection tracking", () => {
 
   test("conntrack cleanup deletes UDP connections to stale endpoints and does not fail if an entry has already expired", async () => {
     const { run, calls } = fakeConntrack();
-    expect(await new Conntrack(run).sweep(viewOf([]), new Set())).toEqual(["10.210.1.10", "10.210.1.11"]);
+    expect(await new Conntrack(run).deleteStaleConnections(viewOf([]), new Set())).toEqual([
+      "10.210.1.10",
+      "10.210.1.11",
+    ]);
     expect(calls).toEqual([
       "conntrack -L -p udp",
       "conntrack -D -p udp --reply-src 10.210.1.10",
@@ -134,7 +137,7 @@ describe("connection tracking", () => {
     const view = viewOf([service(1, "log", [endpoint("10.210.1.10", { standing: "out" }), endpoint("10.210.1.11")])]);
     const held = new Map([[asId<"service">("s2"), { address: "10.210.1.1", ports: new Map([[8080, 17_400]]) }]]);
     const table = new Conntrack(run);
-    const stray = await table.staleAttempts({ ...view, activations: held });
+    const stray = await table.staleAttempts({ ...view, wakeListeners: held });
     expect(stray.map(({ replySource }) => replySource)).toEqual(["10.210.1.10"]);
     await table.deleteAttempts(stray);
     expect(calls).toEqual([
@@ -157,7 +160,7 @@ describe("connection tracking", () => {
     const { run, calls } = fakeConntrack();
     const gone = new Set(Array.from({ length: 1_000 }, (_, at) => `10.210.${100 + (at >> 8)}.${at & 255}`));
     const view = viewOf([service(1, "log", [endpoint("10.210.1.11")])]);
-    expect(await new Conntrack(run).sweep(view, gone.add("10.210.1.10"))).toEqual(["10.210.1.10"]);
+    expect(await new Conntrack(run).deleteStaleConnections(view, gone.add("10.210.1.10"))).toEqual(["10.210.1.10"]);
     expect(calls).toEqual([
       "conntrack -L",
       "conntrack -D -p tcp --state ESTABLISHED --reply-src 10.210.1.10",

@@ -119,6 +119,6 @@ describe("Docker with the nftables backend", () => {
 
   test("a new bridge is required when Docker's nftables chain drops packets from other nodes, as it does for bridges of an older Docker", () => {
     const bridgeChain = CHAIN('drop comment "UNPUBLISHED PORT DROP"');
-    expect(planDockerAcceptRules({ ...NONE, bridgeChain })).toEqual({ kind: "newBridge" });
+    expect(planDockerAcceptRules({ ...NONE, bridgeChain })).toEqual({ kind: "recreateBridge" });
   });
 });

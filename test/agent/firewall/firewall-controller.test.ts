@@ -7,7 +7,7 @@ import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
 import type { DockerFirewall } from "../../../workers/agent/network/firewall/docker-firewall.ts";
 import type { FirewallHost, RuleWatcher } from "../../../workers/agent/network/firewall/firewall-host.ts";
-import { findForwardingFault, parseForwardChains } from "../../../workers/agent/network/firewall/forward-filter.ts";
+import { describeDroppingChain, parseForwardChains } from "../../../workers/agent/network/firewall/forward-filter.ts";
 import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
 import { ANTI_SPOOFING_TABLE } from "../../../workers/agent/network/firewall/anti-spoofing-rules.ts";
@@ -30,7 +30,7 @@ class FakeHost implements FirewallHost {
   timeoutFault: string | undefined;
   onChange: () => void = () => undefined;
 
-  load(rules: string): Promise<string | undefined> {
+  loadRules(rules: string): Promise<string | undefined> {
     this.loads.push(rules);
     const isWhole = rules.startsWith("table ip davit\n");
     if (!isWhole && !this.isThere) return Promise.resolve("No such file or directory");
@@ -38,7 +38,7 @@ class FakeHost implements FirewallHost {
     return Promise.resolve(undefined);
   }
   arePortsThere = true;
-  tables = (): Promise<ReadonlySet<string>> =>
+  listTables = (): Promise<ReadonlySet<string>> =>
     Promise.resolve(
       new Set([...(this.isThere ? [FIREWALL_TABLE] : []), ...(this.arePortsThere ? [ANTI_SPOOFING_TABLE] : [])]),
     );
@@ -46,7 +46,7 @@ class FakeHost implements FirewallHost {
     return this.isBridged ? Promise.resolve() : Promise.reject(new Error("bridge-nf-call-iptables is not 1"));
   }
   bridgeIndex = (): Promise<string | undefined> => Promise.resolve(this.bridgeNumber);
-  prepareLinks(_places: unknown, hasBridge: boolean): Promise<void> {
+  configureInterfaces(_places: unknown, hasBridge: boolean): Promise<void> {
     this.done.push(hasBridge ? `prepare bridge ${this.bridgeNumber}` : "prepare links");
     return Promise.resolve();
   }
@@ -60,11 +60,11 @@ class FakeHost implements FirewallHost {
     this.isBridgeUp = true;
     return Promise.resolve(wasDown);
   }
-  setHairpin(): Promise<void> {
+  enableHairpinMode(): Promise<void> {
     this.portsWithoutHairpin = 0;
     return Promise.resolve();
   }
-  shortenClosedTimeouts = (): Promise<string | undefined> => Promise.resolve(this.timeoutFault);
+  shortenConntrackTimeouts = (): Promise<string | undefined> => Promise.resolve(this.timeoutFault);
   forwardChain = "";
   readForwardChains = (): Promise<ReadonlyMap<string, string>> =>
     Promise.resolve(new Map([["inet filter forward", this.forwardChain]]));
@@ -72,7 +72,7 @@ class FakeHost implements FirewallHost {
     const bridge = this.bridgeChain === undefined ? {} : { bridgeChain: this.bridgeChain };
     return Promise.resolve({ dockerUser: { "iptables-nft": this.chain }, prerouting: {}, ...bridge });
   }
-  mustRun(_: string, argv: readonly string[]): Promise<void> {
+  runOrThrow(_: string, argv: readonly string[]): Promise<void> {
     const rule = `-A ${argv.slice(4).join(" ")}\n`;
     this.chain = argv[3] === "-D" ? this.chain.replace(rule, "") : this.chain + rule;
     return Promise.resolve();
@@ -119,12 +119,12 @@ const conntrack = new Conntrack((argv) => {
 /** State of the fake bridge, which starts without ports, and the anti-spoofing rules loaded so far. */
 let portLoads: string[] = [];
 let ports: ReadonlyMap<string, number> = new Map();
-let members: BridgePortHost["members"];
+let members: BridgePortHost["connectedContainers"];
 const portHost: BridgePortHost = {
   ports: () => Promise.resolve(ports),
-  members: () => members(),
+  connectedContainers: () => members(),
   hostInterfaceIndex: () => Promise.resolve(undefined),
-  load: (rules) => {
+  loadRules: (rules) => {
     portLoads.push(rules);
     return Promise.resolve(undefined);
   },
@@ -156,7 +156,7 @@ function newController(): FirewallController {
     log,
     conntrack,
     antiSpoofing: guard,
-    endpointsOf: () => Promise.resolve(FACTS.endpoints),
+    resolveUnderlayAddresses: () => Promise.resolve(FACTS.underlayAddresses),
   });
 }
 
@@ -453,7 +453,7 @@ describe("the forward chain of the host's own firewall", () => {
     async (policy, rules, isReported) => {
       host.forwardChain = chain(policy, ...rules);
       await part.apply(viewOf([]));
-      expect(part.failure?.includes("'inet filter forward' drops") ?? false).toBe(isReported);
+      expect(part.fatalError?.includes("'inet filter forward' drops") ?? false).toBe(isReported);
     },
   );
 
@@ -462,10 +462,10 @@ describe("the forward chain of the host's own firewall", () => {
     host.forwardChain = chain("drop");
     await clock.advance(30_000);
     await part.apply(viewOf([]));
-    expect(part.failure).toContain('iifname "davit*" accept');
+    expect(part.fatalError).toContain('iifname "davit*" accept');
     host.forwardChain = chain("drop", 'iifname "davit*" accept');
     await part.apply(viewOf([]));
-    expect(part.failure).toBeUndefined();
+    expect(part.fatalError).toBeUndefined();
   });
 
   test("while no other program changes a rule, davit reads the host's firewall chains only every five minutes", async () => {
@@ -474,16 +474,18 @@ describe("the forward chain of the host's own firewall", () => {
     host.forwardChain = chain("drop");
     await clock.advance(299_000);
     await part.apply(viewOf([]));
-    expect(part.failure).toBeUndefined();
+    expect(part.fatalError).toBeUndefined();
     host.ruleWatcher.changeCount = 2;
     await part.apply(viewOf([]));
-    expect(part.failure).toContain("'inet filter forward' drops");
+    expect(part.fatalError).toContain("'inet filter forward' drops");
   });
 
   test("after 'iptables -F' has removed Docker's rules, davit advises restarting Docker", () => {
-    expect(findForwardingFault(new Map([["ip filter FORWARD", chain("drop")]]))).toContain("systemctl restart docker");
+    expect(describeDroppingChain(new Map([["ip filter FORWARD", chain("drop")]]))).toContain(
+      "systemctl restart docker",
+    );
     const blockedAtTop = chain("drop", "drop", "jump DOCKER-USER");
-    expect(findForwardingFault(new Map([["ip filter FORWARD", blockedAtTop]]))).toContain("at its top");
+    expect(describeDroppingChain(new Map([["ip filter FORWARD", blockedAtTop]]))).toContain("at its top");
   });
 
   test("davit checks a host firewall chain only if the chain filters forwarded IPv4 packets", () => {

@@ -1,7 +1,7 @@
 // Tests which output lines of the kernel monitors (links and nftables rules) trigger a check of the firewall.
 
 import { expect, test } from "vitest";
-import { BRIDGE_CHANGES, KernelWatch, RULE_CHANGES } from "../../../workers/agent/network/firewall/kernel-watch.ts";
+import { BRIDGE_MONITOR, KernelWatch, RULE_MONITOR } from "../../../workers/agent/network/firewall/kernel-watch.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 
 test("a new network interface triggers a firewall check only if it is davit's bridge or one of that bridge's ports", () => {
@@ -13,7 +13,7 @@ test("a new network interface triggers a firewall check only if it is davit's br
     "Deleted 18: veth68159c8@NONE: <BROADCAST,MULTICAST> mtu 1420 master davit0 state DOWN ",
     "4: davit0: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1420 qdisc noqueue state UP group default ",
   ];
-  expect(lines.map(BRIDGE_CHANGES.isRelevant)).toEqual([false, false, true, false, false, true]);
+  expect(lines.map(BRIDGE_MONITOR.isRelevant)).toEqual([false, false, true, false, false, true]);
 });
 
 test("deleting an nftables table or a rule in Docker's chain triggers a firewall check, but adding a set element does not", () => {
@@ -22,7 +22,7 @@ test("deleting an nftables table or a rule in Docker's chain triggers a firewall
     "delete rule ip filter DOCKER handle 7",
     "add element ip davit x { 10.0.0.1 }",
   ];
-  expect(lines.map(RULE_CHANGES.isRelevant)).toEqual([true, true, false]);
+  expect(lines.map(RULE_MONITOR.isRelevant)).toEqual([true, true, false]);
 });
 
 test("every change to another program's rules is counted, but a change inside davit's own tables is not", () => {
@@ -32,7 +32,7 @@ test("every change to another program's rules is counted, but a change inside da
     "delete rule ip davit_mesh tunnel_guard handle 4",
     "# new generation 85 by process 3839 (nft)",
   ];
-  expect([...foreign, ...own].filter((line) => RULE_CHANGES.isCounted?.(line))).toEqual(foreign);
+  expect([...foreign, ...own].filter((line) => RULE_MONITOR.isCounted?.(line))).toEqual(foreign);
 });
 
 test("a kernel change triggers a firewall check, and when a monitor process exits, it is restarted and the firewall is checked again", async () => {

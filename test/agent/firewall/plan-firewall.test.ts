@@ -134,7 +134,7 @@ describe("service chains with scale to zero", () => {
     ],
   });
   const asleep = { ...awake, endpoints: [] };
-  const view = (one: typeof awake): NetworkView => viewOf([web, one], { activations: activationsOf([one]) });
+  const view = (one: typeof awake): NetworkView => viewOf([web, one], { wakeListeners: activationsOf([one]) });
 
   test("while a scale-to-zero service has endpoints, the firewall routes connections to them and marks those connections", () => {
     expect(chain(view(awake), "service.shop_naps.s3")?.slice(1)).toEqual([

@@ -13,14 +13,14 @@ import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.t
 
 const FIRST: BridgePort = {
   containerId: "c1",
-  port: "veth1a",
+  interfaceName: "veth1a",
   index: 12,
   address: "10.210.1.10",
   mac: "02:42:0a:d2:01:0a",
 };
 const SECOND: BridgePort = {
   containerId: "c2",
-  port: "veth2b",
+  interfaceName: "veth2b",
   index: 14,
   address: "10.210.1.11",
   mac: "02:42:0a:d2:01:0b",
@@ -38,18 +38,18 @@ class FakeHost implements BridgePortHost {
   isTableThere = false;
   refusal: string | undefined;
 
-  attach({ containerId, port, index, address, mac }: BridgePort): void {
-    this.onBridge.set(port, index);
+  attach({ containerId, interfaceName, index, address, mac }: BridgePort): void {
+    this.onBridge.set(interfaceName, index);
     this.links.set(containerId, index);
     this.known.push({ containerId, address, mac });
   }
-  detach({ containerId, port }: BridgePort): void {
-    this.onBridge.delete(port);
+  detach({ containerId, interfaceName }: BridgePort): void {
+    this.onBridge.delete(interfaceName);
     this.links.delete(containerId);
     this.known = this.known.filter((member) => member.containerId !== containerId);
   }
   ports = (): Promise<ReadonlyMap<string, number>> => Promise.resolve(new Map(this.onBridge));
-  members(): Promise<readonly NetworkMember[]> {
+  connectedContainers(): Promise<readonly NetworkMember[]> {
     this.asked.push("members");
     return this.isEngineAway ? Promise.reject(new Error("the engine does not answer")) : Promise.resolve(this.known);
   }
@@ -61,7 +61,7 @@ class FakeHost implements BridgePortHost {
     this.identifiedContainers.push(containerId);
     return Promise.resolve();
   }
-  load(rules: string): Promise<string | undefined> {
+  loadRules(rules: string): Promise<string | undefined> {
     this.loads.push(rules);
     const isWhole = rules.includes("table bridge davit {");
     if (this.refusal !== undefined) return Promise.resolve(this.refusal);
@@ -134,11 +134,11 @@ describe("bridge ports", () => {
     host.attach(FIRST);
     await guard.reconcile();
     host.detach(FIRST);
-    host.attach({ ...SECOND, port: FIRST.port });
+    host.attach({ ...SECOND, interfaceName: FIRST.interfaceName });
     await guard.reconcile();
     expect(host.loads[1]).toContain('delete element bridge davit addresses { "veth1a" . 10.210.1.10 }');
     expect(host.loads[1]).toContain('add element bridge davit addresses { "veth1a" . 10.210.1.11 }');
-    host.detach({ ...SECOND, port: FIRST.port });
+    host.detach({ ...SECOND, interfaceName: FIRST.interfaceName });
     await guard.reconcile();
     expect(host.loads[2]).toContain('delete element bridge davit seats { "veth1a" }');
   });

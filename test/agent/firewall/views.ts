@@ -5,11 +5,11 @@ import { asId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, MeshNode, NetworkRoutes, ServiceRoutes } from "../../../src/core/model/routes.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
-import type { HostFacts } from "../../../workers/agent/network/firewall/rule-inputs.ts";
+import type { HostNetworkInfo } from "../../../workers/agent/network/firewall/rule-inputs.ts";
 import { taskAssignmentOf } from "../agent-world.ts";
 
-export const FACTS: HostFacts = {
-  endpoints: new Map([
+export const FACTS: HostNetworkInfo = {
+  underlayAddresses: new Map([
     ["n1", "192.0.2.1"],
     ["n2", "192.0.2.2"],
     ["n3", "192.0.2.3"],
@@ -74,7 +74,7 @@ export function taskAt(address: string, changes: Partial<TaskAssignment> = {}): 
 /**
  * Returns the activator ports of node n1. The first scale-to-zero service gets ports from 41000, the next from 41100.
  */
-export function activationsOf(services: readonly ServiceRoutes[]): NonNullable<NetworkView["activations"]> {
+export function activationsOf(services: readonly ServiceRoutes[]): NonNullable<NetworkView["wakeListeners"]> {
   const sleepers = services.filter(({ waking }) => waking !== undefined);
   return new Map(
     sleepers.map(({ serviceId, waking = [] }, at) => [

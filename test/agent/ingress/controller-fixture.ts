@@ -1,7 +1,7 @@
 // Sets up the ingress controller with an in-memory proxy, and provides short builders for routes, endpoints and network
 // views.
 
-import { newAuthority, newCertificate, newKey } from "../../../src/certificates/x509.ts";
+import { newCaCertificate, newCertificate, newKey } from "../../../src/certificates/x509.ts";
 import type { IngressSpec } from "../../../src/core/model/ingress.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Endpoint } from "../../../src/core/model/routes.ts";
@@ -87,7 +87,7 @@ export function view(services: Readonly<Record<string, IngressService>>, more: P
 /** Returns a PEM certificate and its key, signed by a newly created CA. */
 export function pemFor(host: string): string {
   const [authorityKey, keyPem] = [newKey(), newKey()];
-  const certificatePem = newAuthority("test", authorityKey, 0, 1e12);
+  const certificatePem = newCaCertificate("test", authorityKey, 0, 1e12);
   const authority = { certificatePem, keyPem: authorityKey };
   return `${newCertificate({ hosts: [host], keyPem, authority, nowMs: 0, lifetimeMs: 1e12 })}${keyPem}`;
 }

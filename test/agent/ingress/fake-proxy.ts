@@ -6,7 +6,7 @@ import { X509Certificate } from "node:crypto";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { IngressFiles } from "../../../workers/agent/network/ingress/ingress-files.ts";
 import type { ProxySocket } from "../../../workers/agent/network/ingress/proxy-socket.ts";
-import type { HostCommand } from "../../../workers/agent/network/run-command.ts";
+import type { RunHostCommand } from "../../../workers/agent/network/run-command.ts";
 
 type Server = { address: string; port: string; weight: number; isOut: boolean; used: number; idle: number };
 type Worker = {
@@ -70,7 +70,7 @@ export class FakeProxy implements ProxySocket {
   }
 
   /** Simulates systemctl, journalctl and HAProxy's config check. */
-  readonly run: HostCommand = async (argv) => {
+  readonly run: RunHostCommand = async (argv) => {
     const [program, verb] = argv;
     if (program === "ufw" || program === "firewall-cmd") return { exitCode: 127, stdout: "", stderr: "" };
     if (program === "/usr/sbin/haproxy") {

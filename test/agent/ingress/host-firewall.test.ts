@@ -2,12 +2,12 @@
 
 import { expect, test } from "vitest";
 import { closePorts, openPorts } from "../../../workers/agent/network/ingress/host-firewall.ts";
-import type { HostCommand } from "../../../workers/agent/network/run-command.ts";
+import type { RunHostCommand } from "../../../workers/agent/network/run-command.ts";
 
 /** Builds a host that answers commands by their prefix. Unknown commands exit with 127. */
 function hostWith(answers: Readonly<Record<string, readonly [number, string]>>) {
   const commands: string[] = [];
-  const run: HostCommand = async (argv) => {
+  const run: RunHostCommand = async (argv) => {
     const command = argv.join(" ");
     commands.push(command);
     const [exitCode, text] = Object.entries(answers).find(([begin]) => command.startsWith(begin))?.[1] ?? [127, ""];

@@ -36,7 +36,7 @@ test("the proxy reloads to add a TCP frontend for the first SNI route, but does 
   await part.apply(view({ web: plain }));
   await clock.advance(MIN_RELOAD_INTERVAL_MS);
   await part.apply(view({ web: plain }));
-  expect([proxy.reloads, part.error]).toEqual([1, undefined]);
+  expect([proxy.reloads, part.reportedProblem]).toEqual([1, undefined]);
   await part.apply(view({ web: { ...plain, routes: [route("a.test", { sticky: true })] } }));
   expect(proxy.reloads).toBe(2);
   expect(files.texts.get("haproxy.cfg")).not.toContain("frontend davit-tcp");
@@ -52,7 +52,7 @@ describe("ingress changes without a reload", () => {
     expect(await part.servesDashboard(host)).toBe(false);
     const certificates = [{ kind: "certificate", name: host, hosts: [host], pem: pemFor(host) }] as const;
     await part.apply(view(services, { certificates }));
-    expect([await part.servesDashboard(host), proxy.reloads, part.error]).toEqual([true, 0, undefined]);
+    expect([await part.servesDashboard(host), proxy.reloads, part.reportedProblem]).toEqual([true, 0, undefined]);
     expect(files.texts.get("routes.map")).toContain("davit.test/ davit-dashboard|-+r|");
     await part.apply(view({ web }));
     expect(await part.servesDashboard(host)).toBe(false);
@@ -91,7 +91,7 @@ describe("ingress changes without a reload", () => {
     proxy.commands.length = 0;
     await part.apply(next);
     expect(proxy.commands).toEqual([]);
-    expect([proxy.reloads, part.error]).toEqual([0, undefined]);
+    expect([proxy.reloads, part.reportedProblem]).toEqual([0, undefined]);
   });
 
   test("when one backend server replaces another, the proxy enables the new server before it disables the old one", async () => {
@@ -200,12 +200,12 @@ describe("ingress changes that need a reload", () => {
       view({ web: { routes: [route("a.test", { sticky: true, maxBodyBytes: 5 }), route("b.test")], endpoints } }),
     );
     expect(proxy.reloads).toBe(1);
-    expect(part.error).toContain("a.test/: changes take effect with the next reload");
+    expect(part.reportedProblem).toContain("a.test/: changes take effect with the next reload");
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("b.test/")).toEqual(["10.210.1.2:8080"]);
     await clock.advance(MIN_RELOAD_INTERVAL_MS);
     expect(proxy.reloads).toBe(2);
-    expect(part.error).toBeUndefined();
+    expect(part.reportedProblem).toBeUndefined();
   });
 
   test("a deregistered endpoint is also removed from an old proxy worker that is still finishing its sessions", async () => {
@@ -236,11 +236,11 @@ describe("ingress failures", () => {
     machine.owners["80/tcp"] = "nginx (pid 7)";
     const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")] } }));
-    expect(part.error).toContain("port 80 is taken by nginx (pid 7)");
+    expect(part.reportedProblem).toContain("port 80 is taken by nginx (pid 7)");
     expect(proxy.workers.size).toBe(0);
     machine.owners = {};
     await part.apply(view({ web: { routes: [route("a.test")] } }));
-    expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
+    expect([proxy.workers.size, part.reportedProblem]).toEqual([1, undefined]);
   });
 
   test("when davit's own proxy runs but does not answer, the agent says so instead of reporting a port conflict", async () => {
@@ -248,8 +248,8 @@ describe("ingress failures", () => {
     proxy.isHung = true;
     const part = newController();
     await part.apply(view({ web: { routes: [route("a.test")] } }));
-    expect(part.error).toContain("does not answer on its control socket");
-    expect(part.error).not.toContain("taken");
+    expect(part.reportedProblem).toContain("does not answer on its control socket");
+    expect(part.reportedProblem).not.toContain("taken");
   });
 
   test("when the proxy rejects a route, the agent reports and skips it, keeps the other routes working, and retries it after it changes", async () => {
@@ -265,10 +265,10 @@ describe("ingress failures", () => {
     await part.apply(view({ web: { routes: [route("a.test"), bad], endpoints } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.2:8080"]);
     expect(proxy.serversOf("bad.test/")).toEqual([]);
-    expect(part.error).toContain("route bad.test/ is left out");
+    expect(part.reportedProblem).toContain("route bad.test/ is left out");
     await part.apply(view({ web: { routes: [route("a.test"), route("bad.test")], endpoints } }));
     expect(proxy.serversOf("bad.test/")).toEqual(["10.210.1.2:8080"]);
-    expect(part.error).toBeUndefined();
+    expect(part.reportedProblem).toBeUndefined();
   });
 
   test("a proxy config error without a line number is attributed to the newest route, and the other routes keep working", async () => {
@@ -279,13 +279,13 @@ describe("ingress failures", () => {
     const next = { routes: [route("a.test"), route("sticky.test", { sticky: true })] };
     await part.apply(view({ web: { ...next, endpoints: [endpoint("10.210.1.3")] } }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
-    expect(part.error).toContain(
+    expect(part.reportedProblem).toContain(
       "route sticky.test/ is left out because the proxy rejected the latest changes: [ALERT]    (1) : out of something",
     );
     proxy.refuses = () => "[ALERT]    (1) : out of something\n";
     const other = newController();
     await other.apply(view({ web: { routes: [route("a.test")] } }));
-    expect(other.error).toContain("the ingress proxy rejected its configuration");
+    expect(other.reportedProblem).toContain("the ingress proxy rejected its configuration");
     expect(proxy.serversOf("a.test/")).toEqual([]);
   });
 
@@ -309,10 +309,10 @@ describe("ingress failures", () => {
     });
     await part.apply(next);
     for (const host of ["a.test/", "new.test/"]) expect(proxy.serversOf(host)).toEqual(["10.210.1.3:8080"]);
-    expect(part.error).toContain("no space left on device");
+    expect(part.reportedProblem).toContain("no space left on device");
     files.isFull = false;
     await part.apply(next);
-    expect(part.error).toBeUndefined();
+    expect(part.reportedProblem).toBeUndefined();
     proxy.restart();
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
   });
@@ -334,12 +334,12 @@ describe("ingress failures", () => {
     await part.apply(view({ web: { routes: more, endpoints: [endpoint("10.210.1.3")] } }, { certificates }));
     expect(proxy.serversOf("a.test/")).toEqual(["10.210.1.3:8080"]);
     expect([...proxy.current.list.values()]).toEqual(["b.test"]);
-    expect(part.error).toMatch(/set ssl cert .*out of memory/);
-    expect(part.error).toMatch(/add map .*out of memory/);
+    expect(part.reportedProblem).toMatch(/set ssl cert .*out of memory/);
+    expect(part.reportedProblem).toMatch(/add map .*out of memory/);
     proxy.refusesCommand = () => undefined;
     await part.apply(view({ web: { routes: more, endpoints: [endpoint("10.210.1.3")] } }, { certificates }));
     expect(proxy.serversOf("c.test/")).toEqual(["10.210.1.3:8080"]);
-    expect(part.error).toBeUndefined();
+    expect(part.reportedProblem).toBeUndefined();
   });
 
   test("an ingress update fails when the proxy cannot disable a removed server, and succeeds on a later retry", async () => {
@@ -360,10 +360,10 @@ describe("ingress failures", () => {
     proxy.workers.clear();
     proxy.startFails = "Unit davit-ingress.service is masked.";
     await part.apply(one);
-    expect(part.error).toContain("Unit davit-ingress.service is masked.");
+    expect(part.reportedProblem).toContain("Unit davit-ingress.service is masked.");
     proxy.startFails = undefined;
     await part.apply(one);
-    expect([proxy.workers.size, part.error]).toEqual([1, undefined]);
+    expect([proxy.workers.size, part.reportedProblem]).toEqual([1, undefined]);
   });
 });
 
@@ -402,6 +402,6 @@ describe("reassignment of proxy backends", () => {
     await clock.advance(MIN_RELOAD_INTERVAL_MS);
     expect(proxy.reloads).toBe(2);
     expect(proxy.serversOf("one.test/")).toEqual(["10.210.1.2:8080"]);
-    expect(part.error).toBeUndefined();
+    expect(part.reportedProblem).toBeUndefined();
   });
 });

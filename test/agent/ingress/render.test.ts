@@ -39,14 +39,14 @@ const FULL: IngressSpec = {
 function proxyRoute(spec: IngressSpec, addresses: readonly string[]): ProxyRoute {
   const servers = addresses.map((address) => ({ address, port: spec.port, weight: 100 }));
   const key = `${spec.host}${spec.path === "/" ? "" : spec.path}/`;
-  return { key, serviceId: asId("s1"), service: "shop_web", spec, isInMaintenance: false, servers };
+  return { key, serviceId: asId("s1"), serviceName: "shop_web", spec, isInMaintenance: false, servers };
 }
 
 function backendPoolOf(routes: readonly ProxyRoute[]) {
   const demands = routes.map((route) => ({
     key: route.key,
     input: backendInput(route),
-    servers: route.servers.length,
+    serverCount: route.servers.length,
   }));
   return planBackendPool(
     EMPTY_POOL,
@@ -121,7 +121,7 @@ test("planning HAProxy backends again for the same ingress routes changes nothin
   const plan = (before: ReturnType<typeof backendPoolOf>, routes: readonly ProxyRoute[]) =>
     planBackendPool(
       before,
-      routes.map((route) => ({ key: route.key, input: backendInput(route), servers: 0 })),
+      routes.map((route) => ({ key: route.key, input: backendInput(route), serverCount: 0 })),
       backendSignature(DEFAULT_BACKEND_INPUT, hash),
       (input) => backendSignature(input, hash),
       globalSettingsFor(routes),

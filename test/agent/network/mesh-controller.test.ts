@@ -42,7 +42,7 @@ class Mesh {
     isCoordinatorConnected: () => true,
     unitDirectory: "/nowhere",
     recheckIntervalMs: 25_000,
-    watchKernel: (onDeletion) => {
+    watchDeletions: (onDeletion) => {
       this.deleteRule = onDeletion;
       return this.watcher;
     },

@@ -2,12 +2,16 @@
 // an existing state.
 
 import { describe, expect, test } from "vitest";
-import { planMeshCommands, planMeshRemoval, differsFromPlan } from "../../../workers/agent/network/mesh/changes.ts";
+import {
+  planMeshCommands,
+  planMeshRemoval,
+  wireguardDiffersFromPlan,
+} from "../../../workers/agent/network/mesh/changes.ts";
 import { renderPacketRules } from "../../../workers/agent/network/mesh/packet-rules.ts";
 import {
   type MeshPlan,
   planMesh,
-  renderWireguard,
+  renderWireguardConfig,
   type Underlay,
 } from "../../../workers/agent/network/mesh/plan-mesh.ts";
 import { EMPTY_STATE, type MeshState } from "../../../workers/agent/network/mesh/read-state.ts";
@@ -15,7 +19,7 @@ import { renderSetupFiles, renderUnit } from "../../../workers/agent/network/mes
 import { meshNode, meshOf } from "./network-fixtures.ts";
 
 const underlay: Underlay = {
-  linkMtu: 1_500,
+  smallestMtu: 1_500,
   endpoints: new Map([
     ["n1", "192.0.2.1"],
     ["n2", "192.0.2.2"],
@@ -32,16 +36,16 @@ function planned(mesh = meshOf(3), below: Underlay = underlay): MeshPlan {
 
 /** Returns the kernel state after the plan has been applied. */
 function stateOf(plan: MeshPlan): MeshState {
-  const link = (mtu: number, address: string): MeshState["mesh"] => ({ mtu, address, isUp: true });
+  const link = (mtu: number, address: string): MeshState["wireguardLink"] => ({ mtu, address, isUp: true });
   return {
-    mesh: plan.wireguard === undefined ? undefined : link(plan.wireguard.mtu, ""),
-    tunnel: link(plan.tunnel.mtu, plan.tunnel.address),
+    wireguardLink: plan.wireguard === undefined ? undefined : link(plan.wireguard.mtu, ""),
+    vxlanLink: link(plan.tunnel.mtu, plan.tunnel.macAddress),
     wireguard: undefined,
     addresses: new Set(plan.addresses),
     routes: new Set(plan.routes),
     rules: new Set(plan.rules),
     neighbours: new Set(plan.neighbours),
-    forwarding: new Set(plan.forwarding),
+    fdbEntries: new Set(plan.fdbEntries),
   };
 }
 
@@ -55,7 +59,7 @@ describe("the mesh with encryption", () => {
 
   test("the WireGuard config for wg syncconf lists every other node as a peer", () => {
     const wireguard = planned().wireguard;
-    expect(wireguard === undefined ? "" : renderWireguard(wireguard, "secret=")).toBe(
+    expect(wireguard === undefined ? "" : renderWireguardConfig(wireguard, "secret=")).toBe(
       "[Interface]\nPrivateKey = secret=\nListenPort = 51820\n\n" +
         "[Peer]\nPublicKey = key2=\nAllowedIPs = 10.210.0.2/32, 10.210.2.0/24\nEndpoint = 192.0.2.2:51820\nPersistentKeepalive = 25\n\n" +
         "[Peer]\nPublicKey = key3=\nAllowedIPs = 10.210.0.3/32, 10.210.3.0/24\nEndpoint = 192.0.2.3:51820\nPersistentKeepalive = 25\n",
@@ -72,8 +76,8 @@ describe("the mesh with encryption", () => {
   });
 
   test("the mesh MTUs follow the host link: 1420 and 1370 on Ethernet, more with jumbo frames, and at least 1280 for WireGuard", () => {
-    const sizes = (linkMtu: number): unknown => {
-      const plan = planned(meshOf(2), { ...underlay, linkMtu });
+    const sizes = (smallestMtu: number): unknown => {
+      const plan = planned(meshOf(2), { ...underlay, smallestMtu });
       return [plan.wireguard?.mtu, plan.tunnel.mtu];
     };
     expect(sizes(1_500)).toEqual([1_420, 1_370]);
@@ -93,7 +97,7 @@ describe("the mesh without encryption", () => {
   test("an unencrypted mesh omits a node whose name does not resolve", () => {
     const endpoints = new Map([["n3", "192.0.2.3"]]);
     const plan = planned(meshOf(3, { encryption: "off" }), { ...underlay, endpoints });
-    expect(plan.forwarding).toEqual(["02:64:76:00:00:03 dst 192.0.2.3"]);
+    expect(plan.fdbEntries).toEqual(["02:64:76:00:00:03 dst 192.0.2.3"]);
     expect(plan.routes.some((route) => route.includes("10.210.2.0"))).toBe(false);
   });
 });
@@ -124,7 +128,7 @@ describe("changes to an existing mesh", () => {
   });
 
   test("an MTU change does not set the tunnel's MAC address again, which would drop its neighbour entries", () => {
-    const smaller = planned(meshOf(3), { ...underlay, linkMtu: 1_400 });
+    const smaller = planned(meshOf(3), { ...underlay, smallestMtu: 1_400 });
     expect(planMeshCommands(smaller, stateOf(planned())).ip).toEqual([
       "link set davit-vx mtu 1270 up",
       "link set davit-wg mtu 1320 up",
@@ -132,8 +136,8 @@ describe("changes to an existing mesh", () => {
   });
 
   test("when the tunnel's MAC address changes, the agent adds the neighbour entries again and does not try to delete those the kernel has dropped", () => {
-    const tunnel = { mtu: 1_370, address: "02:00:00:00:00:09", isUp: true };
-    const lines = planMeshCommands(planned(meshOf(2)), { ...stateOf(planned()), tunnel }).ip;
+    const vxlanLink = { mtu: 1_370, address: "02:00:00:00:00:09", isUp: true };
+    const lines = planMeshCommands(planned(meshOf(2)), { ...stateOf(planned()), vxlanLink }).ip;
     expect(lines.filter((line) => /^(link|neigh) /.test(line))).toEqual([
       "link set davit-vx address 02:64:76:00:00:01 mtu 1370 up",
       "neigh replace 10.210.0.2 lladdr 02:64:76:00:00:02 dev davit-vx nud permanent",
@@ -162,11 +166,11 @@ describe("changes to an existing mesh", () => {
       ]),
     );
     const there = { publicKey: "own=", port: 51_820, peers };
-    expect(differsFromPlan(wireguard, "own=", there)).toBe(false);
-    expect(differsFromPlan(wireguard, "other=", there)).toBe(true);
-    expect(differsFromPlan(wireguard, "own=", { ...there, port: 1 })).toBe(true);
-    expect(differsFromPlan(wireguard, "own=", { ...there, peers: new Map([...peers].slice(1)) })).toBe(true);
-    expect(differsFromPlan(wireguard, "own=", undefined)).toBe(true);
+    expect(wireguardDiffersFromPlan(wireguard, "own=", there)).toBe(false);
+    expect(wireguardDiffersFromPlan(wireguard, "other=", there)).toBe(true);
+    expect(wireguardDiffersFromPlan(wireguard, "own=", { ...there, port: 1 })).toBe(true);
+    expect(wireguardDiffersFromPlan(wireguard, "own=", { ...there, peers: new Map([...peers].slice(1)) })).toBe(true);
+    expect(wireguardDiffersFromPlan(wireguard, "own=", undefined)).toBe(true);
   });
 });
 

@@ -86,7 +86,7 @@ test("a view is applied if only the port of the agent's listener for an idle ser
   for (const port of [40_000, 40_001]) {
     await clock.advance(1_000);
     const activation = { address: "10.210.1.1", ports: new Map([[80, port]]) };
-    input.view = { ...input.view, activations: new Map([[asId<"service">("s".repeat(25)), activation]]) };
+    input.view = { ...input.view, wakeListeners: new Map([[asId<"service">("s".repeat(25)), activation]]) };
     stages.wake();
   }
   await clock.advance(1);

@@ -20,7 +20,7 @@ const zone = new Zone(
   },
   (items) => items,
 );
-const asker = zone.clientAt("10.210.1.10");
+const asker = zone.identifyClient("10.210.1.10");
 
 function question(name: string, more: Partial<Packet> = {}): Buffer {
   return encode({ type: "query", id: 77, flags: 0x100, questions: [{ type: "A", name }], ...more });
@@ -73,19 +73,19 @@ describe("DNS responses", () => {
   });
 
   test("a DNS query from a container that is not yet in the node's network configuration gets SERVFAIL, so the client retries", () => {
-    expect(answerTo(question("web"), zone.clientAt("10.210.1.99")).code).toBe(2);
+    expect(answerTo(question("web"), zone.identifyClient("10.210.1.99")).code).toBe(2);
   });
 
   test("a DNS query from outside the cluster is refused, for external names too", () => {
-    expect(answerTo(question("web"), zone.clientAt("192.0.2.1")).code).toBe(5);
-    expect(answerTo(question("example.org"), zone.clientAt("192.0.2.1")).code).toBe(5);
+    expect(answerTo(question("web"), zone.identifyClient("192.0.2.1")).code).toBe(5);
+    expect(answerTo(question("example.org"), zone.identifyClient("192.0.2.1")).code).toBe(5);
   });
 });
 
 describe("cached DNS responses", () => {
   const responder = new Responder(zone);
   const ask = (from: string, bytes: Buffer): ReturnType<typeof decode> => {
-    const response = responder.respond(zone.clientAt(from), bytes, "udp");
+    const response = responder.respond(zone.identifyClient(from), bytes, "udp");
     if (response.kind !== "reply") throw new Error(response.kind);
     return decode(Buffer.from(response.bytes));
   };
@@ -98,10 +98,10 @@ describe("cached DNS responses", () => {
   });
 
   test("a cached DNS response is not served to a client that may not see that name", () => {
-    const host = responder.respond(zone.clientAt("10.210.1.1"), question("many.shop"), "tcp");
+    const host = responder.respond(zone.identifyClient("10.210.1.1"), question("many.shop"), "tcp");
     expect(host.kind).toBe("reply");
     expect(ask("10.210.1.10", question("web")).answers).toHaveLength(1);
-    const stranger = responder.respond(zone.clientAt("10.210.1.99"), question("web"), "udp");
+    const stranger = responder.respond(zone.identifyClient("10.210.1.99"), question("web"), "udp");
     expect(stranger.kind === "reply" && (stranger.bytes[3] ?? 0) & 0x0f).toBe(2);
   });
 });

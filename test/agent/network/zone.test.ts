@@ -38,9 +38,9 @@ const zone = new Zone(
   { mesh: meshOf(3), services: [shopWeb, shopDb, blogWeb, gate], node: { nodeId: asId<"node">("n1") } as never },
   (items) => items,
 );
-const inShop = zone.clientAt("10.210.2.20");
-const inBlog = zone.clientAt("10.210.1.30");
-const inGate = zone.clientAt("10.210.3.40");
+const inShop = zone.identifyClient("10.210.2.20");
+const inBlog = zone.identifyClient("10.210.1.30");
+const inGate = zone.identifyClient("10.210.3.40");
 
 function addresses(asker: DnsClient, name: string): readonly string[] | string {
   const answer = zone.answer(asker, name, "A");
@@ -65,7 +65,7 @@ describe("name lookups", () => {
 
   test("when a DNS client shares no network with a service, the service's name does not resolve and the query is not forwarded", () => {
     for (const name of ["db", "db.shop", "shop_db", "tasks.db", "tasks.db.shop"])
-      expect(addresses(inGate, name)).toBe("absent");
+      expect(addresses(inGate, name)).toBe("nxdomain");
   });
 
   test("a service without a virtual address resolves to its ready tasks", () => {
@@ -74,7 +74,7 @@ describe("name lookups", () => {
 
   test("a network alias resolves only inside that network, regardless of letter case", () => {
     expect(addresses(inGate, "store.example")).toEqual(["10.210.224.1"]);
-    expect(addresses(inShop, "store.example")).toBe("absent");
+    expect(addresses(inShop, "store.example")).toBe("nxdomain");
   });
 
   test("a container_name resolves to its service unless another service has that name; for clients in other networks, a dotted name goes to upstream DNS", () => {
@@ -91,7 +91,7 @@ describe("name lookups", () => {
       },
       (items) => items,
     );
-    const [inMail, outside] = [named.clientAt("10.210.1.50"), named.clientAt("10.210.1.51")];
+    const [inMail, outside] = [named.identifyClient("10.210.1.50"), named.identifyClient("10.210.1.51")];
     const found = (asker: DnsClient, name: string): unknown => {
       const answer = named.answer(asker, name, "A");
       return answer.kind === "found"
@@ -101,8 +101,8 @@ describe("name lookups", () => {
     expect(found(inMail, "mailer")).toEqual([address(1)]);
     expect(found(inMail, "mail.example.com")).toEqual([address(1)]);
     expect(found(inMail, "db")).toEqual([address(2)]);
-    expect(found(outside, "mailer")).toBe("absent");
-    expect(found(outside, "mail.example.com")).toBe("unknown");
+    expect(found(outside, "mailer")).toBe("nxdomain");
+    expect(found(outside, "mail.example.com")).toBe("forward");
   });
 
   test("a Compose link alias resolves only for the service that declares the link, and takes precedence over a service of that name", () => {
@@ -121,10 +121,10 @@ describe("name lookups", () => {
       (items) => items,
     );
     const record = (asker: DnsClient): unknown => linked.answer(asker, "db", "A");
-    expect(record(linked.clientAt("10.210.1.50"))).toMatchObject({
+    expect(record(linked.identifyClient("10.210.1.50"))).toMatchObject({
       records: [{ name: "db", address: "10.210.224.1" }],
     });
-    expect(record(linked.clientAt("10.210.1.51"))).toMatchObject({
+    expect(record(linked.identifyClient("10.210.1.51"))).toMatchObject({
       records: [{ name: "db", address: "10.210.224.2" }],
     });
   });
@@ -133,14 +133,14 @@ describe("name lookups", () => {
     expect(addresses(inShop, "tasks.web")).toEqual(["10.210.1.10", "10.210.2.10"]);
     expect(addresses(inShop, "tasks.web.shop")).toEqual(["10.210.1.10", "10.210.2.10"]);
     expect(addresses(inShop, "2.tasks.web")).toEqual(["10.210.2.10"]);
-    expect(addresses(inShop, "3.tasks.web")).toBe("absent");
+    expect(addresses(inShop, "3.tasks.web")).toBe("nxdomain");
   });
 
   test("an unknown single-label name does not exist, while an unknown name with dots is left to upstream DNS servers", () => {
-    expect(addresses(inShop, "nothing")).toBe("absent");
-    expect(addresses(inShop, "tasks.nothing")).toBe("absent");
-    expect(addresses(inShop, "example.org")).toBe("unknown");
-    expect(addresses(inShop, "")).toBe("absent");
+    expect(addresses(inShop, "nothing")).toBe("nxdomain");
+    expect(addresses(inShop, "tasks.nothing")).toBe("nxdomain");
+    expect(addresses(inShop, "example.org")).toBe("forward");
+    expect(addresses(inShop, "")).toBe("nxdomain");
   });
 
   test("an AAAA lookup of a service finds the name but returns no records", () => {
@@ -167,11 +167,11 @@ describe("named ports", () => {
   });
 
   test("an SRV lookup of an unknown service port finds no such name, while SRV lookups in external domains go to upstream DNS", () => {
-    expect(zone.answer(inShop, "_http._udp.web", "SRV").kind).toBe("absent");
-    expect(zone.answer(inShop, "_http._tcp.nothing", "SRV").kind).toBe("absent");
-    expect(zone.answer(inShop, "_ldap._tcp.example.org", "SRV").kind).toBe("unknown");
-    expect(zone.answer(inShop, "_dmarc.example.org", "TXT").kind).toBe("unknown");
-    expect(zone.answer(inShop, "_dmarc.web.shop", "TXT").kind).toBe("absent");
+    expect(zone.answer(inShop, "_http._udp.web", "SRV").kind).toBe("nxdomain");
+    expect(zone.answer(inShop, "_http._tcp.nothing", "SRV").kind).toBe("nxdomain");
+    expect(zone.answer(inShop, "_ldap._tcp.example.org", "SRV").kind).toBe("forward");
+    expect(zone.answer(inShop, "_dmarc.example.org", "TXT").kind).toBe("forward");
+    expect(zone.answer(inShop, "_dmarc.web.shop", "TXT").kind).toBe("nxdomain");
   });
 });
 
@@ -185,22 +185,22 @@ describe("reverse lookups", () => {
     };
     expect(nameOf(inShop, "1.224.210.10")).toEqual(["web.shop"]);
     expect(nameOf(inShop, "10.2.210.10")).toEqual(["2.tasks.web.shop"]);
-    expect(nameOf(inGate, "20.2.210.10")).toBe("absent");
-    expect(nameOf(inShop, "99.2.210.10")).toBe("absent");
-    expect(nameOf(inShop, "8.8.8.8")).toBe("unknown");
+    expect(nameOf(inGate, "20.2.210.10")).toBe("nxdomain");
+    expect(nameOf(inShop, "99.2.210.10")).toBe("nxdomain");
+    expect(nameOf(inShop, "8.8.8.8")).toBe("forward");
   });
 });
 
 describe("DNS clients", () => {
   test("a node's own address can resolve all services, while any other address that belongs to no task is treated as an unknown or external DNS client", () => {
-    expect(addresses(zone.clientAt("10.210.1.1"), "db.shop")).toEqual(["10.210.2.20"]);
-    expect(addresses(zone.clientAt("10.210.0.3"), "db.shop")).toEqual(["10.210.2.20"]);
-    expect(zone.clientAt("10.210.1.77")).toEqual({ kind: "stranger" });
-    expect(zone.clientAt("192.0.2.9")).toEqual({ kind: "outside" });
+    expect(addresses(zone.identifyClient("10.210.1.1"), "db.shop")).toEqual(["10.210.2.20"]);
+    expect(addresses(zone.identifyClient("10.210.0.3"), "db.shop")).toEqual(["10.210.2.20"]);
+    expect(zone.identifyClient("10.210.1.77")).toEqual({ kind: "unknownInPool" });
+    expect(zone.identifyClient("192.0.2.9")).toEqual({ kind: "outsidePool" });
   });
 
   test("a task that is not ready or is draining can still resolve the names in its networks", () => {
-    expect(addresses(zone.clientAt("10.210.3.10"), "db")).toEqual(["10.210.2.20"]);
-    expect(addresses(zone.clientAt("10.210.3.11"), "db")).toEqual(["10.210.2.20"]);
+    expect(addresses(zone.identifyClient("10.210.3.10"), "db")).toEqual(["10.210.2.20"]);
+    expect(addresses(zone.identifyClient("10.210.3.11"), "db")).toEqual(["10.210.2.20"]);
   });
 });

@@ -13,7 +13,7 @@ import {
 import type { CopyTransports } from "../../../src/coordinator/volumes/copy-passes.ts";
 import { createPeerPipe } from "../../../src/coordinator/volumes/peer-pipes.ts";
 import type { Node } from "../../../src/core/model/records.ts";
-import type { EngineVolume, EngineVolumes, VolumeUser } from "../../../src/ports/engine-volumes.ts";
+import type { EngineVolume, EngineVolumes, MountingContainer } from "../../../src/ports/engine-volumes.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 import { UPGRADE_RESPONSE } from "../../../workers/agent/http/exec.ts";
 import { runOnHost } from "../../../workers/agent/network/run-command.ts";
@@ -25,7 +25,7 @@ const clock = createSystemClock();
 export class LocalNode {
   readonly root = mkdtempSync(join(tmpdir(), "davit-node-"));
   readonly node: Node;
-  users: readonly VolumeUser[] = [];
+  users: readonly MountingContainer[] = [];
   /** The number of bytes that the node's operations have sent. */
   sentBytes = 0;
   /** The operations that have started a program with a low priority. */
@@ -40,7 +40,7 @@ export class LocalNode {
       return this.#volume(name);
     },
     remove: async (name) => rmSync(`${this.root}/volumes/${name}`, { recursive: true, force: true }),
-    users: async () => this.users,
+    containersUsing: async () => this.users,
   };
 
   constructor(name: string) {
@@ -98,7 +98,7 @@ export class LocalNode {
 /** The nodes have no SSH server, so the coordinator relays their data. */
 export function localTransports(...hosts: readonly LocalNode[]): CopyTransports {
   const operations = createVolumeOperations({
-    frames: (node, _endpoint, request) => {
+    openFrameStream: (node, _endpoint, request) => {
       const host = hosts.find((candidate) => candidate.node === node);
       if (host === undefined) throw new Error(`there is no node ${node.name}`);
       return host.open((request as { readonly query: { readonly name: string } }).query.name);

@@ -8,8 +8,8 @@ import { createVolumeClient, type VolumeClientInput } from "../../../src/coordin
 import { createVolumeReplicaClient } from "../../../src/coordinator/volumes/volume-replica-client.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
-import type { VolumeUser } from "../../../src/ports/engine-volumes.ts";
-import { isHarmless } from "../../../workers/agent/volumes/transfer/file-errors.ts";
+import type { MountingContainer } from "../../../src/ports/engine-volumes.ts";
+import { isHarmlessFileError } from "../../../workers/agent/volumes/transfer/file-errors.ts";
 import { tarOf } from "../../tar-archive.ts";
 import { type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
 import { createVolumeDisk } from "../../../workers/agent/volumes/store/volume-disk.ts";
@@ -27,7 +27,7 @@ const VOLUME = { id: "v1", name: "data", labels: {} } as Volume;
 const [DATA, INCOMING, COPYING] = ["data", "davit-incoming-v1", "davit-copying-v1"].map(
   (name) => `volumes/${name}/_data`,
 ) as [string, string, string];
-const CONTAINER: VolumeUser = { id: "1", name: "db", state: "running", labels: {} };
+const CONTAINER: MountingContainer = { id: "1", name: "db", state: "running", labels: {} };
 
 beforeEach(() => {
   for (const host of [from, to]) host.reset();
@@ -247,9 +247,9 @@ describe("an export", () => {
   test("exporting and importing a volume preserves sparse files, extended attributes, and the numeric IDs in ACLs", async () => {
     fill();
     write("truncate -s 50M sparse");
-    const archive = Buffer.concat(await Array.fromAsync(volumes.read(from.node, VOLUME)));
+    const archive = Buffer.concat(await Array.fromAsync(volumes.exportArchive(from.node, VOLUME)));
     expect([archive.length < 1_000_000, archive.includes("user:33:r--")]).toEqual([true, true]);
-    await volumes.receive(to.node, VOLUME, validateTarStream("import", chunksOf(archive)));
+    await volumes.importArchive(to.node, VOLUME, validateTarStream("import", chunksOf(archive)));
     expect([contentsOf(to, INCOMING), to.sh(`stat -c %b ${INCOMING}/sparse`)]).toEqual([contentsOf(from, DATA), "0"]);
   });
 
@@ -259,7 +259,7 @@ describe("an export", () => {
     failReads("/proc/sys/vm/drop_caches");
     const chunks: Uint8Array[] = [];
     const read = async (): Promise<void> => {
-      for await (const chunk of volumes.read(from.node, VOLUME)) chunks.push(chunk);
+      for await (const chunk of volumes.exportArchive(from.node, VOLUME)) chunks.push(chunk);
     };
     await expect(read()).rejects.toThrow("a/large: Cannot open");
     const archive = Buffer.concat(chunks);
@@ -277,7 +277,7 @@ test.each([
 ])(
   "only certain errors from copying a volume are tolerated while its services are running (message: %s, tolerated: %s)",
   (line, expected) => {
-    expect([isHarmless(line, false), isHarmless(line, true)]).toEqual([expected, false]);
+    expect([isHarmlessFileError(line, false), isHarmlessFileError(line, true)]).toEqual([expected, false]);
   },
 );
 
@@ -290,7 +290,7 @@ describe("an import", () => {
     async (path, mode) => {
       write("chmod 2750 .");
       const archive = chunksOf(tarOf("chmod 711 .; touch file", path));
-      expect(await volumes.receive(from.node, VOLUME, archive)).toMatchObject({ replacedFiles: 2 });
+      expect(await volumes.importArchive(from.node, VOLUME, archive)).toMatchObject({ replacedFiles: 2 });
       expect(from.sh(`stat -c %a ${INCOMING}; ls ${INCOMING}`)).toBe(`${mode}\nfile`);
     },
   );
@@ -299,7 +299,7 @@ describe("an import", () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 50M /dev/zero > ${DATA}/old; head -c 12M /dev/zero > new; tar -cf new.tar new`);
     const receive = (mayDelete: boolean): Promise<unknown> =>
-      volumes.receive(
+      volumes.importArchive(
         to.node,
         VOLUME,
         chunksOf(readFileSync(`${to.root}/new.tar`)),
@@ -327,7 +327,7 @@ describe("an import", () => {
       store.assignRole({ volume: "data", assignment: { role: "primary", lineage } });
     await admit(FIRST);
     const cutOff = validateTarStream("import", chunksOf(readFileSync(`${to.root}/new.tar`).subarray(0, 16_000_000)));
-    await expect(volumes.receive(to.node, VOLUME, cutOff, { neededBytes: 21e6 })).rejects.toThrow(
+    await expect(volumes.importArchive(to.node, VOLUME, cutOff, { neededBytes: 21e6 })).rejects.toThrow(
       /cut off.*the volume is empty/,
     );
     expect(await store.list()).toEqual([]);
@@ -340,7 +340,7 @@ describe("an import", () => {
     mountDisk(to, "size=60m");
     to.sh(`mkdir -p ${DATA}; head -c 54M /dev/zero > ${DATA}/old; head -c 20M /dev/zero > new; tar -cf new.tar new`);
     const archive = chunksOf(readFileSync(`${to.root}/new.tar`));
-    await expect(volumes.receive(to.node, VOLUME, archive, { neededBytes: 70e6 })).rejects.toThrow(
+    await expect(volumes.importArchive(to.node, VOLUME, archive, { neededBytes: 70e6 })).rejects.toThrow(
       "nothing was changed",
     );
     expect(to.sh(`ls ${DATA}`)).toBe("old");

@@ -180,8 +180,8 @@ test("on a real disk, moving a volume's data folder preserves the folder's ident
   await expect(disk.moveData(full, other)).rejects.toThrow("ENOTEMPTY");
   await disk.moveData(full, empty);
   expect([await disk.statData(full), (await disk.statData(empty))?.inode]).toEqual([undefined, before?.inode]);
-  await disk.retireData(other);
-  await disk.deleteRetiredData(other);
+  await disk.moveDataToTrash(other);
+  await disk.emptyTrash(other);
   expect(readdirSync(join(root, "other"))).toEqual([]);
 });
 

@@ -38,7 +38,7 @@ beforeEach(async () => {
   calls = createAgentCalls(
     createAgentClient({
       dial: () => Promise.resolve(connect(path)),
-      token: () => Promise.resolve("t"),
+      createToken: () => Promise.resolve("t"),
     }),
   );
 });

@@ -57,7 +57,7 @@ beforeEach(async () => {
       sockets.push(socket);
       return socket;
     },
-    token: async (_node, scope) => scope,
+    createToken: async (_node, scope) => scope,
   });
 });
 
@@ -77,10 +77,10 @@ test("each request to an agent has the method, path, scope and body that release
   await calls.trafficStats(node);
   await calls.usage(node);
   await createAgentShell(client, node).exec(["cat"], { stdin: "input", timeoutMs: 5_000 });
-  (await client.frames(node, "hostStream", { query: { argv: '["tar"]' } })).destroy();
-  await client.json(node, "offerImage", { json: { reference: "a/b:1" } });
-  await client.json(node, "loadImage", { query: { reference: "a/b:1" }, bytes: [Buffer.from("archive")] });
-  await client.json(node, "keepImages", { json: { references: [] } });
+  (await client.openFrameStream(node, "hostStream", { query: { argv: '["tar"]' } })).destroy();
+  await client.requestJson(node, "checkImage", { json: { reference: "a/b:1" } });
+  await client.requestJson(node, "loadImage", { query: { reference: "a/b:1" }, bytes: [Buffer.from("archive")] });
+  await client.requestJson(node, "pruneImages", { json: { references: [] } });
   expect(received).toEqual([
     `GET /v1/tasks/${TASK}/logs?follow=1&tail=5 Bearer agent:logs`,
     "GET /v1/ingress/log?service=shop_web&follow=0 Bearer agent:logs",
@@ -100,7 +100,7 @@ test("each request to an agent has the method, path, scope and body that release
 
 test("a request matches an endpoint of the agent's API only with the right method and a valid task ID", () => {
   expect(matchAgentRoute("GET", `/v1/tasks/${TASK}/logs`)).toEqual({ name: "taskLogs", taskId: TASK });
-  expect(matchAgentRoute("POST", "/v1/images/keep")).toEqual({ name: "keepImages", taskId: "" });
+  expect(matchAgentRoute("POST", "/v1/images/keep")).toEqual({ name: "pruneImages", taskId: "" });
   expect(matchAgentRoute("GET", "/v1/images/keep")).toBeUndefined();
   for (const id of ["", "short", "{taskId}"]) expect(matchAgentRoute("GET", `/v1/tasks/${id}/logs`)).toBeUndefined();
 });
@@ -123,7 +123,7 @@ test("when an agent rejects a host command, the error includes the command, the 
 
 test("an agent request without a response times out and closes its socket", async () => {
   status = undefined;
-  await expect(client.json(node, "state", {}, 1)).rejects.toMatchObject({
+  await expect(client.requestJson(node, "state", {}, 1)).rejects.toMatchObject({
     code: "unavailable",
     message: "cannot reach the agent of n1: no answer within 0.001 s",
   });
@@ -135,7 +135,9 @@ test("an agent request whose body cannot be read fails with the read error, not 
     yield Buffer.from("half");
     throw new Error("the layer's file is missing");
   }
-  await expect(client.json(node, "loadImage", { query: { reference: "a" }, bytes: bytes() })).rejects.toMatchObject({
+  await expect(
+    client.requestJson(node, "loadImage", { query: { reference: "a" }, bytes: bytes() }),
+  ).rejects.toMatchObject({
     message: "the layer's file is missing",
   });
 });
@@ -149,7 +151,7 @@ test.each([
     const exit = encodeExecFrame(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: 2, said })));
     const socket = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
     socket.push(exit);
-    const stream = createHostStream({ ...client, frames: async () => socket });
+    const stream = createHostStream({ ...client, openFrameStream: async () => socket });
     await expect(discardOutput(stream(node, ["bash", "-c", "script"]))).rejects.toMatchObject({ message });
   },
 );

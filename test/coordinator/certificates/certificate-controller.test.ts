@@ -30,7 +30,7 @@ class Authority implements CertificateIssuer {
     return this.refusal === undefined ? Promise.resolve(`${this.#clock.nowMs()}|`) : Promise.reject(this.refusal);
   }
 
-  renewalAdvice = () => Promise.resolve(this.advice);
+  renewalInfo = () => Promise.resolve(this.advice);
 }
 
 function start(refusal?: IssueRefusedError): {
@@ -47,7 +47,14 @@ function start(refusal?: IssueRefusedError): {
   const ingress = [{ host: HOST, path: "/", port: 80, tls: "auto" }];
   state.service.set("s1", { id: "s1", version: 1, name: "web" } as never);
   state.serviceVersion.set("s1/1", { id: "s1/1", serviceId: "s1", version: 1, spec: { ingress } } as never);
-  const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state, revision: 0, fatal: () => undefined });
+  const queue = new CommitQueue({
+    store: store as Store,
+    clock,
+    epoch: 1,
+    state,
+    revision: 0,
+    onFatalError: () => undefined,
+  });
   const context = { ...controllerContext(clock), queue };
   const loop = new CertificateController(context, {
     issuer: authority,
@@ -60,8 +67,8 @@ function start(refusal?: IssueRefusedError): {
         return { issuer: "test", notBeforeMs, notAfterMs: notBeforeMs + 90 * DAY_MS };
       },
     },
-    seal: (text) => text,
-    unseal: (sealed) => sealed,
+    encrypt: (text) => text,
+    decrypt: (encrypted) => encrypted,
     jitterOf: () => 0.5,
     laggingNodes: () => [],
     networkErrors: () => new Map(),
@@ -84,7 +91,7 @@ test("a certificate is renewed within hours when its authority asks for an early
   expect(authority.requests.length).toBeGreaterThanOrEqual(2);
   // The advised window stays in the past. This must not cause a tight loop of orders.
   expect(authority.requests.length).toBeLessThan(10);
-  expect(authority.requests[1]).toMatchObject({ host: HOST, replaces: first });
+  expect(authority.requests[1]).toMatchObject({ host: HOST, replacedCertificatePem: first });
   loop.stop();
 });
 

@@ -6,7 +6,7 @@ import { mkdtempSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { createAgentBinaries } from "../../../src/coordinator/nodes/agent-binary.ts";
+import { createAgentBinaryProvider } from "../../../src/coordinator/nodes/agent-binary.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 
 /** Large enough for several chunks, which differ from each other. */
@@ -17,7 +17,7 @@ function coordinator() {
   const folder = mkdtempSync(join(tmpdir(), "davit-agent-"));
   const dataDir = mkdtempSync(join(tmpdir(), "davit-data-"));
   const find = (architecture: string, previous: boolean): string => join(folder, `${architecture}-${previous}`);
-  const start = () => createAgentBinaries(dataDir, new FakeClock(), find);
+  const start = () => createAgentBinaryProvider(dataDir, new FakeClock(), find);
   const write = (content: Uint8Array, previous = false): void => writeFileSync(find("x64", previous), content);
   return { dataDir, start, write, files: () => readdirSync(dataDir).toSorted() };
 }
@@ -35,12 +35,12 @@ test("the agent binary is compressed only once, even for concurrent joins and af
   const binary = await binaryFor("x64");
   expect(binary.sha256).toBe(createHash("sha256").update(VERSION_1).digest("hex"));
   expect(files(), "nothing is packed for a host that has it").toEqual([]);
-  const [first, second] = await Promise.all([binary.pack(), (await binaryFor("x64")).pack()]);
+  const [first, second] = await Promise.all([binary.compress(), (await binaryFor("x64")).compress()]);
   expect(unpack(first).equals(VERSION_1)).toBe(true);
   expect(second).toBe(first);
   const [name = ""] = files();
   const { ino } = statSync(join(dataDir, name));
-  await (await start()("x64")).pack();
+  await (await start()("x64")).compress();
   expect([files(), statSync(join(dataDir, name)).ino]).toEqual([[name], ino]);
 });
 
@@ -49,10 +49,10 @@ test("a new agent version replaces the cached compressed binary, and partial fil
   write(VERSION_1);
   write(VERSION_2, true);
   const binaryFor = start();
-  const before = await (await binaryFor("x64")).pack();
+  const before = await (await binaryFor("x64")).compress();
   writeFileSync(join(dataDir, "agent-x64-0123.gz.new"), "half of it");
   const previous = await binaryFor("x64", true);
-  expect(unpack(await previous.pack()).equals(VERSION_2)).toBe(true);
+  expect(unpack(await previous.compress()).equals(VERSION_2)).toBe(true);
   expect(files()).toEqual([`agent-x64-${previous.sha256.slice(0, 16)}.gz`]);
   expect(unpack(before).equals(VERSION_1), "an upload that is under way goes on").toBe(true);
 });
@@ -62,7 +62,7 @@ test("when the agent binary is replaced while the coordinator runs, compressing 
   write(VERSION_1);
   const binary = await start()("x64");
   write(VERSION_2);
-  await expect(binary.pack()).rejects.toMatchObject({
+  await expect(binary.compress()).rejects.toMatchObject({
     message: expect.stringContaining("was replaced while the coordinator is running"),
     hint: expect.stringContaining("restart the coordinator"),
   });

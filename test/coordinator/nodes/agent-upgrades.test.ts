@@ -50,7 +50,7 @@ class NodeHost {
   }
 
   get contact() {
-    return { sessionCount: this.#sessions, isSettled: this.clock.bootMs() >= this.#settledAtMs };
+    return { sessionCount: this.#sessions, isReadyWithRoutes: this.clock.bootMs() >= this.#settledAtMs };
   }
 
   #restart(): void {
@@ -123,7 +123,7 @@ async function upgrade(host: NodeHost): Promise<void> {
     clock: host.clock,
     handshakeLimits: new HandshakeLimits(),
     clusterKey: { publicKey: KEY, privateKey: "" },
-    binaryFor: async () => ({ sha256: NEW, pack: async () => gzipSync("new") }),
+    binaryFor: async () => ({ sha256: NEW, compress: async () => gzipSync("new") }),
     agentShell: () => ({ target: "n1", exec: (argv, options) => host.exec(argv, options) }),
     coordinator: { connectionStatusOf: () => host.contact, statusMessageOf: () => "" },
   });
@@ -135,14 +135,14 @@ test.each(["the coordinator", "the agent"] as const)(
   async (victim) => {
     const whole = new NodeHost(victim);
     await upgrade(whole);
-    expect([whole.running, whole.contact.isSettled]).toEqual([NEW, true]);
+    expect([whole.running, whole.contact.isReadyWithRoutes]).toEqual([NEW, true]);
     expect(whole.killPoints).toBeGreaterThan(8);
     for (let at = 1; at <= whole.killPoints; at++) {
       const host = new NodeHost(victim);
       host.killAt = at;
       await expect(upgrade(host), `killed at ${at}`).rejects.toThrow(`${victim} was killed`);
       await upgrade(host);
-      expect([host.running, host.contact.isSettled], `killed at ${at}`).toEqual([NEW, true]);
+      expect([host.running, host.contact.isReadyWithRoutes], `killed at ${at}`).toEqual([NEW, true]);
     }
   },
 );

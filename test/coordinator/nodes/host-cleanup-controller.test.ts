@@ -39,10 +39,17 @@ function startCleanup(answer: () => CleanupResult | Error) {
     cleanup: { untilMs: clock.nowMs() + CLEANUP_TIMEOUT_MS },
   };
   state.removedNode.set(ID, removed);
-  const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state, revision: 0, fatal: () => undefined });
+  const queue = new CommitQueue({
+    store: store as Store,
+    clock,
+    epoch: 1,
+    state,
+    revision: 0,
+    onFatalError: () => undefined,
+  });
   const context = { ...controllerContext(clock), queue };
   const hosts = new HostCleanupController(context, {
-    clean: async (_removed, mayGoOn) => {
+    cleanHost: async (_removed, mayGoOn) => {
       tries.push(clock.bootMs());
       const answered = answer();
       if (answered instanceof Error) throw answered;
@@ -59,7 +66,7 @@ test("a host that was removed while unreachable is cleaned up soon after it resp
   let isOn = false;
   const { clock, events, state, hosts } = startCleanup(() => (isOn ? { kind: "cleaned", message: "" } : isOff));
   await clock.advance(MINUTE_MS);
-  expect(hosts.messageOf(ID)).toBe("the host cannot be reached");
+  expect(hosts.lastErrorOf(ID)).toBe("the host cannot be reached");
   isOn = true;
   await clock.advance(MINUTE_MS / 2);
   expect(events).toEqual(["node.cleaned"]);
@@ -82,7 +89,7 @@ test("cleanup of an unreachable removed host is retried with backoff for a month
 });
 
 test("when a removed host rejects the SSH login, cleanup gives up only if the rejection persists, because booting hosts also reject logins", async () => {
-  const answers: CleanupResult[] = [{ kind: "no-access", message: "no" }];
+  const answers: CleanupResult[] = [{ kind: "key-rejected", message: "no" }];
   const { clock, events } = startCleanup(() => answers[0] ?? isOff);
   await clock.advance(MINUTE_MS);
   expect(events).toEqual([]);
@@ -92,7 +99,7 @@ test("when a removed host rejects the SSH login, cleanup gives up only if the re
 
 test("the cleanup of removed hosts does not run while a join has paused it", async () => {
   const { clock, tries, hosts } = startCleanup(() => ({ kind: "cleaned", message: "" }));
-  const resume = await hosts.pause();
+  const resume = await hosts.pauseForJoin();
   await clock.advance(MINUTE_MS);
   expect(tries).toEqual([]);
   resume();

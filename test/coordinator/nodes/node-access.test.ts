@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { AddressChangeController } from "../../../src/coordinator/nodes/address-change-controller.ts";
 import { describeReplacedNodes } from "../../../src/coordinator/nodes/join.ts";
-import { releaseJumpHosts, verifyHostKey } from "../../../src/coordinator/nodes/node-access.ts";
+import { removeKeyFromUnusedJumpHosts, verifyHostKey } from "../../../src/coordinator/nodes/node-access.ts";
 import { DavitError, type NodeConnectionError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Node, NodeStatus } from "../../../src/core/model/records.ts";
@@ -16,7 +16,7 @@ import { emptyState, type World } from "../../../src/core/model/world.ts";
 import { nodeProblems } from "../../../src/core/problems/nodes.ts";
 import { jumpKeyLine } from "../../../src/ssh/bootstrap/hops.ts";
 import { HandshakeLimits } from "../../../src/ssh/handshake-limits.ts";
-import { fingerprintOf } from "../../../src/ssh/host-keys.ts";
+import { fingerprintOfKeyLine } from "../../../src/ssh/host-keys.ts";
 import { NodeLinks } from "../../../src/ssh/node-links.ts";
 import { nodeView } from "../../cli/views.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
@@ -55,18 +55,24 @@ test("after a node's SSH login has timed out, that node gets more time for its n
 test("when a host key changes, the error shows the command to accept the new key, and that command accepts only this key's fingerprint", async () => {
   const host = await startHost();
   const node = nodeAt("n2", host.target.host, host.target.port);
-  const fingerprint = fingerprintOf(host.hostKey);
-  await expect(links.control(node)).rejects.toThrow(`davit node update n2 --host-key ${fingerprint}`);
-  await expect(links.control(node)).rejects.toMatchObject({ failure: { kind: "host_key_changed", fingerprint } });
-  await expect(verifyHostKey(links, node, fingerprintOf(makeKey().publicKey))).rejects.toThrow("host key changed");
-  expect(fingerprintOf((await verifyHostKey(links, node, fingerprint)).hostKey)).toBe(fingerprint);
+  const fingerprint = fingerprintOfKeyLine(host.hostKey);
+  await expect(links.openControlStream(node)).rejects.toThrow(`davit node update n2 --host-key ${fingerprint}`);
+  await expect(links.openControlStream(node)).rejects.toMatchObject({
+    failure: { kind: "host_key_changed", fingerprint },
+  });
+  await expect(verifyHostKey(links, node, fingerprintOfKeyLine(makeKey().publicKey))).rejects.toThrow(
+    "host key changed",
+  );
+  expect(fingerprintOfKeyLine((await verifyHostKey(links, node, fingerprint)).hostKey)).toBe(fingerprint);
 });
 
 test("when a jump host is down, the error identifies it as a jump host and suggests a remedy for that host", async () => {
   const [host, bastion] = [await startHost(), await startHost()];
   const node = nodeAt("n3", host.target.host, host.target.port, { jump: [hopOf(bastion)] });
   closeFakeHosts();
-  const { message, failure } = (await links.control(node).catch((error: unknown) => error)) as NodeConnectionError;
+  const { message, failure } = (await links
+    .openControlStream(node)
+    .catch((error: unknown) => error)) as NodeConnectionError;
   expect(message).toContain("cannot connect to the jump host ");
   const facts = { coordinatorVersion: "", isFailoverSuspended: false, coordinatorPauseOf: () => undefined };
   expect(nodeProblems(nodeView("n3", { presence: "lost", connectionFailure: failure }), facts)[0]?.remedy).toContain(
@@ -76,7 +82,7 @@ test("when a jump host is down, the error identifies it as a jump host and sugge
 
 test("the error for a jump host's new key does not advise removing the node", async () => {
   const jump = [{ ...hopOf(await startHost()), hostKey: OLD_KEY }];
-  const message = await links.control(nodeAt("n3", "127.0.0.1", 1, { jump })).then(() => "", String);
+  const message = await links.openControlStream(nodeAt("n3", "127.0.0.1", 1, { jump })).then(() => "", String);
   expect(message).toContain("davit node update n3 --host-key");
   expect(message).not.toContain("node rm");
 });
@@ -85,9 +91,11 @@ test("the new key of a jump host is accepted by its fingerprint too", async () =
   const [host, bastion] = [await startHost(), await startHost()];
   const jump = [{ ...bastion.target, hostKey: OLD_KEY }];
   const node = nodeAt("n2", host.target.host, host.target.port, { hostKey: host.hostKey, jump });
-  const keys = await verifyHostKey(links, node, fingerprintOf(bastion.hostKey));
-  expect(keys.jump.map(({ hostKey }) => fingerprintOf(hostKey))).toEqual([fingerprintOf(bastion.hostKey)]);
-  await expect(verifyHostKey(links, { ...node, ...keys }, fingerprintOf(OLD_KEY))).rejects.toThrow(
+  const keys = await verifyHostKey(links, node, fingerprintOfKeyLine(bastion.hostKey));
+  expect(keys.jump.map(({ hostKey }) => fingerprintOfKeyLine(hostKey))).toEqual([
+    fingerprintOfKeyLine(bastion.hostKey),
+  ]);
+  await expect(verifyHostKey(links, { ...node, ...keys }, fingerprintOfKeyLine(OLD_KEY))).rejects.toThrow(
     "it presents the host key",
   );
 });
@@ -100,15 +108,17 @@ test("removing the last node behind a jump host also removes the cluster's key f
   ];
   const state = emptyState();
   state.node.set(second.id, second);
-  expect([await releaseJumpHosts(links, state, first, false), bastion.commands]).toEqual([[], []]);
+  expect([await removeKeyFromUnusedJumpHosts(links, state, first, false), bastion.commands]).toEqual([[], []]);
   state.node.clear();
-  expect((await releaseJumpHosts(links, state, second, true))[0]).toContain("a host that is being added may need it");
-  expect((await releaseJumpHosts(links, state, second, false))[0]).toContain(
+  expect((await removeKeyFromUnusedJumpHosts(links, state, second, true))[0]).toContain(
+    "a host that is being added may need it",
+  );
+  expect((await removeKeyFromUnusedJumpHosts(links, state, second, false))[0]).toContain(
     "removed the cluster's key from the jump host",
   );
   expect(bastion.commands).toHaveLength(1);
   await bastion.close();
-  expect((await releaseJumpHosts(links, state, second, false))[0]).toContain(
+  expect((await removeKeyFromUnusedJumpHosts(links, state, second, false))[0]).toContain(
     "the cluster's key stays on the jump host",
   );
 });

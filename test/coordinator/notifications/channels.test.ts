@@ -30,11 +30,11 @@ function send(kind: NotificationChannelKind, address: string) {
     id: "1",
     name: kind,
     kind,
-    sealedAddress: address,
-    sealedSigningSecret: SIGNING_SECRET,
+    encryptedAddress: address,
+    encryptedSigningSecret: SIGNING_SECRET,
     createdAtMs: 0,
   };
-  return createSender((sealed) => sealed, createSystemClock())(channel, kind === "ping" ? undefined : MESSAGE);
+  return createSender((encrypted) => encrypted, createSystemClock())(channel, kind === "ping" ? undefined : MESSAGE);
 }
 
 async function requestOf(kind: NotificationChannelKind, path = "/hook"): Promise<Receiver["requests"][number]> {

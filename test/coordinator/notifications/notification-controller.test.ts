@@ -49,7 +49,7 @@ class Notifier {
       id: kind,
       name: kind,
       kind,
-      sealedAddress: "",
+      encryptedAddress: "",
       createdAtMs: 0,
     }));
     const cluster = clusterOf(this.model.state);
@@ -371,7 +371,7 @@ describe("channels that fail", () => {
   test("a message that a channel rejects does not block later messages", async () => {
     const notifier = new Notifier("ntfy");
     notifier.failureOf = ({ message }) =>
-      message?.title.includes("dump") === true ? { reason: "status 400", isRejected: true } : undefined;
+      message?.title.includes("dump") === true ? { reason: "status 400", isMessageRejected: true } : undefined;
     await notifier.run(5 * MINUTE, jobFailed("dump"));
     await notifier.run(15 * MINUTE, jobFailed("dump"), serviceDown("web"));
     expect(notifier.titles()).toEqual(["Delayed: service web does not run"]);

@@ -1,14 +1,14 @@
 // Builds problems for the tests of notifications.
 
 import type { ClusterProblem } from "../../../src/contract/status.ts";
-import { problemOf, subjectOf } from "../../../src/core/problems/problem.ts";
+import { createProblem, subjectOf } from "../../../src/core/problems/problem.ts";
 
 type Changes = Partial<Pick<ClusterProblem, "severity" | "summary" | "reason" | "remedy" | "causedByNode">>;
 
 const TEXTS = { severity: "error", reason: "the reason", remedy: "The remedy." } as const;
 
 export function nodeDown(name: string, presence: "silent" | "lost" | "confirmed dead" = "lost"): ClusterProblem {
-  return problemOf(subjectOf("node", { id: name, name }), {
+  return createProblem(subjectOf("node", { id: name, name }), {
     ...TEXTS,
     kind: "node_down",
     summary: `is ${presence}`,
@@ -17,11 +17,15 @@ export function nodeDown(name: string, presence: "silent" | "lost" | "confirmed 
 }
 
 export function meshDown(name: string): ClusterProblem {
-  return problemOf(subjectOf("node", { id: name, name }), { ...TEXTS, kind: "node_mesh_down", summary: "has no mesh" });
+  return createProblem(subjectOf("node", { id: name, name }), {
+    ...TEXTS,
+    kind: "node_mesh_down",
+    summary: "has no mesh",
+  });
 }
 
 export function diskLow(name: string): ClusterProblem {
-  return problemOf(subjectOf("node", { id: name, name }), {
+  return createProblem(subjectOf("node", { id: name, name }), {
     ...TEXTS,
     kind: "node_disk_low",
     summary: "has a full disk",
@@ -30,16 +34,16 @@ export function diskLow(name: string): ClusterProblem {
 
 export function serviceDown(name: string, changes: Changes = {}): ClusterProblem {
   const details = { ...TEXTS, kind: "service_degraded", summary: "does not run", cause: "exit", ...changes } as const;
-  return problemOf(subjectOf("service", { id: name, name }), details);
+  return createProblem(subjectOf("service", { id: name, name }), details);
 }
 
 export function inMaintenance(name: string): ClusterProblem {
   const details = { ...TEXTS, kind: "service_in_maintenance", summary: "shows the maintenance page" } as const;
-  return problemOf(subjectOf("service", { id: name, name }), details);
+  return createProblem(subjectOf("service", { id: name, name }), details);
 }
 
 export function jobFailed(name: string, run = 1): ClusterProblem {
-  return problemOf(subjectOf("job", { id: name, name }), {
+  return createProblem(subjectOf("job", { id: name, name }), {
     ...TEXTS,
     kind: "job_failed",
     summary: `failed in run ${run}`,

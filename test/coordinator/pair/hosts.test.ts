@@ -12,11 +12,11 @@ import type { StandbyView } from "../../../src/contract/standby.ts";
 import { serveForwarded, startForwarding } from "../../../src/coordinator/pair/hosts/forwarding.ts";
 import { LayerSender, receiveLayers } from "../../../src/coordinator/pair/hosts/layers.ts";
 import {
-  listenPrivately,
+  listenOnPrivateSocket,
   type MemberDialer,
   type MemberHandler,
   serveMemberStream,
-  writeLine,
+  writeJsonLine,
 } from "../../../src/coordinator/pair/hosts/member-socket.ts";
 import { toPeerStream } from "../../../src/coordinator/pair/hosts/network.ts";
 import type { ImageBlob } from "../../../src/core/model/image.ts";
@@ -32,12 +32,12 @@ function folder(): string {
 /** Starts the other member's socket, and returns a dialer for it. */
 async function otherMember(handle: MemberHandler): Promise<MemberDialer> {
   const path = join(folder(), "member.sock");
-  const listener = await listenPrivately(path, undefined, (socket) => void serveMemberStream(socket, handle));
+  const listener = await listenOnPrivateSocket(path, undefined, (socket) => void serveMemberStream(socket, handle));
   onTestFinished(listener.close);
   return async (request) => {
     const duplex = connect(path).on("error", () => undefined);
     await once(duplex, "connect");
-    writeLine(duplex, request);
+    writeJsonLine(duplex, request);
     return { duplex, close: () => void duplex.destroy() };
   };
 }
@@ -82,9 +82,9 @@ describe("forwarding", () => {
       serveForwarded(stream, join(dir, request.audience));
     });
     const probe = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: () => new Response() });
-    const [socketPath, listen] = [join(dir, "davit.sock"), { host: "127.0.0.1", port: probe.port ?? 0 }];
+    const [socketPath, listenAddress] = [join(dir, "davit.sock"), { host: "127.0.0.1", port: probe.port ?? 0 }];
     await probe.stop(true);
-    const input = { socketPath, listen, clock, dial, hasPrimary: () => primary.isHeard, view: () => VIEW };
+    const input = { socketPath, listenAddress, clock, dial, hasPrimary: () => primary.isHeard, view: () => VIEW };
     onTestFinished((await startForwarding(input)).close);
     const init = { keepalive: false };
     return {
@@ -94,7 +94,7 @@ describe("forwarding", () => {
       hanging: hanging.promise,
       asOwner: (path: string, more: RequestInit = {}) =>
         fetch(`http://davit${path}`, { ...init, ...more, unix: socketPath }),
-      overTcp: (path: string) => fetch(`http://127.0.0.1:${listen.port}${path}`, init),
+      overTcp: (path: string) => fetch(`http://127.0.0.1:${listenAddress.port}${path}`, init),
     };
   }
 

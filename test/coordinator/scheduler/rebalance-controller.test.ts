@@ -41,7 +41,7 @@ class Scenario {
       epoch: 1,
       state: this.world.state,
       revision: 0,
-      fatal: (error) => expect.fail(error.message),
+      onFatalError: (error) => expect.fail(error.message),
     });
     this.#loop = this.#start();
   }

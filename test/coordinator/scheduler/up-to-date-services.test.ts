@@ -6,12 +6,12 @@ import { UpToDateServices } from "../../../src/coordinator/scheduler/up-to-date-
 import { asId, idSourceFrom, type NodeId } from "../../../src/core/model/ids.ts";
 import { copyState, type World } from "../../../src/core/model/world.ts";
 import { plan, type UpToDateService } from "../../../src/core/plan/plan.ts";
-import { createCalendar } from "../../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../../src/system/calendar.ts";
 import { anyEvent, RandomScenario } from "../../core/plan/random-scenario.ts";
 import { diffStates } from "../../fakes/difference.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
-const nextRunTime = createCalendar();
+const nextRunTime = createNextRunCalculator();
 
 /** Plans a model's world both fully and incrementally, and expects the same result. */
 class PlanComparison {
@@ -32,7 +32,7 @@ class PlanComparison {
     this.#upToDate.trackChanges(diffStates(this.#before, state));
     this.#before = copyState(state);
     const progress = JSON.stringify([...this.#model.progress]);
-    if (progress !== this.#progress) this.#upToDate.recheckClusterWide();
+    if (progress !== this.#progress) this.#upToDate.invalidateClusterDependent();
     this.#progress = progress;
     // A change of presence is detected by the identity of the map.
     const world: World = { ...this.#model.world(), presence: new Map(this.#model.presence) };
@@ -42,7 +42,7 @@ class PlanComparison {
     const some = plan(world, nowMs, idSourceFrom("new"), nextRunTime, { isUpToDate: isSettled });
     expect(some.steps).toEqual(all.steps);
     this.#upToDate.add(some.upToDate, nowMs);
-    const wakesMs = [some.wakeAtMs, this.#upToDate.nextMs].filter((wakeAtMs) => wakeAtMs !== undefined);
+    const wakesMs = [some.wakeAtMs, this.#upToDate.nextWakeAtMs].filter((wakeAtMs) => wakeAtMs !== undefined);
     if (all.steps.length === 0) expect(Math.min(...wakesMs)).toBe(all.wakeAtMs ?? Number.POSITIVE_INFINITY);
     return skipped;
   }
@@ -100,18 +100,18 @@ describe("incremental planning", () => {
     );
     settled.add([one("a"), { ...one("due"), wakeAtMs: 0 }], 2_000);
     expect(settled.hasOverdueServices(29_999)).toBe(false);
-    expect(settled.recheckOldest(0, 29_999)).toEqual([]);
+    expect(settled.evictOverdue(0, 29_999)).toEqual([]);
     // A service that depends on others may need steps, so it is not returned.
     expect(settled.hasOverdueServices(30_000)).toBe(true);
-    expect(settled.recheckOldest(0, 30_000)).toEqual([]);
-    const rechecked = settled.recheckOldest(0, 31_000);
+    expect(settled.evictOverdue(0, 30_000)).toEqual([]);
+    const rechecked = settled.evictOverdue(0, 31_000);
     expect(rechecked).toEqual(Array.from({ length: 20 }, (_, at) => `c${at}`));
     const isSettled = settled.skipPredicate(new WorldModel().world(), 0);
     expect(["a", "b", "c0", "c24"].map(isSettled)).toEqual([true, false, false, true]);
-    expect(settled.recheckOldest(0, 31_000)).toHaveLength(5);
+    expect(settled.evictOverdue(0, 31_000)).toHaveLength(5);
     expect(settled.hasOverdueServices(31_000)).toBe(false);
     // A service whose wake-up time has passed needs steps, so it is not returned.
-    expect(settled.recheckOldest(0, 32_000)).toEqual(["a"]);
+    expect(settled.evictOverdue(0, 32_000)).toEqual(["a"]);
   });
 
   test("incremental scheduling rechecks all services after a status update for an unknown task", () => {

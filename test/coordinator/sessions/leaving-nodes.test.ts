@@ -33,13 +33,13 @@ test("while a node shuts down, the coordinator reports to it how many of its tas
   };
   pass();
   expect(told).toEqual([]);
-  leaving.setLeaving(nodeId("n1"), true);
+  leaving.setShuttingDown(nodeId("n1"), true);
   pass();
   pass();
   expect(told).toEqual([2]);
   expect(events).toEqual(["n1 shuts down: moving 2 tasks away; 1 stays with it"]);
   // The same agent starts a new session. It has not seen the messages of the previous one.
-  leaving.setLeaving(nodeId("n1"), true);
+  leaving.setShuttingDown(nodeId("n1"), true);
   pass();
   expect(told).toEqual([2, 2]);
   world.run(10_000, pass);
@@ -52,6 +52,6 @@ test("while a node shuts down, the coordinator reports to it how many of its tas
   pass();
   expect(told).toHaveLength(before);
   expect([...leaving.ids]).toEqual(["n1"]);
-  leaving.setLeaving(nodeId("n1"), false);
+  leaving.setShuttingDown(nodeId("n1"), false);
   expect([...leaving.ids]).toEqual([]);
 });

@@ -26,13 +26,13 @@ describe("node presence", () => {
       epoch: 1,
       state: world.state,
       revision: 0,
-      fatal: (error) => expect.fail(error.message),
+      onFatalError: (error) => expect.fail(error.message),
     });
     let changes = 0;
     const onChange = (): void => void changes++;
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
-      probeThrough: async () => false,
+      probeViaPeers: async () => false,
       isShuttingDown: () => false,
       onChange,
     });
@@ -74,11 +74,18 @@ describe("node presence", () => {
         return { revision: commits.push(commit), events: [] };
       },
     };
-    const fatal = (error: Error): void => expect.fail(error.message);
-    const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
+    const onFatalError = (error: Error): void => expect.fail(error.message);
+    const queue = new CommitQueue({
+      store: store as Store,
+      clock,
+      epoch: 1,
+      state: world.state,
+      revision: 0,
+      onFatalError,
+    });
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
-      probeThrough: async () => false,
+      probeViaPeers: async () => false,
       isShuttingDown: () => false,
       onChange: () => {},
     });
@@ -105,11 +112,18 @@ describe("node presence", () => {
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
     const store: Pick<Store, "commit"> = { commit: async () => ({ revision: 1, events: [] }) };
-    const fatal = (error: Error): void => expect.fail(error.message);
-    const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
+    const onFatalError = (error: Error): void => expect.fail(error.message);
+    const queue = new CommitQueue({
+      store: store as Store,
+      clock,
+      epoch: 1,
+      state: world.state,
+      revision: 0,
+      onFatalError,
+    });
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
-      probeThrough: async () => false,
+      probeViaPeers: async () => false,
       isShuttingDown: () => false,
       onChange: () => {},
     });
@@ -134,11 +148,18 @@ describe("node presence", () => {
     const ids = ["n1", "n2", "n3"].map((name) => world.node(name));
     const clock = new FakeClock();
     const store: Pick<Store, "commit"> = { commit: async () => ({ revision: 1, events: [] }) };
-    const fatal = (error: Error): void => expect.fail(error.message);
-    const queue = new CommitQueue({ store: store as Store, clock, epoch: 1, state: world.state, revision: 0, fatal });
+    const onFatalError = (error: Error): void => expect.fail(error.message);
+    const queue = new CommitQueue({
+      store: store as Store,
+      clock,
+      epoch: 1,
+      state: world.state,
+      revision: 0,
+      onFatalError,
+    });
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
-      probeThrough: async () => false,
+      probeViaPeers: async () => false,
       isShuttingDown: () => false,
       onChange: () => {},
     });
@@ -169,11 +190,11 @@ describe("node presence", () => {
       epoch: 1,
       state: world.state,
       revision: 0,
-      fatal: (error) => expect.fail(error.message),
+      onFatalError: (error) => expect.fail(error.message),
     });
     const context = { ...controllerContext(clock), queue };
     const loop = new PresenceController(context, {
-      probeThrough: async () => false,
+      probeViaPeers: async () => false,
       isShuttingDown: () => false,
       onChange: () => undefined,
     });

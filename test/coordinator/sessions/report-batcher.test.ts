@@ -23,7 +23,7 @@ function createObservations(state: MutableState, refusalOf: () => DavitError | u
   };
   const clock = new FakeClock();
   const store = { commit } as unknown as Store;
-  const queue = new CommitQueue({ store, clock, epoch: 1, state, revision: 0, fatal: () => {} });
+  const queue = new CommitQueue({ store, clock, epoch: 1, state, revision: 0, onFatalError: () => {} });
   return { observations: new ReportBatcher(queue, clock, SILENT), clock, queue, events };
 }
 

@@ -35,9 +35,9 @@ class BackupFixture {
     };
     const observed = { ...context, queue: { ...context.queue, onCommit } };
     this.copies = new StateBackupController(observed, {
-      backup: async () => this.#backup(),
-      seal: (_, bytes) => bytes,
-      nodes: () => this.connected,
+      createBackup: async () => this.#backup(),
+      encrypt: (_, bytes) => bytes,
+      eligibleNodes: () => this.connected,
       send: async ({ name }, file) => {
         if (this.full.has(name)) throw new Error("its disk is almost full");
         this.sent.push(`${name} ${Number(file.split("-")[2]?.split(".")[0])}`);

@@ -18,7 +18,7 @@ import { asId, idSourceFrom } from "../../../src/core/model/ids.ts";
 import type { Node, Volume } from "../../../src/core/model/records.ts";
 import { type StagingKind, stagingName } from "../../../src/core/model/staging-volume.ts";
 import { applyChanges, copyState, RECORD_KINDS, type State, type World } from "../../../src/core/model/world.ts";
-import { holdVolumes } from "../../../src/core/restore/hold-volumes.ts";
+import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
@@ -80,7 +80,7 @@ export class HistoryCluster {
 
   use(ref: string, node: string): Promise<void> {
     return this.run(
-      useVolumeData({ ref, node, worldOf: this.worldOf, namesOnNode: new Set(this.disk(node).entries.keys()) }),
+      useVolumeData({ ref, node, worldOf: this.worldOf, volumeNamesOnNode: new Set(this.disk(node).entries.keys()) }),
     );
   }
 
@@ -104,7 +104,7 @@ export class HistoryCluster {
       state[kind].clear();
       for (const [id, record] of backup[kind]) (state[kind] as Map<string, unknown>).set(id, record);
     }
-    applyChanges(state, holdVolumes(state, new Map(), { changes: [], notes: [] }).changes);
+    applyChanges(state, blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] }).changes);
     this.shop.settle();
     this.#start();
     await this.wait();
@@ -125,19 +125,19 @@ export class HistoryCluster {
     const store: VolumeStoreClient = {
       list: async ({ id }) => new Map((await this.disk(id).store.list()).map((volume) => [volume.name, volume])),
       assignRole: ({ id }, request) => this.disk(id).store.assignRole(request),
-      activate: ({ id }, request) => this.disk(id).store.activate(request),
+      swapInStagedData: ({ id }, request) => this.disk(id).store.activate(request),
     };
     const stage = async (kind: StagingKind, from: Node, to: Node, { id, name }: Volume): Promise<void> =>
       void this.disk(to.id).put(stagingName(kind, id), this.disk(from.id).writesOf(name) ?? []);
     const done = async (): Promise<void> => undefined;
     this.#controllers = [
-      new VolumeInventoryController(this.context, { store, newIds: () => this.#newId }),
+      new VolumeInventoryController(this.context, { store, createIdGenerator: () => this.#newId }),
       new VolumeTransferController(this.context, {
         store,
         client: {
           copy: (from, to, volume) => stage("incoming", from, to, volume),
           checkMove: done,
-          discard: done,
+          discardStaging: done,
           cleanUpSource: done,
         },
       }),

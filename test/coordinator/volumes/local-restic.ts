@@ -6,7 +6,7 @@ import type { VolumeOperations } from "../../../src/coordinator/agent-client/vol
 import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
 import { createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
 import { createResticClient, type ResticClient } from "../../../src/coordinator/volumes/restic-client.ts";
-import type { EngineVolume, EngineVolumes, VolumeUser } from "../../../src/ports/engine-volumes.ts";
+import type { EngineVolume, EngineVolumes, MountingContainer } from "../../../src/ports/engine-volumes.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 import { runCaptured } from "../../../workers/agent/volumes/backup/backup-host.ts";
 import { createBackupOperations } from "../../../workers/agent/volumes/backup/operations.ts";
@@ -14,7 +14,7 @@ import type { OperationContext } from "../../../workers/agent/volumes/operation.
 import { localHosts, type LocalNode } from "./local-hosts.ts";
 
 /** `users` are the containers that mount any volume. */
-export function localRestic(host: LocalNode, users: readonly VolumeUser[]): ResticClient {
+export function localRestic(host: LocalNode, users: readonly MountingContainer[]): ResticClient {
   const PATH = `${host.root}/bin:${process.env["PATH"] ?? ""}`;
   const handlers = createBackupOperations((argv, options) =>
     runCaptured(argv, { ...options, env: { ...options?.env, PATH } }),
@@ -35,7 +35,7 @@ export function localRestic(host: LocalNode, users: readonly VolumeUser[]): Rest
   return createResticClient(createRepositoryClient(transports, createLegacyRestic(transports)));
 }
 
-function folderVolumes(root: string, users: readonly VolumeUser[]): EngineVolumes {
+function folderVolumes(root: string, users: readonly MountingContainer[]): EngineVolumes {
   const volumeOf = (name: string): EngineVolume => ({
     name,
     path: `${root}/${name}/_data`,
@@ -51,6 +51,6 @@ function folderVolumes(root: string, users: readonly VolumeUser[]): EngineVolume
       return volumeOf(name);
     },
     remove: async (name) => rmSync(`${root}/${name}`, { recursive: true, force: true }),
-    users: async () => users,
+    containersUsing: async () => users,
   };
 }

@@ -20,12 +20,12 @@ const restic = localRestic(
 const place: BackupTarget = {
   node: host.node,
   volumeId: "v1",
-  name: "data",
+  sourceVolumeName: "data",
   repository: { kind: "directory", path: "/no-such-folder" },
   secrets: {},
 };
 const oldPlace = { ...place, hasOldAgent: true };
-const OPTIONS = { keep: { last: 1 }, hooks: { services: [] }, refuseIfEmpty: true, minBytesForRetention: 0 };
+const OPTIONS = { retentionPolicy: { last: 1 }, hooks: { services: [] }, refuseIfEmpty: true, minBytesForRetention: 0 };
 const DATA = "volumes/data/_data";
 
 /**
@@ -140,17 +140,17 @@ test("the snapshot of a failed backup is listed as incomplete, and can be restor
   await backUp();
   host.sh(`echo 2 > ${DATA}/top`);
   await expect(backUp(errors)).rejects.toThrow("top (input/output error)");
-  expect((await restic.snapshots(place)).map(({ isIncomplete }) => isIncomplete)).toEqual([true, undefined, true]);
+  expect((await restic.listSnapshots(place)).map(({ isIncomplete }) => isIncomplete)).toEqual([true, undefined, true]);
   expect([await restored("latest"), await restored("00000002")]).toEqual(["1", "2"]);
 });
 
 test("a failed backup that a repository lock keeps from being marked incomplete is not restored, and gets the mark before old backups are removed", async () => {
-  const { snapshot: lastGood } = await backUp();
+  const { snapshot: lastCompleteSnapshotId } = await backUp();
   host.sh(`touch locked; rm forgot; echo 2 > ${DATA}/top`);
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
   const afterFailure = {
     ...place,
-    failedBackups: { lastGood, span: { fromMs: 0, untilMs: Infinity }, untaggedSnapshotIds: [] },
+    failedBackups: { lastCompleteSnapshotId, span: { fromMs: 0, untilMs: Infinity }, untaggedSnapshotIds: [] },
   };
   await restic.restore(afterFailure, "data", "latest");
   expect(host.sh("cat volumes/davit-incoming-v1/_data/top; : >errors")).toBe("1");
@@ -158,14 +158,14 @@ test("a failed backup that a repository lock keeps from being marked incomplete 
   expect([untaggedSnapshotIds, hasForgotten()]).toEqual([["00000001"], false]);
   host.sh("rm locked");
   await restic.backUp({ ...place, failedBackups: { untaggedSnapshotIds } }, OPTIONS);
-  const marks = (await restic.snapshots(place)).map(({ isIncomplete }) => isIncomplete === true);
+  const marks = (await restic.listSnapshots(place)).map(({ isIncomplete }) => isIncomplete === true);
   expect([marks, hasForgotten()]).toEqual([[false, true, false, false], true]);
 });
 
 test("a restic snapshot that is newer than the last recorded backup is restored, provided no backup failed when it was taken", async () => {
-  const { snapshot: lastGood } = await backUp();
+  const { snapshot: lastCompleteSnapshotId } = await backUp();
   await backUp();
-  const failedBackups = { lastGood, span: { fromMs: 0, untilMs: 1 }, untaggedSnapshotIds: [] };
+  const failedBackups = { lastCompleteSnapshotId, span: { fromMs: 0, untilMs: 1 }, untaggedSnapshotIds: [] };
   expect(await restic.restore({ ...place, failedBackups }, "data", "latest")).toBe("00000001");
 });
 
@@ -248,7 +248,7 @@ test("when removing old backups, davit clears a stale repository lock, and warns
 test("backup snapshots are listed with their sizes, even if restic does not store the sizes", async () => {
   await backUp();
   host.sh("rm -r state");
-  expect((await restic.snapshots(place, { withSizes: true }))[0]?.bytes).toBeGreaterThan(1_000);
+  expect((await restic.listSnapshots(place, { withSizes: true }))[0]?.bytes).toBeGreaterThan(1_000);
 });
 
 test("a sparse file that is larger than the disk is restored if restic can keep its holes, and refused otherwise", async () => {
@@ -285,7 +285,7 @@ test("a backup repository inside the backed-up volume or in memory is refused if
     ["/dev/shm/backups", "in memory"],
   ] as const) {
     const target = { ...place, repository: { kind: "directory", path } } as const;
-    await expect(restic.create(target, [])).rejects.toThrow(risk);
+    await expect(restic.createRepository(target, [])).rejects.toThrow(risk);
     expect((await backUp([], target)).warnings.join()).toContain(risk);
   }
 });
@@ -293,9 +293,9 @@ test("a backup repository inside the backed-up volume or in memory is refused if
 const withPassword = (bytes: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(bytes) } });
 
 test("davit strips line breaks and byte order marks from the password of a new restic repository, and refuses an empty one", async () => {
-  await restic.create(withPassword("\u00EF\u00BB\u00BFpw1\r\n"), []);
+  await restic.createRepository(withPassword("\u00EF\u00BB\u00BFpw1\r\n"), []);
   expect(host.sh("od -An -c password")).toBe("p   w   1");
-  await expect(restic.snapshots(withPassword("\r\n"))).rejects.toThrow("RESTIC_PASSWORD is empty");
+  await expect(restic.listSnapshots(withPassword("\r\n"))).rejects.toThrow("RESTIC_PASSWORD is empty");
 });
 
 test.each([
@@ -307,7 +307,7 @@ test.each([
   async (_, secret, stored) => {
     host.sh(`printf '${stored}' >password`);
     await backUp([], withPassword(secret));
-    await expect(restic.snapshots(withPassword("other"))).rejects.toThrow("wrong password");
+    await expect(restic.listSnapshots(withPassword("other"))).rejects.toThrow("wrong password");
   },
 );
 
@@ -371,7 +371,7 @@ test("if dnf cannot install restic, the error names EPEL", async () => {
 
 test("listing snapshots gives up on a server that does not answer, although restic would go on trying", async () => {
   host.sh("touch offline");
-  await expect(restic.snapshots(place)).rejects.toThrow("cannot read the repository: connection refused");
+  await expect(restic.listSnapshots(place)).rejects.toThrow("cannot read the repository: connection refused");
 });
 
 test("creating a backup repository on another node overwrites the leftovers of an interrupted attempt, but never an existing repository", async () => {

@@ -4,17 +4,17 @@ import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { volumeBackupView } from "../../../src/api/volumes/volume-backups.ts";
-import { createSecretSealer } from "../../../src/auth/secret-values.ts";
-import { unseal } from "../../../src/auth/seal.ts";
+import { createSecretEncrypter } from "../../../src/auth/secret-values.ts";
+import { decrypt } from "../../../src/auth/encryption.ts";
 import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
 import { VolumeBackupController } from "../../../src/coordinator/volumes/volume-backup-controller.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { backUpVolume, restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
-import { completeTransfer, endTransfer } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
+import { completeTransfer, cancelTransfer } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
 import type { Snapshot, VolumeBackup } from "../../../src/core/model/volume-backup.ts";
 import { applyChanges, type State, type World } from "../../../src/core/model/world.ts";
-import { holdVolumes } from "../../../src/core/restore/hold-volumes.ts";
+import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
@@ -63,17 +63,20 @@ class Scenario {
     };
     const part = new VolumeBackupController(this.context, {
       commandContext: () => commandContext(this.clock.nowMs()),
-      unseal: (sealed) => unseal(KEY, sealed),
-      newPassword: (name) => createSecretSealer(KEY)(name, new Uint8Array(randomBytes(8))),
+      decrypt: (encrypted) => decrypt(KEY, encrypted),
+      newPassword: (name) => createSecretEncrypter(KEY)(name, new Uint8Array(randomBytes(8))),
       restic: {
         requireInstalled: () => Promise.reject(new Error("restic is not installed")),
-        create: async ({ repository }) => {
+        createRepository: async ({ repository }) => {
           if ("path" in repository) this.repositories.add(repository.path);
         },
-        backUp: async ({ secrets }, { keep, refuseIfEmpty, minBytesForRetention, minUnchangedFiles = 0 }) => {
+        backUp: async (
+          { secrets },
+          { retentionPolicy, refuseIfEmpty, minBytesForRetention, minUnchangedFiles = 0 },
+        ) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
           this.refusesEmpty = refuseIfEmpty;
-          this.keep = keep;
+          this.keep = retentionPolicy;
           this.hasAppliedRetention =
             this.volumeBytes >= minBytesForRetention && (this.fileCounts.unchangedFiles ?? 0) >= minUnchangedFiles;
           await call("backup", secrets);
@@ -91,7 +94,7 @@ class Scenario {
           await call("restore", target.secrets);
           return "aa";
         },
-        snapshots: async ({ repository }) => {
+        listSnapshots: async ({ repository }) => {
           if ("path" in repository && this.repositories.has(repository.path)) return this.snapshots;
           throw new Error(this.listingError);
         },
@@ -104,7 +107,7 @@ class Scenario {
 
   list(mayInstall: boolean): Promise<readonly unknown[]> {
     const [node] = this.shop.world.state.node.values();
-    return this.#part.snapshots(this.record.id, node?.id ?? expect.fail("no node"), { mayInstall });
+    return this.#part.listSnapshots(this.record.id, node?.id ?? expect.fail("no node"), { mayInstall });
   }
 
   get record(): VolumeBackup {
@@ -198,7 +201,7 @@ test("the coordinator tells a volume restore in which period backups failed, eve
   shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
   await story.run();
   const span = { fromMs: record.lastBackup?.atMs, untilMs: 77 };
-  expect(story.restoredFrom?.failedBackups).toMatchObject({ lastGood: "a0", span });
+  expect(story.restoredFrom?.failedBackups).toMatchObject({ lastCompleteSnapshotId: "a0", span });
 });
 
 /** Returns a new volume whose repository has a backup of an earlier volume with its name. */
@@ -225,7 +228,7 @@ test.each([
   ["is backed up once its restore is complete", completeTransfer, /^$/],
   [
     "is still not backed up if its restore was cancelled",
-    (id: never) => endTransfer(id, "cancelled"),
+    (id: never) => cancelTransfer(id, "cancelled"),
     /earlier volume named data/,
   ],
 ])(
@@ -246,7 +249,7 @@ test.each([
 test("backups continue without asking for confirmation in a repository that davit 0.2.0 used, or that the user has moved", async () => {
   const story = new Scenario([]);
   await story.backUp();
-  const { ownRepositories: _own, ...released } = story.record;
+  const { ownedRepositories: _own, ...released } = story.record;
   story.shop.world.state.volumeBackup.set(released.id, released);
   expect([await story.backUp(), await story.backUp({ repository: "/moved" })]).toEqual(["", ""]);
 });
@@ -262,7 +265,7 @@ test("a volume that starts empty after its data was given up is not backed up ov
 test("after `volume forget --node` names a volume's current node, the volume counts as new and is not backed up to its existing repository", async () => {
   const story = new Scenario([]);
   await story.backUp();
-  story.shop.run(forgetData({ ref: "data", node: story.shop.dataNode, isConnected: () => true }));
+  story.shop.run(abandonVolumeData({ ref: "data", node: story.shop.dataNode, isConnected: () => true }));
   expect(await story.backUp()).toContain("the volume is new");
 });
 
@@ -375,7 +378,7 @@ test.each([
   const { state } = story.shop.world;
   keepOnlyLastBackup(story);
   await story.backUp();
-  const { changes } = holdVolumes(state, new Map(), { changes: [], notes: [] });
+  const { changes } = blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] });
   applyChanges(
     state,
     changes.filter(({ kind }) => kind === "volumeBackup"),

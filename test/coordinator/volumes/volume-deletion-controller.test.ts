@@ -16,12 +16,12 @@ const MINUTE_MS = 60_000;
 function startDeletions(answer: (node: string) => boolean | Error) {
   const clock = new FakeClock();
   const model = new WorldModel();
-  const copies = ["n1", "n2"].map((name) => ({ nodeId: model.node(name), wasUsed: true }) as const);
+  const copies = ["n1", "n2"].map((name) => ({ nodeId: model.node(name), isKnownToHaveData: true }) as const);
   model.state.volumeDeletion.set("data", { id: "data", targets: copies, requestedAtMs: 0 });
   const tries: string[] = [];
   const context = controllerContext(clock, model);
   const deletions = new VolumeDeletionController(context, {
-    deleteOn: async (id) => {
+    deleteOnNode: async (id) => {
       tries.push(id);
       const answered = answer(id);
       if (answered instanceof Error) throw answered;
@@ -71,7 +71,7 @@ test("a pruned old copy is not deleted if its node returns after the current dat
   shop.world.lose(shop.other);
   shop.world.reconnect(shop.dataNode);
   const context = controllerContext(new FakeClock(), shop.world);
-  const deletions = new VolumeDeletionController(context, { deleteOn: () => expect.fail("the copy is deleted") });
+  const deletions = new VolumeDeletionController(context, { deleteOnNode: () => expect.fail("the copy is deleted") });
   deletions.start();
   await settle();
   expect(context.events.map(({ message }) => message)).toEqual([expect.stringContaining("is not deleted")]);

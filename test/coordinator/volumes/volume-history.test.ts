@@ -7,15 +7,15 @@ import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/co
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
-import { forgetData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
+import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
-import { emptyVolumeRefusal } from "../../../src/core/facts/volume-backups.ts";
+import { emptyVolumeErrorMessage } from "../../../src/core/facts/volume-backups.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import { copyState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
-import { reviewInventories } from "../../../src/core/volume-history/review-inventories.ts";
+import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
@@ -172,7 +172,7 @@ test("a task on a node whose data is an old copy is stopped", async () => {
   const stale = { ...old, id: asId<"task">("stale") };
   const { state } = cluster.shop.world;
   state.task.set(stale.id, stale);
-  const { changes } = reviewInventories(state, new Map(), commandContext(cluster.clock.nowMs()));
+  const { changes } = reconcileInventories(state, new Map(), commandContext(cluster.clock.nowMs()));
   expect(changes).toMatchObject([{ record: { id: "stale", desired: "shutdown" } }]);
 });
 
@@ -181,7 +181,7 @@ async function emptyAndRefuseBackup(cluster: HistoryCluster): Promise<string> {
   const id = asId<"volume">(cluster.view().id);
   cluster.disk("n1").put(stagingName("incoming", id), []);
   await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
-  const lastFailures = { backup: { atMs: 0, message: emptyVolumeRefusal("data") } };
+  const lastFailures = { backup: { atMs: 0, message: emptyVolumeErrorMessage("data") } };
   cluster.shop.world.state.volumeBackup.set(id, { id, repository: "/mnt", lastFailures });
   return [...cluster.disk("n1").entries.keys()].find((name) => name.includes("replaced")) ?? "";
 }
@@ -231,7 +231,7 @@ test("after a volume's data was deleted from its node, `volume forget` starts an
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
-  await cluster.run(forgetData({ ref: "data", node: "n1", isConnected: () => true }));
+  await cluster.run(abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true }));
   expect(await cluster.write("fresh")).toEqual(["fresh"]);
   await cluster.wait(RENEWAL_TURN_MS);
   expect([cluster.view().oldOn, cluster.disk("n2").writesOf("data")]).toEqual([["n2"], ["a"]]);
@@ -300,7 +300,10 @@ test("after a coordinator restore, idle volumes wait for the user to choose thei
   await cluster.restore(backup);
   const { state } = cluster.shop.world;
   const record = clusterOf(state);
-  state.cluster.set(record.id, { ...record, uncheckedHosts: [{ name: "n9", host: "10.0.0.99", isUnknown: true }] });
+  state.cluster.set(record.id, {
+    ...record,
+    unreportedHosts: [{ name: "n9", host: "10.0.0.99", hasJoinedAfterBackup: true }],
+  });
   cluster.setReady("n2", true);
   await cluster.wait();
   await expect(cluster.write("lost")).rejects.toThrow("newer data may be on n9");
@@ -317,7 +320,10 @@ async function deployBeforeHostRejoins(): Promise<HistoryCluster> {
   const { state } = cluster.shop.world;
   const record = clusterOf(state);
   cluster.disk("n3").put("data", ["a"], { "davit.cluster": record.id });
-  state.cluster.set(record.id, { ...record, uncheckedHosts: [{ name: "n3", host: "10.0.0.99", isUnknown: true }] });
+  state.cluster.set(record.id, {
+    ...record,
+    unreportedHosts: [{ name: "n3", host: "10.0.0.99", hasJoinedAfterBackup: true }],
+  });
   cluster.shop.deploy();
   await expect(cluster.write("lost")).rejects.toThrow("its data may be on n3");
   return cluster;
@@ -336,11 +342,13 @@ test.each([0, 2_500])(
 
 test.each([
   ["the host is confirmed dead", confirmUnknownHostDead("n3")],
-  ["the user names a node for it", forgetData({ ref: "data", node: "n1", isConnected: () => true })],
+  ["the user names a node for it", abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true })],
 ])("a volume that waits for a host unknown to the restored coordinator starts empty when %s", async (_, command) => {
   const cluster = await deployBeforeHostRejoins();
   await cluster.wait();
-  await expect(cluster.run(forgetData({ ref: "data", isConnected: () => true }))).rejects.toThrow("may be on n3");
+  await expect(cluster.run(abandonVolumeData({ ref: "data", isConnected: () => true }))).rejects.toThrow(
+    "may be on n3",
+  );
   await cluster.run(command);
   expect(await cluster.write("new")).toEqual(["new"]);
   cluster.shop.join("n3");
@@ -375,7 +383,7 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   const cluster = await started();
   const backup = copyState(cluster.backUp());
   const id = asId<"volume">(cluster.view().id);
-  const run = { id: asId<"backupRun">("r"), kind: "restore", sinceMs: 0 } as const;
+  const run = { id: asId<"backupRun">("r"), kind: "restore", requestedAtMs: 0 } as const;
   backup.volumeBackup.set(id, { id, run });
   backup.volumeTransfer.set("t", { id: asId("t"), volumeIds: [id], from: asId("n1"), to: asId("n2"), startedAtMs: 0 });
   cluster.setReady("n2", false);
@@ -409,7 +417,11 @@ test("volume data that is pending deletion on one node does not conflict with a 
   cluster.setReady("n1", false);
   await cluster.run(removeVolume("data", true));
   const { volumeDeletion } = cluster.shop.world.state;
-  volumeDeletion.set("data", { id: "data", requestedAtMs: 0, targets: [{ nodeId: asId("n1"), wasUsed: true }] });
+  volumeDeletion.set("data", {
+    id: "data",
+    requestedAtMs: 0,
+    targets: [{ nodeId: asId("n1"), isKnownToHaveData: true }],
+  });
   cluster.shop.deploy();
   await cluster.write("new");
   cluster.setReady("n1", true);

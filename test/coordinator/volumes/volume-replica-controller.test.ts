@@ -137,7 +137,7 @@ test("a volume replica is completed despite failures and restarts, is consistent
       for (let turn = 0; turn < 45; turn++) await story.wait(60_000);
       const { record, hosts, shop } = story;
       expect(record).toMatchObject({ nodeId: shop.other });
-      expect(record?.failure).toBeUndefined();
+      expect(record?.lastError).toBeUndefined();
       expect(shop.world.nowMs - (record?.snapshotAtMs ?? 0)).toBeLessThan(420_000);
       expect([hosts.copy === hosts.version || isBusy, hosts.isPaused, shop.place]).toEqual([
         true,
@@ -157,7 +157,7 @@ test("after three failures a replica sync is given up with an event, its partial
   expect(story.context.events.at(-1)?.message).toContain("its partial data is deleted: no answer");
   await story.wait(300_000);
   await story.wait(10_000);
-  expect([story.record?.snapshotAtMs, story.record?.failure]).toEqual([expect.any(Number), undefined]);
+  expect([story.record?.snapshotAtMs, story.record?.lastError]).toEqual([expect.any(Number), undefined]);
   story.stop();
 });
 
@@ -176,7 +176,7 @@ test("davit gives up activating a volume replica after three failed attempts, un
   for (let turn = 0; turn < 6; turn++) await story.wait(10_000);
   hosts.refusals = undefined;
   await story.wait(70_000);
-  expect([hosts.staged, story.record?.failure]).toEqual([undefined, undefined]);
+  expect([hosts.staged, story.record?.lastError]).toEqual([undefined, undefined]);
   story.stop();
 });
 
@@ -190,14 +190,14 @@ test("a new volume replica goes to a node with free space, even one that was ful
   hosts.fullNodeIds = [shop.other, third];
   await waitMinutes(1);
   const lastTried = story.record?.nodeId ?? "";
-  expect([story.record?.failure, story.record?.snapshotAtMs]).toEqual(["no space", undefined]);
+  expect([story.record?.lastError, story.record?.snapshotAtMs]).toEqual(["no space", undefined]);
   hosts.fullNodeIds = [lastTried];
   await waitMinutes(6);
   const { nodeId = "", snapshotAtMs } = story.record ?? {};
   expect([nodeId === lastTried, snapshotAtMs]).toEqual([false, expect.any(Number)]);
   hosts.fullNodeIds = [nodeId];
   await waitMinutes(6);
-  expect(story.record).toMatchObject({ nodeId, failure: "no space", snapshotAtMs: expect.any(Number) });
+  expect(story.record).toMatchObject({ nodeId, lastError: "no space", snapshotAtMs: expect.any(Number) });
   story.stop();
 });
 
@@ -221,7 +221,7 @@ test("when a volume moves to the node that has its replica, the replica moves to
 test("a volume replica created by davit 0.2.0 is synced immediately, because it may lack empty volumes", async () => {
   const story = new Scenario();
   await story.wait(30_000);
-  const { hasEmptyVolumes: _flag, ...released } = story.record ?? expect.fail("there is no replica");
+  const { syncsEmptyVolumes: _flag, ...released } = story.record ?? expect.fail("there is no replica");
   await story.wait(10_000);
   expect(story.record?.syncEndedAtMs).toBe(released.syncEndedAtMs);
   story.shop.world.state.volumeReplica.set(released.id, released);

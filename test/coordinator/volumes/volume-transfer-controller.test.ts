@@ -61,7 +61,7 @@ class Scenario {
           if (this.failing.copy !== undefined) throw this.failing.copy;
           await call(isLast ? "copy last" : "copy");
         },
-        discard: async () => void (this.hasStagedData = false),
+        discardStaging: async () => void (this.hasStagedData = false),
         cleanUpSource: async () => undefined,
       },
       store: agreeableStore(async (_node, { content, keepAs }) => {

@@ -5,7 +5,7 @@ import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { restartService, updateService } from "../../../src/core/commands/services.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Dependency, ServiceSpec } from "../../../src/core/model/service-spec.ts";
-import { withExposed } from "../../../src/core/assignments/awaited-ports.ts";
+import { withExposedPorts } from "../../../src/core/assignments/readiness-ports.ts";
 import { JOB, template } from "../../fakes/world-model.ts";
 import { serviceOf, type ServiceChanges, stackOf } from "../../fakes/stacks.ts";
 import { deploy, serve } from "../../api/serving.ts";
@@ -74,14 +74,16 @@ describe("depends_on with restart: true", () => {
     ]);
 
   async function forceCounters(backend: TestBackend): Promise<Readonly<Record<string, number>>> {
-    return Object.fromEntries([...backend.world().state.service.values()].map(({ name, force }) => [name, force]));
+    return Object.fromEntries(
+      [...backend.world().state.service.values()].map(({ name, forceUpdateCount }) => [name, forceUpdateCount]),
+    );
   }
 
   test("a service with depends_on restart: true is not restarted when its dependency only gains exposed ports, which can happen after a davit upgrade", async () => {
     const backend = await createTestBackend();
     const before = stack("db:1");
     await backend.mutate(deployStack(before));
-    const services = before.services.map((each) => withExposed(each, [5432]));
+    const services = before.services.map((each) => withExposedPorts(each, [5432]));
     const { result } = await backend.mutate(deployStack({ ...before, services }));
     const updates = result.steps.filter(({ kind }) => kind === "update");
     expect(updates.map(({ replacesTasks }) => replacesTasks)).toEqual([false, false, false, false]);

@@ -112,12 +112,12 @@ describe("ingress routes", () => {
 });
 
 describe("certificates", () => {
-  const sealed = {
+  const encrypted = {
     hosts: ["a.example.com", "*.b.example.com"],
     issuer: "test",
     notBeforeMs: 0,
     notAfterMs: 1,
-    sealedPem: "v1.x",
+    encryptedPem: "v1.x",
   };
 
   function stateWith(ingress: readonly Partial<IngressSpec>[]): MutableState {
@@ -133,7 +133,7 @@ describe("certificates", () => {
     const faults = (host: string, certificate: string) =>
       messagesOf(validateCertificateReferences([spec("web", [{ host, tls: { certificate } }])], state)).join();
     expect(faults("a.example.com", "mine")).toContain("there is no certificate 'mine'");
-    applyChanges(state, putCertificate("mine", sealed)(state, CONTEXT).changes);
+    applyChanges(state, putCertificate("mine", encrypted)(state, CONTEXT).changes);
     expect(faults("a.example.com", "mine")).toBe("");
     expect(faults("x.b.example.com", "mine")).toBe("");
     expect(faults("x.y.b.example.com", "mine")).toContain("certificate mine is for a.example.com, *.b.example.com");
@@ -142,20 +142,20 @@ describe("certificates", () => {
 
   test("a certificate cannot be removed while a route names it explicitly, even if an earlier route only matches the certificate by host name", () => {
     const state = stateWith([{}, { host: "x.b.example.com", tls: { certificate: "a.example.com" } }]);
-    applyChanges(state, putCertificate("a.example.com", sealed)(state, CONTEXT).changes);
+    applyChanges(state, putCertificate("a.example.com", encrypted)(state, CONTEXT).changes);
     expect(() => removeCertificate("a.example.com")(state, CONTEXT)).toThrow("uses it for x.b.example.com");
   });
 
   test("while a route uses a certificate, the certificate cannot be removed or replaced by one that does not cover the route's host", () => {
     const state = stateWith([{ tls: { certificate: "mine" } }]);
-    applyChanges(state, putCertificate("mine", sealed)(state, CONTEXT).changes);
-    expect(() => putCertificate("mine", { ...sealed, hosts: ["c.example.com"] })(state, CONTEXT)).toThrow(
+    applyChanges(state, putCertificate("mine", encrypted)(state, CONTEXT).changes);
+    expect(() => putCertificate("mine", { ...encrypted, hosts: ["c.example.com"] })(state, CONTEXT)).toThrow(
       "it does not cover a.example.com",
     );
     expect(() => removeCertificate("mine")(state, CONTEXT)).toThrow("shop_web uses it for a.example.com");
     expect(() => renewCertificate("mine")(state, CONTEXT)).toThrow("you added it yourself");
     expect(() => removeCertificate("nine")(state, CONTEXT)).toThrow("there is no certificate 'nine'");
-    expect(() => putCertificate("no name", sealed)(state, CONTEXT)).toThrow("is not a valid name");
+    expect(() => putCertificate("no name", encrypted)(state, CONTEXT)).toThrow("is not a valid name");
   });
 
   test("maintenance mode can be turned on and off, is idempotent, and requires an ingress route", () => {

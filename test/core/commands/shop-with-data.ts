@@ -5,7 +5,7 @@ import { expect } from "vitest";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeNode } from "../../../src/core/commands/nodes.ts";
-import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
+import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { VolumePin } from "../../../src/core/model/volume-pin.ts";
 import { applyChanges } from "../../../src/core/model/world.ts";
@@ -15,7 +15,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
-const REMOVED = { isCleaned: false, deleted: new Set<string>() };
+const REMOVED = { isHostCleaned: false, deletedVolumeNames: new Set<string>() };
 
 /** Two nodes and a database that has written to its volume. */
 export class Shop {
@@ -65,14 +65,16 @@ export class Shop {
 
   remove(id: NodeId, deleted: readonly string[] = []): readonly string[] {
     this.world.presence.delete(id);
-    const { remainingVolumes: staying } = this.run(removeNode(id, { ...REMOVED, deleted: new Set(deleted) }));
+    const { remainingVolumes: staying } = this.run(
+      removeNode(id, { ...REMOVED, deletedVolumeNames: new Set(deleted) }),
+    );
     this.settle();
     return staying.map(({ name }) => name);
   }
 
   forget(node?: string): void {
     const isInContact = (id: NodeId): boolean => this.world.presence.get(id) === "ready";
-    this.run(forgetData({ ref: "data", node, isConnected: isInContact }));
+    this.run(abandonVolumeData({ ref: "data", node, isConnected: isInContact }));
     this.settle();
   }
 

@@ -168,7 +168,7 @@ describe("external volume without an owning stack", () => {
     const cluster = new Cluster();
     cluster.deploy("first", mounting("nas", EXTERNAL));
     cluster.deploy("second", mounting("nas", `${EXTERNAL}, ${SAFE}`));
-    const { settingsStack: _unknown, ...old } = cluster.volume("nas");
+    const { configuredByStack: _unknown, ...old } = cluster.volume("nas");
     cluster.state.volume.set(old.id, old);
     expect(cluster.deploy("first", mounting("nas", EXTERNAL)).warnings).toEqual([
       expect.stringContaining("volume nas keeps its backups"),

@@ -129,7 +129,7 @@ describe("depends_on at the first start", () => {
     world.run(1_000);
     const service = world.state.service.get("migrate");
     if (service === undefined) expect.fail("no job");
-    world.state.service.set("migrate", { ...service, job: { suspended: false, requested: 1 } });
+    world.state.service.set("migrate", { ...service, job: { suspended: false, requestedRunCount: 1 } });
     world.run(1_000);
     endRun(world, "migrate", "failed");
     world.run(1_000);
@@ -183,7 +183,7 @@ describe("depends_on at the first start", () => {
         deploy(world, "db", "db:1", [], job);
         const service = world.state.service.get("db");
         if (service !== undefined)
-          world.state.service.set("db", { ...service, job: { suspended: true, requested: 0 } });
+          world.state.service.set("db", { ...service, job: { suspended: true, requestedRunCount: 0 } });
       },
     ],
   ])("a new service does not wait for a dependency that %s", (_, prepare) => {

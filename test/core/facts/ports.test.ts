@@ -2,7 +2,12 @@
 
 import { assert as check, constantFrom, integer, property, record, array } from "fast-check";
 import { describe, expect, test } from "vitest";
-import { firstFreePort, type HostPortBinding, PortClaims, portOwner } from "../../../src/core/facts/ports.ts";
+import {
+  firstFreePort,
+  type HostPortBinding,
+  PortClaims,
+  findConflictingBinding,
+} from "../../../src/core/facts/ports.ts";
 import type { PortSpec } from "../../../src/core/model/service-spec.ts";
 
 function place(hostIp?: string, published = 80, protocol: "tcp" | "udp" = "tcp"): HostPortBinding {
@@ -30,13 +35,13 @@ describe("host ports", () => {
   ])(
     "two bindings of one host port conflict only if their addresses overlap (%s and %s: %s)",
     (one, other, isTaken) => {
-      expect(portOwner(place(one), [place(other)]) !== undefined).toBe(isTaken);
-      expect(portOwner(place(other), [place(one)]) !== undefined).toBe(isTaken);
+      expect(findConflictingBinding(place(one), [place(other)]) !== undefined).toBe(isTaken);
+      expect(findConflictingBinding(place(other), [place(one)]) !== undefined).toBe(isTaken);
     },
   );
 
   test("a host port does not conflict with another port number or another protocol", () => {
-    expect(portOwner(place(), [place(undefined, 81), place(undefined, 80, "udp")])).toBeUndefined();
+    expect(findConflictingBinding(place(), [place(undefined, 81), place(undefined, 80, "udp")])).toBeUndefined();
   });
 
   test("when a host port is in use, the conflict lists everything that uses the port, in order", () => {
@@ -44,8 +49,8 @@ describe("host ports", () => {
       { ...place("10.0.0.7"), by: "web" },
       { ...place(), by: "nginx" },
     ];
-    expect(firstFreePort(spec(80, 80), new PortClaims(claims))).toEqual({ owners: claims });
-    expect(firstFreePort(spec(80, 80, "10.0.0.8"), new PortClaims(claims))).toEqual({ owners: [claims[1]] });
+    expect(firstFreePort(spec(80, 80), new PortClaims(claims))).toEqual({ conflicts: claims });
+    expect(firstFreePort(spec(80, 80, "10.0.0.8"), new PortClaims(claims))).toEqual({ conflicts: [claims[1]] });
   });
 });
 
@@ -55,10 +60,12 @@ test("from a port range, the preferred port is chosen if it is free, and otherwi
   check(
     property(array(claim, { maxLength: 12 }), ips, array(integer({ min: 2, max: 7 })), (raw, hostIp, preferred) => {
       const claims = raw.map((one) => place(one.hostIp, one.published, one.protocol));
-      const free = [2, 3, 4, 5, 6, 7].filter((port) => portOwner(place(hostIp, port), claims) === undefined);
+      const free = [2, 3, 4, 5, 6, 7].filter(
+        (port) => findConflictingBinding(place(hostIp, port), claims) === undefined,
+      );
       const expected = preferred.find((port) => free.includes(port)) ?? free[0];
       const found = firstFreePort(spec(2, 7, hostIp), new PortClaims(claims), preferred);
-      expect("owners" in found ? undefined : found.published).toBe(expected);
+      expect("conflicts" in found ? undefined : found.published).toBe(expected);
     }),
   );
 });

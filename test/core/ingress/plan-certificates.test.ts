@@ -3,10 +3,10 @@
 
 import { describe, expect, test } from "vitest";
 import {
-  certificateFailed,
-  certificatesRemoved,
-  certificateIssued,
-  challengeStarted,
+  recordCertificateFailure,
+  removeCertificateRecords,
+  recordIssuedCertificate,
+  recordChallenge,
 } from "../../../src/core/ingress/certificate-changes.ts";
 import { planCertificates, renewalAt, retryDelayMs } from "../../../src/core/ingress/plan-certificates.ts";
 import type { Certificate } from "../../../src/core/model/certificate.ts";
@@ -25,8 +25,8 @@ function stateWith(routes: readonly Pick<IngressSpec, "host" | "tls">[]): Mutabl
   return state;
 }
 
-const sealed = (fromMs: number, days: number) => ({
-  sealedPem: "v1.x",
+const encrypted = (fromMs: number, days: number) => ({
+  encryptedPem: "v1.x",
   issuer: "test",
   notBeforeMs: fromMs,
   notAfterMs: fromMs + days * DAY,
@@ -51,7 +51,7 @@ describe("certificate plan", () => {
   test("a certificate is renewed once a third of its lifetime is left, with a jitter that depends on its name", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
+    applyChanges(state, recordIssuedCertificate(state, need, encrypted(NOW, 90)).changes);
     const plan = planCertificates(state, NOW + DAY, half);
     expect(plan.toObtain).toEqual([]);
     expect(plan.nextCheckAtMs).toBe(renewalAt(NOW, NOW + 90 * DAY, 0.5));
@@ -62,7 +62,7 @@ describe("certificate plan", () => {
   test("certificate renewal follows the window that the CA suggests, but leaves a tenth of the lifetime for retries", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
+    applyChanges(state, recordIssuedCertificate(state, need, encrypted(NOW, 90)).changes);
     const nextBy = (fromDay: number, untilDay: number): number | undefined => {
       const advice = { fromMs: NOW + fromDay * DAY, untilMs: NOW + untilDay * DAY };
       return planCertificates(state, NOW + DAY, half, () => advice).nextCheckAtMs;
@@ -76,24 +76,24 @@ describe("certificate plan", () => {
   test("a failed certificate request is retried after the delay that the server asks for, but after one week at most", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, certificateFailed(state, need, "too many", NOW, 2 * DAY).changes);
+    applyChanges(state, recordCertificateFailure(state, need, "too many", NOW, 2 * DAY).changes);
     expect(planCertificates(state, NOW, half).nextCheckAtMs).toBe(NOW + 2 * DAY);
-    applyChanges(state, certificateFailed(state, need, "too many", NOW, 99 * DAY).changes);
+    applyChanges(state, recordCertificateFailure(state, need, "too many", NOW, 99 * DAY).changes);
     expect(planCertificates(state, NOW, half).nextCheckAtMs).toBe(NOW + 7 * DAY);
   });
 
   test("failed certificate requests back off and keep the current certificate, and a manual renewal skips the backoff", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     const need = { name: "shop.example.com", source: "acme" } as const;
-    applyChanges(state, certificateFailed(state, need, "no such name", NOW).changes);
+    applyChanges(state, recordCertificateFailure(state, need, "no such name", NOW).changes);
     expect(planCertificates(state, NOW + 59_000, half)).toMatchObject({ toObtain: [], nextCheckAtMs: NOW + 60_000 });
     expect(planCertificates(state, NOW + 60_000, half).toObtain).toEqual([need]);
     expect([1, 2, 9].map((failures) => retryDelayMs(failures) / 60_000)).toEqual([1, 5, 240]);
-    applyChanges(state, certificateIssued(state, need, sealed(NOW, 90)).changes);
-    applyChanges(state, challengeStarted(state, need, { token: "t", answer: "t.x" }).changes);
-    applyChanges(state, certificateFailed(state, need, "no", NOW).changes);
+    applyChanges(state, recordIssuedCertificate(state, need, encrypted(NOW, 90)).changes);
+    applyChanges(state, recordChallenge(state, need, { token: "t", keyAuthorization: "t.x" }).changes);
+    applyChanges(state, recordCertificateFailure(state, need, "no", NOW).changes);
     const record = state.certificate.get("shop.example.com");
-    expect(record).toMatchObject({ sealedPem: "v1.x", failures: 1, lastError: "no" });
+    expect(record).toMatchObject({ encryptedPem: "v1.x", failures: 1, lastError: "no" });
     expect(record?.challenges).toBeUndefined();
     state.certificate.set("shop.example.com", { ...(record as Certificate), isRenewalRequested: true });
     expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
@@ -103,12 +103,12 @@ describe("certificate plan", () => {
     const state = stateWith([{ host: "shop.example.com", tls: "auto" }]);
     applyChanges(
       state,
-      certificateIssued(state, { name: "shop.example.com", source: "internal" }, sealed(NOW, 90)).changes,
+      recordIssuedCertificate(state, { name: "shop.example.com", source: "internal" }, encrypted(NOW, 90)).changes,
     );
     const need = { name: "shop.example.com", source: "acme" } as const;
     expect(planCertificates(state, NOW, half).toObtain).toEqual([need]);
-    applyChanges(state, certificateFailed(state, need, "no", NOW).changes);
-    expect(state.certificate.get("shop.example.com")).toMatchObject({ source: "internal", sealedPem: "v1.x" });
+    applyChanges(state, recordCertificateFailure(state, need, "no", NOW).changes);
+    expect(state.certificate.get("shop.example.com")).toMatchObject({ source: "internal", encryptedPem: "v1.x" });
     expect(planCertificates(state, NOW, half)).toMatchObject({ toObtain: [], nextCheckAtMs: NOW + 60_000 });
   });
 
@@ -118,7 +118,7 @@ describe("certificate plan", () => {
     state.certificate.set("gone.example.com", record("gone.example.com", "acme"));
     state.certificate.set("mine", record("mine", "own"));
     const { toDelete } = planCertificates(state, NOW, half);
-    applyChanges(state, certificatesRemoved(state, toDelete).changes);
+    applyChanges(state, removeCertificateRecords(state, toDelete).changes);
     expect([...state.certificate.keys()]).toEqual(["mine"]);
     expect(planCertificates(state, NOW, half)).toEqual({ toObtain: [], toDelete: [], nextCheckAtMs: undefined });
   });

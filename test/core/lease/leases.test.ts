@@ -3,10 +3,10 @@
 import { describe, expect, test } from "vitest";
 import {
   heartbeatReceived,
-  contactLost,
+  recordDisconnect,
   type LeaseTable,
   indirectProbeFailed,
-  silenceOf,
+  unresponsiveMsOf,
   startLeases,
   tickLeases,
 } from "../../../src/core/lease/leases.ts";
@@ -36,7 +36,7 @@ function run(
     const tick = tickLeases(now, all, dead, atMs);
     now = tick.table;
     presence = tick.presence;
-    for (const id of tick.toProbe) now = indirectProbeFailed(now, id);
+    for (const id of tick.nodesToProbe) now = indirectProbeFailed(now, id);
   }
   return { table: now, presence };
 }
@@ -58,7 +58,7 @@ describe("node leases on the coordinator", () => {
     expect([...at(200).connecting]).toEqual([n2]);
     expect([...at(LEASE_MS - 1).connecting]).toEqual([n2]);
     expect([...at(LEASE_MS).connecting]).toEqual([]);
-    contactLost(table, n1);
+    recordDisconnect(table, n1);
     expect(at(300).presence.get(n1)).toBe("silent");
     expect([...at(300).connecting]).toEqual([n2]);
   });
@@ -93,7 +93,7 @@ describe("node leases on the coordinator", () => {
       for (const id of [n1, n2]) table = heartbeatReceived(table, id, ms);
       const tick = tickLeases(table, all, noNodes, ms);
       ({ table } = tick);
-      if (tick.toProbe.includes(n3)) looks += 1;
+      if (tick.nodesToProbe.includes(n3)) looks += 1;
     }
     expect(looks).toBe(1);
   });
@@ -113,7 +113,7 @@ describe("node leases on the coordinator", () => {
     for (let ms = 2_000; ms <= 30_000; ms += 250) {
       const tick = tickLeases(table, all, noNodes, ms);
       ({ table } = tick);
-      for (const id of tick.toProbe) table = indirectProbeFailed(table, id);
+      for (const id of tick.nodesToProbe) table = indirectProbeFailed(table, id);
       expect([...tick.presence.values()]).not.toContain("lost");
     }
   });
@@ -144,14 +144,14 @@ describe("node leases on the coordinator", () => {
 
   test("the time for which a node has not responded is exact between periodic checks, and excludes time in which the coordinator stalled", () => {
     const table = run(startLeases(all, 0), 0, 10_000, [n1]).table;
-    expect(silenceOf(table, n2, 10_100, 250)).toBe(10_100);
-    expect(silenceOf(table, n2, 60_000, 250)).toBe(10_250);
-    expect(silenceOf(heartbeatReceived(table, n2, 10_100), n2, 10_120, 250)).toBe(20);
+    expect(unresponsiveMsOf(table, n2, 10_100, 250)).toBe(10_100);
+    expect(unresponsiveMsOf(table, n2, 60_000, 250)).toBe(10_250);
+    expect(unresponsiveMsOf(heartbeatReceived(table, n2, 10_100), n2, 10_120, 250)).toBe(20);
   });
 
   test("when a node's connection to the coordinator closes, the node is immediately marked as not responding, but its lease does not expire early", () => {
     const started = run(startLeases(all, 0), 0, 4_000, all);
-    const tick = tickLeases(contactLost(started.table, n2), all, noNodes, 4_250);
+    const tick = tickLeases(recordDisconnect(started.table, n2), all, noNodes, 4_250);
     expect(tick.presence.get(n2)).toBe("silent");
   });
 });

@@ -2,14 +2,14 @@
 
 import { describe, expect, test } from "vitest";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import { acceptsData, type Head, type PairRow, yieldReason } from "../../../src/core/pair/row.ts";
-import { VoteBox } from "../../../src/core/pair/vote-box.ts";
-import { nextVoteStep, type Reach } from "../../../src/core/pair/witness-choice.ts";
+import { acceptsData, type DatabaseHead, type PairRecord, stepDownReason } from "../../../src/core/pair/pair-record.ts";
+import { VoteStore } from "../../../src/core/pair/vote-store.ts";
+import { nextVoteStep, type NodeReachability } from "../../../src/core/pair/witness-choice.ts";
 
 const node = (name: string): NodeId => asId(name);
-const ROW: PairRow = { id: "pair", term: 5, primary: node("a"), standby: node("b"), votes: [] };
+const ROW: PairRecord = { id: "pair", term: 5, primary: node("a"), standby: node("b"), votes: [] };
 
-function head(term: number, primary: string, position: number): Head {
+function head(term: number, primary: string, position: number): DatabaseHead {
   return { row: { ...ROW, term, primary: node(primary) }, position, epochNonce: "", schema: 15 };
 }
 
@@ -34,24 +34,30 @@ describe("comparing two members' data", () => {
     ["a standby with the same writes", head(5, "a", 10), undefined],
     ["a lower term with more writes", head(4, "b", 99), undefined],
   ])("a primary yields only to a member that is not behind it: %s", (_, other, reason) => {
-    expect(yieldReason(own, other)).toBe(reason);
+    expect(stepDownReason(own, other)).toBe(reason);
   });
 });
 
 describe("choosing the witness", () => {
   /** Each letter is a node that the member reaches, and a capital letter is a witness that it has lost. */
-  const reach = (letters: string): Reach => ({
+  const reach = (letters: string): NodeReachability => ({
     witnesses: (letters.match(/[a-z]/g) ?? []).map(node),
     lost: (letters.match(/[A-Z]/g) ?? []).map((letter) => node(letter.toLowerCase())),
     unreached: [],
   });
-  const stepOf = (at: string, primary: string, standby: string, more: Partial<PairRow> = {}, isVoteSpent = false) => {
+  const stepOf = (
+    at: string,
+    primary: string,
+    standby: string,
+    more: Partial<PairRecord> = {},
+    isVoteUnusable = false,
+  ) => {
     const votes = at.split("").map((witness) => ({ id: witness, witness: node(witness) }));
     const step = nextVoteStep({
-      row: { ...ROW, votes, ...more },
+      pairRecord: { ...ROW, votes, ...more },
       primary: reach(primary),
       standby: reach(standby),
-      isVoteSpent,
+      isVoteUnusable,
     });
     return step?.kind === "create" ? step.witness : step?.kind;
   };
@@ -90,8 +96,8 @@ describe("choosing the witness", () => {
 describe("the votes of a witness", () => {
   function newDisk() {
     const disk = { text: undefined as string | undefined, isFull: false, count: 0 };
-    const open = (): VoteBox =>
-      new VoteBox({
+    const open = (): VoteStore =>
+      new VoteStore({
         read: async () => disk.text,
         write: async (text) => {
           if (disk.isFull) throw new Error("no space");

@@ -6,7 +6,7 @@ import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
 import { ClusterUsage } from "../../../src/core/place/cluster-usage.ts";
-import { explain, place } from "../../../src/core/place/place.ts";
+import { explainPlacement, place } from "../../../src/core/place/place.ts";
 import { placementRequest } from "../../../src/core/place/placement-request.ts";
 import type { Task } from "../../../src/core/model/records.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
@@ -43,15 +43,20 @@ describe("cached candidate nodes", () => {
           const service = model.state.service.get(name);
           const version = model.state.serviceVersion.get(versionKey(name, 1));
           if (service === undefined || version === undefined) return expect.fail("it was deployed");
-          const wanted = placementRequest(service, version, { force: 0, slot: placed.length + 1 }, new Set());
+          const wanted = placementRequest(
+            service,
+            version,
+            { forceUpdateCount: 0, slot: placed.length + 1 },
+            new Set(),
+          );
           const one = placed[pick % Math.max(1, placed.length)];
           const ask = () => {
-            const best = explain(model.world(), cluster, model.nowMs, wanted).find(({ rank }) => rank === 1);
+            const best = explainPlacement(model.world(), cluster, model.nowMs, wanted).find(({ rank }) => rank === 1);
             const answer = place(model.world(), cluster, model.nowMs, wanted);
             expect("placed" in answer ? answer.placed.nodeId : undefined).toBe(best?.node.id);
             return answer;
           };
-          if (what === "without" && one !== undefined) cluster.without(one, ask);
+          if (what === "without" && one !== undefined) cluster.withoutTask(one, ask);
           else {
             const answer = ask();
             if (!("placed" in answer)) continue;
@@ -60,7 +65,7 @@ describe("cached candidate nodes", () => {
               serviceId: service.id,
               slot: placed.length + 1,
               specVersion: 1,
-              force: 0,
+              forceUpdateCount: 0,
               desired: "running",
               desiredReason: "",
               createdAtMs: placed.length,

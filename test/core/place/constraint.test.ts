@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { CONSTRAINT_OPERATORS } from "../../../src/core/model/service-spec.ts";
 import {
-  describeUnmet,
+  describeUnmetConstraint,
   matcherOf,
   meetsConstraint,
   parseConstraint,
@@ -172,7 +172,7 @@ describe("glob patterns", () => {
 test("the message for an unmet placement constraint names the label that the nodes lack or have", () => {
   const told = (text: string): string => {
     const parsed = parseConstraint(text);
-    return "problem" in parsed ? parsed.problem : describeUnmet(parsed.constraint).plural;
+    return "problem" in parsed ? parsed.problem : describeUnmetConstraint(parsed.constraint).plural;
   };
   expect(told("node.labels.disk == ssd")).toBe("lack label disk=ssd");
   expect(told("node.labels.gpu exists")).toBe("lack label gpu");

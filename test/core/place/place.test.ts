@@ -5,7 +5,7 @@ import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { PortSpec, Probe, TaskTemplate } from "../../../src/core/model/service-spec.ts";
 import { ClusterUsage } from "../../../src/core/place/cluster-usage.ts";
 import { templateKeyOf } from "../../../src/core/place/node-usage.ts";
-import { explain, place, type Placement } from "../../../src/core/place/place.ts";
+import { explainPlacement, place, type Placement } from "../../../src/core/place/place.ts";
 import type { PlacementRequest } from "../../../src/core/place/placement-request.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
@@ -19,7 +19,7 @@ function requestFor(from: TaskTemplate, changes: Partial<PlacementRequest> = {})
     templateKey,
     template: from,
     mode: { kind: "replicated", replicas: 1 },
-    avoid: new Set(),
+    nodesToAvoid: new Set(),
     ...changes,
   };
 }
@@ -105,8 +105,13 @@ describe("filters", () => {
       const id = world.node("n1");
       prepare(world, id);
       expect(reason(tryPlace(world, from))).toBe(`1 node ${why}`);
-      const [explanation] = explain(world.world(), new ClusterUsage(world.state, false), world.nowMs, requestFor(from));
-      expect(explanation).toMatchObject({ takes: false, reason: why });
+      const [explanation] = explainPlacement(
+        world.world(),
+        new ClusterUsage(world.state, false),
+        world.nowMs,
+        requestFor(from),
+      );
+      expect(explanation).toMatchObject({ isEligible: false, reason: why });
     },
   );
 
@@ -147,7 +152,7 @@ describe("filters", () => {
       const labelled = starting("n2", "n3");
       const onN1 = placing({ constraints: [{ attribute: "node.hostname", operator: "==", value: "n1" }] });
       expect(reason(tryPlace(labelled, onN1))).toBe("placed on n1");
-      expect(reason(tryPlace(labelled, template(), { onlyNode: asId("n1") }))).toBe("placed on n1");
+      expect(reason(tryPlace(labelled, template(), { boundNodeId: asId("n1") }))).toBe("placed on n1");
     });
   });
 
@@ -200,7 +205,7 @@ describe("filters", () => {
   test("the wait reason of a task that is bound to one node names that node", () => {
     const world = threeNodes();
     world.availability(asId("n2"), "pause");
-    expect(reason(tryPlace(world, template(), { onlyNode: asId("n2") }))).toBe("n2 is paused");
+    expect(reason(tryPlace(world, template(), { boundNodeId: asId("n2") }))).toBe("n2 is paused");
   });
 });
 
@@ -296,9 +301,9 @@ describe("ranking", () => {
 
   test("when a task prefers to avoid a node, that node is chosen only if no other node is eligible", () => {
     const world = threeNodes();
-    expect(reason(tryPlace(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n2");
+    expect(reason(tryPlace(world, template(), { nodesToAvoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n2");
     for (const id of ["n2", "n3"]) world.lose(asId(id));
-    expect(reason(tryPlace(world, template(), { avoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n1");
+    expect(reason(tryPlace(world, template(), { nodesToAvoid: new Set([asId<"node">("n1")]) }))).toBe("placed on n1");
   });
 
   test("no node gets more tasks of a service than its maximum per node", () => {

@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { applyChanges } from "../../../src/core/model/world.ts";
-import { clockChanges } from "../../../src/core/plan/clock-jumps.ts";
+import { clockJumpChanges } from "../../../src/core/plan/clock-jumps.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
 const HOUR_MS = 3_600_000;
@@ -24,7 +24,7 @@ class Machine {
   /** Records the clocks, as the control loop does before each plan. Returns the number of changed records. */
   recordClocks(): number {
     const { world, bootId } = this;
-    const changes = clockChanges(world.state, { bootId, wallMs: world.nowMs, bootMs: world.nowMs - this.aheadMs });
+    const changes = clockJumpChanges(world.state, { bootId, wallMs: world.nowMs, bootMs: world.nowMs - this.aheadMs });
     applyChanges(world.state, changes);
     return changes.length;
   }

@@ -12,7 +12,7 @@ function explained(world: WorldModel, name: string): ServiceExplanation {
 }
 
 function nodeRows({ nodes: list }: ServiceExplanation): readonly (readonly [string, number, number | string])[] {
-  return list.map(({ node, tasks, rank, reason }) => [node.name, tasks, rank ?? reason]);
+  return list.map(({ node, taskCount, rank, reason }) => [node.name, taskCount, rank ?? reason]);
 }
 
 describe("service explain", () => {
@@ -57,7 +57,9 @@ describe("service explain", () => {
     world.run(3_000);
     world.availability(nodeId("n2"), "drain");
     world.run(5_000);
-    expect(explained(world, "agent").nodes.map(({ node, takes, reason }) => [node.name, takes, reason])).toEqual([
+    expect(
+      explained(world, "agent").nodes.map(({ node, isEligible, reason }) => [node.name, isEligible, reason]),
+    ).toEqual([
       ["n1", true, ""],
       ["n2", false, "is draining"],
       ["n3", true, ""],

@@ -3,7 +3,7 @@
 
 import { expect } from "vitest";
 import { isLost } from "../../../src/core/facts/nodes.ts";
-import { portOwner } from "../../../src/core/facts/ports.ts";
+import { findConflictingBinding } from "../../../src/core/facts/ports.ts";
 import {
   hasFailed,
   hasTerminated,
@@ -13,14 +13,19 @@ import {
 } from "../../../src/core/facts/tasks.ts";
 import type { NodeId, TaskId } from "../../../src/core/model/ids.ts";
 import type { Service, Task } from "../../../src/core/model/records.ts";
-import { isPinnedVolume, type ServiceSpec } from "../../../src/core/model/service-spec.ts";
+import { isNodeLocalVolume, type ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import { versionKey } from "../../../src/core/model/world.ts";
 import { meetsConstraint } from "../../../src/core/place/constraint.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../../../src/core/plan/plan-builder.ts";
 import type { Step } from "../../../src/core/plan/step.ts";
 import { describeStep } from "../../../src/core/plan/describe-step.ts";
-import { areAllOldTasksBroken, isOnlyPrepared, predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
+import {
+  areAllOldTasksBroken,
+  awaitsStartOrder,
+  predecessorOnSameNode,
+  reservedCpus,
+} from "../../fakes/preparation.ts";
 import type { WorldModel } from "../../fakes/world-model.ts";
 
 /** Fails with a message unless the condition holds. The message is only built on failure. */
@@ -63,7 +68,7 @@ export class Invariants {
         this.#failedVersionStartsNothing(step, task);
         this.#checkPlacement(
           step,
-          step.preparedFor === undefined ? task : { ...task, onlyPrepare: true, replaces: step.preparedFor },
+          step.replacesTaskId === undefined ? task : { ...task, isPrepareOnly: true, replaces: step.replacesTaskId },
           step.nodeId,
         );
         return;
@@ -83,7 +88,7 @@ export class Invariants {
         return;
       case "rollback":
         assertThat(!step.service.isRollback, () => `a rollback of a rollback: ${this.#describe(step)}`);
-        this.#failed.add(`${step.service.id}/${step.service.version}/${step.service.force}`);
+        this.#failed.add(`${step.service.id}/${step.service.version}/${step.service.forceUpdateCount}`);
         return;
       case "rollout":
         if (
@@ -91,7 +96,7 @@ export class Invariants {
           step.rollout.paused?.isManual !== true &&
           step.rollout.fromVersion !== step.rollout.toVersion
         )
-          this.#failed.add(`${step.rollout.id}/${step.rollout.toVersion}/${step.rollout.force}`);
+          this.#failed.add(`${step.rollout.id}/${step.rollout.toVersion}/${step.rollout.forceUpdateCount}`);
         return;
       default:
         return;
@@ -104,7 +109,7 @@ export class Invariants {
 
   /** S11: a failed version starts no more tasks. */
   #failedVersionStartsNothing(step: Step, task: Task): void {
-    const key = `${task.serviceId}/${task.specVersion}/${task.force}`;
+    const key = `${task.serviceId}/${task.specVersion}/${task.forceUpdateCount}`;
     assertThat(!this.#failed.has(key), () => `a failed version starts a task: ${this.#describe(step)}`);
   }
 
@@ -184,7 +189,7 @@ export class Invariants {
     const live = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
     // A global service does not wait for a node that is down.
     const world = this.#model.world();
-    const nodeOf = (task: Task): NodeId | undefined => task.onlyNode ?? task.nodeId;
+    const nodeOf = (task: Task): NodeId | undefined => task.boundNodeId ?? task.nodeId;
     const isCounted = (id: NodeId | undefined): boolean => id !== undefined && !isLost(world, id);
     if (service.mode.kind !== "replicated")
       return [...Map.groupBy(live, nodeOf)].flatMap(([id, slot]) => (isCounted(id) ? [slot] : []));
@@ -225,9 +230,9 @@ export class Invariants {
     const policy = this.#policyOf(service);
     const { state } = this.#model;
     if (policy === undefined || policy.parallelism === 0 || this.#hasNothingToLose(service)) return;
-    if (task.onlyPrepare === true) {
+    if (task.isPrepareOnly === true) {
       const prepared = this.#slotsOf(service)
-        .filter(isOnlyPrepared)
+        .filter(awaitsStartOrder)
         .filter((slot) => !slot.some((one) => hasFailed(state.taskStatus.get(one.id))));
       const isFew = prepared.length < policy.parallelism;
       assertThat(isFew, () => `${prepared.length + 1} are prepared at once: ${this.#describe(step)}`);
@@ -244,7 +249,8 @@ export class Invariants {
     const service = task === undefined ? undefined : state.service.get(task.serviceId);
     const policy = service === undefined ? undefined : this.#policyOf(service);
     const isPrepared = [...state.task.values()].some(
-      ({ replaces, onlyPrepare, desired }) => onlyPrepare === true && replaces === step.taskId && desired === "running",
+      ({ replaces, isPrepareOnly, desired }) =>
+        isPrepareOnly === true && replaces === step.taskId && desired === "running",
     );
     if (service === undefined || policy === undefined || policy.parallelism === 0 || !isPrepared) return;
     if (!step.reason.startsWith("updated") || this.#hasNothingToLose(service)) return;
@@ -292,7 +298,9 @@ export class Invariants {
       isHealthy(world, other) || hasFailed(this.#model.state.taskStatus.get(other.id));
     return this.#slotsOf(service).filter(
       (slot) =>
-        slot.some(isUnderWay) && !isOnlyPrepared(slot) && !slot.some((other) => isUnderWay(other) && isDecided(other)),
+        slot.some(isUnderWay) &&
+        !awaitsStartOrder(slot) &&
+        !slot.some((other) => isUnderWay(other) && isDecided(other)),
     ).length;
   }
 
@@ -331,14 +339,14 @@ export class Invariants {
       const reserved = tasks.reduce((sum, task) => sum + reservedCpus(state, task), 0);
       assertThat(reserved <= status.resources.cpus + 1e-6, () => `${reserved} CPUs reserved on ${nodeId}`);
       const ports = tasks.flatMap((task) => (predecessorOnSameNode(state, task) === undefined ? task.hostPorts : []));
-      const isFree = ports.every((port, at) => portOwner(port, ports.slice(at + 1)) === undefined);
+      const isFree = ports.every((port, at) => findConflictingBinding(port, ports.slice(at + 1)) === undefined);
       assertThat(isFree, () => `a host port is given twice on ${nodeId}`);
     }
     for (const volume of state.volume.values()) {
-      if (!isPinnedVolume(volume)) continue;
+      if (!isNodeLocalVolume(volume)) continue;
       const pins = state.volumePin.get(volume.id)?.nodeIds ?? [];
       const users = placed.filter((task) => task.volumes.includes(volume.name));
-      const isOnePlace = pins.length <= 1 || users.some((task) => task.onlyNode !== undefined);
+      const isOnePlace = pins.length <= 1 || users.some((task) => task.boundNodeId !== undefined);
       assertThat(isOnePlace, () => `${volume.name} has its data on ${pins.join(" and ")}`);
       for (const task of placed) {
         if (!task.volumes.includes(volume.name) || task.nodeId === undefined) continue;

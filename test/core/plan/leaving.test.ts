@@ -2,7 +2,7 @@
 // may shut down.
 
 import { describe, expect, test } from "vitest";
-import { leavingTasks } from "../../../src/core/plan/moves.ts";
+import { shutdownTasksOf } from "../../../src/core/plan/moves.ts";
 import { isHealthy } from "../../../src/core/facts/tasks.ts";
 import { template, type WorldModel } from "../../fakes/world-model.ts";
 import { expectSteadyState, nodeId, nodes, placesOf, placing, replicated } from "../place/placing.ts";
@@ -12,7 +12,7 @@ function leaving(
   world: WorldModel,
   name: string,
 ): { readonly moving: readonly string[]; readonly staying: readonly string[] } {
-  const { moving, staying } = leavingTasks(world.state, nodeId(name));
+  const { moving, staying } = shutdownTasksOf(world.state, nodeId(name));
   const named = (tasks: typeof moving): readonly string[] =>
     tasks.map((task) => `${task.serviceId}.${task.slot}`).sort();
   return { moving: named(moving), staying: named(staying) };

@@ -334,12 +334,12 @@ describe("a slot whose healthy task is on a draining node", () => {
     world.run(12_000);
     const service = world.state.service.get("web");
     if (service === undefined) expect.fail("no service");
-    world.state.service.set("web", { ...service, force: 1 });
+    world.state.service.set("web", { ...service, forceUpdateCount: 1 });
     world.planUntilIdle();
-    const next = world.live("web").find((task) => task.force === 1);
+    const next = world.live("web").find((task) => task.forceUpdateCount === 1);
     world.availability(asId(next?.nodeId ?? ""), "drain");
     world.run(20_000);
-    expect(world.live("web")).toMatchObject([{ force: 1 }]);
+    expect(world.live("web")).toMatchObject([{ forceUpdateCount: 1 }]);
     expect(world.live("web")[0]?.nodeId).not.toBe(next?.nodeId);
     expect(world.state.rollout.get("web")?.state).toBe("completed");
     expect(world.plan()).toEqual([]);

@@ -8,7 +8,7 @@ import type { ProgressView } from "../../../src/contract/system.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { shouldAutoPromote } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
+import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import { LEASE_MS } from "../../../src/core/model/lease.ts";
 import type { NodeStatus, Task } from "../../../src/core/model/records.ts";
@@ -76,7 +76,7 @@ class Scene {
   }
 
   forget(): void {
-    this.run(forgetData({ ref: "data", isConnected: (id) => this.world.presence.get(id) === "ready" }));
+    this.run(abandonVolumeData({ ref: "data", isConnected: (id) => this.world.presence.get(id) === "ready" }));
   }
 
   report(nodeId: string, facts: Partial<NodeStatus>): void {

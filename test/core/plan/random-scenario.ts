@@ -305,7 +305,8 @@ export class RandomScenario {
     }
     this.invariants.clearFailures(name);
     const { rolloutRequest: _asked, ...rest } = known;
-    if (kind === "force") state.service.set(name, { ...rest, force: known.force + 1, isRollback: false });
+    if (kind === "force")
+      state.service.set(name, { ...rest, forceUpdateCount: known.forceUpdateCount + 1, isRollback: false });
     else if (known.previousVersion !== undefined) this.model.rollBack(name, known.previousVersion);
   }
 

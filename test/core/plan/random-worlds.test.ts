@@ -27,12 +27,12 @@ function assertServiceConverged(model: WorldModel, one: Service): void {
   const world = model.world();
   const state = model.state.rollout.get(one.id)?.state ?? "none";
   const live = model.live(one.id);
-  const slots = [...Map.groupBy(live, (task) => task.onlyNode ?? task.slot).values()];
+  const slots = [...Map.groupBy(live, (task) => task.boundNodeId ?? task.slot).values()];
   const isWaiting = (task: Task): boolean => (task.waitReason ?? "") !== "";
   const tell = (): string => `${one.name} (${state}): ${JSON.stringify(live)}\n${model.told.slice(-12).join("\n")}`;
   // A version that failed after the switch gets no further task, and old tasks that are only kept for a rollback are
   // not recreated. The user must decide.
-  const isUndecided = state === "paused" && model.state.rollout.get(one.id)?.paused?.from === "switched";
+  const isUndecided = state === "paused" && model.state.rollout.get(one.id)?.paused?.previousState === "switched";
   if (one.mode.kind === "replicated" && !isUndecided)
     assertThat(slots.length === one.mode.replicas, () => `L1, slots: ${tell()}`);
   for (const slot of slots) {

@@ -33,7 +33,7 @@ export class TrialInvariants {
     for (const service of this.#model.state.service.values()) {
       const rollout = this.#rolloutOf(service.id);
       const strategy = this.#strategyOf(service);
-      const key = `${service.id}/${service.version}/${service.force}`;
+      const key = `${service.id}/${service.version}/${service.forceUpdateCount}`;
       if (rollout === undefined || strategy === undefined) continue;
       const live = this.#live(service.id);
       const fresh = live.filter((task) => this.#isFresh(rollout, task));
@@ -67,7 +67,9 @@ export class TrialInvariants {
   #rolloutOf(id: string): Rollout | undefined {
     const rollout = this.#model.state.rollout.get(id);
     const service = this.#model.state.service.get(id);
-    return rollout?.toVersion === service?.version && rollout?.force === service?.force ? rollout : undefined;
+    return rollout?.toVersion === service?.version && rollout?.forceUpdateCount === service?.forceUpdateCount
+      ? rollout
+      : undefined;
   }
 
   #strategyOf(service: Service): UpdateStrategy | undefined {
@@ -83,14 +85,14 @@ export class TrialInvariants {
   }
 
   #isFresh(rollout: Rollout, task: Task): boolean {
-    if (task.force < rollout.force) return false;
+    if (task.forceUpdateCount < rollout.forceUpdateCount) return false;
     return this.#hashOf(rollout.id, task.specVersion) === this.#hashOf(rollout.id, rollout.toVersion);
   }
 
   #areHealthy(tasks: readonly Task[]): boolean {
     const world = this.#model.world();
-    const counted = tasks.filter((task) => task.onlyNode === undefined || !isLost(world, task.onlyNode));
-    const bySlot = Map.groupBy(counted, (task) => task.onlyNode ?? task.slot);
+    const counted = tasks.filter((task) => task.boundNodeId === undefined || !isLost(world, task.boundNodeId));
+    const bySlot = Map.groupBy(counted, (task) => task.boundNodeId ?? task.slot);
     return [...bySlot.values()].every((those) =>
       those.some((task) => isHealthy(world, task) || isCompleted(world.state, task)),
     );
@@ -102,9 +104,9 @@ export class TrialInvariants {
    */
   #counts(service: Service, strategy: UpdateStrategy, fresh: readonly Task[]): { wanted: number; filled: number } {
     const world = this.#model.world();
-    const isCounted = (task: Task): boolean => task.onlyNode === undefined || !isLost(world, task.onlyNode);
+    const isCounted = (task: Task): boolean => task.boundNodeId === undefined || !isLost(world, task.boundNodeId);
     const slotsOf = (tasks: readonly Task[]): number =>
-      new Set(tasks.filter(isCounted).map((task) => task.onlyNode ?? task.slot)).size;
+      new Set(tasks.filter(isCounted).map((task) => task.boundNodeId ?? task.slot)).size;
     const nodes = [...world.state.node.values()].filter((node) => !isLost(world, node.id));
     const total = service.mode.kind === "replicated" ? service.mode.replicas : nodes.length;
     const filled = slotsOf(fresh);
@@ -121,7 +123,7 @@ export class TrialInvariants {
     // The stop of a deregistered task was already decided, and checked, at its deregistration.
     if (task === undefined || rollout === undefined || task.deregistration !== undefined) return;
     if (this.#isFresh(rollout, task)) return;
-    const phase = rollout.paused?.from ?? rollout.state;
+    const phase = rollout.paused?.previousState ?? rollout.state;
     if (phase !== "trial" && phase !== "switched") return;
     const isForUpdate = /^updated to version|is no longer a rollback target$/.test(step.reason);
     this.#assert(
@@ -141,7 +143,7 @@ export class TrialInvariants {
     if (strategy === undefined || fresh.length === 0) return;
     this.#assert(this.#areHealthy(fresh), () => `promoted though not all are healthy: ${this.#describe(step)}`);
     if (isAsked) return;
-    const key = `${service.id}/${service.version}/${service.force}`;
+    const key = `${service.id}/${service.version}/${service.forceUpdateCount}`;
     const forMs = this.#model.nowMs - (this.#healthySince.get(key) ?? this.#model.nowMs);
     this.#assert(
       strategy.holdMs !== undefined && forMs >= strategy.holdMs,

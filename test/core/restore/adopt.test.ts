@@ -10,7 +10,7 @@ import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { previewExpiries, removeExpiredPreview, withLifetime } from "../../../src/core/commands/stacks/previews.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
-import { adopt } from "../../../src/core/restore/adopt.ts";
+import { adoptRunningTasks } from "../../../src/core/restore/adopt.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { template, type WorldModel } from "../../fakes/world-model.ts";
@@ -209,7 +209,7 @@ test("a restored coordinator ignores one node's network configuration if it cont
   if (hostile === undefined) expect.fail("n3 tells nothing");
   const routes = hostile.routes.map((one) => (one.kind === "mesh" ? { ...one, nodes: [] } : one));
   reports.set(asId("n3"), { ...hostile, routes });
-  expect(adopt(backup, reports, commandContext(now.nowMs, "restore")).notes).toEqual([]);
+  expect(adoptRunningTasks(backup, reports, commandContext(now.nowMs, "restore")).notes).toEqual([]);
 });
 
 test("a restored coordinator stops no running task, whatever random changes happened after the backup", () => {
@@ -240,7 +240,11 @@ test("a restored coordinator stops no running task, whatever random changes happ
 test("a restored coordinator cancels the deletions of volume data that were pending when the backup was taken, and reports this", () => {
   const now = clusterOf(2);
   const backup = copyState(now.state);
-  backup.volumeDeletion.set("data", { id: "data", requestedAtMs: 0, targets: [{ nodeId: asId("n2"), wasUsed: true }] });
+  backup.volumeDeletion.set("data", {
+    id: "data",
+    requestedAtMs: 0,
+    targets: [{ nodeId: asId("n2"), isKnownToHaveData: true }],
+  });
   const { world, notes } = restored(now, backup);
   expect(world.state.volumeDeletion.size).toBe(0);
   expect(notes).toEqual([expect.stringContaining("the deletion of volume data on n2 is cancelled")]);

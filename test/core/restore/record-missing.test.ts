@@ -3,8 +3,8 @@
 import { describe, expect, test } from "vitest";
 import type { IncomingSecret } from "../../../src/core/commands/checks/check-secrets.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
-import { addImage, keptReferences, removeImage } from "../../../src/core/commands/images.ts";
-import { dismissRestore } from "../../../src/core/commands/restore.ts";
+import { addImage, imageReferencesToKeep, removeImage } from "../../../src/core/commands/images.ts";
+import { dismissRestoreWarnings } from "../../../src/core/commands/restore.ts";
 import { putSecret } from "../../../src/core/commands/secrets.ts";
 import { removeService, rollbackService, updateService } from "../../../src/core/commands/services.ts";
 import { deployPartOfStack, deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
@@ -12,9 +12,9 @@ import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
 import { restoreProblems } from "../../../src/core/problems/restore.ts";
-import { adopt } from "../../../src/core/restore/adopt.ts";
-import { holdVolumes } from "../../../src/core/restore/hold-volumes.ts";
-import { recordMissing } from "../../../src/core/restore/record-missing.ts";
+import { adoptRunningTasks } from "../../../src/core/restore/adopt.ts";
+import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
+import { recordUnadoptedItems } from "../../../src/core/restore/record-missing.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { JOB, template, UNTIL_DONE, type WorldModel } from "../../fakes/world-model.ts";
@@ -46,8 +46,12 @@ function push(world: WorldModel, name: string, digit: string, stack?: string): s
 
 function restore(now: WorldModel, backup: State, silent: readonly string[] = []): ReturnType<typeof startedWith> {
   const reports = reportsOf(now.state, silent);
-  const adoption = holdVolumes(backup, reports, adopt(backup, reports, commandContext(now.nowMs, "restore")));
-  return startedWith(now, backup, recordMissing(backup, reports, adoption, "2026-01-31T00:00:00Z"));
+  const adoption = blockVolumesUntilReported(
+    backup,
+    reports,
+    adoptRunningTasks(backup, reports, commandContext(now.nowMs, "restore")),
+  );
+  return startedWith(now, backup, recordUnadoptedItems(backup, reports, adoption, "2026-01-31T00:00:00Z"));
 }
 
 function problemsOf({ state }: WorldModel): ReturnType<typeof restoreProblems> {
@@ -225,7 +229,7 @@ describe("pushed images after a restore", () => {
       const message = `its image ${name} was pushed after the backup`;
       expect(() => deploy(world, yearlyJob("report", name))).toThrow(message);
       expect(() => apply(world, updateService({ ref: "shop_report", patch: { image: name } }))).toThrow(message);
-      expect(keptReferences(world.state)).toContain(reference);
+      expect(imageReferencesToKeep(world.state)).toContain(reference);
       push(world, name, "b");
       deploy(world, yearlyJob("report", name));
       expect([...world.state.serviceVersion.values()].at(-1)?.spec.template.container.image).toBe(reference);
@@ -244,7 +248,7 @@ describe("pushed images after a restore", () => {
     });
     push(world, "app:1", "c", "shop");
     expect(() => deploy(world, web("app:1", "blog"))).toThrow("was pushed after the backup");
-    apply(world, dismissRestore());
+    apply(world, dismissRestoreWarnings());
     deploy(world, web("app:1", "blog"));
     expect([...world.state.serviceVersion.values()].at(-1)?.spec.template.container.image).toBe("app:1");
   });

@@ -1,12 +1,12 @@
 // Builds the reports of a modelled cluster's nodes, and a second cluster whose coordinator starts from a backup.
 
 import { taskAssignment } from "../../../src/core/assignments/assignments.ts";
-import { keptReferences } from "../../../src/core/commands/images.ts";
+import { imageReferencesToKeep } from "../../../src/core/commands/images.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
 import type { RoutesSection } from "../../../src/core/model/routes.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import { adopt, type Adoption } from "../../../src/core/restore/adopt.ts";
+import { adoptRunningTasks, type Adoption } from "../../../src/core/restore/adopt.ts";
 import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/cluster-routes.ts";
 import { buildDashboardSection, buildIngressSection } from "../../../src/core/routes/ingress-routes.ts";
 import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
@@ -45,12 +45,12 @@ export function reportsOf(state: State, silent: readonly string[] = []): Readonl
       const own = tasks.filter(({ nodeId }) => nodeId === id);
       const statuses = own.flatMap((task) => state.taskStatus.get(task.id) ?? []);
       const report = {
-        chain: [],
+        epochHistory: [],
         hasCoordinator: false,
         statuses,
         routes,
         stateBackups: [],
-        images: [...keptReferences(state)],
+        images: [...imageReferencesToKeep(state)],
       };
       return [id, { ...report, tasks: own.map((task) => taskAssignment(state, task)) }];
     }),
@@ -63,7 +63,11 @@ export function restored(
   backup: State,
   silent: readonly string[] = [],
 ): Adoption & { world: WorldModel } {
-  return startedWith(now, backup, adopt(backup, reportsOf(now.state, silent), commandContext(now.nowMs, "restore")));
+  return startedWith(
+    now,
+    backup,
+    adoptRunningTasks(backup, reportsOf(now.state, silent), commandContext(now.nowMs, "restore")),
+  );
 }
 
 /** Starts a coordinator from the backup with these changes. */

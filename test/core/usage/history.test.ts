@@ -4,7 +4,13 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { UsageView } from "../../../src/contract/usage.ts";
-import { emptyHistory, historyView, MAX_SERIES, recordUsage, WHOLE_CLUSTER } from "../../../src/core/usage/history.ts";
+import {
+  emptyHistory,
+  historyView,
+  MAX_SERIES,
+  recordUsage,
+  CLUSTER_SERIES_KEY,
+} from "../../../src/core/usage/history.ts";
 
 const START = 30_000_000;
 const always = (): boolean => true;
@@ -49,7 +55,7 @@ test("after the clock is set back, the usage history keeps recording and earlier
 test("the usage history of the whole cluster sums the resources of its nodes and the requests of its services", () => {
   const history = emptyHistory();
   recordUsage(history, START, usageOf(0.25, ["web", "api"]), always);
-  expect(historyView(history, WHOLE_CLUSTER, START, 60)).toMatchObject({ cpuCores: [2], requestsPerSecond: [14] });
+  expect(historyView(history, CLUSTER_SERIES_KEY, START, 60)).toMatchObject({ cpuCores: [2], requestsPerSecond: [14] });
 });
 
 test("the usage history stays under 10 MB with any number of services, and drops removed services", () => {
@@ -58,5 +64,5 @@ test("the usage history stays under 10 MB with any number of services, and drops
   recordUsage(history, START, usageOf(1, names), always);
   expect([...history.series.values()].reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(10e6);
   recordUsage(history, START + 1, usageOf(1), (id) => !id.startsWith("s"));
-  expect([...history.series.keys()]).toEqual([WHOLE_CLUSTER, "n1", "n2", "web"]);
+  expect([...history.series.keys()]).toEqual([CLUSTER_SERIES_KEY, "n1", "n2", "web"]);
 });

@@ -6,7 +6,7 @@ import { createServer } from "node:http2";
 import { hostname } from "node:os";
 import { createServer as createTlsServer } from "node:tls";
 import { serveGrpc } from "./grpc-server.ts";
-import { newAuthority, newCertificate, newKey } from "../../../src/certificates/x509.ts";
+import { newCaCertificate, newCertificate, newKey } from "../../../src/certificates/x509.ts";
 
 const version = process.env["TALKER_VERSION"] ?? "none";
 const port = Number(process.env["TALKER_PORT"] ?? "8080");
@@ -70,7 +70,7 @@ streams.listen(port + 1, "0.0.0.0");
 // the TLS echo uses a certificate that only this process has
 const nowMs = Date.now();
 const [authorityKey, keyPem] = [newKey(), newKey()];
-const authority = { certificatePem: newAuthority("talker", authorityKey, nowMs, 86_400_000), keyPem: authorityKey };
+const authority = { certificatePem: newCaCertificate("talker", authorityKey, nowMs, 86_400_000), keyPem: authorityKey };
 const cert = newCertificate({ hosts: ["talker.test"], keyPem, authority, nowMs, lifetimeMs: 3_600_000 });
 createTlsServer({ key: keyPem, cert }, (socket) => {
   socket.on("error", () => socket.destroy());

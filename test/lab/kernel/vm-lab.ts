@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { cleanLab, type Cluster, CoordinatorProcess, waitUntil } from "../cluster.ts";
 import { Lab } from "../lab.ts";
-import { type CommandResult, mustRun, runCommand } from "../run-command.ts";
+import { type CommandResult, runOrThrow, runCommand } from "../run-command.ts";
 import type { LabStack, ServiceText } from "../stack.ts";
 
 /** The limit of every command and wait. Only one that hangs takes so long. */
@@ -48,12 +48,12 @@ export class VmLab extends Lab {
   /** Makes a Unix socket of a host available at a path on this machine, until the host loses power. */
   async forwardSocket(host: string, hostPath: string, localPath: string): Promise<void> {
     rmSync(localPath, { force: true });
-    await mustRun([...this.#ssh(), "-O", "forward", "-L", `${localPath}:${hostPath}`, host]);
+    await runOrThrow([...this.#ssh(), "-O", "forward", "-L", `${localPath}:${hostPath}`, host]);
   }
 
   /** The opposite of `forwardSocket`: makes a Unix socket of this machine available on a host. */
   async shareSocket(host: string, localPath: string, hostPath: string): Promise<void> {
-    await mustRun([...this.#ssh(), "-O", "forward", "-R", `${hostPath}:${localPath}`, host]);
+    await runOrThrow([...this.#ssh(), "-O", "forward", "-R", `${hostPath}:${localPath}`, host]);
   }
 
   /** The path of a static busybox for the host's processor. */

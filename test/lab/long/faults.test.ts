@@ -8,7 +8,7 @@ import type { NodeView } from "../../../src/contract/nodes.ts";
 import type { ServiceDetailView } from "../../../src/contract/services.ts";
 import { type Cluster, CoordinatorProcess, joinNodes, sharedCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
-import { mustRun } from "../run-command.ts";
+import { runOrThrow } from "../run-command.ts";
 import { LabStack, type ServiceText } from "../stack.ts";
 
 const lab = testLab();
@@ -81,7 +81,7 @@ async function undrop(host: string): Promise<void> {
 
 async function inNetwork(host: string, rules: string): Promise<void> {
   const pid = (await lab.run("pid", host)).trim();
-  await mustRun(["nsenter", "-t", pid, "-n", "nft", "-f", "-"], { stdin: rules });
+  await runOrThrow(["nsenter", "-t", pid, "-n", "nft", "-f", "-"], { stdin: rules });
 }
 
 /** Rules that drop all packets from this machine and all packets to it. */

@@ -8,13 +8,13 @@ import type { CertificateView, IngressRouteView, IngressStatsView } from "../../
 import type { RolloutDetailView } from "../../../src/contract/rollouts.ts";
 import { type TrafficStats, NO_TRAFFIC } from "../../../src/core/model/traffic-stats.ts";
 import { findConfigErrorSource } from "../../../workers/agent/network/ingress/config-errors.ts";
-import { checkCommand } from "../../../workers/agent/network/ingress/proxy-unit.ts";
+import { validateConfigCommand } from "../../../workers/agent/network/ingress/proxy-unit.ts";
 import { acmeServerOf, startAcmeServer } from "../acme-server.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { overHttp2, overTls, type TalkerResponse, serialOf } from "../ingress-callers.ts";
 import { testLab } from "../lab.ts";
 import { LoadClient, type LoadTarget } from "../load-client.ts";
-import { mustRun } from "../run-command.ts";
+import { runOrThrow } from "../run-command.ts";
 import { LabStack } from "../stack.ts";
 import { pushTalker } from "../talker-image.ts";
 
@@ -68,7 +68,7 @@ function target(node: string, host: string, more: Partial<LoadTarget> = {}): Loa
 async function curl(node: string, url: string, ...more: readonly string[]): Promise<string> {
   const { host, port, protocol } = new URL(url);
   const at = `${host}:${port || (protocol === "https:" ? "443" : "80")}:${lab.ip(node)}`;
-  return await mustRun(["curl", "-sS", "--max-time", "30", "--resolve", at, ...more, url]);
+  return await runOrThrow(["curl", "-sS", "--max-time", "30", "--resolve", at, ...more, url]);
 }
 
 async function fetchTalker(node: string, url: string, ...more: readonly string[]): Promise<TalkerResponse> {
@@ -127,7 +127,7 @@ describe("HTTPS and certificates", () => {
     const at = lines.findIndex((line) => line.startsWith("backend b1-"));
     const broken = lines.toSpliced(at + 1, 0, "  no-such-word").join("\n");
     await lab.on("n1", `cat > /tmp/golden/haproxy.cfg <<'GOLDEN'\n${broken}GOLDEN`);
-    const said = await lab.on("n1", `${checkCommand("/tmp/golden/haproxy.cfg").join(" ")} 2>&1 || true`);
+    const said = await lab.on("n1", `${validateConfigCommand("/tmp/golden/haproxy.cfg").join(" ")} 2>&1 || true`);
     const name = lines[at]?.replace("backend ", "");
     expect(findConfigErrorSource(said, broken, [])).toMatchObject({ kind: "backend", name });
   });
@@ -158,7 +158,7 @@ describe("HTTPS and certificates", () => {
 describe("route options", () => {
   test("ingress routes support WebSocket, sticky sessions, HTTP/2 backends, TLS passthrough, limits, basic auth, headers and maintenance mode", async () => {
     const stack = new LabStack(cluster, "opts");
-    const hash = (await mustRun(["openssl", "passwd", "-6", "secret"])).replaceAll("$", "$$$$");
+    const hash = (await runOrThrow(["openssl", "passwd", "-6", "secret"])).replaceAll("$", "$$$$");
     await stack.mustDeploy({
       web: service(
         [

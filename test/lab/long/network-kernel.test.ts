@@ -16,7 +16,7 @@ import { waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { type Answer, NetworkHosts } from "../network/hosts.ts";
 import { ALL, closed, db, one, other, spread, web } from "../network/services.ts";
-import { mustRun, runCommand } from "../run-command.ts";
+import { runOrThrow, runCommand } from "../run-command.ts";
 
 const lab = testLab();
 const hosts = new NetworkHosts(lab, 3);
@@ -258,7 +258,7 @@ u = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); u.settimeout(5); u.bind(("
 for host in ("${first}", "${second}", "${first}"):
     u.sendto(b"who", (host, 9003)); print(u.recvfrom(1000)[1][0])
 `;
-    const said = await mustRun(["python3", "-c", script]);
+    const said = await runOrThrow(["python3", "-c", script]);
     const clients = Array.from({ length: 4 }, () => `client=${lab.gateway}`).join(" ");
     expect(said.split("\n")).toEqual([clients, first, second, first]);
   });
@@ -314,7 +314,7 @@ import socket
 s = socket.create_connection(("${lab.ip("n1")}", 8000), 60)
 s.send(b"GET / HTTP/1.0\\r\\n\\r\\n"); print(s.makefile().read().split("host=")[1].split()[0])
 `;
-    const asking = mustRun(["python3", "-c", script]);
+    const asking = runOrThrow(["python3", "-c", script]);
     await untilAttempted();
     await make([only("10.210.2.10"), one]);
     expect(await asking).toBe("web-n2");
@@ -397,7 +397,7 @@ describe("recovery of packet rules", () => {
 describe("rendered rulesets", () => {
   async function expectAccepted(text: string): Promise<void> {
     const config = join(lab.directory, "ssh", "config");
-    await mustRun(["ssh", "-F", config, "n2", "nft -c -f -"], { stdin: text });
+    await runOrThrow(["ssh", "-F", config, "n2", "nft -c -f -"], { stdin: text });
   }
 
   test("nft accepts the golden files of davit's firewall rules", async () => {
@@ -409,7 +409,7 @@ describe("rendered rulesets", () => {
   test("nft accepts the rulesets of random network configurations, and the diffs between them", async () => {
     const views = fc
       .sample(anyServices, 20)
-      .map((services) => viewOf(services, { activations: activationsOf(services) }));
+      .map((services) => viewOf(services, { wakeListeners: activationsOf(services) }));
     for (const [at, view] of views.entries()) {
       const [old, next] = [planFirewall(view, FACTS), planFirewall(views[at + 1] ?? view, FACTS)];
       await expectAccepted(`${renderRuleset(old)}${renderDifference(old, next) ?? ""}`);

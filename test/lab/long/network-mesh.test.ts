@@ -12,7 +12,7 @@ import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { describeEntry, LoadClient } from "../load-client.ts";
 import { originImage, pushOrigin } from "../network/origin-image.ts";
-import { type CommandResult, mustRun } from "../run-command.ts";
+import { type CommandResult, runOrThrow } from "../run-command.ts";
 import { LabStack, type ServiceText } from "../stack.ts";
 
 const lab = testLab();
@@ -53,7 +53,7 @@ async function pushResolvers(): Promise<void> {
       const root = join(folder, library);
       mkdirSync(join(root, "bin"), { recursive: true });
       const program = join(root, "bin", "resolve");
-      await mustRun([compiler[0], ...compiler.slice(1), "-o", program, source]);
+      await runOrThrow([compiler[0], ...compiler.slice(1), "-o", program, source]);
       if (library === "glibc")
         for (const file of await librariesOf(program)) cpSync(file, join(root, file), { dereference: true });
       await lab.pushImage(`${library}:1`, root, ["/bin/resolve"]);
@@ -119,7 +119,7 @@ int main(int argc, char **argv) {
 
 /** Returns a program's shared libraries, plus those that glibc loads at run time for DNS lookups. */
 async function librariesOf(program: string): Promise<readonly string[]> {
-  const said = await mustRun(["ldd", program]);
+  const said = await runOrThrow(["ldd", program]);
   const loaded = [...said.matchAll(/(\/\S+) \(0x/g)].map((match) => match[1] ?? "");
   const folder = (loaded.find((file) => file.includes("libc.so")) ?? "").replace(/\/libc\.so.*/, "");
   return [...loaded, `${folder}/libnss_dns.so.2`, `${folder}/libnss_files.so.2`, `${folder}/libresolv.so.2`];

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { ServiceDetailView } from "../../../src/contract/services.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
-import { mustRun, runCommand } from "../run-command.ts";
+import { runOrThrow, runCommand } from "../run-command.ts";
 import { LabStack } from "../stack.ts";
 
 const lab = testLab();
@@ -111,7 +111,7 @@ describe("scale to zero", () => {
     const until = Date.now() + 20_000;
     const route = `api.lab.test:80:${lab.ip("n2")}`;
     while (Date.now() < until) {
-      await mustRun(["curl", "-sSf", "-m", "10", "--resolve", route, "http://api.lab.test/"]);
+      await runOrThrow(["curl", "-sSf", "-m", "10", "--resolve", route, "http://api.lab.test/"]);
       await Bun.sleep(2_000);
     }
     expect((await api()).desired).toBe(2);

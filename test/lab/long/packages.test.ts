@@ -13,7 +13,7 @@ import type { TaskView } from "../../../src/contract/tasks.ts";
 import { BINARY, cleanLab, CoordinatorProcess, joinNodes, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { buildOldVersion } from "../old-version.ts";
-import { mustRun } from "../run-command.ts";
+import { runOrThrow } from "../run-command.ts";
 
 /** The coordinator hosts: a bare Debian 13 and a bare Debian 12. */
 const [HOME, OTHER] = ["c1", "c2"] as const;
@@ -132,7 +132,7 @@ test("the npm package, installed from its tarball, joins a host and deploys a st
   writeFileSync(file, await npmPackage([program("davit-linux-x64", current)], [], packer));
   const prefix = join(folder, "npm");
   mkdirSync(prefix);
-  await mustRun(["npm", "install", "--global", "--prefix", prefix, "--ignore-scripts", "--offline", file], {
+  await runOrThrow(["npm", "install", "--global", "--prefix", prefix, "--ignore-scripts", "--offline", file], {
     cwd: folder,
   });
   const options = ["--listen", "off"];

@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { DavitError } from "../../../src/core/model/errors.ts";
-import { removeHost } from "../../../src/ssh/bootstrap/remove-host.ts";
+import { uninstallFromHost } from "../../../src/ssh/bootstrap/remove-host.ts";
 import { hostKeyLine } from "../../../src/ssh/host-keys.ts";
 import { NodeLinks, type NodeTarget } from "../../../src/ssh/node-links.ts";
 import { asId } from "../../../src/core/model/ids.ts";
@@ -82,7 +82,7 @@ describe("a bare host", () => {
 
   test("the cluster's SSH key can open streams to a node's agent, but cannot run other commands on the host", async () => {
     const { hostKey } = await join({ host: address });
-    const shell = await links.shell(nodeAt(address, hostKey));
+    const shell = await links.openShell(nodeAt(address, hostKey));
     const result = await shell.exec(["id"]);
     expect(result).toMatchObject({ exitCode: 126, stdout: "" });
     expect(await opensSessionVia(links, nodeAt(address, hostKey), nodeAt(address, hostKey))).toBe(true);
@@ -104,8 +104,8 @@ describe("a bare host", () => {
       nowMs: () => performance.now(),
       report: () => undefined,
     };
-    expect(await updateAgent(input)).toMatchObject({ isRestarted: true });
-    expect(await updateAgent(input)).toMatchObject({ isRestarted: false });
+    expect(await updateAgent(input)).toMatchObject({ wasRestarted: true });
+    expect(await updateAgent(input)).toMatchObject({ wasRestarted: false });
     root.close();
     expect(await lab.on("join", "systemctl is-active davit-agent")).toBe("active");
   });
@@ -120,7 +120,7 @@ describe("a bare host", () => {
     await join({ host: address }, ({ message }) => notes.push(message));
     expect(notes.filter((note) => note.includes("the SSH server does not allow"))).toHaveLength(2);
     const own = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
-    const stream = await own.control(nodeAt(address, hostKey));
+    const stream = await own.openControlStream(nodeAt(address, hostKey));
     const frame = await new Promise((resolve) => stream.onFrame(resolve));
     expect(frame).toMatchObject({ type: "challenge" });
     expect(await opensSessionVia(own, nodeAt(address, hostKey), nodeAt(address, hostKey))).toBe(false);
@@ -131,8 +131,8 @@ describe("a bare host", () => {
   test("removing a host deletes everything that davit installed when the host joined, except Docker", async () => {
     const { hostKey } = await join({ host: address });
     const own = new NodeLinks({ privateKey: clusterKey, handshakeLimits });
-    const shell = await own.shell(nodeAt(address, hostKey));
-    await removeHost({ shell, mode: "keep-volumes", nowMs: () => performance.now(), report: () => undefined });
+    const shell = await own.openShell(nodeAt(address, hostKey));
+    await uninstallFromHost({ shell, mode: "keep-volumes", nowMs: () => performance.now(), report: () => undefined });
     own.close();
     const left = await lab.on(
       "join",
@@ -174,13 +174,13 @@ describe("SSH authentication", () => {
     const failure = await failureOf(join({ host: address, knownHosts: [`${address} ${other}`] }));
     expect(failure.message).toMatch(/host key changed: expected SHA256:\S+, got SHA256:/);
     const pinned = await failureOf(
-      links.control(nodeAt(address, hostKeyLine(Buffer.from(other.split(" ")[1] ?? "", "base64")))),
+      links.openControlStream(nodeAt(address, hostKeyLine(Buffer.from(other.split(" ")[1] ?? "", "base64")))),
     );
     expect(pinned.message).toContain("host key changed");
   });
 
   test("a host that is down is reported as unreachable within the timeout", async () => {
-    const failure = await failureOf(links.control(nodeAt(address.replace(/\d+$/, "199"), hostKey)));
+    const failure = await failureOf(links.openControlStream(nodeAt(address.replace(/\d+$/, "199"), hostKey)));
     expect(failure.message).toContain("the host cannot be reached");
   }, 30_000);
 

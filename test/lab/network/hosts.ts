@@ -8,7 +8,7 @@ import type { MeshNode, ServiceRoutes } from "../../../src/core/model/routes.ts"
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import type { Lab } from "../lab.ts";
-import { mustRun } from "../run-command.ts";
+import { runOrThrow } from "../run-command.ts";
 import { originImage, pushOrigin } from "./origin-image.ts";
 
 const DIRECTORY = "/var/lib/davit-net";
@@ -41,7 +41,7 @@ export class NetworkHosts {
     const origin = await pushOrigin(lab);
     const program = join(lab.directory, "keep-view");
     const build = ["build", "--compile", "--minify", `--outfile=${program}`, join(import.meta.dirname, "keep-view.ts")];
-    await mustRun([process.execPath, ...build]);
+    await runOrThrow([process.execPath, ...build]);
     await Promise.all(this.names.map((name, at) => this.#prepare(name, at + 1, program, origin)));
     rmSync(program);
     this.#keys = await Promise.all(this.names.map((name) => lab.on(name, "/usr/local/bin/keep-view key")));
@@ -50,7 +50,7 @@ export class NetworkHosts {
   async #prepare(name: string, number: number, program: string, origin: string): Promise<void> {
     const { lab } = this;
     const config = join(lab.directory, "ssh", "config");
-    await mustRun(["scp", "-q", "-F", config, program, origin, `${name}:/usr/local/bin/`]);
+    await runOrThrow(["scp", "-q", "-F", config, program, origin, `${name}:/usr/local/bin/`]);
     const options = "-o com.docker.network.bridge.name=davit0 -o com.docker.network.bridge.enable_ip_masquerade=false";
     const subnet = `--subnet 10.210.${number}.0/24 --gateway 10.210.${number}.1`;
     await lab.on(
@@ -118,7 +118,7 @@ export class NetworkHosts {
   ): Promise<void> {
     const text = JSON.stringify({ number, view: this.#view(name, services, internal) });
     const keep = `cat >${DIRECTORY}/view.new && mv ${DIRECTORY}/view.new ${DIRECTORY}/view.json`;
-    await mustRun(["ssh", "-F", join(this.lab.directory, "ssh", "config"), name, keep], { stdin: `${text}\n` });
+    await runOrThrow(["ssh", "-F", join(this.lab.directory, "ssh", "config"), name, keep], { stdin: `${text}\n` });
   }
 
   /**
@@ -216,7 +216,7 @@ export class NetworkHosts {
   /** Calls an address from this machine, which is a client outside the cluster. */
   async fromOutside(address: string, port: number, protocol: "tcp" | "udp" = "tcp"): Promise<Answer> {
     const origin = join(this.lab.directory, "origin", "bin", "origin");
-    return readAnswer(await mustRun([origin, "call", protocol, address, String(port)]));
+    return readAnswer(await runOrThrow([origin, "call", protocol, address, String(port)]));
   }
 }
 

@@ -10,7 +10,7 @@ import { createSystemClock } from "../../../src/system/clock.ts";
 import { configureLog, createLog } from "../../../src/system/log.ts";
 import { Conntrack } from "../../../workers/agent/network/firewall/conntrack.ts";
 import { FirewallController } from "../../../workers/agent/network/firewall/firewall-controller.ts";
-import { LinuxHost } from "../../../workers/agent/network/firewall/linux-host.ts";
+import { LinuxFirewallHost } from "../../../workers/agent/network/firewall/linux-host.ts";
 import { LinuxBridgePorts } from "../../../workers/agent/network/firewall/linux-bridge-ports.ts";
 import { AntiSpoofing } from "../../../workers/agent/network/firewall/anti-spoofing.ts";
 import { ensureMeshKey } from "../../../workers/agent/network/mesh-key.ts";
@@ -39,7 +39,7 @@ const mesh = new MeshController({
   recheckIntervalMs: 0,
 });
 const firewall = new FirewallController({
-  host: new LinuxHost(runOnHost, clock),
+  host: new LinuxFirewallHost(runOnHost, clock),
   clock,
   log: createLog("firewall"),
   conntrack,
@@ -47,7 +47,7 @@ const firewall = new FirewallController({
     new LinuxBridgePorts(runOnHost, new DockerEngine("/var/run/docker.sock"), createLog("resolver")),
     createLog("firewall"),
   ),
-  endpointsOf: (nodes) => finder.resolveAll(nodes),
+  resolveUnderlayAddresses: (nodes) => finder.resolveAll(nodes),
 });
 
 async function watchView(): Promise<never> {
@@ -77,7 +77,7 @@ async function applyView(text: string): Promise<void> {
 
 const [verb, argument = ""] = process.argv.slice(2);
 if (verb === "key") process.stdout.write(`${ensureMeshKey(`${DIRECTORY}/mesh.key`)}\n`);
-else if (verb === "open") process.stdout.write(`${await conntrack.countOpenTo(argument)}\n`);
+else if (verb === "open") process.stdout.write(`${await conntrack.countOpenConnectionsTo(argument)}\n`);
 else if (verb === "remove") for (const part of [firewall, mesh]) await part.remove();
 else await watchView();
 process.exit(0);

@@ -4,7 +4,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Lab } from "../lab.ts";
-import { mustRun } from "../run-command.ts";
+import { runOrThrow } from "../run-command.ts";
 
 /**
  * Compiles the program and pushes its image to the lab's registry. Returns the program's path, for use on hosts and on
@@ -14,7 +14,7 @@ export async function pushOrigin(lab: Lab): Promise<string> {
   const files = join(lab.directory, "origin");
   const program = join(files, "bin", "origin");
   mkdirSync(join(files, "bin"), { recursive: true });
-  await mustRun(["gcc", "-O2", "-static", "-pthread", "-o", program, join(import.meta.dirname, "origin.c")]);
+  await runOrThrow(["gcc", "-O2", "-static", "-pthread", "-o", program, join(import.meta.dirname, "origin.c")]);
   await lab.pushImage("origin:1", files, ["/bin/origin"]);
   return program;
 }

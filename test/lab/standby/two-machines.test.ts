@@ -8,7 +8,7 @@ import { waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { buildOldVersion } from "../old-version.ts";
 import { type PairCluster, startPairCluster } from "../pair-cluster.ts";
-import { mustRun } from "../run-command.ts";
+import { runOrThrow } from "../run-command.ts";
 import { deployShop, runFault } from "./fault.ts";
 
 const lab = testLab();
@@ -81,7 +81,7 @@ test("with two machines, the standby waits for davit takeover, loses nothing, an
       await cluster.until("the standby waits", ({ problem }) => problem?.kind === "vote_on_primary", [standby]);
       expect((await lab.shell(standby, "davit standby ls")).stdout).toContain("\n  sudo davit takeover");
       expect(await lab.on(standby, "davit takeover --yes 2>&1")).toContain("Nothing is lost");
-      expect(await mustRun(["curl", "-sS", "-m", "60", `http://${lab.ip(standby)}:8080/`])).toContain("version=v1");
+      expect(await runOrThrow(["curl", "-sS", "-m", "60", `http://${lab.ip(standby)}:8080/`])).toContain("version=v1");
       expect(await lab.on(standby, "davit exec -p idle api cat /run/secrets/password")).toContain("open sesame");
     },
   });

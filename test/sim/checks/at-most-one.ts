@@ -132,7 +132,7 @@ export class AtMostOneChecks extends BaseObserver {
     // Blame the agent only if it and its engine had been working undisturbed for some time.
     const isFree =
       host.core !== undefined &&
-      host.core.assignments.position !== undefined &&
+      host.core.assignments.version !== undefined &&
       host.engine.daemon.isAlive &&
       Math.max(host.disturbedMs, host.frozenMs, host.engine.troubledMs, container.startedMs ?? 0) + RECOVERY_MS <
         sinceMs;
@@ -161,7 +161,9 @@ export class OldWriterCheck extends BaseObserver {
   override commitSubmitted({ queue }: RunningCoordinator, { changes }: Commit): void {
     for (const { id } of this.#cluster.nodes)
       if (changes.some((change) => change.kind === "node" && removesNode(change, id))) this.#givenUp.add(id);
-    this.#wasRestored ||= [...queue.state.cluster.values()].some(({ awaitedNodes }) => awaitedNodes !== undefined);
+    this.#wasRestored ||= [...queue.state.cluster.values()].some(
+      ({ nodesUnreportedSinceRestore }) => nodesUnreportedSinceRestore !== undefined,
+    );
   }
 
   override containerStarted(host: Host, { name, request }: SimContainer): void {

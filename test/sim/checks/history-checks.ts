@@ -2,7 +2,7 @@
 // epoch, and epochs increase. S2: an agent accepts only one chain of coordinators, and its data never goes back. S5:
 // acknowledged changes are on disk, and no agent has uncommitted data.
 
-import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
 import type { Change } from "../../../src/core/model/records.ts";
 import type { DocumentVersion } from "../../../src/core/model/assignments.ts";
 import type { Commit } from "../../../src/ports/store.ts";
@@ -21,7 +21,7 @@ export class HistoryChecks extends BaseObserver {
   /** The document versions that each agent process last had in memory. */
   readonly #remembered = new Map<Host, AgentVersions>();
   /** The epoch chain of each coordinator start, by nonce. */
-  readonly #chains = new Map<string, EpochChain>();
+  readonly #chains = new Map<string, EpochHistory>();
   readonly #revisions = new Map<CoordinatorMachine, number>();
   /** The durable revision of the store that each coordinator start uses, by nonce. */
   readonly #durable = new Map<string, number>();
@@ -34,7 +34,7 @@ export class HistoryChecks extends BaseObserver {
     this.#simulation = simulation;
   }
 
-  override epochStarted(chain: EpochChain): void {
+  override epochStarted(chain: EpochHistory): void {
     const newest = chain.at(-1);
     const before = chain.at(-2);
     if (newest === undefined) return;
@@ -91,12 +91,12 @@ export class HistoryChecks extends BaseObserver {
   }
 
   override fileWritten(host: Host, file: string, before: string | undefined, text: string): void {
-    if (file === "epoch.json") this.#checkEpochChain(host, before, text);
+    if (file === "epoch.json") this.#checkEpochHistory(host, before, text);
     if (file === "work.json") this.#checkCommitted(host, text);
     if (file === "work.json" || file === "routes.json") this.#checkFileVersion(host, file, before, text);
   }
 
-  #checkEpochChain(host: Host, before: string | undefined, text: string): void {
+  #checkEpochHistory(host: Host, before: string | undefined, text: string): void {
     if (before === undefined) return;
     const last = JSON.parse(before) as Epoch;
     const next = JSON.parse(text) as Epoch;
@@ -124,7 +124,7 @@ export class HistoryChecks extends BaseObserver {
       let last = this.#remembered.get(host);
       if (last?.core !== core) this.#remembered.set(host, (last = { core, work: undefined, routes: undefined }));
       const { work, routes } = last;
-      const [newWork, newRoutes] = [core.assignments.position, core.routes.position];
+      const [newWork, newRoutes] = [core.assignments.version, core.routes.version];
       if (newWork === work && newRoutes === routes) continue;
       [last.work, last.routes] = [newWork, newRoutes];
       if (newWork !== work) this.#checkMemoryVersion(host, "work.json", work, newWork);

@@ -131,7 +131,7 @@ export class JobChecks extends BaseObserver {
     requested: (service, _spec, _run, name) => {
       const known = this.#historyOf(service.id);
       known.requested += 1;
-      const asked = service.job?.requested ?? 0;
+      const asked = service.job?.requestedRunCount ?? 0;
       this.#findings.check("S16", known.requested <= asked, () => `${name} was asked for ${asked} times in all`);
     },
     after: (service, spec, _run, name) => this.#checkAfter(service, spec, name),
@@ -152,12 +152,12 @@ export class JobChecks extends BaseObserver {
 
   #checkScheduledRun(service: Service, spec: JobSpec, run: JobRun, name: string): void {
     const { schedule } = spec;
-    const { tickAtMs } = run;
-    if (schedule === undefined || tickAtMs === undefined)
+    const { scheduledAtMs } = run;
+    if (schedule === undefined || scheduledAtMs === undefined)
       return this.#findings.report("S16", `${name} is scheduled, and there is no schedule`);
     this.#findings.check(
       "S16",
-      nextRunTime(schedule, tickAtMs - 1) === tickAtMs,
+      nextRunTime(schedule, scheduledAtMs - 1) === scheduledAtMs,
       () => `${name} is for no tick of ${schedule.cron}`,
     );
     const scheduleKey = `${schedule.cron} ${schedule.timezone}`;
@@ -165,21 +165,29 @@ export class JobChecks extends BaseObserver {
     const job = this.#jobs.get(service.id);
     const { answered } = known;
     if (answered !== undefined)
-      this.#findings.check("S16", tickAtMs > answered.lastMs, () => `${name} is for a tick that was answered before`);
+      this.#findings.check(
+        "S16",
+        scheduledAtMs > answered.lastMs,
+        () => `${name} is for a tick that was answered before`,
+      );
     // The next scheduled time was saved. The run must report all scheduled times between that one and its own as
     // missed.
-    const dueMs = job?.scheduleKey === scheduleKey ? job.nextTickAtMs : undefined;
+    const dueMs = job?.scheduleKey === scheduleKey ? job.nextScheduledAtMs : undefined;
     if (dueMs !== undefined) {
       let passed = 0;
-      for (let atMs = dueMs; atMs < tickAtMs && passed < MAX_COUNTED; atMs = nextRunTime(schedule, atMs) ?? tickAtMs)
+      for (
+        let atMs = dueMs;
+        atMs < scheduledAtMs && passed < MAX_COUNTED;
+        atMs = nextRunTime(schedule, atMs) ?? scheduledAtMs
+      )
         passed += 1;
       this.#findings.check(
         "S16",
-        passed === (run.missed ?? 0) || passed === MAX_COUNTED,
-        () => `${name} stands for ${run.missed ?? 0} missed ticks, and ${passed} were missed`,
+        passed === (run.missedRunCount ?? 0) || passed === MAX_COUNTED,
+        () => `${name} stands for ${run.missedRunCount ?? 0} missed ticks, and ${passed} were missed`,
       );
     }
-    known.answered = { scheduleKey, lastMs: tickAtMs };
+    known.answered = { scheduleKey, lastMs: scheduledAtMs };
   }
 
   /** When a job's next scheduled time advances, it must not skip a time that has no run. */
@@ -188,25 +196,25 @@ export class JobChecks extends BaseObserver {
     const before = this.#jobs.get(job.id);
     const schedule = service === undefined ? undefined : this.#specOf(service)?.schedule;
     if (service === undefined || before === undefined || schedule === undefined) return;
-    if (before.scheduleKey !== job.scheduleKey || before.nextTickAtMs === job.nextTickAtMs) return;
-    if (before.nextTickAtMs === undefined) return;
+    if (before.scheduleKey !== job.scheduleKey || before.nextScheduledAtMs === job.nextScheduledAtMs) return;
+    if (before.nextScheduledAtMs === undefined) return;
     const answeredMs = this.#known.get(job.id)?.answered?.lastMs ?? 0;
     this.#findings.check(
       "S16",
-      answeredMs >= before.nextTickAtMs,
-      () => `${service.name} passes over the tick of ${before.nextTickAtMs}, which nothing answered`,
+      answeredMs >= before.nextScheduledAtMs,
+      () => `${service.name} passes over the tick of ${before.nextScheduledAtMs}, which nothing answered`,
     );
     const nowMs = this.#cluster.machine.clock.nowMs();
-    const wanted = nextRunTime(schedule, Math.max(answeredMs, before.nextTickAtMs));
+    const wanted = nextRunTime(schedule, Math.max(answeredMs, before.nextScheduledAtMs));
     this.#findings.check(
       "S16",
-      job.nextTickAtMs === wanted || (wanted !== undefined && wanted <= nowMs),
-      () => `${service.name} moves on to ${job.nextTickAtMs}, and ${wanted} is the tick after the last`,
+      job.nextScheduledAtMs === wanted || (wanted !== undefined && wanted <= nowMs),
+      () => `${service.name} moves on to ${job.nextScheduledAtMs}, and ${wanted} is the tick after the last`,
     );
   }
 
   #checkSkip(service: Service, spec: JobSpec, run: JobRun, name: string): void {
-    const isLate = run.tickAtMs !== undefined && run.createdAtMs - run.tickAtMs > spec.startingDeadlineMs;
+    const isLate = run.scheduledAtMs !== undefined && run.createdAtMs - run.scheduledAtMs > spec.startingDeadlineMs;
     const isBusy = [...this.#runs.values()].some((one) => one.serviceId === service.id && one.state === "running");
     this.#findings.check(
       "S16",
@@ -233,7 +241,7 @@ export class JobChecks extends BaseObserver {
     known.succeeded = Math.max(known.succeeded, run.number);
     const mode = this.#versions.get(versionKey(service.id, run.specVersion))?.spec.mode;
     const tasks = [...this.#tasks.values()].filter((task) => task.serviceId === service.id && task.run === run.number);
-    const done = new Set(tasks.filter((task) => this.#done.has(task.id)).map((task) => task.onlyNode ?? task.slot));
+    const done = new Set(tasks.filter((task) => this.#done.has(task.id)).map((task) => task.boundNodeId ?? task.slot));
     const wanted = mode?.kind === "replicated-job" ? mode.completions : undefined;
     if (wanted !== undefined)
       this.#findings.check(
@@ -258,7 +266,7 @@ export function overdueJobs({ state, running }: Cluster): ReadonlyMap<string, st
     if (spec === undefined || service.job?.suspended === true) continue;
     const key = `${service.id}/${job?.lastRunNumber ?? 0}`;
     if (spec.schedule !== undefined) {
-      const dueMs = job?.nextTickAtMs;
+      const dueMs = job?.nextScheduledAtMs;
       if (dueMs === undefined || dueMs < nowMs - LATE_MS)
         overdue.set(
           key,

@@ -2,7 +2,7 @@
 // or a drain that another node can absorb, the old task stops only when the new one is healthy. S9: moves respect the
 // update parallelism. S12: generic resources are never assigned twice. S13: no task starts before its dependencies.
 
-import { hasTerminated, isOnLeavingNode } from "../../../src/core/facts/tasks.ts";
+import { hasTerminated, isOnShuttingDownNode } from "../../../src/core/facts/tasks.ts";
 import type { Change, Service, Task } from "../../../src/core/model/records.ts";
 import type { ServiceSpec } from "../../../src/core/model/service-spec.ts";
 import { applyChange, copyState, type MutableState, versionKey } from "../../../src/core/model/world.ts";
@@ -93,7 +93,7 @@ export class MoveChecks extends BaseObserver {
     if (parallelism === 0 || original === undefined || !this.#isHealthy(state, original)) return;
     // A host that shuts down waits only briefly, so all its tasks move at once, even during a drain.
     const world = this.#coordinating?.coordinator.worldOf(state);
-    if (world !== undefined && isOnLeavingNode(world, original)) return;
+    if (world !== undefined && isOnShuttingDownNode(world, original)) return;
     const isMoving = (one: Task): boolean => {
       const left = state.task.get(one.replaces ?? "");
       const status = state.taskStatus.get(one.id);
@@ -136,7 +136,7 @@ export class MoveChecks extends BaseObserver {
     const taken = new Map<string, number>();
     for (const task of state.task.values()) {
       // This also skips a completed task that stays in its slot.
-      if (task.nodeId !== id || hasTerminated(state.taskStatus.get(task.id)) || task.onlyPrepare === true) continue;
+      if (task.nodeId !== id || hasTerminated(state.taskStatus.get(task.id)) || task.isPrepareOnly === true) continue;
       if (hasHandedOver(state, task)) continue;
       const { generic = {} } = specOf(state, task.serviceId, task.specVersion)?.template.resources.reservations ?? {};
       for (const [kind, amount] of Object.entries(generic)) taken.set(kind, (taken.get(kind) ?? 0) + amount);
@@ -152,7 +152,7 @@ export class MoveChecks extends BaseObserver {
   /** Checks that every earlier task of the slot that wrote to the same volume has stopped, according to its node. */
   #checkSingleWriter(state: MutableState, task: Task): void {
     const volumes = writableVolumes(state, task);
-    if (task.onlyNode !== undefined || volumes.length === 0) return;
+    if (task.boundNodeId !== undefined || volumes.length === 0) return;
     const other = this.#slot(state, task).find(
       (one) =>
         one.id !== task.id &&
@@ -160,7 +160,7 @@ export class MoveChecks extends BaseObserver {
         !isTaskGone(this.#coordinating, state, one) &&
         !hasStopped(state, one) &&
         // A task that is only prepared writes nothing. It is checked itself when it gets the order to start.
-        !(one.onlyPrepare === true && one.startsAfter === undefined) &&
+        !(one.isPrepareOnly === true && one.startsAfter === undefined) &&
         writableVolumes(state, one).some((name) => volumes.includes(name)),
     );
     this.#findings.check(
@@ -174,7 +174,7 @@ export class MoveChecks extends BaseObserver {
 
   #checkDependencies(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
-    if (service === undefined || service.previousVersion !== undefined || service.force > 0) return;
+    if (service === undefined || service.previousVersion !== undefined || service.forceUpdateCount > 0) return;
     for (const one of state.task.values()) if (one.nodeId !== undefined) this.#begun.add(one.serviceId);
     // The service has started before, although its tasks may since have been removed with their node.
     if (this.#begun.has(service.id)) return;
@@ -198,8 +198,8 @@ export class MoveChecks extends BaseObserver {
  */
 function acquiresResources(state: MutableState, task: Task): boolean {
   const before = state.task.get(task.id);
-  if (task.nodeId === undefined || task.onlyPrepare === true || task.desired !== "running") return false;
-  return before?.nodeId === undefined || before.onlyPrepare === true;
+  if (task.nodeId === undefined || task.isPrepareOnly === true || task.desired !== "running") return false;
+  return before?.nodeId === undefined || before.isPrepareOnly === true;
 }
 
 function writableVolumes(state: MutableState, { serviceId, specVersion }: Task): readonly string[] {

@@ -123,7 +123,7 @@ export class NetworkChecks extends BaseObserver {
     const isAwake = ({ core, agentLife }: Host): boolean =>
       core !== undefined && (agentLife?.pausedUntilMs ?? 0) <= nowMs;
     // An agent that lost its files does not know its kernel's rules until a coordinator sends routes.
-    if (!isAwake(host) || host.core?.routes.position === undefined || host.rules.trouble > 0 || network.isDegraded)
+    if (!isAwake(host) || host.core?.routes.version === undefined || host.rules.trouble > 0 || network.isDegraded)
       return undefined;
     if (owner === host || !this.#cluster.state.node.has(owner.id)) return undefined;
     const isSilent = !owner.isUp || owner.agentLife?.isAlive !== true;
@@ -133,8 +133,7 @@ export class NetworkChecks extends BaseObserver {
     // A restarted agent reports nothing until its engine responds, so it counts as silent.
     if (owner.core?.readyTaskIds === undefined) return SILENT_INTERVALS * peerIntervalMs;
     const status = [...(owner.core?.runs.all.values() ?? [])].find((run) => run.status.id === taskId)?.status;
-    const isKnown =
-      status !== undefined && status.state !== "running" && owner.core?.assignments.position !== undefined;
+    const isKnown = status !== undefined && status.state !== "running" && owner.core?.assignments.version !== undefined;
     return isKnown ? PEER_REPORT_MS : undefined;
   }
 

@@ -4,7 +4,7 @@
 
 import { unchanged } from "../../../src/core/commands/command.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
-import { isSameData } from "../../../src/core/pair/row.ts";
+import { isSameData } from "../../../src/core/pair/pair-record.ts";
 import type { AgentFrame, CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
 import { headOf } from "../fakes/sim-member-store.ts";
 import type { Cluster } from "../world/cluster.ts";

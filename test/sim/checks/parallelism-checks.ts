@@ -6,7 +6,7 @@ import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Service, Task } from "../../../src/core/model/records.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import type { MutableState } from "../../../src/core/model/world.ts";
-import { areAllOldTasksBroken, isOnlyPrepared } from "../../fakes/preparation.ts";
+import { areAllOldTasksBroken, awaitsStartOrder } from "../../fakes/preparation.ts";
 import { hasFailed, isFinished, nameOf, type Slot } from "./slot-facts.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
@@ -37,12 +37,12 @@ export class ParallelismChecks {
   created(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
     if (service === undefined || !task.desiredReason.startsWith("updates from")) return;
-    if (task.onlyPrepare !== true) return this.#checkParallelism(state, service, task);
+    if (task.isPrepareOnly !== true) return this.#checkParallelism(state, service, task);
     const { parallelism = 0 } = this.#queries.policyOf(state, service) ?? {};
     if (parallelism === 0 || this.#mayReplaceAll(state, service)) return;
     const prepared = this.#queries
       .slotsOf(state, service)
-      .filter(({ live }) => isOnlyPrepared(live) && !live.some((one) => hasFailed(state, one))).length;
+      .filter(({ live }) => awaitsStartOrder(live) && !live.some((one) => hasFailed(state, one))).length;
     this.#findings.check(
       "S9",
       prepared + 1 <= parallelism,
@@ -53,7 +53,7 @@ export class ParallelismChecks {
   stopped(state: MutableState, task: Task): void {
     const service = state.service.get(task.serviceId);
     const isPrepared = [...state.task.values()].some(
-      ({ onlyPrepare, replaces, desired }) => onlyPrepare === true && replaces === task.id && desired === "running",
+      ({ isPrepareOnly, replaces, desired }) => isPrepareOnly === true && replaces === task.id && desired === "running",
     );
     if (service === undefined || !isPrepared || !task.desiredReason.startsWith("updated to version")) return;
     this.#checkParallelism(state, service, task);
@@ -62,7 +62,7 @@ export class ParallelismChecks {
   #mayReplaceAll(state: MutableState, service: Service): boolean {
     // a rollout of a global service skips nodes that are gone or whose engine is down, so their tasks are not at risk
     const isCounted = (task: Task): boolean =>
-      (task.onlyNode === undefined || !this.#queries.isSkipped(state, task.onlyNode)) &&
+      (task.boundNodeId === undefined || !this.#queries.isSkipped(state, task.boundNodeId)) &&
       !this.#isUnhealthyInFailedSlot(state, service, task);
     if (areAllOldTasksBroken(state, service, (one) => this.#queries.isHealthy(state, one), isCounted))
       this.#brokenServices.add(service.id);
@@ -92,7 +92,7 @@ export class ParallelismChecks {
       .filter(
         ({ live }) =>
           live.some(isUnderWay) &&
-          !isOnlyPrepared(live) &&
+          !awaitsStartOrder(live) &&
           !live.some((other) => other.specVersion === service.version && isDecided(other)),
       ).length;
     this.#findings.check(

@@ -91,9 +91,9 @@ export class PlanChecks extends BaseObserver {
           nowMs: this.#nowMs,
           isHealthy: (task) => this.#isHealthy(state, task),
           isLost: (task) =>
-            task.onlyNode === undefined
+            task.boundNodeId === undefined
               ? isTaskGone(this.#coordinating, state, task)
-              : this.#isSkipped(state, task.onlyNode),
+              : this.#isSkipped(state, task.boundNodeId),
         });
         return this.#checkRolloutChange(state, change.record);
       case "taskStatus":
@@ -124,7 +124,7 @@ export class PlanChecks extends BaseObserver {
       this.#checkEnoughHealthy(state, before, task);
       this.#parallelism.stopped(state, task);
     }
-    if (before?.onlyPrepare === true && task.onlyPrepare !== true) this.#checkPredecessorStopped(state, task);
+    if (before?.isPrepareOnly === true && task.isPrepareOnly !== true) this.#checkPredecessorStopped(state, task);
   }
 
   // --- S15
@@ -138,7 +138,7 @@ export class PlanChecks extends BaseObserver {
     const hasEnded = status === undefined || status.exhausted || ENDED.has(status.state);
     if (before.nodeId === undefined || hasEnded || isTaskGone(this.#coordinating, state, before)) return;
     // A task that never started was never in the routes, and the last serving task stays in them.
-    const wasNeverStarted = before.onlyPrepare === true && before.startsAfter === undefined;
+    const wasNeverStarted = before.isPrepareOnly === true && before.startsAfter === undefined;
     if (wasNeverStarted || (task.isLastServing === true && this.#isOnlyServingTask(state, task))) return;
     const { deregistration } = before;
     if (deregistration === undefined)
@@ -146,7 +146,7 @@ export class PlanChecks extends BaseObserver {
         "S15",
         `${nameOf(state, task)} is stopped (${task.desiredReason}) and was in the routes`,
       );
-    const progress = this.#coordinating?.coordinator.worldOf(state).progress;
+    const progress = this.#coordinating?.coordinator.worldOf(state).appliedGenerations;
     const isKnown = [...state.node.values()].every(
       ({ id }) =>
         isNodeGone(this.#coordinating, state, id) ||
@@ -248,7 +248,7 @@ export class PlanChecks extends BaseObserver {
   #slotCount(state: MutableState, { id, mode }: Service): number {
     if (mode.kind === "replicated") return mode.replicas;
     const tasks = [...state.task.values()].filter((task) => task.serviceId === id && task.desired !== "remove");
-    const nodes = new Set(tasks.flatMap((task) => task.onlyNode ?? task.nodeId ?? []));
+    const nodes = new Set(tasks.flatMap((task) => task.boundNodeId ?? task.nodeId ?? []));
     return [...nodes].filter((node) => !this.#isSkipped(state, node)).length;
   }
 
@@ -259,7 +259,7 @@ export class PlanChecks extends BaseObserver {
       const { replicas } = service.mode;
       return Array.from({ length: replicas }, (_, at) => slotOf(tasks.filter((task) => task.slot === at + 1)));
     }
-    const groups = Map.groupBy(tasks, (task) => task.onlyNode ?? task.nodeId);
+    const groups = Map.groupBy(tasks, (task) => task.boundNodeId ?? task.nodeId);
     return [...groups].flatMap(([id, those]) => {
       const slot = slotOf(those);
       return id === undefined || slot.live.length === 0 || this.#isSkipped(state, id) ? [] : [slot];
@@ -314,7 +314,7 @@ export class PlanChecks extends BaseObserver {
   // --- S11
 
   #checkVersionNotFailed(state: MutableState, task: Task): void {
-    const key = `${task.serviceId}/${task.specVersion}/${task.force}`;
+    const key = `${task.serviceId}/${task.specVersion}/${task.forceUpdateCount}`;
     this.#findings.check(
       "S11",
       !this.#failed.has(key),
@@ -338,13 +338,13 @@ export class PlanChecks extends BaseObserver {
       newest === 0 || service.version === newest,
       () => `${service.name} goes back to version ${service.version}; the last stable one is ${newest}`,
     );
-    this.#failed.add(`${service.id}/${before.version}/${before.force}`);
+    this.#failed.add(`${service.id}/${before.version}/${before.forceUpdateCount}`);
   }
 
   /** Tracks failed rollouts. Resuming a rollout clears its failure. */
   #checkRolloutChange(state: MutableState, rollout: Rollout): void {
     this.#checkFailureRatio(state, rollout);
-    const key = `${rollout.id}/${rollout.toVersion}/${rollout.force}`;
+    const key = `${rollout.id}/${rollout.toVersion}/${rollout.forceUpdateCount}`;
     const before = state.rollout.get(rollout.id);
     const wasPaused = before?.state === "paused";
     // A rollout is saved again when a clock step shifts its timestamps.
@@ -376,7 +376,7 @@ export class PlanChecks extends BaseObserver {
 /** Whether the failure is in the store. A coordinator may have crashed before saving it. */
 function hasFailedDurably(state: State, key: string): boolean {
   const service = state.service.get(asId<"service">(key.slice(0, key.indexOf("/"))));
-  if (service === undefined || `${service.id}/${service.version}/${service.force}` !== key) return true;
+  if (service === undefined || `${service.id}/${service.version}/${service.forceUpdateCount}` !== key) return true;
   const rollout = state.rollout.get(service.id);
   return rollout?.state === "paused" && rollout.paused?.isManual !== true;
 }

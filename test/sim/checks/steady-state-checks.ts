@@ -8,7 +8,7 @@ import { TASK_HISTORY_LIMIT, VERSION_HISTORY_LIMIT, type Service, type Task } fr
 import { type Rollout } from "../../../src/core/model/rollout.ts";
 import { isJobMode } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState, type State, versionKey } from "../../../src/core/model/world.ts";
-import { clockChanges } from "../../../src/core/plan/clock-jumps.ts";
+import { clockJumpChanges } from "../../../src/core/plan/clock-jumps.ts";
 import { plan } from "../../../src/core/plan/plan.ts";
 import { isPaused } from "../../../src/core/facts/rollouts.ts";
 import { stepToChanges } from "../../../src/core/plan/step.ts";
@@ -117,7 +117,7 @@ function checkService({ state }: Cluster, service: Service, hosts: readonly Host
  */
 function checkJob(state: State, service: Service): readonly UnmetCondition[] {
   const job = state.job.get(service.id);
-  if ((service.job?.requested ?? 0) > (job?.requested ?? 0))
+  if ((service.job?.requestedRunCount ?? 0) > (job?.requestedRunCount ?? 0))
     return [{ invariant: "L1", sentence: `a run of ${service.name} was asked for, and does not begin` }];
   const ended = [...state.run.values()].filter((run) => run.serviceId === service.id && run.state !== "running");
   const kept = state.serviceVersion.get(versionKey(service.id, service.version))?.spec.job?.keptRuns ?? 0;
@@ -147,7 +147,10 @@ function hasUnhealthyDependency(state: State, hosts: readonly Host[], service: S
     const other = [...state.service.values()].find((one) => one.name === name);
     if (other === undefined || (other.mode.kind === "replicated" && other.mode.replicas === 0)) return false;
     const tasks = [...state.task.values()].filter(
-      (task) => task.serviceId === other.id && task.specVersion === other.version && task.force >= other.force,
+      (task) =>
+        task.serviceId === other.id &&
+        task.specVersion === other.version &&
+        task.forceUpdateCount >= other.forceUpdateCount,
     );
     return !tasks.some((task) => hasHealthyContainer(hosts, task));
   };
@@ -300,7 +303,7 @@ function isPausedInClockStep({ running, simulation }: Cluster): boolean {
   if (running === undefined || running.lifetime.pausedUntilMs <= simulation.nowMs) return false;
   const { queue, clock } = running;
   return (
-    clockChanges(queue.state, { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() }).length > 0
+    clockJumpChanges(queue.state, { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() }).length > 0
   );
 }
 
@@ -309,7 +312,10 @@ function checkPlanIsEmpty({ running }: Cluster): readonly UnmetCondition[] {
   const { coordinator, queue, clock } = running;
   // the coordinator moves stored times with a stepped wall clock before it plans
   const state = copyState(queue.state);
-  applyChanges(state, clockChanges(state, { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() }));
+  applyChanges(
+    state,
+    clockJumpChanges(state, { bootId: clock.bootId(), wallMs: clock.nowMs(), bootMs: clock.bootMs() }),
+  );
   const { steps } = plan(coordinator.worldOf(state), clock.nowMs(), idSourceFrom("again"), nextRunTime);
   const [first] = steps.filter((step) => stepToChanges(step, state).length > 0);
   return first === undefined
@@ -328,7 +334,7 @@ function checkHistoryLimits({ state, machine }: Cluster): readonly UnmetConditio
       tasks.filter((task) => task.desired === "shutdown"),
       // A job keeps the tasks of all runs in its history.
       (task) =>
-        `${task.slot === 0 ? (task.onlyNode ?? "") : task.slot}${task.run === undefined ? "" : ` of run ${task.run}`}`,
+        `${task.slot === 0 ? (task.boundNodeId ?? "") : task.slot}${task.run === undefined ? "" : ` of run ${task.run}`}`,
     );
     for (const [slot, those] of ended)
       if (those.length > TASK_HISTORY_LIMIT)

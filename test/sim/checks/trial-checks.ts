@@ -81,11 +81,12 @@ export class TrialChecks {
     if (isShuttingDown && /is no longer a rollback target$|is not on trial any more$/.test(task.desiredReason))
       this.#findings.check(
         "S11",
-        hashOf(state, task) !== hashOf(state, { ...task, specVersion: service.version }) || task.force < service.force,
+        hashOf(state, task) !== hashOf(state, { ...task, specVersion: service.version }) ||
+          task.forceUpdateCount < service.forceUpdateCount,
         () => `${service.name}.${task.slot} ends (${task.desiredReason}), and is what the service goes back to`,
       );
     if (rollout === undefined) return;
-    const phase = rollout.paused?.from ?? rollout.state;
+    const phase = rollout.paused?.previousState ?? rollout.state;
     if (isShuttingDown && (phase === "trial" || phase === "switched") && !isNewTask(state, rollout, task))
       this.#findings.check(
         "S10",
@@ -113,7 +114,7 @@ export class TrialChecks {
     const before = state.rollout.get(next.id);
     if (service === undefined) return;
     // A user may roll back to the canary version before a later update has started. The canary phase then continues.
-    const goesOn = before?.toVersion === next.toVersion && (before.paused?.from ?? before.state) === "trial";
+    const goesOn = before?.toVersion === next.toVersion && (before.paused?.previousState ?? before.state) === "trial";
     this.#findings.check(
       "S11",
       // A cancelled canary rollout is saved again when a clock step shifts its timestamps.
@@ -130,8 +131,8 @@ export class TrialChecks {
     const strategy = strategyOf(state, service);
     if (strategy === undefined) return;
     // A global service does not wait for a node that is down.
-    const fresh = newTasksOf(state, before).filter((task) => task.onlyNode === undefined || !view.isLost(task));
-    const slots = [...Map.groupBy(fresh, (task) => task.onlyNode ?? task.slot).values()];
+    const fresh = newTasksOf(state, before).filter((task) => task.boundNodeId === undefined || !view.isLost(task));
+    const slots = [...Map.groupBy(fresh, (task) => task.boundNodeId ?? task.slot).values()];
     const isWorking = slots.every((slot) => slot.some((task) => view.isHealthy(task) || isCompleted(state, task)));
     this.#findings.check("S10", isWorking, () => `${service.name} is promoted, and not every new task is healthy`);
     if ((service.rolloutRequest?.promotions ?? 0) > (before.handledRequests?.promotions ?? 0)) return;
@@ -154,10 +155,10 @@ export class TrialChecks {
       (task) =>
         task.serviceId === first?.serviceId &&
         task.slot === first.slot &&
-        task.onlyNode === first.onlyNode &&
+        task.boundNodeId === first.boundNodeId &&
         isNewTask(state, rollout, task),
     );
-    const ids = [...tried.map(({ id }) => id), ...(first?.onlyNode === undefined ? [] : [first.onlyNode])];
+    const ids = [...tried.map(({ id }) => id), ...(first?.boundNodeId === undefined ? [] : [first.boundNodeId])];
     const spans = ids.flatMap((id) => this.#healthy.get(id) ?? []);
     let sinceMs = nowMs;
     for (const { fromMs, toMs } of spans.toSorted((one, other) => other.fromMs - one.fromMs))
@@ -172,7 +173,7 @@ export class TrialChecks {
     next: Rollout,
     nowMs: number,
   ): void {
-    const key = `${next.toVersion}/${next.force}`;
+    const key = `${next.toVersion}/${next.forceUpdateCount}`;
     const known = this.#progress.get(next.id);
     const isSame = known?.key === key && before !== undefined;
     if (isSame && next.state.endsWith("paused") && next.paused?.isManual === true) {
@@ -202,7 +203,9 @@ export class TrialChecks {
 
 function currentRollout(state: State, service: Service): Rollout | undefined {
   const rollout = state.rollout.get(service.id);
-  return rollout?.toVersion === service.version && rollout.force === service.force ? rollout : undefined;
+  return rollout?.toVersion === service.version && rollout.forceUpdateCount === service.forceUpdateCount
+    ? rollout
+    : undefined;
 }
 
 function specOf(state: State, service: Service) {
@@ -219,7 +222,7 @@ function hashOf(state: State, { serviceId, specVersion }: Pick<Task, "serviceId"
 
 function isNewTask(state: State, rollout: Rollout, task: Task): boolean {
   const target = { serviceId: task.serviceId, specVersion: rollout.toVersion };
-  return task.force >= rollout.force && hashOf(state, task) === hashOf(state, target);
+  return task.forceUpdateCount >= rollout.forceUpdateCount && hashOf(state, task) === hashOf(state, target);
 }
 
 function newTasksOf(state: State, rollout: Rollout): readonly Task[] {

@@ -41,7 +41,7 @@ export function needlessWait(state: State, task: Task, isReady: (node: Node) => 
   if (ports.length > 0 || placement.maxPerNode > 0 || container.mounts.length > 0) return undefined;
   const taker = [...state.node.values()].find(
     (node) =>
-      (task.onlyNode ?? node.id) === node.id &&
+      (task.boundNodeId ?? node.id) === node.id &&
       node.availability === "active" &&
       isReady(node) &&
       !isEngineDown(state, node.id) &&

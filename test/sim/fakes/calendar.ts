@@ -1,6 +1,6 @@
 // Provides the cron calendar for the simulation. It is the real one, which depends only on its arguments and the
 // machine's time zone data.
 
-import { createCalendar } from "../../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../../src/system/calendar.ts";
 
-export const nextRunTime = createCalendar();
+export const nextRunTime = createNextRunCalculator();

@@ -73,7 +73,7 @@ class ConnectionEnd<Out extends Frame, In extends Frame> {
     return this.#lifetime;
   }
 
-  get isFull(): boolean {
+  get hasPendingLargeFrame(): boolean {
     return this.#connection.isLargeWaiting(this.side);
   }
 

@@ -261,14 +261,14 @@ export class MachineEngine {
   }
 
   /** Returns whether the container's health check passes now. */
-  probe(containerId: string): { readonly ok: boolean; readonly answer: string } {
+  probe(containerId: string): { readonly ok: boolean; readonly output: string } {
     const container = this.containers.get(containerId);
-    if (container?.startedMs === undefined) return { ok: false, answer: "connection refused" };
+    if (container?.startedMs === undefined) return { ok: false, output: "connection refused" };
     const { readyMs } = this.programOf(container.request?.task.container.image ?? "");
-    if (readyMs === undefined || container.isSick === true) return { ok: false, answer: "HTTP 500" };
+    if (readyMs === undefined || container.isSick === true) return { ok: false, output: "HTTP 500" };
     return this.scheduler.nowMs - container.startedMs >= readyMs
-      ? { ok: true, answer: "" }
-      : { ok: false, answer: "HTTP 503" };
+      ? { ok: true, output: "" }
+      : { ok: false, output: "HTTP 503" };
   }
 }
 

@@ -41,11 +41,11 @@ export class MachineRules {
     const failure = (): string | undefined => (this.isIngressPortTaken ? "port 80 is taken by nginx" : undefined);
     return {
       name: "ingress",
-      isExternalOnly: true,
-      get error() {
+      servesOnlyExternalClients: true,
+      get reportedProblem() {
         return failure();
       },
-      get failure() {
+      get fatalError() {
         return failure();
       },
       apply: async () => {},

@@ -2,13 +2,13 @@
 // write is the call as JSON, and a copy is the whole file as JSON.
 
 import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
-import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
 import type { AuditEntry } from "../../../src/core/model/records.ts";
-import type { Refusal } from "../../../src/core/model/refusals.ts";
+import type { DeniedRequest } from "../../../src/core/model/denied-requests.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import { emptyState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import type { Head, PairRow } from "../../../src/core/pair/row.ts";
-import { MEMBER_RECORD_KINDS, type MemberStore, type RecordedWrite } from "../../../src/ports/pair.ts";
+import type { DatabaseHead, PairRecord } from "../../../src/core/pair/pair-record.ts";
+import { MEMBER_RECORD_KINDS, type PairMemberStore, type RecordedWrite } from "../../../src/ports/pair.ts";
 import type { Commit, CommitResult, LoadedState, Store } from "../../../src/ports/store.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
@@ -18,8 +18,8 @@ type Write =
   | { readonly call: "beginEpoch"; readonly next: Epoch }
   | { readonly call: "commit"; readonly commit: Commit }
   | { readonly call: "putSetting"; readonly epoch: number; readonly name: string; readonly value: string }
-  | { readonly call: "recordRefusals"; readonly epoch: number; readonly refusals: readonly Refusal[] }
-  | { readonly call: "putRow"; readonly row?: PairRow | undefined };
+  | { readonly call: "recordRefusals"; readonly epoch: number; readonly refusals: readonly DeniedRequest[] }
+  | { readonly call: "putRow"; readonly row?: PairRecord | undefined };
 
 const COPIED_FIELDS = [
   "revision",
@@ -38,7 +38,7 @@ type Copy = Pick<StoreFile, (typeof COPIED_FIELDS)[number]> & {
   readonly records: readonly (readonly { readonly id: string }[])[];
 };
 
-export function headOf({ row, position, chain, schema }: StoreFile): Head {
+export function headOf({ row, position, chain, schema }: StoreFile): DatabaseHead {
   return { ...(row === undefined ? {} : { row }), position, epochNonce: chain.at(-1)?.nonce ?? "", schema };
 }
 
@@ -54,8 +54,8 @@ export function snapshotOf(file: StoreFile): () => void {
   return () => replaceContent(file, JSON.parse(text) as Copy);
 }
 
-export class SimMemberStore implements MemberStore {
-  readonly newestSchema: number;
+export class SimMemberStore implements PairMemberStore {
+  readonly maxSchemaVersion: number;
   /** Called before and after the other member's data is written, so that a fault can end the process there. */
   onReplay: (step: "submitted" | "durable") => void = () => {};
   readonly #file: StoreFile;
@@ -78,7 +78,7 @@ export class SimMemberStore implements MemberStore {
     this.#chance = chance;
     this.#lifetime = lifetime;
     this.#reader = new SimStore(file, scheduler, chance, lifetime);
-    this.newestSchema = newestSchema;
+    this.maxSchemaVersion = newestSchema;
   }
 
   load(): Promise<LoadedState> {
@@ -115,22 +115,22 @@ export class SimMemberStore implements MemberStore {
     await this.#record({ call: "putSetting", epoch, name, value });
   }
 
-  async recordRefusals(epoch: number, refusals: readonly Refusal[]): Promise<void> {
+  async auditDeniedRequests(epoch: number, refusals: readonly DeniedRequest[]): Promise<void> {
     await this.#record({ call: "recordRefusals", epoch, refusals });
   }
 
-  async putRow(row: PairRow | undefined): Promise<void> {
+  async putPairRecord(row: PairRecord | undefined): Promise<void> {
     await this.#record({ call: "putRow", row });
   }
 
-  head(): Promise<Head> {
+  head(): Promise<DatabaseHead> {
     return this.#read(() => headOf(this.#file));
   }
 
-  loadForMember(): Promise<{ readonly state: State; readonly chain: EpochChain }> {
+  loadForMember(): Promise<{ readonly state: State; readonly epochHistory: EpochHistory }> {
     return this.#read(() => {
       const records = MEMBER_RECORD_KINDS.map((kind) => [kind, new Map<string, unknown>(this.#file.state[kind])]);
-      return { state: { ...emptyState(), ...Object.fromEntries(records) } as State, chain: this.#file.chain };
+      return { state: { ...emptyState(), ...Object.fromEntries(records) } as State, epochHistory: this.#file.chain };
     });
   }
 
@@ -138,7 +138,7 @@ export class SimMemberStore implements MemberStore {
     this.#listener = listener;
   }
 
-  adoptEpochs(epochs: EpochChain): Promise<number> {
+  addMissingEpochs(epochs: EpochHistory): Promise<number> {
     const file = this.#file;
     return this.#writeWithoutText(() => {
       const missing = epochs.filter(({ nonce }) => !file.chain.some((known) => known.nonce === nonce));
@@ -150,22 +150,24 @@ export class SimMemberStore implements MemberStore {
 
   async migrate(): Promise<void> {
     const file = this.#file;
-    if (file.schema !== this.newestSchema) await this.#writeWithoutText(() => (file.schema = this.newestSchema));
+    if (file.schema !== this.maxSchemaVersion)
+      await this.#writeWithoutText(() => (file.schema = this.maxSchemaVersion));
   }
 
-  replay(texts: readonly string[]): Promise<Head> {
+  replay(texts: readonly string[]): Promise<DatabaseHead> {
     return this.#receive(() => texts.forEach((text) => apply(this.#file, JSON.parse(text) as Write)));
   }
 
-  copy(): Promise<Required<RecordedWrite>> {
-    return this.#read(() => ({ head: headOf(this.#file), text: copyOf(this.#file) }));
+  dump(): Promise<Required<RecordedWrite>> {
+    return this.#read(() => ({ head: headOf(this.#file), serialized: copyOf(this.#file) }));
   }
 
-  install(text: string, keepsOld: boolean): Promise<Head> {
+  replaceWithDump(text: string, keepsOldDatabase: boolean): Promise<DatabaseHead> {
     return this.#receive(() => {
       const copy = JSON.parse(text) as Copy;
-      if (copy.schema > this.newestSchema) throw new DavitError("storage_failed", "it was written by a newer davit");
-      if (keepsOld) this.#file.replacedCount += 1;
+      if (copy.schema > this.maxSchemaVersion)
+        throw new DavitError("storage_failed", "it was written by a newer davit");
+      if (keepsOldDatabase) this.#file.replacedCount += 1;
       replaceContent(this.#file, copy);
     });
   }
@@ -196,7 +198,7 @@ export class SimMemberStore implements MemberStore {
         onDurable();
         return applied;
       }, write.call === "commit");
-      if (isRecorded) this.#listener({ head: headOf(file), text: JSON.stringify(write) });
+      if (isRecorded) this.#listener({ head: headOf(file), serialized: JSON.stringify(write) });
       return result;
     });
   }
@@ -209,7 +211,7 @@ export class SimMemberStore implements MemberStore {
     });
   }
 
-  #receive(change: () => void): Promise<Head> {
+  #receive(change: () => void): Promise<DatabaseHead> {
     this.onReplay("submitted");
     return this.#queue.run(() =>
       this.#write(() => {
@@ -247,7 +249,7 @@ function apply(file: StoreFile, write: Write): CommitResult | undefined {
   const entry = write.call === "commit" ? file.prepare(write.commit) : undefined;
   if (entry !== undefined) file.apply(entry);
   else if (write.call === "beginEpoch") file.addEpoch(write.next);
-  else if (write.call === "recordRefusals") file.addRefusals(write.epoch, write.refusals);
+  else if (write.call === "recordRefusals") file.addDeniedRequests(write.epoch, write.refusals);
   else if (write.call === "putRow") file.row = write.row;
   else if (write.call === "putSetting") {
     file.checkEpoch(write.epoch);

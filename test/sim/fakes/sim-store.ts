@@ -6,9 +6,9 @@ import { DavitError, DiskFullError } from "../../../src/core/model/errors.ts";
 import type { Epoch } from "../../../src/core/model/lease.ts";
 import type { AuditEntry, DavitEvent } from "../../../src/core/model/records.ts";
 import { applyChanges, copyState, emptyState, type MutableState } from "../../../src/core/model/world.ts";
-import type { PairRow } from "../../../src/core/pair/row.ts";
+import type { PairRecord } from "../../../src/core/pair/pair-record.ts";
 import type { Commit, CommitResult, Precondition, LoadedState, Store } from "../../../src/ports/store.ts";
-import { combineRefusals, type Refusal } from "../../../src/core/model/refusals.ts";
+import { mergeDeniedRequests, type DeniedRequest } from "../../../src/core/model/denied-requests.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Lifetime, Scheduler } from "../kernel/scheduler.ts";
 
@@ -51,7 +51,7 @@ export class StoreFile {
   /** The transaction that is written but not synced. There is at most one, because only one commit is in flight. */
   unsynced: LogEntry | undefined;
   health: StoreHealth = GOOD_STORE;
-  row: PairRow | undefined;
+  row: PairRecord | undefined;
   position = 0;
   schema = SIM_SCHEMA;
   /** The last revision of each epoch, by nonce. It shows whether the file contains a given commit. */
@@ -111,9 +111,9 @@ export class StoreFile {
     this.chain = [...this.chain, next];
   }
 
-  addRefusals(epoch: number, refusals: readonly Refusal[]): void {
+  addDeniedRequests(epoch: number, refusals: readonly DeniedRequest[]): void {
     this.checkEpoch(epoch);
-    const { replacedSeqs: gone, entries } = combineRefusals(
+    const { replacedSeqs: gone, entries } = mergeDeniedRequests(
       this.audit.filter(({ outcome }) => outcome === "refused"),
       refusals,
     );
@@ -170,8 +170,8 @@ export class SimStore implements Store {
 
   load(): Promise<LoadedState> {
     return this.#afterDiskDelay(() => {
-      const { state, revision, chain, settings } = this.#file;
-      return { state: copyState(state), revision, chain, settings: new Map(settings) };
+      const { state, revision, chain: epochHistory, settings } = this.#file;
+      return { state: copyState(state), revision, epochHistory, settings: new Map(settings) };
     });
   }
 
@@ -238,8 +238,8 @@ export class SimStore implements Store {
     );
   }
 
-  recordRefusals(epoch: number, refusals: readonly Refusal[]): Promise<void> {
-    return this.#afterDiskDelay(() => this.#file.addRefusals(epoch, refusals));
+  auditDeniedRequests(epoch: number, refusals: readonly DeniedRequest[]): Promise<void> {
+    return this.#afterDiskDelay(() => this.#file.addDeniedRequests(epoch, refusals));
   }
 
   close(): Promise<void> {

@@ -13,7 +13,7 @@ export function publicKey(kid: string): string {
 
 /** Returns the stored record of a cluster signing key. */
 export function issuerKey(id: string, createdAtMs: number): IssuerKey {
-  return { id, publicJwk: publicKey(id), sealedPrivateJwk: "", createdAtMs };
+  return { id, publicJwk: publicKey(id), encryptedPrivateJwk: "", createdAtMs };
 }
 
 export function signerBy(kid: () => string): Signer {

@@ -4,7 +4,7 @@
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import { parseDeadlines } from "../../../workers/agent/fence/deadlines.ts";
-import { FENCE_FILES } from "../../../workers/agent/fence/units.ts";
+import { WATCHDOG_FILES } from "../../../workers/agent/fence/units.ts";
 import { FakeWatchdog } from "../../fakes/fake-watchdog.ts";
 import type { HostClock } from "../kernel/host-clock.ts";
 import type { Lifetime } from "../kernel/scheduler.ts";
@@ -110,7 +110,7 @@ export class SimWatchdog extends FakeWatchdog {
   }
 
   #deadlineOf(taskId: TaskId): number | undefined {
-    return parseDeadlines(this.#files.volatile(FENCE_FILES.deadlines) ?? "").get(taskId);
+    return parseDeadlines(this.#files.volatile(WATCHDOG_FILES.deadlines) ?? "").get(taskId);
   }
 }
 

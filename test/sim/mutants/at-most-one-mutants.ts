@@ -23,8 +23,8 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "a renewal extends task leases before its assignments are stored",
     in: "confirmLease",
-    find: "const isStored = ({ requiredVersion }: PendingRenewal): boolean => storedVersion !== undefined && compareDocumentVersions(requiredVersion, storedVersion) <= 0;",
-    replace: "const isStored = (_: PendingRenewal): boolean => storedVersion !== undefined;",
+    find: "const hasRequiredVersion = ({ requiredVersion }: PendingRenewal): boolean => storedVersion !== undefined && compareDocumentVersions(requiredVersion, storedVersion) <= 0;",
+    replace: "const hasRequiredVersion = (_: PendingRenewal): boolean => storedVersion !== undefined;",
     faults: [...PARTITION_FAULTS, "agent's disk slow"],
   },
   {
@@ -39,7 +39,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "applyRenewal",
     find: "const renewals = requiredVersion === undefined ? [] : [{ sentMs, requiredVersion }];",
     replace:
-      "const renewals = requiredVersion === undefined ? [] : [{ sentMs: (lease.sent.get(lease.nextSeq - 1) ?? sentMs) + 8_000, requiredVersion }];",
+      "const renewals = requiredVersion === undefined ? [] : [{ sentMs: (lease.sendTimesBySeq.get(lease.nextSeq - 1) ?? sentMs) + 8_000, requiredVersion }];",
     faults: PARTITION_FAULTS,
   },
   {
@@ -51,14 +51,14 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a task keeps running after its lease expires",
-    in: "stopsOnLeaseExpiry",
+    in: "planLeaseExpiryStops",
     find: "if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > 0) return [];",
     replace: "if (leaseMs === undefined || input.leaseLeftMs(leaseMs) > -3_600_000) return [];",
     faults: ["node isolated", "node cut from coordinator"],
   },
   {
     name: "the stop of a task whose lease expired is delayed",
-    in: "stopsOnLeaseExpiry",
+    in: "planLeaseExpiryStops",
     find: ".filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))",
     replace:
       ".filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id) && input.nowMs % 5_000 < 1)",
@@ -129,14 +129,14 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a volume is used on its new node while a task with a lease still uses the old data",
-    in: "excludes",
-    find: "usesOldData(usage, old, request) ||",
+    in: "blocksPlacement",
+    find: "usesStaleVolumeData(usage, old, request) ||",
     replace: "",
     actions: ["lose node", "mount from another stack"],
   },
   {
     name: "a node's silence is overcounted when the coordinator stalls",
-    in: "silenceOf",
+    in: "unresponsiveMsOf",
     find: "Math.max(0, Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs)",
     replace: "(Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs) * 4",
     faults: PARTITION_FAULTS,
@@ -144,7 +144,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
   {
     name: "the failover delay for a lost node is ignored",
     in: "failoverDelayReason",
-    find: "if (replaceAfterMs === undefined || nodeId === undefined || view.isSilentFor(nodeId, replaceAfterMs))",
+    find: "if (replaceAfterMs === undefined || nodeId === undefined || view.isUnresponsiveFor(nodeId, replaceAfterMs))",
     replace: "if (nodeId !== undefined)",
     faults: PARTITION_FAULTS,
   },

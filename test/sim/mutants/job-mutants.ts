@@ -23,17 +23,17 @@ export const JOB_MUTANTS: readonly Mutant[] = [
   {
     name: "missed scheduled runs are dropped",
     in: "planScheduledRun",
-    find: "const lateMs = nowMs - tickAtMs;",
+    find: "const lateMs = nowMs - scheduledAtMs;",
     replace:
-      'const lateMs = nowMs - tickAtMs;\n  if (missedCount > 0) return void builder.steps.push({ kind: "job", job: updatedContext.job });',
+      'const lateMs = nowMs - scheduledAtMs;\n  if (missedCount > 0) return void builder.steps.push({ kind: "job", job: updatedContext.job });',
     faults: COORDINATOR_OUTAGES,
     jobs: JOBS,
   },
   {
     name: "the number of missed scheduled runs is not recorded",
     in: "planScheduledRun",
-    find: "const scheduleFields = { tickAtMs, ...(missedCount === 0 ? {} : { missed: missedCount }) };",
-    replace: "const scheduleFields = { tickAtMs };",
+    find: "const scheduleFields = { scheduledAtMs, ...(missedCount === 0 ? {} : { missedRunCount: missedCount }) };",
+    replace: "const scheduleFields = { scheduledAtMs };",
     faults: COORDINATOR_OUTAGES,
     jobs: JOBS,
   },
@@ -46,7 +46,7 @@ export const JOB_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a suspended job still starts runs",
-    in: "planStarts",
+    in: "planNextRun",
     find: "if (isSuspended) return;",
     replace: "",
     jobs: JOBS,
@@ -60,8 +60,8 @@ export const JOB_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "one run request starts runs repeatedly",
-    in: "planStarts",
-    find: 'return startRun(context, "requested", { requested: jobControl.requested });',
+    in: "planNextRun",
+    find: 'return startRun(context, "requested", { requestedRunCount: jobControl.requestedRunCount });',
     replace: 'return startRun(context, "requested", {});',
     jobs: JOBS,
   },

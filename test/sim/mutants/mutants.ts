@@ -17,9 +17,9 @@ const LEASES: readonly Mutant[] = [
   {
     name: "the agent's lease starts at the renewal, not at the heartbeat that it answers",
     in: "applyRenewal",
-    find: "return { ...lease, unconfirmed, grantedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs) };",
+    find: "return { ...lease, pendingRenewals, lastAcknowledgedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs) };",
     replace:
-      "return { ...lease, unconfirmed, grantedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, (lease.sent.get(lease.nextSeq - 1) ?? sentMs) + leaseMs + 3_000) };",
+      "return { ...lease, pendingRenewals, lastAcknowledgedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, (lease.sendTimesBySeq.get(lease.nextSeq - 1) ?? sentMs) + leaseMs + 3_000) };",
     faults: NODE_LOSS,
   },
   {
@@ -60,15 +60,15 @@ const LEASES: readonly Mutant[] = [
   },
   {
     name: "failover continues while more than half of the nodes are silent",
-    in: "areMostSilent",
-    find: "return silentCount * 2 > totalCount;",
-    replace: "return silentCount > totalCount;",
+    in: "areMostUnresponsive",
+    find: "return unresponsiveCount * 2 > totalCount;",
+    replace: "return unresponsiveCount > totalCount;",
     faults: ["coordinator isolated", "node isolated"],
   },
   {
     name: "no node gets a full lease when failover is resumed",
     in: "tickLeases",
-    find: "if (previousTable.failoverSuspended && !failoverSuspended) renewSilentLeases(nodes, bootMs);",
+    find: "if (previousTable.failoverSuspended && !failoverSuspended) renewUnresponsiveLeases(nodes, bootMs);",
     replace: "",
     faults: ["coordinator isolated", "node isolated", "host loses power"],
   },
@@ -93,8 +93,8 @@ const TRUST: readonly Mutant[] = [
   {
     name: "the epochs of two sessions are checked concurrently",
     in: "EpochStore.accept",
-    find: "this.#queue.run(() => this.#accept(head, chain));",
-    replace: "this.#accept(head, chain);",
+    find: "this.#queue.run(() => this.#accept(newEpoch, history));",
+    replace: "this.#accept(newEpoch, history);",
     faults: ["host suspended", "agent paused", "coordinator killed", "agent's disk slow"],
   },
   {
@@ -107,8 +107,8 @@ const TRUST: readonly Mutant[] = [
   {
     name: "an agent accepts any epoch chain",
     in: "EpochStore.#accept",
-    find: "if (newest !== undefined && !chain.some((epoch) => isSameEpoch(epoch, newest))) {",
-    replace: "if (newest !== undefined && chain.length === 0) {",
+    find: "if (newest !== undefined && !history.some((epoch) => isSameEpoch(epoch, newest))) {",
+    replace: "if (newest !== undefined && history.length === 0) {",
     faults: ["an old coordinator returns", "node isolated", "coordinator killed"],
   },
   {
@@ -121,25 +121,25 @@ const TRUST: readonly Mutant[] = [
   {
     name: "assignments take effect before they are on disk",
     in: "AssignmentStore.#receive",
-    find: "await this.#persist(position, sections, knownStatuses); this.#setState(position, sections, knownStatuses);",
+    find: "await this.#persist(version, sections, knownStatuses); this.#setState(version, sections, knownStatuses);",
     replace:
-      "this.#setState(position, sections, knownStatuses);\n    await this.#persist(position, sections, knownStatuses);",
+      "this.#setState(version, sections, knownStatuses);\n    await this.#persist(version, sections, knownStatuses);",
     faults: ["agent killed", "agent's disk slow", "host loses power", "container dies"],
   },
   {
     name: "the state in memory changes before the commit is on disk",
     in: "CommitQueue.#write",
-    find: "const preconditions = storePreconditions(requests);",
+    find: "const preconditions = preconditionsForStore(requests);",
     replace:
-      "applyChanges(this.#state, changes);\n      this.#revision += 1;\n      for (const listener of this.#listeners) listener(changes, this.#revision, []);\n      const preconditions = storePreconditions(requests);",
+      "applyChanges(this.#state, changes);\n      this.#revision += 1;\n      for (const listener of this.#listeners) listener(changes, this.#revision, []);\n      const preconditions = preconditionsForStore(requests);",
     faults: ["coordinator killed", "coordinator's disk slow", "coordinator loses power"],
   },
   {
     name: "a change is acknowledged before it is on disk",
     in: "CommitQueue.#write",
-    find: "const preconditions = storePreconditions(requests);",
+    find: "const preconditions = preconditionsForStore(requests);",
     replace:
-      "for (const entry of prepared) entry.resolve({ result: entry.request.result, revision: this.#revision + 1, events: [] });\n      const preconditions = storePreconditions(requests);",
+      "for (const entry of prepared) entry.resolve({ result: entry.request.result, revision: this.#revision + 1, events: [] });\n      const preconditions = preconditionsForStore(requests);",
     faults: ["coordinator killed", "coordinator's disk slow"],
   },
   {
@@ -167,7 +167,7 @@ const PLANS: readonly Mutant[] = [
   {
     name: "update parallelism ignores the tasks that are already being replaced",
     in: "planBatch",
-    find: "policy.parallelism - progress.changing.length;",
+    find: "policy.parallelism - progress.updating.length;",
     replace: "policy.parallelism;",
   },
   {
@@ -197,7 +197,7 @@ const PLANS: readonly Mutant[] = [
   },
   {
     name: "task failures do not fail a rollout",
-    in: "planFailures",
+    in: "handleTaskFailures",
     find: "if (hasFailureAction && failureCount > 0 && failureCount > policy.maxFailureRatio * slotCount) {",
     replace: "if (hasFailureAction && failureCount > 0 && failureCount > policy.maxFailureRatio * slotCount + 1_000) {",
   },
@@ -210,8 +210,8 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a pending writer is placed while another one still writes",
     in: "placeOrWait",
-    find: "if (blockingTask !== undefined) builder.wait(",
-    replace: "if (blockingTask !== undefined && record.slot < 0) builder.wait(",
+    find: "if (blockingTask !== undefined) builder.setWaitReason(",
+    replace: "if (blockingTask !== undefined && record.slot < 0) builder.setWaitReason(",
   },
   {
     name: "an immediately reverted change starts a second writer",
@@ -234,7 +234,7 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a task is stopped before it is removed from the routes",
     in: "PlanBuilder.stopGracefully",
-    find: 'this.steps.push({ kind: "deregister", taskId: record.id, routesGeneration: nextGeneration, atMs: nowMs, reason });',
+    find: 'this.steps.push({ kind: "deregister", taskId: record.id, routesGeneration: nextRoutesGeneration, atMs: nowMs, reason });',
     replace: "this.#stop(task, reason);",
   },
   {
@@ -271,8 +271,9 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a task that must move waits for an unhealthy replacement although a newer one is healthy",
     in: "resolveDuplicates",
-    find: "winner !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;",
-    replace: "winner !== undefined && replacementPairs(reachableTasks).length === 0 && !currentTasks.includes(task);",
+    find: "preferredTask !== undefined && !currentTasks.includes(task) && task.record.specVersion !== olderVersion;",
+    replace:
+      "preferredTask !== undefined && replacementPairs(reachableTasks).length === 0 && !currentTasks.includes(task);",
   },
   {
     name: "a lost node's tasks are not replaced",
@@ -298,16 +299,16 @@ const AGENTS: readonly Mutant[] = [
   },
   {
     name: "an agent starts a task while its predecessor is still stopping",
-    in: "isDown",
+    in: "hasExitedAndReleasedPorts",
     find: 'state === "exited"',
     replace: 'state === "running" || state === "exited"',
   },
   {
     name: "an exited container is started again",
     in: "planAttempt",
-    find: "if (container.exitInfo === undefined) return { run, operations: [collectExitInfo(taskId, container)], settled: false }; return {",
+    find: "if (container.exitInfo === undefined) return { run, operations: [readExitInfoOperation(taskId, container)], isConverged: false }; return {",
     replace:
-      'if (container.exitInfo !== undefined) return { run, operations: [{ kind: "start", pool: "start", subject: taskSubject(taskId), taskId, containerId: container.id, isRetry: false }], settled: false };\n      if (container.exitInfo === undefined) return { run, operations: [collectExitInfo(taskId, container)], settled: false };\n      return {',
+      'if (container.exitInfo !== undefined) return { run, operations: [{ kind: "start", pool: "start", resourceKey: taskResourceKey(taskId), taskId, containerId: container.id, isRetry: false }], isConverged: false };\n      if (container.exitInfo === undefined) return { run, operations: [readExitInfoOperation(taskId, container)], isConverged: false };\n      return {',
   },
   {
     name: "containers without an assignment are not removed",

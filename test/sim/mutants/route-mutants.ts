@@ -21,7 +21,7 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
     name: "routes are acknowledged when they are received, not when they are applied",
     in: "AppliedVersions.report",
     find: "...(applied === undefined ? {} : { applied })",
-    replace: "applied: applied === undefined ? routes.position : routes.position",
+    replace: "applied: applied === undefined ? routes.version : routes.version",
     faults: ["network rules fail"],
   },
   {
@@ -46,8 +46,8 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
   {
     name: "a peer's health report never removes an endpoint",
     in: "PeerHealth.stateOf",
-    find: 'return report.tasks.has(taskId) ? "in" : "waiting";',
-    replace: 'return report.tasks.has(taskId) ? "in" : routedState;',
+    find: 'return report.readyTaskIds.has(taskId) ? "in" : "waiting";',
+    replace: 'return report.readyTaskIds.has(taskId) ? "in" : routedState;',
     faults: ["coordinator loses power", "coordinator paused", "container dies"],
   },
   {

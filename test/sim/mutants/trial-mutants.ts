@@ -5,7 +5,7 @@ import type { Mutant } from "./mutant.ts";
 export const TRIAL_MUTANTS: readonly Mutant[] = [
   {
     name: "a wall clock jump counts as elapsed time",
-    in: "clockChanges",
+    in: "clockJumpChanges",
     find: "if (isJump) return [clockUpdate, ...shiftTimestamps(state, jumpMs)];",
     replace: "if (isJump) return [clockUpdate];",
     faults: ["coordinator's wall clock stepped"],
@@ -15,7 +15,7 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
     in: "planTaskSets",
     find: "if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);",
     replace:
-      "if (workingSlots(taskSets.newSlots).some((one) => one.slot === slot.slot && one.onlyNode === slot.onlyNode))\n      for (const task of slot.active) builder.stopGracefully(task, `updated to version ${snapshot.service.version}`);\n    else if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);",
+      "if (healthyOrCompletedSlots(taskSets.newSlots).some((one) => one.slot === slot.slot && one.boundNodeId === slot.boundNodeId))\n      for (const task of slot.active) builder.stopGracefully(task, `updated to version ${snapshot.service.version}`);\n    else if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);",
   },
   {
     name: "automatic promotion counts the time in which a canary was unhealthy",
@@ -33,8 +33,8 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
   {
     name: "the progress deadline counts the time of a pause",
     in: "resume",
-    find: "const atMs = isManualPause ? countedSinceMs + pausedMs : nowMs;",
-    replace: "const atMs = isManualPause ? countedSinceMs : nowMs;",
+    find: "const atMs = isManualPause ? lastProgressMs + pausedMs : nowMs;",
+    replace: "const atMs = isManualPause ? lastProgressMs : nowMs;",
   },
   {
     name: "a blue-green update switches before its new tasks are healthy",
@@ -44,15 +44,16 @@ export const TRIAL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "returning to a task set that still runs stops and restarts it",
-    in: "planSuperseded",
+    in: "stopSupersededTasks",
     find: "if (isNewTask(task) || task.isCurrent) continue;",
     replace: "if (isNewTask(task)) continue;",
   },
   {
     name: "more canaries are started than were requested",
     in: "taskSetsOf",
-    find: 'phaseOf(rollout) === "switched" ? countedSlots.length : trialCount(strategy, countedSlots.length);',
-    replace: 'phaseOf(rollout) === "switched" ? countedSlots.length : trialCount(strategy, countedSlots.length) + 1;',
+    find: 'phaseOf(rollout) === "switched" ? awaitedSlots.length : trialSlotCount(strategy, awaitedSlots.length);',
+    replace:
+      'phaseOf(rollout) === "switched" ? awaitedSlots.length : trialSlotCount(strategy, awaitedSlots.length) + 1;',
   },
   {
     name: "a rollout that makes no progress never ends",

@@ -6,42 +6,42 @@ import type { Mutant } from "./mutant.ts";
 export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a restored coordinator does not put volumes on hold",
-    in: "holdVolumes",
-    find: "record: { ...clusterOf(state), awaitedNodes, formerlyDeadNodeIds, uncheckedHosts }",
+    in: "blockVolumesUntilReported",
+    find: "record: { ...clusterOf(state), nodesUnreportedSinceRestore, deadInBackupNodeIds, unreportedHosts }",
     replace: "record: clusterOf(state)",
     actions: ["move", "lose node", "restore coordinator"],
   },
   {
     name: "a restored coordinator does not wait for the nodes that have not answered",
-    in: "reviewInventories",
-    find: "const isAfterRestore = awaitedNodes !== undefined;",
-    replace: "const isAfterRestore = awaitedNodes !== undefined && silentNodes.length === 0;",
+    in: "reconcileInventories",
+    find: "const isAfterRestore = nodesUnreportedSinceRestore !== undefined;",
+    replace: "const isAfterRestore = nodesUnreportedSinceRestore !== undefined && nodesWithoutInventory.length === 0;",
     actions: ["move", "lose node", "restore coordinator"],
   },
   {
     name: "a restored coordinator uses the data that a move left behind, and renews the second copy from it",
-    in: "afterRestore",
-    find: "const newest = findNewest(pin, copies, busyNodeIds);",
-    replace: "const newest = confirmPin({ ...pin, lineage: undefined }, copies);",
+    in: "rebuildPin",
+    find: "const newest = findNewestCopy(pin, copies, mountingNodeIds);",
+    replace: "const newest = checkCopiesAgainstPin({ ...pin, lineage: undefined }, copies);",
     actions: ["move", "stop", "restore coordinator"],
   },
   {
     name: "an import or a restore deletes the data that it replaces",
-    in: "VolumeStore.#swap",
+    in: "VolumeStore.#replaceData",
     find: "keptBytes === undefined &&",
     replace: 'request.content.kind === "new" || keptBytes === undefined &&',
     actions: ["import"],
   },
   {
     name: "an empty or new volume replaces the second copy of the earlier data",
-    in: "VolumeStore.#swap",
+    in: "VolumeStore.#replaceData",
     find: "keptBytes === undefined &&",
     replace: '(request.content.kind === "copy" && existing.history?.role === "replica") || keptBytes === undefined &&',
     actions: ["delete outside davit", "forget", "import", "prune"],
   },
   {
     name: "a move deletes the data of a node that has returned after a promotion",
-    in: "isDisposable",
+    in: "mayDeleteExistingData",
     find: 'history.role === "replica" && history.dataId === dataId',
     replace: "history.dataId === dataId",
     actions: ["lose node", "move"],
@@ -56,7 +56,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a move that fails never gives up",
     in: "recordTransferFailure",
-    find: "if (failedTries >= MAX_FAILED_TRIES)",
+    find: "if (failedAttempts >= MAX_FAILED_TRIES)",
     replace: "if (false)",
     actions: ["move", "fail reads"],
   },
@@ -70,7 +70,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a promotion is refused when the volume is gone from a node that answers",
     in: "promoteVolumeReplica",
-    find: '=== "ready" && !isGone',
+    find: '=== "ready" && !isPrimaryDataMissing',
     replace: '=== "ready"',
     actions: ["delete outside davit", "backup"],
   },
@@ -98,7 +98,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "a volume that was emptied and written again overwrites its second copy",
     in: "mustKeepReplica",
-    find: "return losesMost &&",
+    find: "return wouldLoseMostData &&",
     replace: "return false &&",
     actions: ["empty volume"],
   },
@@ -111,7 +111,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "the second copy of an empty volume is reported as complete, but never made",
-    in: "VolumeStore.#swap",
+    in: "VolumeStore.#replaceData",
     find: "const target = await volumes.create(",
     replace:
       "if (staged.folder.isEmpty && existing === undefined) return staged.volume;\nconst target = await volumes.create(",
@@ -148,7 +148,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "work on a volume never continues after the coordinator's disk was full",
     in: "attempt",
-    find: "return { reason: reasonOf(error), isReported: false };",
+    find: "return { reason: reasonOf(error), hasRequestedRetry: false };",
     replace: "return new Promise(() => undefined);",
     actions: ["move", "fill coordinator's disk"],
   },

@@ -85,7 +85,7 @@ describe("the loss of the primary", () => {
     scenario.first.kill();
     expect(scenario.timeUntilSaved()).toBeLessThan(2_000);
     scenario.run(10_000);
-    expect(scenario.pair.status).toMatchObject({ role: "primary", isProtected: true, row: { term: 1 } });
+    expect(scenario.pair.status).toMatchObject({ role: "primary", isProtected: true, pairRecord: { term: 1 } });
     scenario.expectNothingLost();
   });
 

@@ -1,7 +1,7 @@
 // Simulates what users do with a standby coordinator: adding, removing, switching and upgrading it.
 
 import { describe, expect, test } from "vitest";
-import { MEMBER_FILE } from "../../../src/core/pair/row.ts";
+import { MEMBER_FILE } from "../../../src/core/pair/pair-record.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { StoredImage } from "../../../src/core/model/image.ts";
 import { DATA_PART_CHARS } from "../../../src/core/pair/messages.ts";
@@ -68,7 +68,7 @@ describe("switching the roles", () => {
 describe("adding and removing the standby", () => {
   test("a removed standby that keeps running never takes over, and can be added again", () => {
     const scenario = new Scenario(3);
-    expect(outcomeOf(scenario, scenario.first.member?.remove())).toBe("done");
+    expect(outcomeOf(scenario, scenario.first.member?.removeStandby())).toBe("done");
     scenario.first.kill(20_000);
     expect(scenario.savedDuring(19_000)).toBe(0);
     scenario.timeUntilSaved();
@@ -82,7 +82,7 @@ describe("adding and removing the standby", () => {
     const scenario = new Scenario(3);
     const { files } = scenario.first.file;
     const identity = files.get(MEMBER_FILE) ?? expect.fail("the primary has no member file");
-    expect(outcomeOf(scenario, scenario.first.member?.remove())).toBe("done");
+    expect(outcomeOf(scenario, scenario.first.member?.removeStandby())).toBe("done");
     expect(files.has(MEMBER_FILE)).toBe(false);
     files.set(MEMBER_FILE, identity);
     scenario.first.kill(1_000);
@@ -94,7 +94,7 @@ describe("adding and removing the standby", () => {
   test("the standby can be removed right after the witness has died", () => {
     const scenario = new Scenario(3);
     scenario.witness.powerOff();
-    expect(outcomeOf(scenario, scenario.first.member?.remove())).toBe("done");
+    expect(outcomeOf(scenario, scenario.first.member?.removeStandby())).toBe("done");
     scenario.expectNothingLost();
   });
 
@@ -102,10 +102,10 @@ describe("adding and removing the standby", () => {
     const scenario = new Scenario(3);
     const [primary, standby] = [scenario.pair.hosts[0].id, scenario.pair.hosts[1].id];
     const { member } = scenario.first;
-    expect(outcomeOf(scenario, member?.add({ primary, standby: scenario.witness.id }))).toContain(
+    expect(outcomeOf(scenario, member?.addStandby({ primary, standby: scenario.witness.id }))).toContain(
       "n2 is the standby already",
     );
-    expect(outcomeOf(scenario, member?.add({ primary, standby, witness: standby }))).toContain(
+    expect(outcomeOf(scenario, member?.addStandby({ primary, standby, witness: standby }))).toContain(
       "must be different nodes",
     );
     expect(scenario.isWhole).toBe(true);
@@ -116,7 +116,7 @@ describe("adding and removing the standby", () => {
     const [chosen] = scenario.hostsExcept(...scenario.pair.hosts, scenario.witness);
     void scenario.pair.addStandby(chosen);
     scenario.timeUntil(() => scenario.isWhole && scenario.pair.status?.witness === chosen?.id);
-    expect(scenario.pair.status?.row?.term).toBe(1);
+    expect(scenario.pair.status?.pairRecord?.term).toBe(1);
   });
 
   test("the status names the nodes that only the primary reaches", () => {
@@ -130,7 +130,7 @@ describe("adding and removing the standby", () => {
 });
 
 describe("replication", () => {
-  const image = { id: "app", name: "app:1", reference: "app", isCurrent: true } as StoredImage;
+  const image = { id: "app", name: "app:1", reference: "app", isTagged: true } as StoredImage;
 
   test("a commit that names an image waits for its layers, and a slow transfer does not end the pairing", () => {
     const scenario = new Scenario(3);
@@ -141,7 +141,7 @@ describe("replication", () => {
     expect([isSaved, scenario.second.file.state.image.size]).toEqual([false, 0]);
     scenario.timeUntil(() => isSaved);
     expect([...scenario.pair.sentImages]).toEqual(["app to n2"]);
-    expect(scenario.pair.status).toMatchObject({ isProtected: true, row: { term: 1 } });
+    expect(scenario.pair.status).toMatchObject({ isProtected: true, pairRecord: { term: 1 } });
   });
 
   test("a new standby gets the layers of all images before its copy, which may have several parts", () => {
@@ -183,7 +183,7 @@ describe("replication", () => {
     scenario.second.kill(100);
     setBack();
     scenario.run(5_000);
-    expect(scenario.pair.status).toMatchObject({ isProtected: true, row: { term: 1 } });
+    expect(scenario.pair.status).toMatchObject({ isProtected: true, pairRecord: { term: 1 } });
     scenario.first.powerOff();
     scenario.timeUntilSaved();
     scenario.expectNothingLost();

@@ -18,7 +18,7 @@ import type { Change, Node } from "../../../src/core/model/records.ts";
 import type { ControlStream } from "../../../src/ports/node-session.ts";
 import { openFrameStream } from "../../../src/ssh/frame-stream.ts";
 import { openStore } from "../../../src/store/open.ts";
-import { createCalendar } from "../../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../../src/system/calendar.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 import { createHasher } from "../../../src/system/hasher.ts";
 import { createLog } from "../../../src/system/log.ts";
@@ -53,12 +53,12 @@ const clock = createSystemClock();
 const ISSUER = issuerKey("issuer", clock.nowMs());
 const random = createSystemRandom();
 const hasher = createHasher();
-const nextRunTime = createCalendar();
+const nextRunTime = createNextRunCalculator();
 
 async function createCoordinator(agentsSocket: string) {
   const { store } = await openStore({ dataDir: dir, clock });
   const loaded = await store.load();
-  const fatal = (error: Error): void => {
+  const onFatalError = (error: Error): void => {
     console.error(error);
     process.exit(1);
   };
@@ -68,7 +68,7 @@ async function createCoordinator(agentsSocket: string) {
     clock,
     random,
     initialRecords: async () => initialRecords(),
-    fatal,
+    onFatalError,
   });
   const { coordinator, controllers } = assembleCoordinator({
     ...begun,
@@ -77,13 +77,13 @@ async function createCoordinator(agentsSocket: string) {
     hasher,
     nextRunTime,
     log: createLog("coordinator"),
-    dialer: { control: (node) => dial(agentsSocket, node) },
+    dialer: { openControlStream: (node) => dial(agentsSocket, node) },
     signerOf: () => signerBy(() => ISSUER.id),
     verifierOf: (jwk) => verifierOf(() => [jwk]),
     newIssuerKey: async () => ISSUER,
-    unseal: (sealed) => sealed,
+    decrypt: (encrypted) => encrypted,
     onNodeRemoved: () => {},
-    fatal,
+    onFatalError,
   });
   const runner = new ControllerRunner(controllers, createLog("coordinator"));
   return {
@@ -203,10 +203,10 @@ async function main(): Promise<void> {
     revision: () => queue.revision,
     epoch: () => 1,
     nowMs: () => clock.nowMs(),
-    nodeContact: (id) => ({
+    nodeSessionStatus: (id) => ({
       message: coordinator.statusMessageOf(id),
       needsUpgrade: coordinator.needsUpgrade(id),
-      routesBehindMs: coordinator.routesBehindMs(id),
+      routesLagMs: coordinator.routesLagMs(id),
     }),
     onChange: (listener) => coordinator.onChange(listener),
   };

@@ -72,7 +72,7 @@ export class DataChecks extends BaseObserver {
     for (const { type } of events)
       if (COUNTED_EVENTS.test(type)) this.eventCounts.set(type, (this.eventCounts.get(type) ?? 0) + 1);
     for (const change of changes)
-      if (change.kind === "volumeTransfer" && change.op === "put" && change.record.failure !== undefined)
+      if (change.kind === "volumeTransfer" && change.op === "put" && change.record.lastError !== undefined)
         this.#attemptFailed(coordinator, change.record);
     for (const { type, subject } of events) if (CHOICE_EVENTS.has(type)) this.userChose(subject.name);
     // Bringing back replaced data also switches the other volumes of its services, and davit must say so.
@@ -91,9 +91,9 @@ export class DataChecks extends BaseObserver {
   }
 
   /** Checks D5. A failure that a full disk kept the coordinator from saving is submitted again with the same number. */
-  #attemptFailed(coordinator: RunningCoordinator, { id, failedTries }: VolumeTransfer): void {
+  #attemptFailed(coordinator: RunningCoordinator, { id, failedAttempts }: VolumeTransfer): void {
     const counts = this.#failureCounts.get(coordinator) ?? new Map<string, Set<number | undefined>>();
-    const numbers = (counts.get(id) ?? new Set()).add(failedTries);
+    const numbers = (counts.get(id) ?? new Set()).add(failedAttempts);
     this.#failureCounts.set(coordinator, counts.set(id, numbers));
     this.#findings.check("D5", numbers.size < 3, () => `transfer ${id} goes on after ${numbers.size} failures`);
   }
@@ -182,7 +182,9 @@ export class DataChecks extends BaseObserver {
   /** Whether a restored coordinator still waits for nodes, and none has told it of the volume's data yet. */
   #isUnknownAfterRestore(name: string): boolean {
     const { cluster, volume, volumePin } = this.#cluster.state;
-    const isWaiting = [...cluster.values()].some(({ awaitedNodes }) => awaitedNodes !== undefined);
+    const isWaiting = [...cluster.values()].some(
+      ({ nodesUnreportedSinceRestore }) => nodesUnreportedSinceRestore !== undefined,
+    );
     return isWaiting && ![...volume.values()].some((one) => one.name === name && volumePin.has(one.id));
   }
 

@@ -16,7 +16,7 @@ import {
   resolveImportTarget,
   volumesToSwitch,
 } from "../../../src/core/commands/volumes/volume-transfers.ts";
-import { forgetData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
+import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
@@ -234,7 +234,9 @@ export class DataOperator {
   #giveUp(state: State, host: Host): void {
     const { checks } = this.#input;
     checks.hostGivenUp(host);
-    if ([...state.cluster.values()].some(({ awaitedNodes }) => awaitedNodes !== undefined))
+    if (
+      [...state.cluster.values()].some(({ nodesUnreportedSinceRestore }) => nodesUnreportedSinceRestore !== undefined)
+    )
       checks.coordinatorRestored();
   }
 
@@ -242,12 +244,16 @@ export class DataOperator {
   readonly #removeNode: Action = (_, host) => {
     const { nodes } = this.#input.cluster;
     if (nodes.filter(({ isSupervised }) => isSupervised).length < 3 || this.#chance.happens(0.5)) return undefined;
-    const isCleaned = this.#isConnected(host.id);
-    return this.run(`node-rm ${host.name}`, removeNode(host.id, { isCleaned, deleted: new Set() }), (state) => {
-      this.#giveUp(state, host);
-      host.leave();
-      for (const container of host.engine.containers.values()) host.engine.remove(container);
-    });
+    const isHostCleaned = this.#isConnected(host.id);
+    return this.run(
+      `node-rm ${host.name}`,
+      removeNode(host.id, { isHostCleaned, deletedVolumeNames: new Set() }),
+      (state) => {
+        this.#giveUp(state, host);
+        host.leave();
+        for (const container of host.engine.containers.values()) host.engine.remove(container);
+      },
+    );
   };
 
   /** As the API does, it first asks the nodes whether they still have the data. */
@@ -266,10 +272,10 @@ export class DataOperator {
   readonly #forget: Action = (volume, host) => this.forget(volume, this.#chance.happens(0.3) ? host : undefined);
 
   forget(volume: Volume, host: Host | undefined): Promise<boolean> {
-    const companions = host === undefined ? [] : volumesToSwitch(this.#input.cluster.state, volume, host.id);
-    const input = { ref: volume.id, node: host?.name, companions, isConnected: this.#isConnected };
-    return this.run(`forget ${volume.name} on ${host?.name ?? "any node"}`, forgetData(input), () => {
-      for (const { name } of companions) this.#input.checks.userChose(name);
+    const relatedVolumes = host === undefined ? [] : volumesToSwitch(this.#input.cluster.state, volume, host.id);
+    const input = { ref: volume.id, node: host?.name, relatedVolumes, isConnected: this.#isConnected };
+    return this.run(`forget ${volume.name} on ${host?.name ?? "any node"}`, abandonVolumeData(input), () => {
+      for (const { name } of relatedVolumes) this.#input.checks.userChose(name);
     });
   }
 
@@ -277,8 +283,8 @@ export class DataOperator {
     const { model, checks, cluster } = this.#input;
     const at =
       (originalName === undefined ? undefined : this.#hostOf(cluster.state.volumePin.get(id)?.nodeIds[0])) ?? host;
-    const namesOnNode = new Set(model.diskOf(at).entries.keys());
-    const command = useVolumeData({ ref: id, node: at.name, worldOf: this.worldOf, namesOnNode });
+    const volumeNamesOnNode = new Set(model.diskOf(at).entries.keys());
+    const command = useVolumeData({ ref: id, node: at.name, worldOf: this.worldOf, volumeNamesOnNode });
     return this.run(`use ${name} on ${at.name}`, (state, context) => {
       const outcome = command(state, context);
       for (const { type, subject } of outcome.events) {

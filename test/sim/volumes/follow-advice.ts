@@ -1,7 +1,7 @@
 // Acts as a user who reads davit's hints and runs the commands that they name, best first. If a service stays down, the
 // hints do not lead out of its state.
 
-import { taskDataHint } from "../../../src/api/data-hint.ts";
+import { taskUnavailableVolumeHint } from "../../../src/api/data-hint.ts";
 import { volumeView } from "../../../src/api/volumes/volume-views.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { startService } from "../../../src/core/commands/stop-start.ts";
@@ -36,7 +36,7 @@ export class AdviceFollower {
       void this.#operator.run(`start ${name}`, startService({ ref: id }));
     for (const id of state.service.keys()) {
       const task = [...state.task.values()].findLast((one) => one.serviceId === id && one.desired === "running");
-      await this.#follow(taskDataHint(this.#operator.worldOf(state), 0, task) ?? "");
+      await this.#follow(taskUnavailableVolumeHint(this.#operator.worldOf(state), 0, task) ?? "");
     }
     for (const volume of state.volume.values()) {
       const problems = volumeProblems(volumeView(state, volume), () => 0);

@@ -6,7 +6,7 @@
 // D8: the advice for a volume that is gone names its second copy before an empty volume.
 
 import { volumeView } from "../../../src/api/volumes/volume-views.ts";
-import { hasBackupOrReplica, hasSameSettings } from "../../../src/core/commands/volumes/volume-settings.ts";
+import { hasBackupOrReplica, hasSameBackupAndReplica } from "../../../src/core/commands/volumes/volume-settings.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
 import type { VolumeTransfer } from "../../../src/core/model/volume-transfer.ts";
@@ -43,8 +43,12 @@ export class ProtectionChecks extends BaseObserver {
   }
 
   #checkTransfer(transfer: VolumeTransfer): void {
-    const { id, from, isLocked, failure = "" } = transfer;
-    this.#findings.check("D5", !failure.includes("No space"), () => `transfer ${id} goes on although the disk is full`);
+    const { id, from, isLocked, lastError = "" } = transfer;
+    this.#findings.check(
+      "D5",
+      !lastError.includes("No space"),
+      () => `transfer ${id} goes on although the disk is full`,
+    );
     const folder = this.#foreignFolderOf(transfer);
     if (!this.#obstacles.has(id)) this.#obstacles.set(id, folder);
     if (from !== undefined && isLocked === true && folder !== undefined && folder === this.#obstacles.get(id))
@@ -75,7 +79,7 @@ export class ProtectionChecks extends BaseObserver {
   /** The stacks of a run never change their settings. */
   #checkSettings(volume: Volume): void {
     const before = this.#cluster.state.volume.get(volume.id);
-    if (before !== undefined && hasBackupOrReplica(before) && !hasSameSettings(before, volume))
+    if (before !== undefined && hasBackupOrReplica(before) && !hasSameBackupAndReplica(before, volume))
       this.#findings.report("D7", `the backups or the second copy of ${volume.name} have changed`);
   }
 

@@ -1,13 +1,13 @@
 // Restores the simulated coordinator from an earlier copy of its database, with the steps of `davit restore`: it asks the
 // nodes, adopts their tasks and epochs, and puts the volumes on hold.
 
-import { createTrust, signersOf } from "../../../src/coordinator/keys/trust.ts";
+import { createTrust, createSigners } from "../../../src/coordinator/keys/trust.ts";
 import { queryNodes } from "../../../src/coordinator/restore/query-nodes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
 import { applyChanges, copyState } from "../../../src/core/model/world.ts";
-import { adopt } from "../../../src/core/restore/adopt.ts";
-import { holdVolumes } from "../../../src/core/restore/hold-volumes.ts";
+import { adoptRunningTasks } from "../../../src/core/restore/adopt.ts";
+import { blockVolumesUntilReported } from "../../../src/core/restore/block-volumes.ts";
 import type { StoreFile } from "../fakes/sim-store.ts";
 import { signerBy, simHasher, verifierOf } from "../fakes/trust.ts";
 import { Lifetime } from "../kernel/scheduler.ts";
@@ -23,25 +23,29 @@ export async function restoreCoordinator({ machine, simulation }: Cluster, backu
   const clock = machine.clock.portOf(lifetime);
   await clock.sleep(LEASE_WAIT_MS);
   const state = copyState(backup.state);
-  const trust = createTrust({
+  const agentAuth = createTrust({
     cluster: clusterOf(state),
     epoch: backup.chain.at(-1) ?? { epoch: 0, nonce: "" },
     clock,
     verifierOf: (jwk) => verifierOf(() => [jwk]),
-    ...signersOf(
+    ...createSigners(
       () => state,
       (keys) => signerBy(() => keys()[0]?.id ?? ""),
     ),
   });
-  const readLegacyAgent = (): Promise<never> => Promise.reject(new Error("no agent is that old"));
-  const results = await queryNodes({ dialer: machine.dialer(lifetime), trust, clock, readLegacyAgent }, [
+  const readLegacyAgentState = (): Promise<never> => Promise.reject(new Error("no agent is that old"));
+  const results = await queryNodes({ dialer: machine.dialer(lifetime), agentAuth, clock, readLegacyAgentState }, [
     ...state.node.values(),
   ]);
   lifetime.end();
   const reports = new Map(results.flatMap(({ node, report }) => (report === undefined ? [] : [[node.id, report]])));
   const newId = idSourceFrom(idFromBytes(machine.chance.port.bytes(ID_BYTES)));
-  const adoption = adopt(state, reports, { nowMs: clock.nowMs(), newId, hash: (text) => simHasher.hash(text) });
-  const { changes, notes } = holdVolumes(state, reports, adoption);
+  const adoption = adoptRunningTasks(state, reports, {
+    nowMs: clock.nowMs(),
+    newId,
+    hash: (text) => simHasher.hash(text),
+  });
+  const { changes, notes } = blockVolumesUntilReported(state, reports, adoption);
   applyChanges(state, changes);
   const answered = results.filter(({ report }) => report !== undefined).map(({ node }) => node.name);
   simulation.journal.write(

@@ -101,7 +101,7 @@ class VolumeRun {
       const ports = { clock: context.clock, random: machine.chance.port, hasher: simHasher, nextRunTime };
       return createVolumeControllers(context, this.#clients, {
         commandContext: commandContextFactory({ ...ports, hasDnsHook: false }),
-        unseal: (sealed) => sealed,
+        decrypt: (encrypted) => encrypted,
         newPassword: (name) => ({ id: simHasher.hash(name), sealed: btoa(name), isText: true }),
       }).all;
     };

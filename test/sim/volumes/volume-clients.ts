@@ -46,7 +46,7 @@ export class SimVolumeClients implements VolumeClients {
       this.#call(node, `${request.volume} is ${request.assignment.role}`, (_, host) =>
         this.#model.storeOf(host).assignRole(request),
       ),
-    activate: (node, request) =>
+    swapInStagedData: (node, request) =>
       this.#call(node, `activate ${request.volume} (${request.content.kind})`, (_, host) => {
         if (request.content.kind === "new") this.#checks.userChose(request.volume);
         return this.#model.storeOf(host).activate(request);
@@ -69,7 +69,7 @@ export class SimVolumeClients implements VolumeClients {
       });
       await this.#stage(to, stagingName("incoming", id), writes, from);
     },
-    discard: async (node, { id }) => {
+    discardStaging: async (node, { id }) => {
       if (!this.#uploads.has(stagingName("incoming", id))) await this.#discard(node, stagingName("incoming", id));
     },
     cleanUpSource: async () => undefined,
@@ -104,38 +104,38 @@ export class SimVolumeClients implements VolumeClients {
 
   readonly restic: VolumeClients["restic"] = {
     requireInstalled: (node) => this.#call(node, undefined, () => undefined),
-    create: ({ node }) => this.#call(node, undefined, () => undefined),
-    backUp: ({ node, name }, { keep, refuseIfEmpty, minBytesForRetention }) =>
-      this.#call(node, `back up ${name}`, (disk) => {
+    createRepository: ({ node }) => this.#call(node, undefined, () => undefined),
+    backUp: ({ node, sourceVolumeName }, { retentionPolicy, refuseIfEmpty, minBytesForRetention }) =>
+      this.#call(node, `back up ${sourceVolumeName}`, (disk) => {
         this.#checkReadable(node);
-        const writes = dataOf(disk, name);
-        if (refuseIfEmpty && writes.length === 0) throw new DavitError("conflict", `${name} is empty`);
+        const writes = dataOf(disk, sourceVolumeName);
+        if (refuseIfEmpty && writes.length === 0) throw new DavitError("conflict", `${sourceVolumeName} is empty`);
         const snapshot = {
           id: this.#model.nextId("5").padEnd(64, "a"),
           atMs: this.#cluster.machine.clock.nowMs(),
           writes,
         };
-        const snapshots = [...this.#snapshotsOf(name), snapshot];
-        const keptCount = writes.length < minBytesForRetention ? Infinity : (keep["last"] ?? Infinity);
+        const snapshots = [...this.#snapshotsOf(sourceVolumeName), snapshot];
+        const keptCount = writes.length < minBytesForRetention ? Infinity : (retentionPolicy["last"] ?? Infinity);
         const forgotten = snapshots.splice(0, Math.max(0, snapshots.length - keptCount));
-        this.#model.snapshots.set(name, snapshots);
-        for (const old of forgotten) this.#checks.snapshotForgotten(name, old, snapshot);
+        this.#model.snapshots.set(sourceVolumeName, snapshots);
+        for (const old of forgotten) this.#checks.snapshotForgotten(sourceVolumeName, old, snapshot);
         return { snapshot: snapshot.id, bytes: writes.length, addedBytes: 0, warnings: [], notes: [] };
       }),
-    snapshots: ({ node, name }) =>
+    listSnapshots: ({ node, sourceVolumeName }) =>
       this.#call(node, undefined, () =>
-        this.#snapshotsOf(name).map(({ id, atMs, writes }) => ({ id, atMs, bytes: writes.length })),
+        this.#snapshotsOf(sourceVolumeName).map(({ id, atMs, writes }) => ({ id, atMs, bytes: writes.length })),
       ),
-    restore: async ({ node, name, volumeId }, _volume, wanted) => {
-      const snapshot = this.#snapshotsOf(name).findLast(({ id }) => wanted === "latest" || id === wanted);
-      if (snapshot === undefined) throw new DavitError("not_found", `${name} has no such backup`);
+    restore: async ({ node, sourceVolumeName, volumeId }, _volume, wanted) => {
+      const snapshot = this.#snapshotsOf(sourceVolumeName).findLast(({ id }) => wanted === "latest" || id === wanted);
+      if (snapshot === undefined) throw new DavitError("not_found", `${sourceVolumeName} has no such backup`);
       await this.#stage(node, stagingName("incoming", volumeId as VolumeId), snapshot.writes);
       return snapshot.id;
     },
     verify: ({ node }) => this.#call(node, undefined, () => ({ files: 1, bytes: 1 })),
   };
 
-  readonly deleteOn: VolumeClients["deleteOn"] = async (id, name) => {
+  readonly deleteOnNode: VolumeClients["deleteOnNode"] = async (id, name) => {
     const node = this.#cluster.state.node.get(id);
     if (node === undefined) return false;
     return await this.#call(node, `delete ${name}`, (_, host) => {

@@ -3,9 +3,9 @@
 
 import type { Command } from "../../../src/core/commands/command.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
-import { runJob, suspendJob } from "../../../src/core/commands/jobs.ts";
+import { runJob, setJobSuspended } from "../../../src/core/commands/jobs.ts";
 import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
-import { forgetData } from "../../../src/core/commands/volumes/volumes.ts";
+import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
 import { rollbackService, scaleService, updateService } from "../../../src/core/commands/services.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Change, Service } from "../../../src/core/model/records.ts";
@@ -162,7 +162,7 @@ export class Operator {
   }
 
   suspend(job: Service, suspended: boolean): void {
-    void this.run(`${suspended ? "suspend" : "resume"} ${job.name}`, suspendJob({ ref: job.id, suspended }));
+    void this.run(`${suspended ? "suspend" : "resume"} ${job.name}`, setJobSuspended({ ref: job.id, suspended }));
   }
 
   /** Suspends all jobs, so that none starts automatically. */
@@ -253,7 +253,7 @@ export class Operator {
     const isInContact = (): boolean => false;
     for (const volume of state.volume.values())
       if (state.volumePin.get(volume.id)?.nodeIds.includes(id) === true)
-        void this.run(`forget ${volume.name}`, forgetData({ ref: volume.id, isConnected: isInContact }));
+        void this.run(`forget ${volume.name}`, abandonVolumeData({ ref: volume.id, isConnected: isInContact }));
   }
 
   /**

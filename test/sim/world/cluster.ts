@@ -130,6 +130,6 @@ function initialRecords(nowMs: number): readonly Change[] {
       record: { id: CLUSTER_ID, name: "default", createdAtMs: nowMs, addressPool: POOL },
     },
     { op: "put", kind: "issuerKey", record: issuerKey(FIRST_KEY, 1_800_000_000_000) },
-    { op: "put", kind: "clusterKey", record: { id: "cluster", publicKey: "cluster", sealedPrivateKey: "" } },
+    { op: "put", kind: "clusterKey", record: { id: "cluster", publicKey: "cluster", encryptedPrivateKey: "" } },
   ];
 }

@@ -5,13 +5,13 @@ import { assembleCoordinator, initializeState } from "../../../src/coordinator/a
 import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
 import type { Controller, ControllerContext } from "../../../src/coordinator/controllers/controller.ts";
 import { ControllerRunner } from "../../../src/coordinator/controllers/runner.ts";
-import type { Trust } from "../../../src/coordinator/keys/trust.ts";
+import type { AgentAuth } from "../../../src/coordinator/keys/trust.ts";
 import type { Coordinator } from "../../../src/coordinator/coordinator.ts";
-import { Member } from "../../../src/coordinator/pair/member.ts";
+import { PairMember } from "../../../src/coordinator/pair/member.ts";
 import type { Command, CommandContext } from "../../../src/core/commands/command.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
-import type { EpochChain } from "../../../src/core/model/lease.ts";
+import type { EpochHistory } from "../../../src/core/model/lease.ts";
 import type { IssuerKey, Node } from "../../../src/core/model/records.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../../src/ports/node-session.ts";
@@ -43,13 +43,13 @@ const HANDSHAKE_ROUND_TRIPS = 4;
 export type RunningCoordinator = {
   readonly machine: CoordinatorMachine;
   readonly lifetime: Lifetime;
-  readonly chain: EpochChain;
+  readonly chain: EpochHistory;
   readonly epoch: number;
   readonly nonce: string;
   readonly queue: CommitQueue;
   readonly coordinator: Coordinator;
   readonly runner: ControllerRunner;
-  readonly trust: Trust;
+  readonly trust: AgentAuth;
   readonly store: Store;
   readonly clock: Clock;
   readonly startedMs: number;
@@ -70,7 +70,7 @@ export class CoordinatorMachine implements NetworkMachine {
   #running: RunningCoordinator | undefined;
   /** The connections that the other member of a pair has opened to this one. */
   readonly #accepted = new Set<Connection>();
-  #member: Member | undefined;
+  #member: PairMember | undefined;
   #isEnding = false;
   /** Set if this machine is one of the two members of a pair. */
   pair: SimPair | undefined;
@@ -131,7 +131,7 @@ export class CoordinatorMachine implements NetworkMachine {
   }
 
   /** The member of a pair, once the process has read its files. */
-  get member(): Member | undefined {
+  get member(): PairMember | undefined {
     return this.#process?.isAlive === true ? this.#member : undefined;
   }
 
@@ -168,9 +168,9 @@ export class CoordinatorMachine implements NetworkMachine {
     const loaded = await store.load();
     this.pair?.loaded(this, loaded);
     const member = this.#member;
-    const fatal = (error: DavitError): void => this.#handleFatalError(lifetime, error);
-    const begun = await initializeState({ store, loaded, clock, random: chance.port, fatal });
-    const { queue, chain, epoch } = begun;
+    const onFatalError = (error: DavitError): void => this.#handleFatalError(lifetime, error);
+    const begun = await initializeState({ store, loaded, clock, random: chance.port, onFatalError });
+    const { queue, epochHistory, epoch } = begun;
     const log = journal.logOf(this.address);
     let keys = 0;
     const { coordinator, controllers, trust } = assembleCoordinator({
@@ -184,18 +184,18 @@ export class CoordinatorMachine implements NetworkMachine {
       signerOf: (known) => signerBy(() => newestKey(known())),
       verifierOf: (jwk) => verifierOf(() => [jwk]),
       newIssuerKey: async () => issuerKey(`issuer-${epoch.epoch}-${++keys}`, clock.nowMs()),
-      unseal: (sealed) => sealed,
+      decrypt: (encrypted) => encrypted,
       onNodeRemoved: () => {},
       confirmPrimary: () => member?.confirmPrimary(),
       hasStandby: () => this.pair !== undefined && this.file.row !== undefined,
-      fatal,
+      onFatalError,
     });
     if (this.#isEnding) return;
     const runner = new ControllerRunner([...controllers, ...this.moreControllers(coordinator.context, lifetime)], log);
     this.#running = {
       machine: this,
       lifetime,
-      chain,
+      chain: epochHistory,
       ...epoch,
       queue,
       coordinator,
@@ -220,7 +220,7 @@ export class CoordinatorMachine implements NetworkMachine {
       signerOf: (known) => signerBy(() => newestKey(known())),
       sendLayers: (node, images, _state, onProgress) => pair.sendLayers(lifetime, node.id, images, onProgress),
     };
-    this.#member = await Member.start({
+    this.#member = await PairMember.start({
       store: own,
       network,
       clock: this.clock.portOf(lifetime),
@@ -358,7 +358,7 @@ export class CoordinatorMachine implements NetworkMachine {
 
   dialer(lifetime: Lifetime): AgentDialer<Node> {
     return {
-      control: (target, via) => this.#dial(lifetime, target, via),
+      openControlStream: (target, via) => this.#dial(lifetime, target, via),
     };
   }
 

@@ -69,7 +69,7 @@ export class Host implements NetworkMachine {
   readonly peerConnections = new Set<PeerConnection>();
   meshAddress = "";
   /** Set by the simulation of volumes, which gives the agent a volume store. */
-  admitTask: AgentPorts["admitTask"];
+  admitTask: AgentPorts["checkAndRecordVolumeUse"];
   releaseTask: AgentPorts["releaseTask"];
   isMemoryLow = false;
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
@@ -222,7 +222,7 @@ export class Host implements NetworkMachine {
         log: this.#simulation.journal.logOf(`${this.name} agent`),
         disk,
         hasher: simHasher,
-        sealer: { seal: (text) => text, unseal: (sealed) => sealed },
+        cipher: { encrypt: (text) => text, decrypt: (encrypted) => encrypted },
         verifier: verifierOf(() => issuerKeys.all),
         signer: signerBy(() => `agent-${this.name}`),
         issuerKeys,
@@ -232,16 +232,16 @@ export class Host implements NetworkMachine {
               this.engine.probe(target.containerId),
             ),
         },
-        liveContainers: () => new Set(this.engine.running.map(({ id }) => id)),
+        runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
         watchdog: this.watchdog,
-        admitTask: this.admitTask,
+        checkAndRecordVolumeUse: this.admitTask,
         releaseTask: this.releaseTask,
         portOwners: () => () => undefined,
         containerNetwork: {
           bridgeOptions: async (name) => bridgeOptions(name, "20.10.24", 1_420),
-          resolvConf: () => undefined,
+          findResolvConfPath: () => undefined,
         },
-        nodeFacts: async () => this.facts(),
+        readNodeInfo: async () => this.facts(),
         readResources: () => this.#resources(),
         networkControllers: this.rules.partsOf(lifetime),
         peers: {

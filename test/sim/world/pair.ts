@@ -7,9 +7,9 @@ import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { StoredImage } from "../../../src/core/model/image.ts";
 import { invariant } from "../../../src/core/model/invariant.ts";
 import { applyChanges, copyState, type MutableState, RECORD_KINDS, type State } from "../../../src/core/model/world.ts";
-import { isPaired, isSameData, isSameRow, MEMBER_FILE } from "../../../src/core/pair/row.ts";
+import { isPaired, isSameData, isSamePairRecord, MEMBER_FILE } from "../../../src/core/pair/pair-record.ts";
 import type { PairStatus } from "../../../src/core/pair/status.ts";
-import { type StoredVote, VOTES_FILE } from "../../../src/core/pair/vote-box.ts";
+import { type StoredVote, VOTES_FILE } from "../../../src/core/pair/vote-store.ts";
 import type { CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
 import type { Commit, LoadedState } from "../../../src/ports/store.ts";
 import { headOf, SimMemberStore, wipe } from "../fakes/sim-member-store.ts";
@@ -93,7 +93,7 @@ export class SimPair {
     const { row } = this.current.file;
     const votes = JSON.parse(this.witness?.files.text(VOTES_FILE) ?? "[]") as StoredVote[];
     const isFree = votes.some(({ id, holder }) => id === row?.votes[0]?.id && holder === undefined);
-    return isFree && row?.votes.length === 1 && isSameRow(row, this.other.file.row);
+    return isFree && row?.votes.length === 1 && isSamePairRecord(row, this.other.file.row);
   }
 
   /** Whether commits may be waiting for the standby, or for a full disk. */
@@ -138,7 +138,7 @@ export class SimPair {
     const [primary, standby] = [this.current, this.other];
     return this.#run("standby add", async () => {
       const nodes = { primary: this.hostOf(primary).id, standby: this.hostOf(standby).id };
-      const identity = await memberOf(primary).add({ ...nodes, ...(witness && { witness: witness.id }) });
+      const identity = await memberOf(primary).addStandby({ ...nodes, ...(witness && { witness: witness.id }) });
       if (standby.file.files.get(MEMBER_FILE) === identity) return;
       this.loseDisk(standby);
       standby.file.files.set(MEMBER_FILE, identity);
@@ -149,7 +149,7 @@ export class SimPair {
 
   /** Runs `davit standby rm`. The former standby keeps running, as if it could not be reached. */
   removeStandby(): Promise<void> {
-    return this.#run("standby rm", () => memberOf(this.current).remove());
+    return this.#run("standby rm", () => memberOf(this.current).removeStandby());
   }
 
   switchRoles(): Promise<void> {
@@ -170,7 +170,7 @@ export class SimPair {
       await forceTakeover(store);
       for (const { address, core } of this.#nodes)
         if (core !== undefined && network.isOpen([machine.address, address, machine.address]))
-          await store.adoptEpochs(await core.epochs.chain());
+          await store.addMissingEpochs(await core.epochs.epochHistory());
     });
     this.#isCommandRunning = false;
     machine.isHalted = false;

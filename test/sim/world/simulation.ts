@@ -2,7 +2,7 @@
 // images, and observers.
 
 import type { Commit } from "../../../src/ports/store.ts";
-import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
 import { asId, type ClusterId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { AgentFrame, CoordinatorFrame } from "../../../src/core/protocol/frames.ts";
 import type { State } from "../../../src/core/model/world.ts";
@@ -38,7 +38,7 @@ export interface SimulationObserver {
   commitPersisted(coordinator: RunningCoordinator, commit: Commit, revision: number, state: State): void;
   /** A durable transaction can no longer be undone by a takeover. Without a standby, that is at once. */
   commitCounted(coordinator: RunningCoordinator, commit: Commit, revision: number): void;
-  epochStarted(chain: EpochChain): void;
+  epochStarted(chain: EpochHistory): void;
   /** A coordinator received a frame from a node's agent. */
   coordinatorReceived(coordinator: RunningCoordinator, id: NodeId, frame: AgentFrame): void;
   /** An agent received a frame from a coordinator. */
@@ -58,7 +58,7 @@ export class BaseObserver implements SimulationObserver {
   commitSubmitted(_coordinator: RunningCoordinator, _commit: Commit): void {}
   commitPersisted(_coordinator: RunningCoordinator, _commit: Commit, _revision: number, _state: State): void {}
   commitCounted(_coordinator: RunningCoordinator, _commit: Commit, _revision: number): void {}
-  epochStarted(_chain: EpochChain): void {}
+  epochStarted(_chain: EpochHistory): void {}
   coordinatorReceived(_coordinator: RunningCoordinator, _id: NodeId, _frame: AgentFrame): void {}
   agentReceived(_host: Host, _epoch: Epoch | undefined, _frame: CoordinatorFrame): void {}
   coordinatorStarted(_coordinator: RunningCoordinator): void {}

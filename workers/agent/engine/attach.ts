@@ -6,7 +6,7 @@ import {
   EngineError,
   type ExecSession,
 } from "../../../src/ports/container-engine.ts";
-import { forwardOutput, socketControls, upgrade, waitForClose } from "./exec.ts";
+import { forwardOutput, socketControls, openUpgradedConnection, waitForClose } from "./exec.ts";
 import { CALL_TIMEOUT_MS, type EngineHttp } from "./http-client.ts";
 
 /**
@@ -27,7 +27,13 @@ export async function startAttached(
 ): Promise<ExecSession> {
   const path = await http.path(`/containers/${id}/attach`);
   const query = "stream=1&stdin=1&stdout=1&stderr=1";
-  const socket = await upgrade(http, `${path}?${query}`, "", `attach to ${id.slice(0, 12)}`, CALL_TIMEOUT_MS);
+  const socket = await openUpgradedConnection(
+    http,
+    `${path}?${query}`,
+    "",
+    `attach to ${id.slice(0, 12)}`,
+    CALL_TIMEOUT_MS,
+  );
   const closed = waitForClose(socket);
   forwardOutput(socket, tty, onOutput);
   const close = (): void => {

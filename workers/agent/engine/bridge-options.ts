@@ -7,7 +7,7 @@ const GATEWAY_MODE = "com.docker.network.bridge.gateway_mode_ipv4";
  * From this major version on, Docker drops packets for containers if they arrive on an interface other than the bridge.
  * The bridge's gateway mode can allow such packets.
  */
-const FIRST_FILTERING_MAJOR = 28;
+const FIRST_DOCKER_MAJOR_WITH_FILTERING = 28;
 
 /** Returns the bridge options for a Docker version ("20.10.24+dfsg1") and an MTU. */
 export function bridgeOptions(name: string, engineVersion: string, mtu: number): Readonly<Record<string, string>> {
@@ -17,7 +17,7 @@ export function bridgeOptions(name: string, engineVersion: string, mtu: number):
     // Source addresses are preserved between nodes. davit's rules masquerade traffic that leaves the cluster.
     [MASQUERADE]: "false",
     "com.docker.network.driver.mtu": String(mtu),
-    ...(major >= FIRST_FILTERING_MAJOR ? { [GATEWAY_MODE]: "nat-unprotected" } : {}),
+    ...(major >= FIRST_DOCKER_MAJOR_WITH_FILTERING ? { [GATEWAY_MODE]: "nat-unprotected" } : {}),
   };
 }
 

@@ -28,7 +28,7 @@ export class ContainerdCheck {
    * connecting again. New connections would fill the listen queue of a hung containerd, and the resulting connection
    * error would count as a passed check.
    */
-  readonly #unanswered = new Map<string, Promise<ProbeResult>>();
+  readonly #pendingProbes = new Map<string, Promise<ProbeResult>>();
   /**
    * The time (monotonic clock) since which nothing has been listening on containerd's socket. Undefined while
    * containerd listens.
@@ -44,8 +44,10 @@ export class ContainerdCheck {
   async run(): Promise<void> {
     const socketPath = await findContainerdSocket(this.#dockerSocketPath);
     if (socketPath === undefined) return;
-    const answer = this.#unanswered.get(socketPath) ?? probeSocket(socketPath).finally(() => this.#forget(socketPath));
-    this.#unanswered.set(socketPath, answer);
+    const probe =
+      this.#pendingProbes.get(socketPath) ??
+      probeSocket(socketPath).finally(() => this.#removePendingProbe(socketPath));
+    this.#pendingProbes.set(socketPath, probe);
     const probeResult = await new Promise<ProbeResult>((resolve, reject) => {
       // The error kind is not "timeout", because users would then see a generic Docker timeout instead of this message.
       const fail = (): void =>
@@ -56,15 +58,15 @@ export class ContainerdCheck {
           ),
         );
       const timer = setTimeout(fail, this.#timeoutMs);
-      void answer.finally(() => clearTimeout(timer)).then(resolve);
+      void probe.finally(() => clearTimeout(timer)).then(resolve);
     });
     this.#stoppedSinceMs = probeResult === "stopped" ? (this.#stoppedSinceMs ?? performance.now()) : undefined;
     if (this.#stoppedSinceMs !== undefined && performance.now() - this.#stoppedSinceMs >= this.#timeoutMs)
       throw new EngineError("failed", "containerd is not running; run 'systemctl start containerd'");
   }
 
-  #forget(socketPath: string): void {
-    this.#unanswered.delete(socketPath);
+  #removePendingProbe(socketPath: string): void {
+    this.#pendingProbes.delete(socketPath);
   }
 }
 
@@ -77,10 +79,10 @@ async function findContainerdSocket(dockerSocketPath: string): Promise<string | 
   const pid = await readOrEmpty(`${dockerSocketPath.replace(/\.sock$/, "")}.pid`);
   if (!/^\d+$/.test(pid.trim())) return undefined;
   const commandLine = await readOrEmpty(`/proc/${pid.trim()}/cmdline`);
-  const [program = "", ...words] = commandLine.replaceAll("\0--containerd=", "\0--containerd\0").split("\0");
-  const optionIndex = words.lastIndexOf("--containerd");
+  const [program = "", ...args] = commandLine.replaceAll("\0--containerd=", "\0--containerd\0").split("\0");
+  const optionIndex = args.lastIndexOf("--containerd");
   if (basename(program) !== "dockerd" || optionIndex === -1) return undefined;
-  const socketPath = (words[optionIndex + 1] ?? "").replace(/^unix:\/\//, "");
+  const socketPath = (args[optionIndex + 1] ?? "").replace(/^unix:\/\//, "");
   // A Docker in its own mount namespace may have a socket that the agent cannot see.
   const isHidden = !existsSync(socketPath) && existsSync(`/proc/${pid.trim()}/root${socketPath}`);
   return isAbsolute(socketPath) && !isHidden ? socketPath : undefined;

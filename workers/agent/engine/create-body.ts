@@ -14,7 +14,7 @@ import type {
 } from "../../../src/core/model/mounts.ts";
 import type { ContainerSpec, HealthTimingField, ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { ConfigPaths, ContainerRequest } from "../../../src/ports/container-engine.ts";
+import type { HostPathsByTarget, ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { omitUndefined, runtimeConfig } from "./runtime-config.ts";
 
 /** The default log limit per container: three files of 10 MB. */
@@ -24,10 +24,13 @@ const NANOS_PER_CPU = 1e9;
 export const RESOLV_CONF = "/etc/resolv.conf";
 
 /**
- * Returns the body of POST /containers/create. Unset options are omitted, so Docker's defaults apply. `configs` maps a
+ * Returns the body of POST /containers/create. Unset options are omitted, so Docker's defaults apply. `hostPaths` maps a
  * path in the container to its source path on the host, for configs, secrets, folders and resolv.conf.
  */
-export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths): Readonly<Record<string, unknown>> {
+export function renderCreateBody(
+  request: ContainerRequest,
+  hostPaths: HostPathsByTarget,
+): Readonly<Record<string, unknown>> {
   const { task } = request;
   const { container } = task;
   const networking = { EndpointsConfig: { [request.network]: { IPAMConfig: { IPv4Address: task.address } } } };
@@ -50,21 +53,21 @@ export function renderCreateBody(request: ContainerRequest, configs: ConfigPaths
     // probes.
     Healthcheck: task.health.probe.kind === "image" ? healthOverrides(task) : { Test: ["NONE"] },
     ExposedPorts: Object.fromEntries(task.hostPorts.map((port) => [`${port.target}/${port.protocol}`, {}])),
-    HostConfig: hostConfig(request, configs),
+    HostConfig: hostConfig(request, hostPaths),
     NetworkingConfig: container.networkMode === undefined ? networking : undefined,
   });
 }
 
-function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<Record<string, unknown>> {
+function hostConfig(request: ContainerRequest, hostPaths: HostPathsByTarget): Readonly<Record<string, unknown>> {
   const { task, network } = request;
   const { container, resources } = task;
   const { runtime, logging } = container;
-  const resolvConfPath = configs[RESOLV_CONF];
+  const resolvConfPath = hostPaths[RESOLV_CONF];
   const autoCreatedBinds = container.mounts.filter(
     (mount) => mount.kind === "bind" && mount.createSource === true,
   ) as BindMount[];
   // In most Docker versions, `Mounts` supports only size and mode for a tmpfs. Mounts with other options use `Tmpfs`.
-  const tmpfs = container.mounts.filter(
+  const tmpfsWithOptions = container.mounts.filter(
     (mount) => mount.kind === "tmpfs" && mount.options !== undefined,
   ) as TmpfsMount[];
   return omitUndefined({
@@ -77,9 +80,11 @@ function hostConfig(request: ContainerRequest, configs: ConfigPaths): Readonly<R
         ? undefined
         : [...autoCreatedBinds.map(renderBind), ...resolvConfBind(resolvConfPath)],
     Mounts: container.mounts
-      .filter((mount) => !autoCreatedBinds.includes(mount as BindMount) && !tmpfs.includes(mount as TmpfsMount))
-      .map((mount) => renderMount(mount, configs)),
-    Tmpfs: tmpfs.length === 0 ? undefined : Object.fromEntries(tmpfs.map(renderTmpfs)),
+      .filter(
+        (mount) => !autoCreatedBinds.includes(mount as BindMount) && !tmpfsWithOptions.includes(mount as TmpfsMount),
+      )
+      .map((mount) => renderMount(mount, hostPaths)),
+    Tmpfs: tmpfsWithOptions.length === 0 ? undefined : Object.fromEntries(tmpfsWithOptions.map(renderTmpfs)),
     Init: container.init === true ? true : undefined,
     ReadonlyRootfs: container.readOnly,
     GroupAdd: container.groups,
@@ -121,7 +126,7 @@ function portBindings(task: TaskAssignment): Readonly<Record<string, unknown>> {
   return bindings;
 }
 
-function renderMount(mount: Mount, configs: ConfigPaths): Readonly<Record<string, unknown>> {
+function renderMount(mount: Mount, hostPaths: HostPathsByTarget): Readonly<Record<string, unknown>> {
   switch (mount.kind) {
     case "volume":
       return {
@@ -142,7 +147,7 @@ function renderMount(mount: Mount, configs: ConfigPaths): Readonly<Record<string
     case "config":
     case "folder":
     case "secret":
-      return { Type: "bind", Source: configPath(mount, configs), Target: mount.target, ReadOnly: true };
+      return { Type: "bind", Source: hostPathOf(mount, hostPaths), Target: mount.target, ReadOnly: true };
     case "tmpfs":
       return {
         Type: "tmpfs",
@@ -195,8 +200,8 @@ function renderBind(mount: BindMount): string {
   return `${mount.source}:${mount.target}:${options.join(",")}`;
 }
 
-function configPath(mount: ConfigMount | FolderMount | SecretMount, configs: ConfigPaths): string {
-  const path = configs[mount.target];
+function hostPathOf(mount: ConfigMount | FolderMount | SecretMount, hostPaths: HostPathsByTarget): string {
+  const path = hostPaths[mount.target];
   invariant(path !== undefined, `the ${mount.kind} at ${mount.target} has no file on this host`);
   return path;
 }
@@ -206,18 +211,23 @@ function positiveOrUndefined(amount: number): number | undefined {
 }
 
 type ApiRequirement = {
-  readonly key: string;
-  readonly minor: number;
-  readonly docker: string;
+  readonly composeKey: string;
+  readonly apiMinorVersion: number;
+  readonly dockerVersion: string;
   readonly isUsed: (spec: ContainerSpec) => boolean;
 };
 
 const API_REQUIREMENTS: readonly ApiRequirement[] = [
-  { key: "annotations", minor: 43, docker: "24", isUsed: ({ runtime }) => runtime.annotations !== undefined },
   {
-    key: "volumes[].volume.subpath",
-    minor: 45,
-    docker: "26",
+    composeKey: "annotations",
+    apiMinorVersion: 43,
+    dockerVersion: "24",
+    isUsed: ({ runtime }) => runtime.annotations !== undefined,
+  },
+  {
+    composeKey: "volumes[].volume.subpath",
+    apiMinorVersion: 45,
+    dockerVersion: "26",
     isUsed: ({ mounts }) => mounts.some((mount) => mount.kind === "volume" && mount.subpath !== undefined),
   },
 ];
@@ -228,10 +238,13 @@ const API_REQUIREMENTS: readonly ApiRequirement[] = [
  */
 export function describeUnsupportedOptions(spec: ContainerSpec, apiVersion: string): string | undefined {
   const minor = Number(apiVersion.split(".")[1]);
-  const unsupported = API_REQUIREMENTS.filter((requirement) => minor < requirement.minor && requirement.isUsed(spec));
+  const unsupported = API_REQUIREMENTS.filter(
+    (requirement) => minor < requirement.apiMinorVersion && requirement.isUsed(spec),
+  );
   if (unsupported.length === 0) return undefined;
   const messages = unsupported.map(
-    (requirement) => `${requirement.key} needs Docker ${requirement.docker} (API 1.${requirement.minor})`,
+    (requirement) =>
+      `${requirement.composeKey} needs Docker ${requirement.dockerVersion} (API 1.${requirement.apiMinorVersion})`,
   );
   return `${messages.join(", ")}; the engine on this node has API ${apiVersion}: upgrade it, or remove the setting`;
 }

@@ -6,7 +6,7 @@ import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import {
   type AttachRequest,
-  type ConfigPaths,
+  type HostPathsByTarget,
   type ContainerEngine,
   type ContainerRequest,
   type EngineContainer,
@@ -28,22 +28,22 @@ import { describeUnsupportedOptions, renderCreateBody, renderUpdateBody } from "
 import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp, PING_TIMEOUT_MS } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
-import { registryAuth, splitReference } from "./image-reference.ts";
-import { emptyImageVolumes, imageVolumesOf } from "./image-volumes.ts";
+import { registryAuthHeader, splitReference } from "./image-reference.ts";
+import { findEmptyImageVolumes, imageVolumesOf } from "./image-volumes.ts";
 import { classifyPullError } from "./pull-errors.ts";
-import { checkProgress, LogFrameDecoder, readJsonLines } from "./streams.ts";
+import { parseProgressOrThrow, LogFrameDecoder, readJsonLines } from "./streams.ts";
 import {
   type EventJson,
   type ImageJson,
   type InfoJson,
-  type InspectJson,
-  type ListJson,
+  type ContainerInspectJson,
+  type ContainerListJson,
   type NetworkJson,
   readContainer,
   readEvent,
   readImage,
   readListedContainer,
-  readMembers,
+  readNetworkMembers,
   readRegistrySettings,
 } from "./wire.ts";
 
@@ -67,16 +67,16 @@ const CONTAINER_EVENTS = ["create", "start", "kill", "die", "pause", "unpause", 
 
 export class DockerEngine implements ContainerEngine, ImageArchives {
   readonly #http: EngineHttp;
-  readonly #containerd: ContainerdCheck;
+  readonly #containerdCheck: ContainerdCheck;
 
   constructor(socketPath: string, containerdTimeoutMs: number = PING_TIMEOUT_MS) {
     this.#http = new EngineHttp(socketPath);
-    this.#containerd = new ContainerdCheck(socketPath, containerdTimeoutMs);
+    this.#containerdCheck = new ContainerdCheck(socketPath, containerdTimeoutMs);
   }
 
   async ping(): Promise<void> {
-    await this.#http.negotiate();
-    await this.#containerd.run();
+    await this.#http.negotiateApiVersion();
+    await this.#containerdCheck.run();
   }
 
   async info(): Promise<EngineInfo> {
@@ -102,18 +102,18 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     const list = (await this.#http.json("/containers/json", {
       query,
       description: "list containers",
-    })) as readonly ListJson[];
+    })) as readonly ContainerListJson[];
     return list.map(readListedContainer);
   }
 
   async inspectContainer(id: string): Promise<EngineContainer | undefined> {
-    const json = await ignoreNotFound(
+    const json = await ignoreEngineErrors(
       this.#http.json(`/containers/${id}/json`, { description: `inspect container ${id.slice(0, 12)}` }),
     );
-    return json === undefined ? undefined : readContainer(json as InspectJson);
+    return json === undefined ? undefined : readContainer(json as ContainerInspectJson);
   }
 
-  async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
+  async createContainer(request: ContainerRequest, configs: HostPathsByTarget): Promise<string> {
     const unsupported = describeUnsupportedOptions(request.task.container, await this.#http.version());
     if (unsupported !== undefined) throw new EngineError("invalid", unsupported);
     const created = (await this.#http.json("/containers/create", {
@@ -149,11 +149,11 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   async stopContainer(id: string, graceMs?: number): Promise<void> {
     const query: Record<string, string> = graceMs === undefined ? {} : { t: String(Math.ceil(graceMs / 1_000)) };
     const timeoutMs = graceMs === undefined ? FALLBACK_STOP_TIMEOUT_MS : graceMs + STOP_MARGIN_MS;
-    await ignoreNotFound(this.#post(`/containers/${id}/stop`, query, timeoutMs, "stop container"));
+    await ignoreEngineErrors(this.#post(`/containers/${id}/stop`, query, timeoutMs, "stop container"));
   }
 
   async killContainer(id: string): Promise<void> {
-    await ignoreNotFound(this.#post(`/containers/${id}/kill`, {}, CALL_TIMEOUT_MS, "kill container"), [
+    await ignoreEngineErrors(this.#post(`/containers/${id}/kill`, {}, CALL_TIMEOUT_MS, "kill container"), [
       "not_found",
       "conflict",
     ]);
@@ -161,14 +161,14 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
 
   async removeContainer(id: string): Promise<void> {
     const description = `remove container ${id.slice(0, 12)}`;
-    const container = await ignoreNotFound(this.#http.json(`/containers/${id}/json`, { description }));
-    await ignoreNotFound(
+    const container = await ignoreEngineErrors(this.#http.json(`/containers/${id}/json`, { description }));
+    await ignoreEngineErrors(
       this.#http.json(`/containers/${id}`, { method: "DELETE", query: { force: "1" }, description }),
     );
     if (container === undefined) return;
     // Docker refuses to remove a volume that another container of the task still uses; that conflict is ignored.
-    for (const name of await emptyImageVolumes(container as InspectJson))
-      await ignoreNotFound(
+    for (const name of await findEmptyImageVolumes(container as ContainerInspectJson))
+      await ignoreEngineErrors(
         this.#http.json(`/volumes/${name}`, { method: "DELETE", description: `remove volume ${name}` }),
         ["not_found", "conflict"],
       );
@@ -184,14 +184,14 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async inspectNetwork(name: string): Promise<EngineNetwork | undefined> {
-    const json = (await ignoreNotFound(
+    const json = (await ignoreEngineErrors(
       this.#http.json(`/networks/${name}`, { description: `inspect network ${name}` }),
     )) as NetworkJson | undefined;
     if (json === undefined) return undefined;
     return {
       id: json.Id,
       subnet: json.IPAM?.Config?.[0]?.Subnet ?? "",
-      members: readMembers(json),
+      members: readNetworkMembers(json),
       options: json.Options ?? {},
     };
   }
@@ -219,13 +219,13 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async removeNetwork(name: string): Promise<void> {
-    await ignoreNotFound(
+    await ignoreEngineErrors(
       this.#http.json(`/networks/${name}`, { method: "DELETE", description: `remove network ${name}` }),
     );
   }
 
   async volumeExists(name: string): Promise<boolean> {
-    const json = await ignoreNotFound(
+    const json = await ignoreEngineErrors(
       this.#http.json(`/volumes/${encodeURIComponent(name)}`, { description: `inspect volume ${name}` }),
     );
     return json !== undefined;
@@ -243,7 +243,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async inspectImage(reference: string): Promise<EngineImage | undefined> {
-    const json = await ignoreNotFound(
+    const json = await ignoreEngineErrors(
       this.#http.json(`/images/${reference}/json`, { description: `inspect image ${reference}` }),
     );
     return json === undefined ? undefined : readImage(json as ImageJson);
@@ -256,7 +256,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   ): Promise<void> {
     const { repository, tag } = splitReference(reference);
     const description = `pull image ${reference}`;
-    const auth = login === undefined ? {} : { "x-registry-auth": registryAuth(reference, login) };
+    const auth = login === undefined ? {} : { "x-registry-auth": registryAuthHeader(reference, login) };
     const idleAbort = new AbortController();
     const abortPull = (): void =>
       idleAbort.abort(new EngineError("timeout", `${description}: no progress for ${PULL_IDLE_TIMEOUT_MS / 1_000} s`));
@@ -275,7 +275,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
       for await (const line of readJsonLines(bodyOf(response, call))) {
         clearTimeout(timer);
         timer = setTimeout(abortPull, PULL_IDLE_TIMEOUT_MS);
-        const status = checkProgress(line, description, classifyPullError);
+        const status = parseProgressOrThrow(line, description, classifyPullError);
         if (status !== undefined) onProgress(status);
       }
     } catch (error) {
@@ -322,7 +322,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   }
 
   async removeImage(reference: string): Promise<void> {
-    await ignoreNotFound(
+    await ignoreEngineErrors(
       this.#http.json(`/images/${reference}`, { method: "DELETE", description: `remove image ${reference}` }),
       ["not_found", "image_not_found"],
     );
@@ -381,7 +381,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
 }
 
 /** Resolves with the result, or with undefined if the error's kind is one of `ignoredKinds` (default: not found). */
-export async function ignoreNotFound<Result>(
+export async function ignoreEngineErrors<Result>(
   call: Promise<Result>,
   ignoredKinds: readonly string[] = ["not_found", "image_not_found"],
 ): Promise<Result | undefined> {

@@ -1,9 +1,9 @@
 // Implements the EngineVolumes interface with Docker's HTTP API.
 
-import type { EngineVolume, EngineVolumes, VolumeUser } from "../../../src/ports/engine-volumes.ts";
-import { ignoreNotFound } from "./docker-engine.ts";
+import type { EngineVolume, EngineVolumes, MountingContainer } from "../../../src/ports/engine-volumes.ts";
+import { ignoreEngineErrors } from "./docker-engine.ts";
 import { EngineHttp } from "./http-client.ts";
-import { type ListJson, readListedContainer } from "./wire.ts";
+import { type ContainerListJson, readListedContainer } from "./wire.ts";
 
 /** Timeout for deleting a volume. Docker responds only after it has deleted every file. */
 const REMOVE_TIMEOUT_MS = 30 * 60_000;
@@ -29,7 +29,7 @@ export class DockerVolumes implements EngineVolumes {
   }
 
   async inspect(name: string): Promise<EngineVolume | undefined> {
-    const json = await ignoreNotFound(this.#http.json(volumePath(name), { description: `inspect volume ${name}` }));
+    const json = await ignoreEngineErrors(this.#http.json(volumePath(name), { description: `inspect volume ${name}` }));
     return json === undefined ? undefined : readVolume(json as VolumeJson);
   }
 
@@ -41,13 +41,13 @@ export class DockerVolumes implements EngineVolumes {
 
   async remove(name: string): Promise<void> {
     const call = { method: "DELETE", timeoutMs: REMOVE_TIMEOUT_MS, description: `remove volume ${name}` } as const;
-    await ignoreNotFound(this.#http.json(volumePath(name), call));
+    await ignoreEngineErrors(this.#http.json(volumePath(name), call));
   }
 
-  async users(name: string): Promise<readonly VolumeUser[]> {
+  async containersUsing(name: string): Promise<readonly MountingContainer[]> {
     const query = { all: "1", filters: JSON.stringify({ volume: [name] }) };
     const call = { query, description: `list the containers of volume ${name}` };
-    return ((await this.#http.json("/containers/json", call)) as readonly ListJson[]).map(readListedContainer);
+    return ((await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]).map(readListedContainer);
   }
 }
 

@@ -30,7 +30,7 @@ export async function startExec(
   })) as {
     readonly Id: string;
   };
-  const socket = await upgrade(
+  const socket = await openUpgradedConnection(
     http,
     await http.path(`/exec/${execId}/start`),
     JSON.stringify({ Detach: false, Tty: request.tty }),
@@ -116,7 +116,7 @@ async function hangUp(http: EngineHttp, execId: string): Promise<void> {
  * Resolves with the upgraded connection for input and output. It needs a timeout, because Docker never responds if the
  * container's runtime is stuck.
  */
-export function upgrade(
+export function openUpgradedConnection(
   http: EngineHttp,
   path: string,
   body: string,

@@ -5,23 +5,23 @@
 import {
   BUNDLE_FOLDER,
   FUNCTION_IMAGE,
-  isFunction,
-  RUNTIME_ROLE,
+  isServerlessFunction,
+  RUNTIME_SUBCOMMAND,
   RUNTIME_VARIABLES,
 } from "../../../src/core/model/function.ts";
 import type { BindMount } from "../../../src/core/model/mounts.ts";
 import {
-  type ConfigPaths,
+  type HostPathsByTarget,
   type ContainerRequest,
   EngineError,
   type RegistryLogin,
 } from "../../../src/ports/container-engine.ts";
-import type { HostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../network/run-command.ts";
 import { DockerEngine } from "./docker-engine.ts";
 import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
-import { checkProgress, readJsonLines } from "./streams.ts";
-import { confinesContainers, labelAsProgram, labelForContainers } from "./selinux.ts";
+import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
+import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
 
 const RUNTIME_PATH = "/davit";
 const IMAGE_FILES = {
@@ -32,15 +32,15 @@ const IMAGE_FILES = {
 
 export class FunctionEngine extends DockerEngine {
   readonly #http: EngineHttp;
-  readonly #binary: string;
-  readonly #run: HostCommand;
+  readonly #agentBinaryPath: string;
+  readonly #run: RunHostCommand;
   readonly #addressPool: () => string | undefined;
   #libraries: readonly string[] | undefined;
 
-  constructor(socketPath: string, binary: string, run: HostCommand, addressPool: () => string | undefined) {
+  constructor(socketPath: string, agentBinaryPath: string, run: RunHostCommand, addressPool: () => string | undefined) {
     super(socketPath);
     this.#http = new EngineHttp(socketPath);
-    this.#binary = binary;
+    this.#agentBinaryPath = agentBinaryPath;
     this.#run = run;
     this.#addressPool = addressPool;
   }
@@ -50,7 +50,7 @@ export class FunctionEngine extends DockerEngine {
     login: RegistryLogin | undefined,
     onProgress: (text: string) => void,
   ): Promise<void> {
-    if (!isFunction({ image })) return await super.pullImage(image, login, onProgress);
+    if (!isServerlessFunction({ image })) return await super.pullImage(image, login, onProgress);
     const { repository, tag } = splitReference(FUNCTION_IMAGE);
     const call = {
       method: "POST",
@@ -59,25 +59,25 @@ export class FunctionEngine extends DockerEngine {
       description: "create the image for functions",
     } as const;
     // Docker may have been upgraded since the last call.
-    await this.#http.negotiate();
+    await this.#http.negotiateApiVersion();
     for await (const line of readJsonLines(bodyOf(await this.#http.open("/images/create", call), call)))
-      checkProgress(line, call.description);
+      parseProgressOrThrow(line, call.description);
   }
 
-  override async createContainer(request: ContainerRequest, configs: ConfigPaths): Promise<string> {
+  override async createContainer(request: ContainerRequest, configs: HostPathsByTarget): Promise<string> {
     const { task } = request;
     // If SELinux confines containers, the files that they mount need SELinux labels.
-    if (confinesContainers()) await labelForContainers(this.#run, configs);
-    if (!isFunction(task.container)) return await super.createContainer(request, configs);
-    if (confinesContainers()) await labelAsProgram(this.#run, this.#binary);
+    if (selinuxConfinesContainers()) await labelForContainers(this.#run, configs);
+    if (!isServerlessFunction(task.container)) return await super.createContainer(request, configs);
+    if (selinuxConfinesContainers()) await labelAsExecutable(this.#run, this.#agentBinaryPath);
     this.#libraries ??= await this.#findLibraries();
     const container = {
       ...task.container,
       env: { ...task.container.env, [RUNTIME_VARIABLES.addressPool]: this.#addressPool() ?? "" },
-      entrypoint: [RUNTIME_PATH, RUNTIME_ROLE, BUNDLE_FOLDER],
+      entrypoint: [RUNTIME_PATH, RUNTIME_SUBCOMMAND, BUNDLE_FOLDER],
       mounts: [
         ...task.container.mounts,
-        readOnlyBind(this.#binary, RUNTIME_PATH),
+        readOnlyBind(this.#agentBinaryPath, RUNTIME_PATH),
         ...this.#libraries.map((path) => readOnlyBind(path, path)),
       ],
     };
@@ -88,11 +88,11 @@ export class FunctionEngine extends DockerEngine {
    * Finds the binary's shared libraries with ldd, because their paths differ between distributions and architectures.
    */
   async #findLibraries(): Promise<readonly string[]> {
-    const { exitCode, stdout, stderr } = await this.#run(["ldd", this.#binary]);
+    const { exitCode, stdout, stderr } = await this.#run(["ldd", this.#agentBinaryPath]);
     if (exitCode === 0) return parseLibraryPaths(stdout);
     throw new EngineError(
       "failed",
-      `cannot find the libraries for functions: ldd ${this.#binary} failed: ${stderr.trim()}`,
+      `cannot find the libraries for functions: ldd ${this.#agentBinaryPath} failed: ${stderr.trim()}`,
     );
   }
 }

@@ -37,7 +37,7 @@ export class EngineHttp {
   }
 
   /** Pings Docker and selects the newest API version that both sides support. */
-  async negotiate(): Promise<void> {
+  async negotiateApiVersion(): Promise<void> {
     const call = { description: "reach the container engine", timeoutMs: PING_TIMEOUT_MS };
     const response = await this.#fetch("/_ping", call);
     await wrapErrors(call, response.arrayBuffer());
@@ -48,7 +48,7 @@ export class EngineHttp {
 
   /** Returns the negotiated API version, such as "1.41". */
   async version(): Promise<string> {
-    if (this.#version === undefined) await this.negotiate();
+    if (this.#version === undefined) await this.negotiateApiVersion();
     return this.#version ?? "";
   }
 

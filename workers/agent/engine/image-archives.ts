@@ -3,7 +3,7 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import { bodyOf, type EngineHttp } from "./http-client.ts";
-import { checkProgress, readJsonLines } from "./streams.ts";
+import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 
 /** How long Docker may take to unpack an archive after its last byte. Allows for tens of GiB on a slow disk. */
 const UNPACK_TIMEOUT_MS = 1_800_000;
@@ -35,7 +35,7 @@ export async function loadImage(http: EngineHttp, archive: AsyncIterable<Uint8Ar
       description,
     } as const;
     for await (const line of readJsonLines(bodyOf(await http.open("/images/load", call), call)))
-      checkProgress(line, description);
+      parseProgressOrThrow(line, description);
   } catch (error) {
     throw controller.signal.aborted ? (controller.signal.reason as Error) : error;
   } finally {

@@ -9,7 +9,7 @@ import type { RegistryLogin } from "../../../src/ports/container-engine.ts";
  * if it cannot decode the value. With the containerd image store, Docker sends the login only to the registry in
  * `serveraddress`. For Docker Hub, that must be the legacy address.
  */
-export function registryAuth(reference: string, { username, password }: RegistryLogin): string {
+export function registryAuthHeader(reference: string, { username, password }: RegistryLogin): string {
   const registry = registryOf(reference);
   const serveraddress = registry === "docker.io" ? "https://index.docker.io/v1/" : registry;
   const text = Buffer.from(JSON.stringify({ username, password, serveraddress })).toString("base64url");

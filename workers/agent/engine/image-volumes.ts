@@ -7,7 +7,7 @@ import { posix } from "node:path";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import { IMAGE_VOLUME_PREFIX, type VolumeMount } from "../../../src/core/model/mounts.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
-import type { InspectJson } from "./wire.ts";
+import type { ContainerInspectJson } from "./wire.ts";
 
 const ANONYMOUS_NAME = /^[0-9a-f]{64}$/;
 
@@ -35,7 +35,7 @@ export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readon
  * Returns the names of a container's volumes for VOLUME paths, if they are empty. Anonymous volumes count too, because
  * older versions of the agent did not name these volumes.
  */
-export async function emptyImageVolumes({ Mounts }: InspectJson): Promise<readonly string[]> {
+export async function findEmptyImageVolumes({ Mounts }: ContainerInspectJson): Promise<readonly string[]> {
   const names: string[] = [];
   for (const { Name = "", Source } of Mounts ?? []) {
     if (!Name.startsWith(IMAGE_VOLUME_PREFIX) && !ANONYMOUS_NAME.test(Name)) continue;

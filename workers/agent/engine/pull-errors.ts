@@ -7,27 +7,31 @@ import type { EngineErrorKind } from "../../../src/ports/container-engine.ts";
  * Patterns that classify pull errors. The first match wins. A private registry denies access even if the image does not
  * exist, so a missing image there counts as `registry_denied`.
  */
-const ERROR_PATTERNS: readonly { readonly kind: EngineErrorKind; readonly text: RegExp }[] = [
+const ERROR_PATTERNS: readonly { readonly kind: EngineErrorKind; readonly pattern: RegExp }[] = [
   {
     kind: "registry_denied",
-    text: /pull access denied|unauthorized|authentication required|authorization failed|no basic auth|\bdenied:|(?<!permission )\bdenied$|access to the resource is denied|40[13] (unauthorized|forbidden)/i,
+    pattern:
+      /pull access denied|unauthorized|authentication required|authorization failed|no basic auth|\bdenied:|(?<!permission )\bdenied$|access to the resource is denied|40[13] (unauthorized|forbidden)/i,
   },
   {
     kind: "image_not_found",
-    text: /no such image|no matching manifest|manifest( for .*)? (unknown|not found)|not found: manifest|(repository|name|reference) .*not (found|known)|does not exist|: not found$/i,
+    pattern:
+      /no such image|no matching manifest|manifest( for .*)? (unknown|not found)|not found: manifest|(repository|name|reference) .*not (found|known)|does not exist|: not found$/i,
   },
   {
     kind: "registry_unreachable",
-    text: /dial tcp|lookup .* (no such host|on )|connection (refused|reset)|timeout|tls: |x509: |context deadline exceeded|no route to host|network is unreachable|request canceled|\bEOF\b/i,
+    pattern:
+      /dial tcp|lookup .* (no such host|on )|connection (refused|reset)|timeout|tls: |x509: |context deadline exceeded|no route to host|network is unreachable|request canceled|\bEOF\b/i,
   },
   {
     // A rate limit, or a registry under maintenance.
     kind: "registry_unreachable",
-    text: /too ?many ?requests|rate limit|service unavailable|\bunavailable:|status\b.*: (429|5\d\d)\b|HTTP (429|5\d\d) response/i,
+    pattern:
+      /too ?many ?requests|rate limit|service unavailable|\bunavailable:|status\b.*: (429|5\d\d)\b|HTTP (429|5\d\d) response/i,
   },
 ];
 
 /** Classifies the error message of a pull. */
 export function classifyPullError(message: string): EngineErrorKind {
-  return ERROR_PATTERNS.find(({ text }) => text.test(message.trim()))?.kind ?? "failed";
+  return ERROR_PATTERNS.find(({ pattern }) => pattern.test(message.trim()))?.kind ?? "failed";
 }

@@ -3,20 +3,19 @@
 // empty folder if a secret's file is missing.
 
 import { existsSync } from "node:fs";
-import { type ConfigPaths, EngineError } from "../../../src/ports/container-engine.ts";
-import type { HostCommand } from "../network/run-command.ts";
+import { type HostPathsByTarget, EngineError } from "../../../src/ports/container-engine.ts";
+import type { RunHostCommand } from "../network/run-command.ts";
 
 /** Returns whether SELinux is enabled and its policy confines containers. */
-export function confinesContainers(): boolean {
+export function selinuxConfinesContainers(): boolean {
   return existsSync("/sys/fs/selinux/enforce") && existsSync("/usr/share/containers/selinux/contexts");
 }
 
 /**
- * Gives the host paths in `configs` the label that Docker's mount option `z` sets. They are the container's configs,
- * secrets, folders and code bundles.
+ * Gives the container's configs, secrets, folders and code bundles the label that Docker's mount option `z` sets.
  */
-export async function labelForContainers(run: HostCommand, configs: ConfigPaths): Promise<void> {
-  const paths = Object.values(configs);
+export async function labelForContainers(run: RunHostCommand, hostPaths: HostPathsByTarget): Promise<void> {
+  const paths = Object.values(hostPaths);
   if (paths.length > 0) await chcon(run, "-R", "-t", "container_file_t", "-l", "s0", "--", ...paths);
 }
 
@@ -24,11 +23,11 @@ export async function labelForContainers(run: HostCommand, configs: ConfigPaths)
  * Labels the agent's binary as a program, because it is the entry point of serverless functions. The binary inherits a
  * library label from its folder, and SELinux refuses such a file as an entry point.
  */
-export async function labelAsProgram(run: HostCommand, path: string): Promise<void> {
+export async function labelAsExecutable(run: RunHostCommand, path: string): Promise<void> {
   await chcon(run, "-t", "bin_t", "--", path);
 }
 
-async function chcon(run: HostCommand, ...args: readonly string[]): Promise<void> {
+async function chcon(run: RunHostCommand, ...args: readonly string[]): Promise<void> {
   const { exitCode, stderr } = await run(["chcon", ...args]);
   if (exitCode !== 0)
     throw new EngineError("failed", `cannot label the container's files for SELinux: ${stderr.trim()}`);

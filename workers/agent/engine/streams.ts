@@ -77,7 +77,7 @@ type ProgressLine = {
  * Returns the status in a progress line of a pull, import or load. Throws if the line reports a failure. Docker reports
  * such failures with HTTP status 200.
  */
-export function checkProgress(
+export function parseProgressOrThrow(
   line: unknown,
   description: string,
   classifyError: (message: string) => EngineErrorKind = () => "failed",

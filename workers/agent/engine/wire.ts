@@ -12,7 +12,7 @@ import type {
   RegistrySettings,
 } from "../../../src/ports/container-engine.ts";
 
-export type ListJson = {
+export type ContainerListJson = {
   readonly Id: string;
   readonly Names?: readonly string[];
   readonly ImageID: string;
@@ -20,7 +20,7 @@ export type ListJson = {
   readonly State: string;
 };
 
-export type InspectJson = {
+export type ContainerInspectJson = {
   readonly Id: string;
   readonly Name: string;
   readonly Image: string;
@@ -107,7 +107,7 @@ export function readEvent({ Action = "", Actor, timeNano }: EventJson): EngineEv
 }
 
 /** Converts the response of GET /networks/{name}. Removes the prefix length from the addresses. */
-export function readMembers(json: NetworkJson): readonly NetworkMember[] {
+export function readNetworkMembers(json: NetworkJson): readonly NetworkMember[] {
   return Object.entries(json.Containers ?? {}).map(([containerId, { IPv4Address = "", MacAddress = "" }]) => ({
     containerId,
     address: IPv4Address.split("/")[0] ?? "",
@@ -116,7 +116,7 @@ export function readMembers(json: NetworkJson): readonly NetworkMember[] {
 }
 
 /** Converts an entry in the response of GET /containers/json. */
-export function readListedContainer(json: ListJson): EngineContainer {
+export function readListedContainer(json: ContainerListJson): EngineContainer {
   return {
     id: json.Id,
     name: (json.Names?.[0] ?? "").replace(/^\//, ""),
@@ -127,13 +127,13 @@ export function readListedContainer(json: ListJson): EngineContainer {
 }
 
 /** Converts the response of GET /containers/{id}/json. */
-export function readContainer(json: InspectJson): EngineContainer {
+export function readContainer(json: ContainerInspectJson): EngineContainer {
   const { State } = json;
   const { Pid: pid = 0 } = State;
   const startedAtMs = readTime(State.StartedAt);
   const finishedAtMs = readTime(State.FinishedAt);
   const health = readHealth(json);
-  const networkPath = json.HostConfig?.NetworkMode === "host" ? "" : (json.NetworkSettings?.SandboxKey ?? "");
+  const networkNamespacePath = json.HostConfig?.NetworkMode === "host" ? "" : (json.NetworkSettings?.SandboxKey ?? "");
   return {
     id: json.Id,
     name: json.Name.replace(/^\//, ""),
@@ -145,7 +145,7 @@ export function readContainer(json: InspectJson): EngineContainer {
     error: State.Error,
     tty: json.Config.Tty ?? false,
     ...jsonLogPathOf(json),
-    declaredPorts: Object.keys(json.Config.ExposedPorts ?? {})
+    exposedPorts: Object.keys(json.Config.ExposedPorts ?? {})
       .map(parsePort)
       .filter(({ protocol }) => protocol === "tcp")
       .map(({ published }) => published),
@@ -153,12 +153,12 @@ export function readContainer(json: InspectJson): EngineContainer {
     ...(startedAtMs === undefined ? {} : { startedAtMs }),
     ...(finishedAtMs === undefined ? {} : { finishedAtMs }),
     ...(health === undefined ? {} : { engineHealth: health }),
-    ...(networkPath === "" ? {} : { networkPath }),
+    ...(networkNamespacePath === "" ? {} : { networkNamespacePath }),
   };
 }
 
-/** Converts Docker's health state. `answer` holds the exit code and output of the last health check. */
-function readHealth(json: InspectJson): EngineContainer["engineHealth"] {
+/** Converts Docker's health state. `output` holds the exit code and output of the last health check. */
+function readHealth(json: ContainerInspectJson): EngineContainer["engineHealth"] {
   const health = json.State.Health;
   if (health === undefined || !["starting", "healthy", "unhealthy"].includes(health.Status)) return undefined;
   const lastCheck = health.Log?.at(-1);
@@ -168,7 +168,7 @@ function readHealth(json: InspectJson): EngineContainer["engineHealth"] {
       : [`HEALTHCHECK: exit code ${lastCheck.ExitCode}`, lastCheck.Output.trim()]
           .filter((part) => part !== "")
           .join(": ");
-  return { status: health.Status as "starting" | "healthy" | "unhealthy", answer: checkOutput };
+  return { status: health.Status as "starting" | "healthy" | "unhealthy", output: checkOutput };
 }
 
 /** Converts the response of GET /images/{name}/json. */
@@ -207,7 +207,7 @@ function readTime(text: string): number | undefined {
 }
 
 /** Docker names the file of its json-file driver `ID-json.log`. With `compress`, the rotated files have another format. */
-function jsonLogPathOf({ LogPath = "", HostConfig }: InspectJson): Pick<EngineContainer, "logPath"> {
+function jsonLogPathOf({ LogPath = "", HostConfig }: ContainerInspectJson): Pick<EngineContainer, "logPath"> {
   const isCompressed = (HostConfig?.LogConfig?.Config?.["compress"] ?? "false") !== "false";
   return LogPath.endsWith("-json.log") && !isCompressed ? { logPath: LogPath } : {};
 }

@@ -56,7 +56,10 @@ export class TaskCgroups {
     return (await readFile(path, "utf8")).trim() === "1";
   }
 
-  /** Rejects if a process is left. The watched cgroup goes last, so that `list` shows an interrupted removal. */
+  /**
+   * Rejects if a process is left. The cgroup in `slicePath` is removed last, so that `list` still returns the task
+   * after an interrupted removal.
+   */
   async remove(taskId: string): Promise<void> {
     const hierarchies = this.#isV2 ? [] : (await readdir(this.#root)).filter((name) => name !== "freezer");
     for (const name of hierarchies) await removeTree(`${this.#root}/${name}/${PARENT_SLICE}/${sliceName(taskId)}`);

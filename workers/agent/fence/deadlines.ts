@@ -9,20 +9,20 @@ export type Deadlines = ReadonlyMap<string, number>;
 /**
  * Returns the deadlines that lie in the future. `confirmedBootMs` is when the newest confirmed heartbeat was sent.
  *
- * A task that is to stop gets no new deadline once its last one has passed. The coordinator may have replaced it by
- * then, and Docker may still complete a start that it received long ago.
+ * A task that should stop gets no new deadline once its last one has passed. The coordinator may have replaced the task
+ * by then, and Docker may still carry out an old request to start its container.
  */
 export function nextDeadlines(
   previous: Deadlines,
   tasks: Iterable<TaskAssignment>,
   confirmedBootMs: number,
-  bootMs: number,
+  nowBootMs: number,
 ): Deadlines {
-  const deadlines = new Map([...previous].filter(([, deadlineMs]) => deadlineMs > bootMs));
+  const deadlines = new Map([...previous].filter(([, deadlineMs]) => deadlineMs > nowBootMs));
   for (const { taskId, leaseMs, desired, container } of tasks) {
     if (leaseMs === undefined || (desired !== "running" && !deadlines.has(taskId))) continue;
     const deadlineMs = Math.floor(confirmedBootMs + leaseMs + container.stopGraceMs);
-    if (deadlineMs > bootMs) deadlines.set(taskId, deadlineMs);
+    if (deadlineMs > nowBootMs) deadlines.set(taskId, deadlineMs);
   }
   return deadlines;
 }

@@ -11,27 +11,27 @@ import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { writeIfChanged } from "../network/mesh/files.ts";
-import { HOST_ENVIRONMENT, type HostCommand, mustRun } from "../network/run-command.ts";
+import { HOST_ENVIRONMENT, type RunHostCommand, runOrThrow } from "../network/run-command.ts";
 import { cgroupParentFor, sliceName, TaskCgroups } from "./cgroups.ts";
 import type { Watchdog } from "./task-fence.ts";
-import { FENCE_FILES, fenceUnits, SLEEP_UNIT, WATCHDOG_UNIT } from "./units.ts";
+import { WATCHDOG_FILES, watchdogUnits, SLEEP_UNIT, WATCHDOG_UNIT } from "./units.ts";
 import watchdogScript from "./watchdog.sh" with { type: "text" };
 
 const UNIT_DIRECTORY = "/run/systemd/system";
 const CHECK_INTERVAL_MS = 2_000;
 /** The wait after a failed attempt to start or test the watchdog. */
 const RETRY_MS = 30_000;
-/** The watchdog counts as stopped after this time without a check. It equals the margin of the replacement delay. */
+/** The watchdog counts as stopped after this time without a check. Equals the margin in `safeReplacementDelayMs`. */
 const MAX_CHECK_AGE_MS = 2_000;
 /** How long the watchdog may take to start, and to kill the dummy process. */
 const TEST_TIMEOUT_MS = 10_000;
 /** Stands in for a task's ID in the name of the dummy's cgroup. It never has a deadline. */
 const TEST_ID = "test";
-const UNTESTED = "it is being tested";
-const SYSTEMCTL = { timeoutMs: 60_000 } as const;
+const TESTING_MESSAGE = "it is being tested";
+const SYSTEMCTL_OPTIONS = { timeoutMs: 60_000 } as const;
 
 export type HostWatchdogContext = {
-  readonly run: HostCommand;
+  readonly run: RunHostCommand;
   readonly engine: Pick<ContainerEngine, "info">;
   readonly clock: Clock;
   readonly log: Log;
@@ -43,7 +43,7 @@ export class HostWatchdog implements Watchdog {
   readonly #cgroups = new TaskCgroups("/sys/fs/cgroup");
   readonly taskIds = new Set(this.#cgroups.list().flatMap((id) => (isId(id) ? [asId<"task">(id)] : [])));
   /** Why the last attempt to start and test the watchdog has failed. Undefined if it has succeeded. */
-  #setupProblem: string | undefined = UNTESTED;
+  #setupProblem: string | undefined = TESTING_MESSAGE;
   #lastProblem = this.#setupProblem;
   #onChange: (() => void) | undefined;
   #timer: Timer | undefined;
@@ -63,12 +63,12 @@ export class HostWatchdog implements Watchdog {
   }
 
   get isTesting(): boolean {
-    return this.#setupProblem === UNTESTED;
+    return this.#setupProblem === TESTING_MESSAGE;
   }
 
   problem(): string | undefined {
     const problem = this.#findProblem();
-    // Whoever is told of a short problem must also be told of its end.
+    // Notify on every change, so that a caller that saw a brief problem also learns that it has ended.
     if (problem !== this.#lastProblem) queueMicrotask(() => this.#onChange?.());
     this.#lastProblem = problem;
     return problem;
@@ -77,7 +77,7 @@ export class HostWatchdog implements Watchdog {
   async createCgroup(taskId: TaskId): Promise<void> {
     await this.#cgroups.create(taskId);
     this.taskIds.add(taskId);
-    await rm(this.#killedPath(taskId), { force: true });
+    await rm(this.#killMarkerPath(taskId), { force: true });
   }
 
   async cgroupParent(taskId: TaskId): Promise<string> {
@@ -87,22 +87,22 @@ export class HostWatchdog implements Watchdog {
   async removeCgroup(taskId: TaskId): Promise<void> {
     // This fails if systemd does not know the slice, as with Docker's driver cgroupfs.
     await this.#context.run(["systemctl", "stop", sliceName(taskId)]);
-    await rm(this.#killedPath(taskId), { force: true });
+    await rm(this.#killMarkerPath(taskId), { force: true });
     await this.#cgroups.remove(taskId);
     this.taskIds.delete(taskId);
   }
 
   hasKilled(taskId: TaskId): boolean {
-    return existsSync(this.#killedPath(taskId));
+    return existsSync(this.#killMarkerPath(taskId));
   }
 
-  #killedPath(taskId: string): string {
-    return `${this.#context.runtimeDir}/${FENCE_FILES.killedPrefix}${taskId}`;
+  #killMarkerPath(taskId: string): string {
+    return `${this.#context.runtimeDir}/${WATCHDOG_FILES.killedPrefix}${taskId}`;
   }
 
   #findProblem(): string | undefined {
     if (this.#setupProblem !== undefined) return this.#setupProblem;
-    if (existsSync(`${this.#context.runtimeDir}/${FENCE_FILES.sleeping}`)) return "the host is going to sleep";
+    if (existsSync(`${this.#context.runtimeDir}/${WATCHDOG_FILES.sleeping}`)) return "the host is going to sleep";
     return this.#hasCheckedSince(this.#context.clock.bootMs() - MAX_CHECK_AGE_MS) ? undefined : "it does not run";
   }
 
@@ -110,7 +110,7 @@ export class HostWatchdog implements Watchdog {
   #hasCheckedSince(sinceBootMs: number): boolean {
     const { runtimeDir, clock } = this.#context;
     try {
-      const checkedMs = Number(readFileSync(`${runtimeDir}/${FENCE_FILES.checked}`, "utf8"));
+      const checkedMs = Number(readFileSync(`${runtimeDir}/${WATCHDOG_FILES.lastCheck}`, "utf8"));
       return checkedMs >= sinceBootMs && checkedMs <= clock.bootMs() + MAX_CHECK_AGE_MS;
     } catch {
       return false;
@@ -135,30 +135,33 @@ export class HostWatchdog implements Watchdog {
     this.#timer = clock.after(delayMs, () => void this.#supervise());
   }
 
-  /** Leaves a watchdog alone that is up to date and checks. It may only have been paused together with the host. */
+  /** Does not restart a watchdog that is up to date and running again: it may only have been paused with the host. */
   async #ensureRunning(): Promise<void> {
-    if (!(await this.#install()) && (await this.#waitForCheck(MAX_CHECK_AGE_MS / 2))) return;
-    await mustRun(this.#context.run, "cannot start it", ["systemctl", "restart", WATCHDOG_UNIT], SYSTEMCTL);
+    if (!(await this.#installFiles()) && (await this.#waitForCheck(MAX_CHECK_AGE_MS / 2))) return;
+    await runOrThrow(this.#context.run, "cannot start it", ["systemctl", "restart", WATCHDOG_UNIT], SYSTEMCTL_OPTIONS);
     if (await this.#waitForCheck(TEST_TIMEOUT_MS)) return;
     throw new DavitError("unavailable", `it does not run: see journalctl -u ${WATCHDOG_UNIT} on the host`);
   }
 
   /** Returns whether a file has changed. */
-  async #install(): Promise<boolean> {
+  async #installFiles(): Promise<boolean> {
     const { run, runtimeDir } = this.#context;
-    const isNewScript = await writeIfChanged(`${runtimeDir}/${FENCE_FILES.script}`, watchdogScript);
-    const isNewUnit: boolean[] = [];
-    for (const [name, text] of Object.entries(fenceUnits(runtimeDir, this.#cgroups.slicePath)))
-      isNewUnit.push(await writeIfChanged(`${UNIT_DIRECTORY}/${name}`, text, 0o644));
+    const hasScriptChanged = await writeIfChanged(`${runtimeDir}/${WATCHDOG_FILES.script}`, watchdogScript);
+    const unitChanges: boolean[] = [];
+    for (const [name, text] of Object.entries(watchdogUnits(runtimeDir, this.#cgroups.slicePath)))
+      unitChanges.push(await writeIfChanged(`${UNIT_DIRECTORY}/${name}`, text, 0o644));
     const link = `${UNIT_DIRECTORY}/sleep.target.requires/${SLEEP_UNIT}`;
     if (!existsSync(link)) {
       await mkdir(`${UNIT_DIRECTORY}/sleep.target.requires`, { recursive: true });
       await symlink(`../${SLEEP_UNIT}`, link);
     }
-    const requiredBySleep = await run(["systemctl", "show", "--property=Requires", "sleep.target"], SYSTEMCTL);
-    if (!isNewUnit.includes(true) && requiredBySleep.stdout.includes(SLEEP_UNIT)) return isNewScript;
-    await mustRun(run, "cannot install it", ["systemctl", "daemon-reload"], SYSTEMCTL);
-    return isNewScript || isNewUnit.includes(true);
+    const sleepTargetRequires = await run(
+      ["systemctl", "show", "--property=Requires", "sleep.target"],
+      SYSTEMCTL_OPTIONS,
+    );
+    if (!unitChanges.includes(true) && sleepTargetRequires.stdout.includes(SLEEP_UNIT)) return hasScriptChanged;
+    await runOrThrow(run, "cannot install it", ["systemctl", "daemon-reload"], SYSTEMCTL_OPTIONS);
+    return hasScriptChanged || unitChanges.includes(true);
   }
 
   async #waitForCheck(timeoutMs: number): Promise<boolean> {
@@ -189,6 +192,6 @@ export class HostWatchdog implements Watchdog {
       dummy.kill("SIGKILL");
     }
     await this.#cgroups.remove(TEST_ID);
-    await rm(this.#killedPath(TEST_ID), { force: true });
+    await rm(this.#killMarkerPath(TEST_ID), { force: true });
   }
 }

@@ -10,17 +10,17 @@ import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import { formatDeadlines, nextDeadlines, parseDeadlines } from "./deadlines.ts";
-import { FENCE_FILES } from "./units.ts";
+import { WATCHDOG_FILES } from "./units.ts";
 
 /** The watchdog on the host, and the cgroups that it watches. */
 export interface Watchdog {
   /** Keeps the watchdog running until `stop`. Calls `onChange` when `problem` has a new result. */
   start(onChange: () => void): void;
-  /** Leaves the watchdog itself running. */
+  /** Stops supervising the watchdog process, but leaves it running. */
   stop(): void;
   /** Returns why tasks cannot rely on the watchdog now, or undefined if they can. */
   problem(): string | undefined;
-  /** True until the first test has ended. */
+  /** True until the agent's first test of the watchdog has ended. */
   readonly isTesting: boolean;
   /** The tasks that have a cgroup. */
   readonly taskIds: ReadonlySet<TaskId>;
@@ -33,7 +33,7 @@ export interface Watchdog {
 }
 
 /** Returns what the node reports about its watchdog. */
-export function watchdogFacts(watchdog: Watchdog): NonNullable<NodeStatus["watchdog"]> {
+export function watchdogStatus(watchdog: Watchdog): NonNullable<NodeStatus["watchdog"]> {
   const problem = watchdog.problem();
   return problem === undefined ? {} : { problem, ...(watchdog.isTesting && { isTesting: true }) };
 }
@@ -50,31 +50,31 @@ export type TaskFenceContext = {
 export class TaskFence {
   readonly #context: TaskFenceContext;
   readonly #writes = new SerialQueue();
-  /** Separate from the writes, because a removal waits for systemd, and a deadline must not. */
+  /** Separate from `#writes`, because removing a cgroup waits for systemd and must not delay writing the deadlines. */
   readonly #cgroupChanges = new SerialQueue();
   readonly #removing = new Set<TaskId>();
   /** The text of the deadlines' file, once it has been read. */
-  #written: string | undefined;
+  #deadlinesText: string | undefined;
 
   constructor(context: TaskFenceContext) {
     this.#context = context;
   }
 
   /** Call this when a heartbeat is confirmed. */
-  renew(): void {
+  renewDeadlines(): void {
     this.#writeDeadlines().catch((error: unknown) =>
       this.#context.log.error("cannot write the deadlines for the watchdog", { reason: reasonOf(error) }),
     );
   }
 
   /** Call this before a container of a task with a lease is created or started. */
-  async guard(taskId: TaskId): Promise<void> {
+  async registerTask(taskId: TaskId): Promise<void> {
     await this.#writeDeadlines();
     await this.#cgroupChanges.run(() => this.#context.watchdog.createCgroup(taskId));
   }
 
   /** Removes the cgroups that are not needed. `hasContainer` must reflect a complete list from the engine. */
-  release(hasContainer: (taskId: TaskId) => boolean): void {
+  removeUnusedCgroups(hasContainer: (taskId: TaskId) => boolean): void {
     const { watchdog, tasks, log } = this.#context;
     const isNeeded = (taskId: TaskId): boolean => tasks().get(taskId)?.desired === "running" || hasContainer(taskId);
     for (const taskId of watchdog.taskIds) {
@@ -90,12 +90,12 @@ export class TaskFence {
   #writeDeadlines(): Promise<void> {
     const { disk, clock, tasks, confirmedBootMs } = this.#context;
     return this.#writes.run(async () => {
-      this.#written ??= (await disk.readVolatile(FENCE_FILES.deadlines)) ?? "";
-      const previous = parseDeadlines(this.#written);
+      this.#deadlinesText ??= (await disk.readVolatile(WATCHDOG_FILES.deadlines)) ?? "";
+      const previous = parseDeadlines(this.#deadlinesText);
       const text = formatDeadlines(nextDeadlines(previous, tasks().values(), confirmedBootMs(), clock.bootMs()));
-      if (text === this.#written) return;
-      await disk.writeVolatile(FENCE_FILES.deadlines, text);
-      this.#written = text;
+      if (text === this.#deadlinesText) return;
+      await disk.writeVolatile(WATCHDOG_FILES.deadlines, text);
+      this.#deadlinesText = text;
     });
   }
 }

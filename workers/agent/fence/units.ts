@@ -1,16 +1,16 @@
-// Defines the watchdog's systemd units and the files that it shares with the agent. All of them lie on tmpfs, so they
+// Defines the watchdog's systemd units and the files that it shares with the agent. All of them are on tmpfs, so they
 // work with a full or hanging disk. They need not survive a reboot, because only the agent starts containers.
 
 export const WATCHDOG_UNIT = "davit-fence.service";
 export const SLEEP_UNIT = "davit-fence-sleep.service";
 
 /** The names of the files in the agent's folder on tmpfs. They must match those in watchdog.sh. */
-export const FENCE_FILES = {
+export const WATCHDOG_FILES = {
   script: "fence.sh",
   /** Written by the agent: one line for each task, with its ID and its deadline in milliseconds since boot. */
   deadlines: "fence-deadlines",
   /** Written by the watchdog: when it last checked all cgroups, in milliseconds since boot. */
-  checked: "fence-checked",
+  lastCheck: "fence-checked",
   /** Exists from before the host sleeps until it has woken. */
   sleeping: "fence-sleeping",
   /** With a task's ID appended: exists if the watchdog has killed processes of that task. */
@@ -18,20 +18,20 @@ export const FENCE_FILES = {
 } as const;
 
 /** Without these conditions, a host that lacks bash would restart the watchdog without end, and could not sleep. */
-const NEEDS_BASH = "ConditionPathExists=|/bin/bash\nConditionPathExists=|/usr/bin/bash";
+const BASH_CONDITIONS = "ConditionPathExists=|/bin/bash\nConditionPathExists=|/usr/bin/bash";
 
 /**
  * Returns the texts of both units by name. Without default dependencies, the watchdog runs until the very end of a
  * shutdown. `slicePath` is the folder that holds the tasks' cgroups.
  */
-export function fenceUnits(runtimeDir: string, slicePath: string): Readonly<Record<string, string>> {
-  const script = `${runtimeDir}/${FENCE_FILES.script}`;
+export function watchdogUnits(runtimeDir: string, slicePath: string): Readonly<Record<string, string>> {
+  const script = `${runtimeDir}/${WATCHDOG_FILES.script}`;
   const command = `/usr/bin/env bash ${script} ${runtimeDir} ${slicePath}`;
   return {
     [WATCHDOG_UNIT]: `[Unit]
 Description=davit watchdog for tasks that must never run twice
 ConditionPathExists=${script}
-${NEEDS_BASH}
+${BASH_CONDITIONS}
 DefaultDependencies=no
 IgnoreOnIsolate=yes
 StartLimitIntervalSec=0
@@ -50,7 +50,7 @@ MemorySwapMax=0
     [SLEEP_UNIT]: `[Unit]
 Description=Kill davit's tasks that must never run twice before the host sleeps
 ConditionPathExists=${script}
-${NEEDS_BASH}
+${BASH_CONDITIONS}
 DefaultDependencies=no
 Before=sleep.target
 StopWhenUnneeded=yes

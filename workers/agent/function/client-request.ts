@@ -5,7 +5,7 @@ import { isIP, isIPv4 } from "node:net";
 import { parseCidr } from "../../../src/core/model/subnets.ts";
 
 /** Maps each rebuilt request to the original one, because Bun's server methods accept only the original. */
-const serverRequests = new WeakMap<Request, Request>();
+const originalRequests = new WeakMap<Request, Request>();
 
 /**
  * Returns the request with the URL that the client used, which links and redirects need. A new Request is built, so
@@ -16,12 +16,12 @@ export function withClientUrl(request: Request): Request {
   if (headers.get("x-forwarded-proto") !== "https") return request;
   const body = method === "GET" || method === "HEAD" ? null : request.body;
   const clientRequest = new Request(url.replace(/^http:/, "https:"), { method, headers, body, signal });
-  serverRequests.set(clientRequest, request);
+  originalRequests.set(clientRequest, request);
   return clientRequest;
 }
 
-export function serverRequestOf(request: Request): Request {
-  return serverRequests.get(request) ?? request;
+export function originalRequestOf(request: Request): Request {
+  return originalRequests.get(request) ?? request;
 }
 
 /**
@@ -43,5 +43,5 @@ function isNodeAddress(address: string, addressPool: string | undefined): boolea
   if (!addressPool || !isIPv4(address)) return false;
   const pool = parseCidr(addressPool);
   const offset = address.split(".").reduce((sum, byte) => sum * 256 + Number(byte), 0) - pool.base;
-  return offset >= 0 && offset < 2 ** (32 - pool.bits) && (offset < 256 || offset % 256 === 1);
+  return offset >= 0 && offset < 2 ** (32 - pool.prefixLength) && (offset < 256 || offset % 256 === 1);
 }

@@ -5,15 +5,15 @@ import type { CallContext, Handlers } from "./bundle.ts";
 import { withClientUrl } from "./client-request.ts";
 
 /** Writes a log line. */
-export type Report = (text: string, ...errors: readonly unknown[]) => void;
+export type LogError = (text: string, ...errors: readonly unknown[]) => void;
 
 export type HandlerInput = {
   readonly handlers: Handlers;
   readonly background: BackgroundTasks;
   readonly timeoutMs: number;
-  readonly report: Report;
+  readonly logError: LogError;
   /** Calls `run` once after the delay. Returns a function that cancels the timer. */
-  readonly after: (delayMs: number, run: () => void) => () => void;
+  readonly setTimer: (delayMs: number, run: () => void) => () => void;
 };
 
 const TIMED_OUT = Symbol("timed out");
@@ -23,7 +23,7 @@ const TIMED_OUT = Symbol("timed out");
  * WebSocket.
  */
 export function createHandler(input: HandlerInput): (request: Request, env: object) => Promise<Response | undefined> {
-  const { handlers, background, timeoutMs, report } = input;
+  const { handlers, background, timeoutMs, logError } = input;
   return async (request, env) => {
     if (handlers.fetch === undefined) return new Response("The function has no fetch handler.\n", { status: 501 });
     const { method, url, headers } = request;
@@ -35,23 +35,23 @@ export function createHandler(input: HandlerInput): (request: Request, env: obje
       if (result instanceof Response) return result;
       if (result === undefined && mayUpgrade) return undefined;
       if (result === TIMED_OUT) {
-        report(`${describeRequest()}: 504, fetch did not answer within ${timeoutMs / 1_000} s`);
+        logError(`${describeRequest()}: 504, fetch did not answer within ${timeoutMs / 1_000} s`);
         return new Response("The function did not answer in time.\n", { status: 504 });
       }
-      report(
+      logError(
         `${describeRequest()}: 500, fetch must return a Response, not ${result === null ? "null" : typeof result}`,
       );
     } catch (error) {
-      report(`${describeRequest()}: 500, fetch failed`, error);
+      logError(`${describeRequest()}: 500, fetch failed`, error);
     }
     return new Response("The function failed.\n", { status: 500 });
   };
 }
 
-function withTimeout({ after, timeoutMs }: HandlerInput, result: unknown): unknown {
+function withTimeout({ setTimer, timeoutMs }: HandlerInput, result: unknown): unknown {
   if (result instanceof Response) return result;
   const timeout = Promise.withResolvers<typeof TIMED_OUT>();
-  return Promise.race([result, timeout.promise]).finally(after(timeoutMs, () => timeout.resolve(TIMED_OUT)));
+  return Promise.race([result, timeout.promise]).finally(setTimer(timeoutMs, () => timeout.resolve(TIMED_OUT)));
 }
 
 /**
@@ -63,13 +63,13 @@ export class BackgroundTasks {
   readonly #pending = new Set<Promise<unknown>>();
   #hasFailed = false;
 
-  constructor(report: Report) {
+  constructor(logError: LogError) {
     this.context = {
       waitUntil: (promise) => {
         const pending = Promise.resolve(promise)
           .catch((error: unknown) => {
             this.#hasFailed = true;
-            report("work passed to waitUntil failed", error);
+            logError("work passed to waitUntil failed", error);
           })
           .finally(() => this.#pending.delete(pending));
         this.#pending.add(pending);

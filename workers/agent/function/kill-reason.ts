@@ -1,7 +1,7 @@
 // Decides when the watchdog must kill a serverless function, and finds its clients' connections in the kernel's TCP
 // table. Has no side effects.
 
-import { heartbeatIntervalMs, type Caller, type WatchdogLimits } from "./vitals.ts";
+import { heartbeatIntervalMs, type Caller, type WatchdogLimits } from "./watchdog-shared-state.ts";
 
 /**
  * The usable fraction of the memory limit. The rest is for the kernel, and for memory that the function allocates
@@ -18,8 +18,8 @@ export type HealthSample = {
   readonly limitBytes: number;
 };
 
-/** `status` and `body` form the HTTP response for waiting clients. `line` is written to the log. */
-export type KillReason = { readonly status: string; readonly body: string; readonly line: string };
+/** `status` and `body` form the HTTP response for waiting clients. */
+export type KillReason = { readonly status: string; readonly body: string; readonly logLine: string };
 
 /** Returns the reason to kill the function, or undefined if it may keep running. */
 export function findKillReason(
@@ -30,16 +30,16 @@ export function findKillReason(
     return {
       status: "503 Service Unavailable",
       body: "The function ran out of memory.\n",
-      line: `out of memory: the function uses ${mib(usedBytes)} of ${mib(limitBytes)} MiB and is stopped. Raise the limit with --memory or mem_limit`,
+      logLine: `out of memory: the function uses ${mib(usedBytes)} of ${mib(limitBytes)} MiB and is stopped. Raise the limit with --memory or mem_limit`,
     };
-  const { timeoutMs, loadWithinMs } = limits;
-  if (unresponsiveMs <= (isLoaded ? timeoutMs + heartbeatIntervalMs(timeoutMs) : loadWithinMs)) return undefined;
+  const { timeoutMs, loadTimeoutMs } = limits;
+  if (unresponsiveMs <= (isLoaded ? timeoutMs + heartbeatIntervalMs(timeoutMs) : loadTimeoutMs)) return undefined;
   return {
     status: "504 Gateway Timeout",
     body: "The function did not answer in time.\n",
-    line: isLoaded
+    logLine: isLoaded
       ? `the function has blocked its thread for ${timeoutMs / 1_000} s and is stopped. Look for an endless loop`
-      : `the function cannot start: its top-level code did not finish within ${loadWithinMs / 1_000} s`,
+      : `the function cannot start: its top-level code did not finish within ${loadTimeoutMs / 1_000} s`,
   };
 }
 

@@ -4,9 +4,9 @@
 
 import { DEFAULT_REQUEST_TIMEOUT_MS, FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
 import { type Handlers, loadHandlers, unpackBundle } from "./bundle.ts";
-import { BackgroundTasks, createHandler, type Report } from "./handler.ts";
-import { Vitals } from "./vitals.ts";
-import { clientAddressOf, serverRequestOf } from "./client-request.ts";
+import { BackgroundTasks, createHandler, type LogError } from "./handler.ts";
+import { WatchdogSharedState } from "./watchdog-shared-state.ts";
+import { clientAddressOf, originalRequestOf } from "./client-request.ts";
 
 /**
  * Timeout for loading the bundle. It must be under one minute, because after a minute davit treats a task as ready even
@@ -25,23 +25,23 @@ const SIGTERM_EXIT_CODE = 143;
 /** Resolves with the exit code. */
 export async function runFunction([bundleFolder = ".", ...command]: readonly string[]): Promise<number> {
   let folder = bundleFolder;
-  const report: Report = (text, ...errors) => {
+  const logError: LogError = (text, ...errors) => {
     const errorTexts = errors.map((error) =>
       Bun.inspect(error).replaceAll(INTERNAL_ERROR_LINES, "").replaceAll(`${folder}/`, "").trimEnd(),
     );
     console.error(["davit", text, ...errorTexts].join(": "));
   };
-  if (command.length > 0) report(`the command '${command.join(" ")}' has no effect on a function`);
+  if (command.length > 0) logError(`the command '${command.join(" ")}' has no effect on a function`);
   // PID 1 ignores signals for which it has no handler
   const stopped = new Promise<void>((resolve) => void process.once("SIGTERM", () => resolve()));
   try {
     folder = unpackBundle(bundleFolder);
     process.chdir(folder);
     // `dueAtMs` is the scheduled time of a run. Without it, the function serves requests.
-    if (runtimeVariable("dueAtMs") === undefined) return await serve(folder, report, stopped);
-    return await Promise.race([runScheduled(folder, report), stopped.then(() => SIGTERM_EXIT_CODE)]);
+    if (runtimeVariable("dueAtMs") === undefined) return await serve(folder, logError, stopped);
+    return await Promise.race([runScheduled(folder, logError), stopped.then(() => SIGTERM_EXIT_CODE)]);
   } catch (error) {
-    report("the function cannot start", error);
+    logError("the function cannot start", error);
     return 1;
   }
 }
@@ -50,46 +50,46 @@ function runtimeVariable(name: keyof typeof RUNTIME_VARIABLES): string | undefin
   return process.env[RUNTIME_VARIABLES[name]];
 }
 
-async function runScheduled(folder: string, report: Report): Promise<number> {
+async function runScheduled(folder: string, logError: LogError): Promise<number> {
   const handlers = await loadHandlers(folder);
-  if (!checkHandlers(handlers, true, report)) return 1;
-  const background = new BackgroundTasks(report);
+  if (!hasRequiredHandler(handlers, true, logError)) return 1;
+  const background = new BackgroundTasks(logError);
   const event = { scheduledTime: Number(runtimeVariable("dueAtMs")), cron: runtimeVariable("cron") ?? "" };
   try {
     await handlers.scheduled?.(event, { ...process.env }, background.context);
   } catch (error) {
-    report("scheduled failed", error);
+    logError("scheduled failed", error);
     return 1;
   }
   return (await background.finish()) ? 0 : 1;
 }
 
-async function serve(folder: string, report: Report, stopped: Promise<void>): Promise<number> {
+async function serve(folder: string, logError: LogError, stopped: Promise<void>): Promise<number> {
   const timeoutMs = Number(runtimeVariable("timeoutMs") ?? DEFAULT_REQUEST_TIMEOUT_MS);
   const localPort = runtimeVariable("localPort");
   const port = Number(localPort ?? FUNCTION_PORT);
   // exit if the parent process, `davit function dev`, is killed
   if (localPort !== undefined) process.once("disconnect", () => process.exit(0));
-  const watchdog = Vitals.startWatchdog({ port, timeoutMs, loadWithinMs: LOAD_TIMEOUT_MS });
+  const watchdog = WatchdogSharedState.startWatchdog({ port, timeoutMs, loadTimeoutMs: LOAD_TIMEOUT_MS });
   const handlers = await loadHandlers(folder);
   const hasSchedule = runtimeVariable("hasSchedule") !== undefined;
-  if (!checkHandlers(handlers, hasSchedule, report)) return 1;
+  if (!hasRequiredHandler(handlers, hasSchedule, logError)) return 1;
   if (handlers.scheduled !== undefined && !hasSchedule)
-    report("the 'scheduled' handler is not called: there is no schedule");
+    logError("the 'scheduled' handler is not called: there is no schedule");
   // Skip array values. An app of the Hono framework has its own `routes` array, which is not a server option.
   const ignoredOptions = Object.entries(handlers).filter(
     ([key, value]) => SERVER_OPTIONS.includes(key) && !Array.isArray(value),
   );
-  for (const [key] of ignoredOptions) report(`'${key}' of the default export has no effect`);
+  for (const [key] of ignoredOptions) logError(`'${key}' of the default export has no effect`);
   // one unhandled error must not abort the requests of other clients
-  process.on("unhandledRejection", (error) => report("a promise was rejected and not handled", error));
-  process.on("uncaughtException", (error) => report("an error was not caught", error));
-  const background = new BackgroundTasks(report);
-  const after = (delayMs: number, run: () => void): (() => void) => {
+  process.on("unhandledRejection", (error) => logError("a promise was rejected and not handled", error));
+  process.on("uncaughtException", (error) => logError("an error was not caught", error));
+  const background = new BackgroundTasks(logError);
+  const setTimer = (delayMs: number, run: () => void): (() => void) => {
     const timer = setTimeout(run, delayMs);
     return () => clearTimeout(timer);
   };
-  const handle = createHandler({ handlers, background, timeoutMs, report, after });
+  const handle = createHandler({ handlers, background, timeoutMs, logError, setTimer });
   const server: Bun.Server<unknown> = Bun.serve<unknown>({
     hostname: localPort === undefined ? "0.0.0.0" : "127.0.0.1",
     port,
@@ -109,11 +109,11 @@ async function serve(folder: string, report: Report, stopped: Promise<void>): Pr
   return 0;
 }
 
-function checkHandlers(handlers: Handlers, hasSchedule: boolean, report: Report): boolean {
+function hasRequiredHandler(handlers: Handlers, hasSchedule: boolean, logError: LogError): boolean {
   const name = hasSchedule ? "scheduled" : "fetch";
   if (typeof handlers[name] === "function") return true;
   const example = hasSchedule ? "scheduled(event) { … }" : "fetch(request) { … }";
-  report(`the function cannot start: its default export has no ${name} handler. Write export default { ${example} }`);
+  logError(`the function cannot start: its default export has no ${name} handler. Write export default { ${example} }`);
   return false;
 }
 
@@ -123,9 +123,9 @@ function checkHandlers(handlers: Handlers, hasSchedule: boolean, report: Report)
  */
 function createFetchEnv(server: Bun.Server<unknown>): object {
   const methods: Pick<typeof server, "upgrade" | "requestIP" | "publish"> = {
-    upgrade: (request, ...options) => server.upgrade(serverRequestOf(request), ...options),
+    upgrade: (request, ...options) => server.upgrade(originalRequestOf(request), ...options),
     requestIP: (request) =>
-      clientAddressOf(request, server.requestIP(serverRequestOf(request)), runtimeVariable("addressPool")),
+      clientAddressOf(request, server.requestIP(originalRequestOf(request)), runtimeVariable("addressPool")),
     publish: server.publish.bind(server),
   };
   // the methods are not enumerable, so that `env` still lists only variables

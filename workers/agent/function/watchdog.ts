@@ -4,18 +4,18 @@
 
 import { readdirSync, readFileSync, readlinkSync, writeSync } from "node:fs";
 import { parseCallers, findKillReason, type KillReason } from "./kill-reason.ts";
-import { heartbeatIntervalMs, Vitals, type WatchdogInput } from "./vitals.ts";
+import { heartbeatIntervalMs, WatchdogSharedState, type WatchdogInput } from "./watchdog-shared-state.ts";
 
 /** The check interval while requests are being handled. A program can fill about 10 MB of memory in this time. */
 const CHECK_INTERVAL_MS = 10;
 /** The memory limit files of cgroup v2 and v1. The limit may change while the container runs. */
-const LIMIT_FILES = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+const MEMORY_LIMIT_FILES = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
 async function runWatchdog(input: WatchdogInput): Promise<void> {
   // The function's thread reports its heartbeats and waiting clients through this shared memory.
-  const vitals = new Vitals(input.memory);
+  const vitals = new WatchdogSharedState(input.memory);
   const killReason = waitForKillReason(vitals, input);
-  writeSync(2, `davit: ${killReason.line}\n`);
+  writeSync(2, `davit: ${killReason.logLine}\n`);
   respondToCallers(vitals, input.port, killReason);
   // process.exit would end only this thread. SIGKILL has no effect on a container's PID 1, so _Exit is the fallback.
   process.kill(process.pid, "SIGKILL");
@@ -23,23 +23,23 @@ async function runWatchdog(input: WatchdogInput): Promise<void> {
   dlopen("libc.so.6", { _Exit: { args: ["i32"] } }).symbols["_Exit"](1);
 }
 
-function waitForKillReason(vitals: Vitals, input: WatchdogInput): KillReason {
+function waitForKillReason(vitals: WatchdogSharedState, input: WatchdogInput): KillReason {
   const intervalMs = heartbeatIntervalMs(input.timeoutMs);
-  let lastHeartbeats = 0;
+  let lastHeartbeatCount = 0;
   let unresponsiveMs = 0;
   let limitBytes = readMemoryLimit();
   for (;;) {
     const startMs = performance.now();
-    vitals.awaitRequest(intervalMs);
+    vitals.blockUntilRequest(intervalMs);
     Bun.sleepSync(CHECK_INTERVAL_MS);
     const { heartbeats } = vitals;
     // The increment is capped, so that a pause of the whole container does not count as unresponsive time.
     unresponsiveMs =
-      heartbeats === lastHeartbeats
+      heartbeats === lastHeartbeatCount
         ? unresponsiveMs + Math.min(performance.now() - startMs, intervalMs + CHECK_INTERVAL_MS)
         : 0;
-    if (heartbeats !== lastHeartbeats) limitBytes = readMemoryLimit();
-    lastHeartbeats = heartbeats;
+    if (heartbeats !== lastHeartbeatCount) limitBytes = readMemoryLimit();
+    lastHeartbeatCount = heartbeats;
     const killReason = findKillReason(
       { isLoaded: heartbeats !== 0, unresponsiveMs, usedBytes: readUsedMemory(), limitBytes },
       input,
@@ -49,7 +49,7 @@ function waitForKillReason(vitals: Vitals, input: WatchdogInput): KillReason {
 }
 
 function readMemoryLimit(): number {
-  return Math.min(...LIMIT_FILES.map((path) => Number(readTextOrEmpty(path)) || Infinity));
+  return Math.min(...MEMORY_LIMIT_FILES.map((path) => Number(readTextOrEmpty(path)) || Infinity));
 }
 
 /** Returns the anonymous memory in use. This excludes the pages of the binary, which the kernel can drop. */
@@ -57,7 +57,7 @@ function readUsedMemory(): number {
   return Number(/RssAnon:\s*(\d+)/.exec(readTextOrEmpty("/proc/self/status"))?.[1] ?? 0) * 1_024;
 }
 
-function respondToCallers(vitals: Vitals, port: number, { status, body }: KillReason): void {
+function respondToCallers(vitals: WatchdogSharedState, port: number, { status, body }: KillReason): void {
   const callers = parseCallers(readTextOrEmpty("/proc/self/net/tcp"), port);
   const response = `HTTP/1.1 ${status}\r\nContent-Type: text/plain\r\nContent-Length: ${body.length}\r\nConnection: close\r\n\r\n${body}`;
   for (const descriptor of callers.size === 0 ? [] : readdirSync("/proc/self/fd")) {

@@ -12,24 +12,24 @@ import { diskPressure, type HostResources, memoryPressure } from "./resource-pre
 
 const CHECK_INTERVAL_MS = 2_000;
 /** How long a fault must last before it is reported. A full disk is reported at once, because it rarely recovers. */
-const DELAY_MS = { disk: 0, memory: 10_000, ingress: 10_000 } as const;
+const REPORT_DELAY_MS = { disk: 0, memory: 10_000, ingress: 10_000 } as const;
 
-type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions" | "meshCheck">;
+type ConditionReport = Pick<Welcome["node"], "conditions" | "uncheckedConditions" | "meshCheck">;
 
 export type ConditionMonitorContext = {
   readonly clock: Clock;
   readonly readResources: () => HostResources;
-  readonly network: Pick<NetworkStages, "baseFailure" | "ingressFailure">;
+  readonly network: Pick<NetworkStages, "setupFailure" | "ingressFailure">;
   readonly unreachablePeers: () => readonly NodeId[];
   readonly isShuttingDown: () => boolean;
-  /** Called when the facts have changed. */
+  /** Called when the report has changed. */
   readonly onChange: () => void;
 };
 
 export class ConditionMonitor {
   readonly #context: ConditionMonitorContext;
   readonly #states = new Map<ConditionName, ConditionState>();
-  #facts: ConditionFacts = { uncheckedConditions: ["disk", "memory", "ingress"] };
+  #report: ConditionReport = { uncheckedConditions: ["disk", "memory", "ingress"] };
   #timer: Timer | undefined;
 
   constructor(context: ConditionMonitorContext) {
@@ -37,11 +37,11 @@ export class ConditionMonitor {
   }
 
   /** Merges this monitor's conditions with those from another source. */
-  addTo({ conditions, uncheckedConditions = [] }: ConditionFacts): ConditionFacts {
+  mergeWith({ conditions, uncheckedConditions = [] }: ConditionReport): ConditionReport {
     return {
-      ...this.#facts,
-      conditions: { ...conditions, ...this.#facts.conditions },
-      uncheckedConditions: [...uncheckedConditions, ...(this.#facts.uncheckedConditions ?? [])],
+      ...this.#report,
+      conditions: { ...conditions, ...this.#report.conditions },
+      uncheckedConditions: [...uncheckedConditions, ...(this.#report.uncheckedConditions ?? [])],
     };
   }
 
@@ -50,9 +50,9 @@ export class ConditionMonitor {
     // Skip the checks while the host shuts down, because systemd then stops the ingress proxy and refuses to start it
     // again.
     if (this.#context.isShuttingDown()) return;
-    const facts = this.#check();
-    if (JSON.stringify(facts) === JSON.stringify(this.#facts)) return;
-    this.#facts = facts;
+    const report = this.#check();
+    if (JSON.stringify(report) === JSON.stringify(this.#report)) return;
+    this.#report = report;
     this.#context.onChange();
   }
 
@@ -60,8 +60,7 @@ export class ConditionMonitor {
     this.#timer?.cancel();
   }
 
-  /** `baseFailure` is the reason why the node's basic network setup failed. */
-  #check(): ConditionFacts {
+  #check(): ConditionReport {
     const { readResources, network, unreachablePeers } = this.#context;
     const resources = readResources();
     const isActive = (name: ConditionName): boolean => this.#states.get(name)?.result === "bad";
@@ -78,15 +77,15 @@ export class ConditionMonitor {
       ),
       uncheckedConditions: states.flatMap(([name, { result }]) => (result === "unchecked" ? [name] : [])),
       meshCheck: {
-        hasSetupFailed: network.baseFailure !== undefined,
-        ...(network.baseFailure === undefined ? {} : { reason: network.baseFailure }),
+        hasSetupFailed: network.setupFailure !== undefined,
+        ...(network.setupFailure === undefined ? {} : { reason: network.setupFailure }),
         unreachablePeers: unreachablePeers(),
       },
     };
   }
 
-  #observe(name: keyof typeof DELAY_MS, reason: string | undefined): void {
+  #observe(name: keyof typeof REPORT_DELAY_MS, reason: string | undefined): void {
     const nowMs = this.#context.clock.bootMs();
-    this.#states.set(name, observeCondition(this.#states.get(name), reason, DELAY_MS[name], nowMs));
+    this.#states.set(name, observeCondition(this.#states.get(name), reason, REPORT_DELAY_MS[name], nowMs));
   }
 }

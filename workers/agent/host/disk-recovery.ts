@@ -5,7 +5,7 @@ import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
-import { type HostCommand, mustRun } from "../network/run-command.ts";
+import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
 import type { DiskReserve } from "../../../src/disk/reserve.ts";
 import type { HostResources } from "./resource-pressure.ts";
 
@@ -22,7 +22,7 @@ const FAILED_RESULT_PATTERN = /^Result=(exit-code|resources|start-limit-hit|serv
 export type DiskRecoveryContext = {
   readonly clock: Clock;
   readonly log: Log;
-  readonly run: HostCommand;
+  readonly run: RunHostCommand;
   readonly reserve: Pick<DiskReserve, "fill">;
   readonly readResources: () => HostResources;
   readonly isEngineDown: () => boolean;
@@ -33,7 +33,7 @@ export function startDiskRecovery(context: DiskRecoveryContext): Loop {
   const loop = new Loop({
     clock: context.clock,
     run: async () => {
-      if (hasRoom(context.readResources())) {
+      if (hasFreeSpace(context.readResources())) {
         if (context.isEngineDown()) await startFailedEngine(context);
         await context.reserve.fill();
       }
@@ -46,7 +46,7 @@ export function startDiskRecovery(context: DiskRecoveryContext): Loop {
   return loop;
 }
 
-function hasRoom({ fileSystems }: HostResources): boolean {
+function hasFreeSpace({ fileSystems }: HostResources): boolean {
   return fileSystems.every(
     ({ bytes, inodes }) => bytes.free >= MIN_FREE.bytes && (inodes.total === 0 || inodes.free >= MIN_FREE.inodes),
   );
@@ -58,5 +58,5 @@ async function startFailedEngine({ run, log }: DiskRecoveryContext): Promise<voi
   log.info("starting Docker, whose unit has failed");
   // The exit code is ignored, because not every host has all of these units.
   await run(["systemctl", "reset-failed", ...ENGINE_UNITS]);
-  await mustRun(run, "start Docker", ["systemctl", "start", "--no-block", "docker.service"]);
+  await runOrThrow(run, "start Docker", ["systemctl", "start", "--no-block", "docker.service"]);
 }

@@ -1,11 +1,11 @@
 // Checks whether the whole host is shutting down or rebooting, as opposed to only the agent stopping.
 
-import type { HostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../network/run-command.ts";
 
 /** Timeout for the check. A busy host responds slowly, but systemd kills the agent 15 s after asking it to stop. */
 const TIMEOUT_MS = 10_000;
 
-export async function isHostStopping(run: HostCommand): Promise<boolean> {
+export async function isHostStopping(run: RunHostCommand): Promise<boolean> {
   const { stdout } = await run(["systemctl", "is-system-running"], { timeoutMs: TIMEOUT_MS });
   return stdout.trim() === "stopping";
 }

@@ -2,7 +2,7 @@
 // its name is needed.
 
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync } from "node:fs";
-import { parsePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";
+import { parsePort, type HostPortBinding, findConflictingBinding } from "../../../src/core/facts/ports.ts";
 import type { Listener } from "../../../src/core/model/records.ts";
 
 /** `address` is a dotted IPv4 address, "any" for all addresses, or otherwise the kernel's hex notation. */
@@ -90,26 +90,29 @@ function readTableHead(path: string): string {
 
 /**
  * Returns the sorted listening ports in the planner's format, which has the protocol first ("tcp/22"). Omits
- * loopback-only ports and `ownPorts`. `ownPorts` are the host ports of davit's own containers, with the protocol last
+ * loopback-only ports and `davitPorts`. `davitPorts` are the host ports of davit's own containers, with the protocol last
  * ("8080/tcp").
  */
-export function listeningPorts(ownPorts: ReadonlySet<string>, sockets: readonly ListeningSocket[]): readonly string[] {
+export function listeningPorts(
+  davitPorts: ReadonlySet<string>,
+  sockets: readonly ListeningSocket[],
+): readonly string[] {
   const ports = new Set(sockets.filter((listener) => !isLoopback(listener.address)).map((listener) => listener.port));
   return [...ports]
-    .filter((port) => !ownPorts.has(port))
+    .filter((port) => !davitPorts.has(port))
     .map((port) => port.split("/").toReversed().join("/"))
     .toSorted();
 }
 
 /**
- * Lists all sockets that listen for IPv4, with their processes. Omits the ports in `ownPorts` ("8080/tcp"). The process
+ * Lists all sockets that listen for IPv4, with their processes. Omits the ports in `davitPorts` ("8080/tcp"). The process
  * of each socket is looked up once and cached.
  */
 export class ListenerReader {
   #processByInode: ReadonlyMap<string, string | undefined> = new Map();
 
-  read(ownPorts: ReadonlySet<string>, sockets = readListeners()): readonly Listener[] {
-    const foreignSockets = sockets.filter(({ port, address }) => !ownPorts.has(port) && !isIpv6Address(address));
+  read(davitPorts: ReadonlySet<string>, sockets = readListeners()): readonly Listener[] {
+    const foreignSockets = sockets.filter(({ port, address }) => !davitPorts.has(port) && !isIpv6Address(address));
     const processByInode = new Map(
       foreignSockets.map(
         ({ inode }) =>
@@ -125,8 +128,8 @@ export class ListenerReader {
   }
 }
 
-function listenerOf(text: string, address: string, process: string | undefined): Listener {
-  const { published, protocol } = parsePort(text);
+function listenerOf(portWithProtocol: string, address: string, process: string | undefined): Listener {
+  const { published, protocol } = parsePort(portWithProtocol);
   return {
     protocol,
     port: published,
@@ -154,7 +157,7 @@ function toPortBinding(port: string, address: string | undefined): HostPortBindi
 export function createPortOwnerLookup(): (port: string, hostIp?: string) => string | undefined {
   const listeners = readListeners().map(({ port, address, inode }) => ({ ...toPortBinding(port, address), inode }));
   return (port, hostIp) => {
-    const owner = portOwner(toPortBinding(port, hostIp), listeners);
+    const owner = findConflictingBinding(toPortBinding(port, hostIp), listeners);
     return owner === undefined ? undefined : (processOf(owner.inode) ?? "another process");
   };
 }

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 
 const CONTAINER_ID_PATTERN = /[0-9a-f]{64}/g;
 /** Position of `num_threads` among the fields of /proc/PID/stat that follow the program's name. */
-const THREADS_FIELD = 17;
+const THREAD_COUNT_FIELD_INDEX = 17;
 
 /** Returns the IDs of the containers that have at least one process. */
 export function liveContainers(procDir: string = "/proc"): ReadonlySet<string> {
@@ -25,7 +25,7 @@ export function liveContainers(procDir: string = "/proc"): ReadonlySet<string> {
  */
 function hasExited(stat: string): boolean {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return stat === "" || (fields[0] === "Z" && Number(fields[THREADS_FIELD]) <= 1);
+  return stat === "" || (fields[0] === "Z" && Number(fields[THREAD_COUNT_FIELD_INDEX]) <= 1);
 }
 
 function readIfAlive(path: string): string {

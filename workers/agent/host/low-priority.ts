@@ -6,7 +6,7 @@
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
-import type { HostCommand } from "../network/run-command.ts";
+import type { RunHostCommand } from "../network/run-command.ts";
 
 const DELAY_MS = 1_000;
 /** systemd refuses the scope if one of the processes has just exited. */
@@ -15,13 +15,13 @@ const MAX_ATTEMPTS = 3;
 const WEIGHT = "20";
 const AGENT_UNIT = "davit-agent.service";
 
-type PriorityHost = { readonly clock: Clock; readonly log: Log; readonly run: HostCommand };
+type PriorityHost = { readonly clock: Clock; readonly log: Log; readonly run: RunHostCommand };
 
 /** Returns a function to call when the program has exited. */
 export function lowerPriority({ clock, log, run }: PriorityHost, processGroup: number): () => void {
   let timer: Timer;
   let hasExited = false;
-  const attempt = async (count: number): Promise<void> => {
+  const attempt = async (attemptNumber: number): Promise<void> => {
     const pids = await processesOf(processGroup);
     if (hasExited || pids.length === 0) return;
     // The processes have inherited the agent's protection from the OOM killer.
@@ -31,7 +31,7 @@ export function lowerPriority({ clock, log, run }: PriorityHost, processGroup: n
     await run(["ionice", "--class", "best-effort", "--classdata", "7", "--pgid", `${processGroup}`]);
     const { exitCode, stderr } = await run(createScopeArgv(processGroup, pids));
     if (exitCode === 0 || hasExited) return;
-    if (count < MAX_ATTEMPTS) timer = clock.after(DELAY_MS, () => void attempt(count + 1));
+    if (attemptNumber < MAX_ATTEMPTS) timer = clock.after(DELAY_MS, () => void attempt(attemptNumber + 1));
     else log.warn("cannot lower the priority of a program", { reason: stderr.trim() });
   };
   timer = clock.after(DELAY_MS, () => void attempt(1));

@@ -3,7 +3,7 @@
 // one file name contains the ID of the host's `davit` user. With cgroup v1, only the CPU and disk settings take effect.
 
 import { chmod, mkdir, readFile, rename, writeFile } from "node:fs/promises";
-import { type HostCommand, mustRun } from "../network/run-command.ts";
+import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
 
 /** The file name of each drop-in. It must match the name in src/ssh/paths.ts, which `node rm` uses to delete them. */
 const PRIORITY_FILE = "10-davit-priority.conf";
@@ -43,9 +43,9 @@ function prioritySettings(userId: string): Readonly<Record<string, string>> {
 }
 
 /** Writes the drop-ins that differ, and applies them to the running units. */
-export async function applyPriorities(run: HostCommand, unitDirectory: string): Promise<void> {
+export async function applyPriorities(run: RunHostCommand, unitDirectory: string): Promise<void> {
   const action = "set davit's priority";
-  const userId = (await mustRun(run, action, ["id", "-u", "davit"])).trim();
+  const userId = (await runOrThrow(run, action, ["id", "-u", "davit"])).trim();
   let hasChanged = false;
   for (const [unit, settings] of Object.entries(prioritySettings(userId))) {
     const path = `${unitDirectory}/${unit}.d/${PRIORITY_FILE}`;
@@ -59,5 +59,5 @@ export async function applyPriorities(run: HostCommand, unitDirectory: string): 
     await rename(`${path}.new`, path);
     hasChanged = true;
   }
-  if (hasChanged) await mustRun(run, action, ["systemctl", "daemon-reload"], { timeoutMs: 60_000 });
+  if (hasChanged) await runOrThrow(run, action, ["systemctl", "daemon-reload"], { timeoutMs: 60_000 });
 }

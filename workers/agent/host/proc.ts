@@ -30,7 +30,7 @@ export function cpuTimes(stat: string = readFileSync("/proc/stat", "utf8")): Cpu
 }
 
 /** Returns the busy fraction of all CPUs between two readings, 0–1. */
-export function cpuFraction(before: CpuTimes, after: CpuTimes): number {
+export function cpuBusyFraction(before: CpuTimes, after: CpuTimes): number {
   const total = after.total - before.total;
   return total <= 0 ? 0 : Math.min(1, Math.max(0, (after.busy - before.busy) / total));
 }

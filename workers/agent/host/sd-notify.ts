@@ -12,10 +12,10 @@ export interface SdNotify {
   ready(): void;
   status(text: string): void;
   /** WATCHDOG=1: the main loop is alive. */
-  alive(): void;
+  pingWatchdog(): void;
   stopping(): void;
   /** EXTEND_TIMEOUT_USEC=: asks systemd to wait for another `ms` from now. */
-  extend(ms: number): void;
+  extendTimeout(ms: number): void;
 }
 
 /** `socketPath` is the value of NOTIFY_SOCKET. A leading @ means an abstract socket. */
@@ -24,9 +24,9 @@ export function createSdNotify(socketPath: string | undefined): SdNotify {
   return {
     ready: () => send("READY=1"),
     status: (text) => send(`STATUS=${text.replaceAll("\n", " ")}`),
-    alive: () => send("WATCHDOG=1"),
+    pingWatchdog: () => send("WATCHDOG=1"),
     stopping: () => send("STOPPING=1"),
-    extend: (ms) => send(`EXTEND_TIMEOUT_USEC=${ms * 1_000}`),
+    extendTimeout: (ms) => send(`EXTEND_TIMEOUT_USEC=${ms * 1_000}`),
   };
 }
 

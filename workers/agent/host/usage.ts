@@ -32,27 +32,29 @@ export function hostCounters(root: string): Counters {
  */
 export function containerCounters(
   root: string,
-  { id, pid, networkPath }: Pick<EngineContainer, "id" | "pid" | "networkPath">,
+  { id, pid, networkNamespacePath }: Pick<EngineContainer, "id" | "pid" | "networkNamespacePath">,
 ): Counters | undefined {
   if (pid === undefined) return undefined;
-  const groups = parseCgroups(readTextOrEmpty(`${root}/proc/${pid}/cgroup`), id);
-  if (groups.size === 0) return undefined;
+  const cgroupByController = parseCgroups(readTextOrEmpty(`${root}/proc/${pid}/cgroup`), id);
+  if (cgroupByController.size === 0) return undefined;
   const readCounter = (controller: string, file: string, key = ""): number => {
-    const group = groups.get(controller);
+    const group = cgroupByController.get(controller);
     const text = group === undefined ? "" : readTextOrEmpty(`${root}/sys/fs/cgroup/${group}/${file}`);
     return Number(new RegExp(`^${key} ?(\\d+)$`, "m").exec(text)?.[1]);
   };
-  const cpuSeconds = groups.has("cpuacct")
+  const cpuSeconds = cgroupByController.has("cpuacct")
     ? readCounter("cpuacct", "cpuacct.usage") / 1e9
     : readCounter("", "cpu.stat", "usage_usec") / 1e6;
   // calculated as `docker stats` does it
-  const memoryBytes = groups.has("memory")
+  const memoryBytes = cgroupByController.has("memory")
     ? readCounter("memory", "memory.usage_in_bytes") - readCounter("memory", "memory.stat", "total_inactive_file")
     : readCounter("", "memory.current") - readCounter("", "memory.stat", "inactive_file");
   return {
     ...(Number.isNaN(cpuSeconds) ? {} : { cpuSeconds }),
     ...(Number.isNaN(memoryBytes) ? {} : { memoryBytes: Math.max(0, memoryBytes) }),
-    ...(networkPath === undefined ? {} : trafficOf(parseInterfaces(readTextOrEmpty(`${root}/proc/${pid}/net/dev`)))),
+    ...(networkNamespacePath === undefined
+      ? {}
+      : trafficOf(parseInterfaces(readTextOrEmpty(`${root}/proc/${pid}/net/dev`)))),
   };
 }
 

@@ -4,19 +4,19 @@ import type { Duplex } from "node:stream";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";
 
 /** Runs until the container exits or the connection closes. If it cannot be started, throws before the upgrade. */
 export async function serveAttach(
-  { core, engine }: BulkContext,
+  { core, engine }: HttpHandlerContext,
   taskId: string,
   query: QueryReader<"attach">,
   socket: Duplex,
   head: Uint8Array,
 ): Promise<void> {
   const assignment = core.assignments.tasks.get(asId<"task">(taskId));
-  const container = core.view.containers.find(
+  const container = core.engineView.containers.find(
     ({ labels, state }) => labels["davit.task"] === taskId && state === "created",
   );
   if (assignment?.isOneOff !== true || assignment.desired !== "running" || container === undefined)

@@ -8,7 +8,7 @@ import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { socketControls } from "../engine/exec.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";
 
 /** The container is on this host, so it answers at once or not at all. */
@@ -16,7 +16,7 @@ const CONNECT_TIMEOUT_MS = 5_000;
 
 /** Runs until either side closes. If the port does not accept the connection, throws before the upgrade. */
 export async function serveConnect(
-  context: BulkContext,
+  context: HttpHandlerContext,
   taskId: string,
   query: QueryReader<"connect">,
   socket: Duplex,
@@ -44,9 +44,9 @@ export async function serveConnect(
   });
 }
 
-function addressOf({ core }: BulkContext, taskId: string): string {
+function addressOf({ core }: HttpHandlerContext, taskId: string): string {
   const assignment = core.assignments.tasks.get(asId<"task">(taskId));
-  const isRunning = core.view.containers.some(
+  const isRunning = core.engineView.containers.some(
     ({ labels, state }) => labels["davit.task"] === taskId && state === "running",
   );
   if (assignment === undefined || !isRunning)

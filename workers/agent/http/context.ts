@@ -7,19 +7,19 @@ import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { DashboardTunnel } from "./dashboard-tunnel.ts";
 import type { NodeImages } from "../images/node-images.ts";
-import type { VolumeHost } from "../volumes/operation.ts";
+import type { VolumeOperationDeps } from "../volumes/operation.ts";
 import type { VolumeStore } from "../volumes/store/volume-store.ts";
 import type { LogArchive } from "../logs/log-archive.ts";
 
-export type BulkContext = {
+export type HttpHandlerContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
   readonly engine: ContainerEngine & AttachedContainers;
   readonly logArchive: LogArchive;
   /** Lowers the CPU and disk priority of a log search. */
-  readonly lowerPriority?: VolumeHost["lowerPriority"];
+  readonly lowerPriority?: VolumeOperationDeps["lowerPriority"];
   readonly volumes: EngineVolumes;
-  readonly volumeHost: VolumeHost;
+  readonly volumeOperationDeps: VolumeOperationDeps;
   readonly volumeStore: VolumeStore;
   readonly dashboard: Pick<DashboardTunnel, "serve">;
   readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };

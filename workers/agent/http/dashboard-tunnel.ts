@@ -1,5 +1,5 @@
 // Passes the dashboard's connections from the node's ingress proxy to the coordinator. The proxy connects to a Unix
-// socket, which exists only while the coordinator keeps a tunnel open. The coordinator believes the client address in
+// socket, which exists only while the coordinator keeps a tunnel open. The coordinator trusts the client address in
 // the requests, so only root and the proxy may use the socket.
 
 import { once } from "node:events";
@@ -15,12 +15,12 @@ import { UPGRADE_RESPONSE } from "./exec.ts";
 export type DashboardTunnelInput = {
   readonly socketPath: string;
   readonly proxyGroupId: () => number | undefined;
-  readonly ingress: Pick<IngressController, "servesDashboard" | "error">;
+  readonly ingress: Pick<IngressController, "servesDashboard" | "reportedProblem">;
 };
 
 export class DashboardTunnel {
   readonly #input: DashboardTunnelInput;
-  #closeCurrent: () => void = () => {};
+  #closeCurrentTunnel: () => void = () => {};
 
   constructor(input: DashboardTunnelInput) {
     this.#input = input;
@@ -33,9 +33,9 @@ export class DashboardTunnel {
   async serve(host: string, stream: Duplex): Promise<void> {
     const { socketPath, proxyGroupId, ingress } = this.#input;
     if (!(await ingress.servesDashboard(host)))
-      throw new DavitError("conflict", ingress.error ?? "the ingress has not applied the route yet");
+      throw new DavitError("conflict", ingress.reportedProblem ?? "the ingress has not applied the route yet");
     if (stream.destroyed) return;
-    this.#closeCurrent();
+    this.#closeCurrentTunnel();
     rmSync(socketPath, { force: true });
     const server = createServer().listen(socketPath);
     const closeServer = (): void => void (server.listening && server.close());
@@ -46,7 +46,7 @@ export class DashboardTunnel {
       const tunnel = new Tunnel(stream);
       server.on("connection", (socket) => tunnel.forward(socket)).on("error", () => tunnel.close());
       // Closing the server deletes the socket file, so it must happen before the next server creates its own.
-      this.#closeCurrent = () => (closeServer(), tunnel.close());
+      this.#closeCurrentTunnel = () => (closeServer(), tunnel.close());
       await tunnel.closed;
     } finally {
       closeServer();

@@ -11,7 +11,7 @@ import {
   ExecFrameDecoder,
 } from "../../../src/core/protocol/exec-frames.ts";
 import type { ExecRequest, ExecSession } from "../../../src/ports/container-engine.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { functionAssignmentOf } from "./logs.ts";
 
 export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: ${EXEC_PROTOCOL}\r\n\r\n`;
@@ -25,14 +25,14 @@ const MAX_UNWRITTEN_BYTES = 1024 * 1024;
  * Runs until the command exits or the connection closes. If the command cannot be started, throws before the upgrade.
  */
 export async function serveExec(
-  context: BulkContext,
+  context: HttpHandlerContext,
   taskId: string,
   query: QueryReader<"exec">,
   socket: Duplex,
-  head: Uint8Array,
+  initialBytes: Uint8Array,
 ): Promise<void> {
   const request = readExecRequest(query);
-  const container = context.core.view.containers.find(
+  const container = context.core.engineView.containers.find(
     (candidate) => candidate.labels["davit.task"] === taskId && candidate.state === "running",
   );
   if (container === undefined)
@@ -47,7 +47,7 @@ export async function serveExec(
     throw new DavitError("conflict", "cannot start a shell: the container of a function has none", {
       hint: "see davit function logs, or run the function on your machine with davit function dev",
     });
-  await serveSession(socket, head, (onOutput) => context.engine.exec(container.id, request, onOutput));
+  await serveSession(socket, initialBytes, (onOutput) => context.engine.exec(container.id, request, onOutput));
 }
 
 /**
@@ -56,7 +56,7 @@ export async function serveExec(
  */
 export async function serveSession(
   socket: Duplex,
-  head: Uint8Array,
+  initialBytes: Uint8Array,
   open: (onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void) => Promise<ExecSession>,
 ): Promise<void> {
   const disconnected = new Promise<"disconnected">((resolve) => {
@@ -75,7 +75,7 @@ export async function serveSession(
   socket.write(UPGRADE_RESPONSE);
   isUpgraded = true;
   for (const [type, bytes] of bufferedOutput) send(type, bytes);
-  forwardInput(session, socket, head);
+  forwardInput(session, socket, initialBytes);
   try {
     const result = await Promise.race([session.exited, disconnected]);
     if (result !== "disconnected") send(EXEC_FRAME.exit, Buffer.from(JSON.stringify({ exitCode: result })));
@@ -88,7 +88,7 @@ export async function serveSession(
   }
 }
 
-function forwardInput(session: ExecSession, socket: Duplex, head: Uint8Array): void {
+function forwardInput(session: ExecSession, socket: Duplex, initialBytes: Uint8Array): void {
   const decoder = new ExecFrameDecoder();
   let unwrittenBytes = 0;
   const write = (bytes: Uint8Array): void => {
@@ -106,7 +106,7 @@ function forwardInput(session: ExecSession, socket: Duplex, head: Uint8Array): v
       socket.destroy(error instanceof Error ? error : undefined);
     }
   };
-  if (head.length > 0) onData(head);
+  if (initialBytes.length > 0) onData(initialBytes);
   socket.on("data", onData);
 }
 

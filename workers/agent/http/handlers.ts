@@ -7,20 +7,20 @@ import type {
   AgentEndpoint,
   AgentRequest,
   AgentResponse,
-  EndpointWith,
+  EndpointWithFormat,
   QueryReader,
 } from "../../../src/core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { sendAccessLog } from "./access-log.ts";
 import { serveAttach } from "./attach.ts";
 import { serveConnect } from "./connect.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { serveExec } from "./exec.ts";
 import { runHostCommand } from "./host-command.ts";
 import { serveHostStream } from "./host-stream.ts";
 import { inspectImage, loadImage, resolveImage } from "./images.ts";
 import { sendLogs } from "./logs.ts";
-import { measurePeers } from "./peers.ts";
+import { handleMeasurePeer } from "./peers.ts";
 import { readUsage } from "./usage.ts";
 
 /** An authorized request as the server received it. */
@@ -43,16 +43,16 @@ type RequestOf<Name extends AgentEndpoint> = {
 type JsonHandler<Request, Response> = {
   readonly format: "json";
   /** True if the request can take long, and so counts towards the limit of open streams. */
-  readonly isLong?: true;
-  readonly handle: (context: BulkContext, request: Request) => Response | Promise<Response>;
+  readonly isLongRunning?: true;
+  readonly handle: (context: HttpHandlerContext, request: Request) => Response | Promise<Response>;
 };
 type LinesHandler<Request> = {
   readonly format: "lines";
-  readonly handle: (context: BulkContext, request: Request, response: ServerResponse) => Promise<void>;
+  readonly handle: (context: HttpHandlerContext, request: Request, response: ServerResponse) => Promise<void>;
 };
 type FramesHandler<Request> = {
   readonly format: "frames";
-  readonly handle: (context: BulkContext, request: Request, socket: Duplex, head: Uint8Array) => Promise<void>;
+  readonly handle: (context: HttpHandlerContext, request: Request, socket: Duplex, head: Uint8Array) => Promise<void>;
 };
 
 export type Handler =
@@ -62,9 +62,9 @@ export type Handler =
 
 /** The handlers by endpoint name. */
 const HANDLERS: {
-  readonly [Name in AgentEndpoint]: Name extends EndpointWith<"json">
+  readonly [Name in AgentEndpoint]: Name extends EndpointWithFormat<"json">
     ? JsonHandler<RequestOf<Name>, AgentResponse<Name>>
-    : Name extends EndpointWith<"lines">
+    : Name extends EndpointWithFormat<"lines">
       ? LinesHandler<RequestOf<Name>>
       : FramesHandler<RequestOf<Name>>;
 } = {
@@ -99,17 +99,17 @@ const HANDLERS: {
     handle: ({ dashboard }, { query }, socket) => dashboard.serve(query.get("host") ?? "", socket),
   },
   state: { format: "json", handle: ({ core }) => debugState(core) },
-  peers: { format: "json", isLong: true, handle: ({ core }, { query }) => measurePeers(core, query) },
+  peers: { format: "json", isLongRunning: true, handle: ({ core }, { query }) => handleMeasurePeer(core, query) },
   trafficStats: { format: "json", handle: ({ ingress }) => ingress.trafficStats() },
   usage: { format: "json", handle: readUsage },
-  hostCommand: { format: "json", isLong: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
+  hostCommand: { format: "json", isLongRunning: true, handle: (_context, { bytes }) => runHostCommand(bytes) },
   hostStream: { format: "frames", handle: (_context, { query }, socket, head) => serveHostStream(query, socket, head) },
   volumeOperation: {
     format: "frames",
-    handle: async ({ volumeHost }, { query }, socket, head) => {
+    handle: async ({ volumeOperationDeps }, { query }, socket, head) => {
       // Loaded on demand, so that an idle agent stays small.
       const { serveVolumeOperation } = await import("../volumes/serve-operation.ts");
-      await serveVolumeOperation(volumeHost, query.get("name") ?? "", socket, head);
+      await serveVolumeOperation(volumeOperationDeps, query.get("name") ?? "", socket, head);
     },
   },
   listVolumes: { format: "json", handle: async ({ volumeStore }) => ({ volumes: await volumeStore.list() }) },
@@ -121,7 +121,7 @@ const HANDLERS: {
     format: "json",
     handle: async ({ volumeStore }, { json }) => await volumeStore.activate(await json()),
   },
-  offerImage: { format: "json", handle: async ({ images }, { json }) => await images.offer(await json()) },
+  checkImage: { format: "json", handle: async ({ images }, { json }) => await images.checkImage(await json()) },
   loadImage: {
     format: "json",
     handle: async (context, { query, bytes }) => {
@@ -131,7 +131,7 @@ const HANDLERS: {
   },
   inspectImage: { format: "json", handle: async (context, { json }) => await inspectImage(context, await json()) },
   resolveImage: { format: "json", handle: async (context, { json }) => await resolveImage(context, await json()) },
-  keepImages: { format: "json", handle: async ({ images }, { json }) => await images.keep(await json()) },
+  pruneImages: { format: "json", handle: async ({ images }, { json }) => await images.pruneImages(await json()) },
 };
 
 /**
@@ -150,10 +150,10 @@ export function handlerOf(name: AgentEndpoint): Handler {
 function debugState(core: AgentCore): object {
   return {
     nodeId: core.nodeId,
-    state: core.state,
-    position: core.assignments.position,
+    state: core.statusText,
+    position: core.assignments.version,
     epoch: core.epochs.newest?.epoch,
-    leaseHeld: core.lease.isHeld,
+    leaseHeld: core.lease.isValid,
     leaseEndsBootMs: core.lease.endsBootMs,
     underWay: core.activeOperations,
     tasks: [...core.assignments.tasks.values()].map((assignment) => ({
@@ -165,7 +165,7 @@ function debugState(core: AgentCore): object {
       address: assignment.address,
     })),
     runs: [...core.runs.all.values()],
-    containers: core.view.containers.map((container) => ({
+    containers: core.engineView.containers.map((container) => ({
       id: container.id,
       name: container.name,
       state: container.state,

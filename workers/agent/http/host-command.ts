@@ -43,8 +43,8 @@ async function readHeaderLine(
 }
 
 function parseHeader(line: string): HostCommandHeader {
-  const head = JSON.parse(line) as Partial<Record<keyof HostCommandHeader, unknown>>;
-  const { argv, timeoutMs } = head;
+  const header = JSON.parse(line) as Partial<Record<keyof HostCommandHeader, unknown>>;
+  const { argv, timeoutMs } = header;
   const isArgv = Array.isArray(argv) && argv.length > 0 && argv.every((word) => typeof word === "string");
   if (!isArgv || typeof timeoutMs !== "number" || !(timeoutMs > 0))
     throw new DavitError("invalid_input", "cannot run a command on the host: the request has no valid command");

@@ -19,7 +19,7 @@ const MAX_STDERR_CHARS = 4_096;
 export async function serveHostStream(
   query: QueryReader<"hostStream">,
   socket: Duplex,
-  head: Uint8Array,
+  initialBytes: Uint8Array,
 ): Promise<void> {
   const [program = "", ...args] = readArgv(query.get("argv"));
   // Use a separate process group, so that all processes of a pipeline can be killed together.
@@ -43,7 +43,7 @@ export async function serveHostStream(
   socket.on("drain", () => child.stdout.resume());
   // The write fails if the program exits before it has read all input. The exit code reports that failure.
   child.stdin.on("error", () => undefined);
-  forwardInput(child.stdin, socket, head, killGroup);
+  forwardInput(child.stdin, socket, initialBytes, killGroup);
   const { promise: disconnected, resolve: resolveDisconnected } = Promise.withResolvers<undefined>();
   socket.on("close", () => resolveDisconnected(undefined));
   const { promise: exited, resolve } = Promise.withResolvers<HostStreamExit>();
@@ -56,7 +56,12 @@ export async function serveHostStream(
 }
 
 /** Forwards input frames to the program. An empty frame closes its standard input. */
-function forwardInput(stdin: NodeJS.WritableStream, socket: Duplex, head: Uint8Array, fail: () => void): void {
+function forwardInput(
+  stdin: NodeJS.WritableStream,
+  socket: Duplex,
+  initialBytes: Uint8Array,
+  onError: () => void,
+): void {
   const decoder = new ExecFrameDecoder();
   const onData = (bytes: Uint8Array): void => {
     try {
@@ -66,11 +71,11 @@ function forwardInput(stdin: NodeJS.WritableStream, socket: Duplex, head: Uint8A
         else if (!stdin.write(payload)) socket.pause();
       }
     } catch {
-      fail();
+      onError();
     }
   };
   stdin.on("drain", () => socket.resume());
   stdin.on("close", () => socket.resume());
-  if (head.length > 0) onData(head);
+  if (initialBytes.length > 0) onData(initialBytes);
   socket.on("data", onData);
 }

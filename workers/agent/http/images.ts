@@ -8,7 +8,7 @@ import type {
   ResolveImageResponse,
 } from "../../../src/core/protocol/image-calls.ts";
 import { repositoryPathOf } from "../engine/image-reference.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { registryOf } from "../../../src/core/model/registry-key.ts";
 
 /**
@@ -18,19 +18,19 @@ import { registryOf } from "../../../src/core/model/registry-key.ts";
 const IDLE_TIMEOUT_MS = 30_000;
 
 export async function loadImage(
-  { images, core }: BulkContext,
+  { images, core }: HttpHandlerContext,
   reference: string,
   compressed: AsyncIterable<Uint8Array>,
 ): Promise<void> {
-  const { decompressed, withIdleTimeout } = await import("../../../src/images/streams.ts");
-  await images.load(reference, decompressed(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS)));
+  const { decompressed: decompress, withIdleTimeout } = await import("../../../src/images/streams.ts");
+  await images.load(reference, decompress(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS)));
 }
 
 export async function inspectImage(
-  { engine, core }: BulkContext,
+  { engine, core }: HttpHandlerContext,
   { image, containerId }: InspectImageRequest,
 ): Promise<InspectImageResponse> {
-  const reference = containerId === undefined ? image : (core.view.container(containerId)?.imageId ?? "");
+  const reference = containerId === undefined ? image : (core.engineView.container(containerId)?.imageId ?? "");
   const found = reference === "" ? undefined : await engine.inspectImage(reference);
   if (found === undefined) return { isPresent: false, volumes: [] };
   const repositoryOf = (name: string): string => `${registryOf(name)}/${repositoryPathOf(name)}`;
@@ -39,7 +39,7 @@ export async function inspectImage(
 }
 
 export async function resolveImage(
-  { engine, core }: Pick<BulkContext, "engine" | "core">,
+  { engine, core }: Pick<HttpHandlerContext, "engine" | "core">,
   { image }: ResolveImageRequest,
 ): Promise<ResolveImageResponse> {
   const { resolveDigest } = await import("../images/registry-client.ts");

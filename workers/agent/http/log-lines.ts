@@ -37,9 +37,9 @@ export class LogLineSplitter {
    * occurrence of that timestamp is removed. A program is very unlikely to print the same nanosecond timestamp itself.
    */
   #parseLine(stream: LogLine["stream"], line: string, isComplete: boolean): LogLine {
-    const at = /^\d{4}-\d\d-\d\dT\S+(?= |$)/.exec(line)?.[0] ?? this.#partialLineTimes[stream];
-    this.#partialLineTimes[stream] = isComplete ? "" : at;
-    const text = at === "" ? line : `${line} `.replaceAll(`${at} `, "").slice(0, -1);
-    return { stream, at, text: text.replace(/\r$/, "") };
+    const timestamp = /^\d{4}-\d\d-\d\dT\S+(?= |$)/.exec(line)?.[0] ?? this.#partialLineTimes[stream];
+    this.#partialLineTimes[stream] = isComplete ? "" : timestamp;
+    const text = timestamp === "" ? line : `${line} `.replaceAll(`${timestamp} `, "").slice(0, -1);
+    return { stream, at: timestamp, text: text.replace(/\r$/, "") };
   }
 }

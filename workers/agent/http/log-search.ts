@@ -1,5 +1,5 @@
-// Serves the requests that list and read past logs, from containers and from the archive. The agent only passes the
-// output of the helper process on, and kills the helper if it makes no progress or the client disconnects.
+// Serves the requests that list and read past logs, from containers and from the archive. A helper process searches.
+// The agent only forwards its output, and kills the helper if it makes no progress or the client disconnects.
 
 import { once } from "node:events";
 import type { ServerResponse } from "node:http";
@@ -14,20 +14,20 @@ import {
   type ReadLogsRequest,
 } from "../../../src/core/protocol/log-calls.ts";
 import type { AgentCore } from "../agent-core.ts";
-import { listArchive, logOfContainer } from "../logs/archive-files.ts";
-import { containerSource } from "../logs/container-source.ts";
-import { type SearchJob, startHelper } from "../logs/start-helper.ts";
+import { listArchive, logMetadataOf } from "../logs/archive-files.ts";
+import { containerLogSource } from "../logs/container-source.ts";
+import { type SearchJob, startLogHelper } from "../logs/start-helper.ts";
 import type { ObservedContainer } from "../plan/types.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { startJsonLines, writeWithBackpressure } from "./logs.ts";
 
-/** Limits the memory of the helper processes. Further searches wait for a free place. */
-const MAX_SEARCHES = 8;
+/** Limits the memory of the helper processes. Further searches wait until one has finished. */
+const MAX_CONCURRENT_SEARCHES = 8;
 const QUEUE_POLL_MS = 50;
 const QUEUE_TIMEOUT_MS = 30_000;
 
-type SearchContext = Pick<BulkContext, "logArchive" | "lowerPriority"> & {
-  readonly core: Pick<AgentCore, "view" | "assignments" | "clock">;
+type SearchContext = Pick<HttpHandlerContext, "logArchive" | "lowerPriority"> & {
+  readonly core: Pick<AgentCore, "engineView" | "assignments" | "clock">;
 };
 
 export async function listLogs(
@@ -36,9 +36,9 @@ export async function listLogs(
 ): Promise<ListLogsResponse> {
   const nowMs = core.clock.nowMs();
   // Containers are listed first. A container that is removed in between is then in the archive.
-  const inContainers = startedContainers(core).map(logOfContainer);
+  const containerLogs = startedContainers(core).map(logMetadataOf);
   const archived = (await listArchive(logArchive.options.directory)).map(({ file: _file, ...log }) => log);
-  const logs = new Map([...archived, ...inContainers].map((log) => [logKey(log), log]));
+  const logs = new Map([...archived, ...containerLogs].map((log) => [logKey(log), log]));
   return {
     nowMs,
     logs: [...logs.values()].filter(
@@ -53,31 +53,36 @@ export async function sendSearchResults(
   response: ServerResponse,
 ): Promise<void> {
   const { core } = context;
-  const { searches } = context.logArchive;
+  const { activeSearches } = context.logArchive;
   const signal = startJsonLines(response);
-  for (let waitedMs = 0; searches.size >= MAX_SEARCHES && waitedMs < QUEUE_TIMEOUT_MS; waitedMs += QUEUE_POLL_MS)
+  for (
+    let waitedMs = 0;
+    activeSearches.size >= MAX_CONCURRENT_SEARCHES && waitedMs < QUEUE_TIMEOUT_MS;
+    waitedMs += QUEUE_POLL_MS
+  )
     await core.clock.sleep(QUEUE_POLL_MS);
-  let warning: string | undefined = `${MAX_SEARCHES} other searches are running on this node; try again later`;
-  if (searches.size < MAX_SEARCHES) {
-    searches.add(response);
+  let warning: string | undefined =
+    `${MAX_CONCURRENT_SEARCHES} other searches are running on this node; try again later`;
+  if (activeSearches.size < MAX_CONCURRENT_SEARCHES) {
+    activeSearches.add(response);
     try {
-      const job = await searchJob(context, request);
+      const job = await buildSearchJob(context, request);
       warning = signal.aborted ? undefined : await runSearch(context, job, response, signal);
     } finally {
-      searches.delete(response);
+      activeSearches.delete(response);
     }
   }
   response.end(warning === undefined ? "" : `${JSON.stringify({ warning } satisfies ReadLogsMessage)}\n`);
 }
 
-async function searchJob({ core, logArchive }: SearchContext, request: ReadLogsRequest): Promise<SearchJob> {
+async function buildSearchJob({ core, logArchive }: SearchContext, request: ReadLogsRequest): Promise<SearchJob> {
   const keys = new Set(request.keys);
   const containers = startedContainers(core)
-    .filter((container) => keys.has(logKey(logOfContainer(container))))
+    .filter((container) => keys.has(logKey(logMetadataOf(container))))
     .map(async (container) => {
-      const log = logOfContainer(container);
+      const log = logMetadataOf(container);
       const assignment = core.assignments.tasks.get(asId<"task">(log.taskId));
-      return { log, source: await containerSource(logArchive.options.engine, container, assignment) };
+      return { log, source: await containerLogSource(logArchive.options.engine, container, assignment) };
     });
   return { kind: "search", request, containers: await Promise.all(containers) };
 }
@@ -90,11 +95,11 @@ async function runSearch(
   disconnected: AbortSignal,
 ): Promise<string | undefined> {
   const stalled = new AbortController();
-  const helper = startHelper(logArchive.options, job, AbortSignal.any([disconnected, stalled.signal]));
+  const helper = startLogHelper(logArchive.options, job, AbortSignal.any([disconnected, stalled.signal]));
   // `lowerPriority` returns a function that must be called when the process has exited.
   const onExit = helper.pid === undefined ? undefined : lowerPriority?.(helper.pid);
   helper.once("close", () => onExit?.());
-  const passOutputOn = async (): Promise<void> => {
+  const forwardOutput = async (): Promise<void> => {
     let timer = clock.after(MATCH_TIMEOUT_MS, () => stalled.abort());
     // Only complete lines are sent, because the helper can be killed in the middle of one.
     let incompleteLine = "";
@@ -108,12 +113,12 @@ async function runSearch(
     }
     timer.cancel();
   };
-  const [errorOutput] = await Promise.all([readText(helper.stderr), once(helper, "close"), passOutputOn()]);
+  const [errorOutput] = await Promise.all([readText(helper.stderr), once(helper, "close"), forwardOutput()]);
   if (helper.exitCode === 0) return undefined;
   if (!stalled.signal.aborted) return `the search failed: ${errorOutput.trim().slice(0, 500) || "it was killed"}`;
   return `the search was stopped: Docker does not respond${job.request.grep === undefined ? "" : `, or ${SLOW_PATTERN_REASON}`}`;
 }
 
-function startedContainers({ view }: SearchContext["core"]): readonly ObservedContainer[] {
-  return view.containers.filter(({ state, labels }) => state !== "created" && "davit.task" in labels);
+function startedContainers({ engineView }: SearchContext["core"]): readonly ObservedContainer[] {
+  return engineView.containers.filter(({ state, labels }) => state !== "created" && "davit.task" in labels);
 }

@@ -4,7 +4,7 @@
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
-import { isFunction } from "../../../src/core/model/function.ts";
+import { isServerlessFunction } from "../../../src/core/model/function.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentLine, QueryReader } from "../../../src/core/protocol/agent-api.ts";
@@ -12,7 +12,7 @@ import { EngineError } from "../../../src/ports/container-engine.ts";
 import { oomKillLine } from "../logs/container-source.ts";
 import { attemptOf } from "../plan/types.ts";
 import type { ObservedContainer } from "../plan/types.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { LogLineSplitter, type LogLine } from "./log-lines.ts";
 
 /** How often to check for the task's next attempt when `follow` is set. */
@@ -23,7 +23,7 @@ const NEXT_ATTEMPT_POLL_MS = 200;
  * `not_found` if the task has no container.
  */
 export async function sendLogs(
-  context: BulkContext,
+  context: HttpHandlerContext,
   taskId: string,
   query: QueryReader<"taskLogs">,
   response: ServerResponse,
@@ -31,8 +31,8 @@ export async function sendLogs(
   const follow = query.get("follow") === "1";
   const requestedAttempt = query.get("attempt") === null ? undefined : Number(query.get("attempt"));
   const tail = query.get("tail") === null ? undefined : Number(query.get("tail"));
-  const since = query.get("since") === null ? undefined : Date.parse(query.get("since") ?? "");
-  if ((tail !== undefined && !Number.isInteger(tail)) || Number.isNaN(since) || Number.isNaN(requestedAttempt))
+  const sinceMs = query.get("since") === null ? undefined : Date.parse(query.get("since") ?? "");
+  if ((tail !== undefined && !Number.isInteger(tail)) || Number.isNaN(sinceMs) || Number.isNaN(requestedAttempt))
     throw new DavitError(
       "invalid_input",
       "cannot read the logs: the parameter 'tail', 'since' or 'attempt' is not valid",
@@ -48,7 +48,7 @@ export async function sendLogs(
     follow,
     timestamps: true,
     ...(tail === undefined ? {} : { tail }),
-    ...(since === undefined ? {} : { sinceMs: since }),
+    ...(sinceMs === undefined ? {} : { sinceMs: sinceMs }),
   };
   // The previous attempt shows why the task was restarted.
   if (container !== undefined && requestedAttempt === undefined) {
@@ -72,7 +72,7 @@ export async function sendLogs(
 }
 
 async function streamContainerLogs(
-  context: BulkContext,
+  context: HttpHandlerContext,
   container: ObservedContainer,
   options: {
     readonly follow: boolean;
@@ -83,12 +83,12 @@ async function streamContainerLogs(
   response: ServerResponse,
   signal: AbortSignal,
 ): Promise<void> {
-  const lines = new LogLineSplitter();
+  const splitter = new LogLineSplitter();
   const attempt = attemptOf(container);
   const tty = (container.tty ?? (await context.engine.inspectContainer(container.id))?.tty) === true;
   try {
     for await (const chunk of context.engine.logs(container.id, { ...options, tty }, signal))
-      await writeLines(response, lines.push(chunk), attempt);
+      await writeLines(response, splitter.push(chunk), attempt);
   } catch (error) {
     if (signal.aborted) return;
     if (!(error instanceof EngineError)) throw error;
@@ -100,14 +100,14 @@ async function streamContainerLogs(
   }
   await writeLines(
     response,
-    [...lines.end(), ...(await readOomKillLine(context, container, options.sinceMs))],
+    [...splitter.end(), ...(await readOomKillLine(context, container, options.sinceMs))],
     attempt,
   );
 }
 
-/** Returns an extra log line if the OOM killer ended a function. The function cannot log that reason itself. */
+/** Returns an extra log line if the OOM killer ended a serverless function, which cannot log that reason itself. */
 async function readOomKillLine(
-  context: BulkContext,
+  context: HttpHandlerContext,
   { id, labels }: ObservedContainer,
   sinceMs = 0,
 ): Promise<readonly LogLine[]> {
@@ -118,10 +118,13 @@ async function readOomKillLine(
   return line === undefined || Date.parse(line.at) <= sinceMs ? [] : [line];
 }
 
-/** Returns the task's assignment if the task belongs to a function, and undefined otherwise. */
-export function functionAssignmentOf({ core }: BulkContext, taskId: string | undefined): TaskAssignment | undefined {
+/** Returns the task's assignment if the task belongs to a serverless function, and undefined otherwise. */
+export function functionAssignmentOf(
+  { core }: HttpHandlerContext,
+  taskId: string | undefined,
+): TaskAssignment | undefined {
   const assignment = core.assignments.tasks.get(asId<"task">(taskId ?? ""));
-  return assignment !== undefined && isFunction(assignment.container) ? assignment : undefined;
+  return assignment !== undefined && isServerlessFunction(assignment.container) ? assignment : undefined;
 }
 
 async function writeLines(response: ServerResponse, lines: readonly LogLine[], attempt: number): Promise<void> {
@@ -156,15 +159,19 @@ export async function writeWithBackpressure(response: ServerResponse, text: stri
   });
 }
 
-function containerOf(context: BulkContext, taskId: string, attempt: number | undefined): ObservedContainer | undefined {
-  const candidates = context.core.view.containers.filter(
+function containerOf(
+  context: HttpHandlerContext,
+  taskId: string,
+  attempt: number | undefined,
+): ObservedContainer | undefined {
+  const candidates = context.core.engineView.containers.filter(
     (container) => container.labels["davit.task"] === taskId && container.state !== "created",
   );
   if (attempt !== undefined) return candidates.find((container) => attemptOf(container) === attempt);
   return candidates.toSorted((a, b) => attemptOf(b) - attemptOf(a))[0];
 }
 
-function isAssignedToRun(context: BulkContext, taskId: string): boolean {
+function isAssignedToRun(context: HttpHandlerContext, taskId: string): boolean {
   for (const assignment of context.core.assignments.tasks.values())
     if (assignment.taskId === taskId) return assignment.desired === "running";
   return false;

@@ -11,7 +11,7 @@ import { runOnHost } from "../network/run-command.ts";
  * The query parameter `peer` is a node ID, and `stream=1` also measures throughput. Rejects with `not_found` or
  * `not_yet`.
  */
-export async function measurePeers(core: AgentCore, query: QueryReader<"peers">): Promise<PeerMeasurement> {
+export async function handleMeasurePeer(core: AgentCore, query: QueryReader<"peers">): Promise<PeerMeasurement> {
   const mesh = Object.values(core.routes.sections)
     .map(({ content }) => content)
     .find((content) => content.kind === "mesh");

@@ -8,9 +8,9 @@ import type { Duplex } from "node:stream";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { AGENT_ROUTES, type AgentScope, EXEC_PROTOCOL, matchAgentRoute } from "../../../src/core/protocol/agent-api.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
-import { checkRequest } from "../session/check-token.ts";
+import { checkRequestToken } from "../session/check-token.ts";
 import { grantGroupAccess } from "../session/control-server.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 import { type Handler, handlerOf, type ReceivedRequest } from "./handlers.ts";
 
 /** The limit for concurrent streams (logs, exec). It is enough for several users and bounds the agent's memory use. */
@@ -27,10 +27,10 @@ const HTTP_STATUS_BY_CODE: Readonly<Record<string, number>> = {
 };
 
 /** Listens until `close` is called. */
-export async function serveBulk(
+export async function serveHttpApi(
   path: string,
   groupId: number | undefined,
-  context: BulkContext,
+  context: HttpHandlerContext,
 ): Promise<{ close(): void }> {
   rmSync(path, { force: true });
   let openStreams = 0;
@@ -70,7 +70,7 @@ export async function serveBulk(
 type StreamLimiter = (action: () => Promise<void>) => Promise<void>;
 
 async function handleRequest(
-  context: BulkContext,
+  context: HttpHandlerContext,
   request: IncomingMessage,
   response: ServerResponse,
   withStreamLimit: StreamLimiter,
@@ -82,7 +82,7 @@ async function handleRequest(
     if (handler.format === "lines")
       return await withStreamLimit(() => handler.handle(context, receivedRequest, response));
     const respond = async (): Promise<void> => sendJson(response, 200, await handler.handle(context, receivedRequest));
-    await (handler.isLong ? withStreamLimit(respond) : respond());
+    await (handler.isLongRunning ? withStreamLimit(respond) : respond());
   } catch (error) {
     if (response.headersSent) return void response.destroy();
     const problem = toProblemDetails(error);
@@ -91,7 +91,7 @@ async function handleRequest(
 }
 
 async function handleUpgrade(
-  context: BulkContext,
+  context: HttpHandlerContext,
   request: IncomingMessage,
   socket: Duplex,
   head: Buffer,
@@ -119,7 +119,7 @@ async function handleUpgrade(
 
 /** Finds the handler for a request and checks that its token has the endpoint's scope. */
 async function routeAndAuthorize(
-  context: BulkContext,
+  context: HttpHandlerContext,
   request: IncomingMessage,
 ): Promise<{ readonly handler: Handler; readonly receivedRequest: ReceivedRequest }> {
   const method = request.method ?? "GET";
@@ -136,12 +136,12 @@ async function routeAndAuthorize(
   };
 }
 
-async function authorize(context: BulkContext, request: IncomingMessage, scope: AgentScope): Promise<void> {
+async function authorize(context: HttpHandlerContext, request: IncomingMessage, scope: AgentScope): Promise<void> {
   const token = /^Bearer (\S+)$/.exec(request.headers.authorization ?? "")?.[1];
   if (token === undefined) throw new DavitError("unauthenticated", "cannot authenticate: the request has no token");
   const { core } = context;
-  const { verifier, nodeId, issuerTime, epochs } = core;
-  await checkRequest({ verifier, nodeId, issuerTime, newestEpoch: epochs.newest }, token, scope);
+  const { verifier, nodeId, issuerTime: coordinatorClock, epochs } = core;
+  await checkRequestToken({ verifier, nodeId, coordinatorClock, newestEpoch: epochs.newest }, token, scope);
 }
 
 function toProblemDetails(error: unknown): {

@@ -4,7 +4,7 @@
 import { setImmediate, setTimeout } from "node:timers/promises";
 import type { TaskCounters, UsageReading } from "../../../src/core/model/usage-counters.ts";
 import { containerCounters, hostCounters } from "../host/usage.ts";
-import type { BulkContext } from "./context.ts";
+import type { HttpHandlerContext } from "./context.ts";
 
 /** Timeout for the proxy's statistics. If the proxy hangs, the CPU and memory counters must still be returned. */
 const PROXY_TIMEOUT_MS = 2_000;
@@ -13,7 +13,7 @@ const PROXY_TIMEOUT_MS = 2_000;
  * Reads all counters. The ingress returns each service's traffic statistics in the field `figures`. There, `answers`
  * counts the responses by status class: `answers["5"]` is the number of 5xx responses.
  */
-export async function readUsage({ core, ingress }: BulkContext): Promise<UsageReading> {
+export async function readUsage({ core, ingress }: HttpHandlerContext): Promise<UsageReading> {
   const trafficStats = await Promise.race([ingress.trafficStats(), setTimeout(PROXY_TIMEOUT_MS, [], { ref: false })]);
   const services = Object.fromEntries(
     trafficStats.map(({ serviceId, figures: stats }) => [
@@ -23,7 +23,7 @@ export async function readUsage({ core, ingress }: BulkContext): Promise<UsageRe
   );
   const host = { bootId: core.clock.bootId(), bootMs: core.clock.bootMs(), node: hostCounters("") };
   const tasks: Record<string, TaskCounters> = {};
-  for (const container of core.view.containers) {
+  for (const container of core.engineView.containers) {
     const { id, labels, startedAtMs = 0 } = container;
     const [taskId, counters] = [labels["davit.task"], containerCounters("", container)];
     if (taskId === undefined || counters === undefined) continue;

@@ -9,7 +9,7 @@ import type { ContainerEngine, ImageArchives } from "../../../src/ports/containe
 import { Loop } from "../../../src/ports/loop.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { NodeImages } from "./node-images.ts";
-import { PeerImages, type PeerImagesInput } from "./peer-images.ts";
+import { PeerImageTransfer, type PeerImageTransferInput } from "./peer-images.ts";
 
 /**
  * The delay before another attempt to listen for peers. An attempt can fail after a boot, because Docker and the mesh
@@ -17,19 +17,16 @@ import { PeerImages, type PeerImagesInput } from "./peer-images.ts";
  */
 const RETRY_MS = 3_000;
 
-type CreateImagesInput = Pick<PeerImagesInput, "signer" | "verifierOf" | "folder"> & {
+type CreateImagesInput = Pick<PeerImageTransferInput, "signer" | "verifierOf" | "downloadDir"> & {
   readonly engine: ContainerEngine & ImageArchives;
 };
 
-/**
- * Creates the node's image handling. The coordinator counts as connected while the node's lease is valid
- * (`lease.isHeld`).
- */
-export function createImages(core: AgentCore, input: CreateImagesInput): NodeImages {
+/** Creates the node's image handling. The coordinator counts as connected while the node's lease is valid. */
+export function createNodeImages(core: AgentCore, input: CreateImagesInput): NodeImages {
   const { clock, log, nodeId } = core;
   const nodes = (): readonly MeshNode[] =>
     Object.values(core.routes.sections).flatMap(({ content }) => (content.kind === "mesh" ? content.nodes : []));
-  const peers = new PeerImages({
+  const peers = new PeerImageTransfer({
     ...input,
     clock,
     log,
@@ -51,7 +48,7 @@ export function createImages(core: AgentCore, input: CreateImagesInput): NodeIma
     engine: input.engine,
     clock,
     log,
-    isCoordinatorConnected: () => core.lease.isHeld,
+    isCoordinatorConnected: () => core.lease.isValid,
     assignedImages: () => [...core.assignments.tasks.values()].map((assignment) => assignment.container.image),
     fetchFromPeers: (reference, load) => peers.fetch(reference, load),
     onLoaded: () => listenLoop.wake(),

@@ -5,10 +5,10 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, shortReference } from "../../../src/core/model/image.ts";
 import type {
-  ImageOffer,
-  KeepImagesResponse,
-  KeepImagesRequest,
-  ImageOfferResponse,
+  CheckImageRequest,
+  PruneImagesResponse,
+  PruneImagesRequest,
+  CheckImageResponse,
 } from "../../../src/core/protocol/image-calls.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import { type ContainerEngine, EngineError, type ImageArchives } from "../../../src/ports/container-engine.ts";
@@ -39,7 +39,7 @@ export type NodeImagesInput = {
   readonly assignedImages: () => readonly string[];
   /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
   readonly fetchFromPeers: (reference: string, load: (archive: Archive) => Promise<void>) => Promise<void>;
-  /** Called after an image was loaded. The node can then offer it to its peers. */
+  /** Called after an image was loaded. The node can then serve it to its peers. */
   readonly onLoaded: () => void;
 };
 
@@ -49,7 +49,7 @@ type PendingImage = { wake: () => void; isMissingOnCoordinator: boolean; readonl
 export class NodeImages {
   readonly #input: NodeImagesInput;
   readonly #pendingImages = new Map<string, PendingImage>();
-  readonly #loads = new Map<string, Promise<void>>();
+  readonly #activeLoads = new Map<string, Promise<void>>();
 
   constructor(input: NodeImagesInput) {
     this.#input = input;
@@ -63,7 +63,7 @@ export class NodeImages {
     try {
       for (let waitStartMs = clock.bootMs(); ;) {
         const wakeUp = new Promise<void>((resolve) => (pending.wake = resolve));
-        if (this.#loads.has(reference)) {
+        if (this.#activeLoads.has(reference)) {
           await wakeUp;
           waitStartMs = clock.bootMs();
           continue;
@@ -80,18 +80,17 @@ export class NodeImages {
   }
 
   /**
-   * Responds when the coordinator offers an image. In the response, `knownLayers` is the number of layers that the node
-   * already has, counted from the image's first layer. An offer without `layers` means that the coordinator cannot
-   * supply the image.
+   * Tells the coordinator whether the node has an image, and how many of its layers, counted from the first. A request
+   * without `layers` means that the coordinator cannot supply the image.
    */
-  async offer({ reference, layers }: ImageOffer): Promise<ImageOfferResponse> {
+  async checkImage({ reference, layers }: CheckImageRequest): Promise<CheckImageResponse> {
     const { engine } = this.#input;
     const pending = this.#pendingImages.get(reference);
     if (pending !== undefined && layers === undefined) {
       pending.isMissingOnCoordinator = true;
       pending.wake();
     }
-    const hasImage = this.#loads.has(reference) || (await engine.inspectImage(reference)) !== undefined;
+    const hasImage = this.#activeLoads.has(reference) || (await engine.inspectImage(reference)) !== undefined;
     // after a failed load, request all layers: the engine may lack some that it seemed to have
     if (hasImage || layers === undefined || (pending?.failures.length ?? 0) > 0) return { hasImage, knownLayers: 0 };
     let knownLayers = 0;
@@ -106,21 +105,21 @@ export class NodeImages {
   /** Loads an archive into the engine. If the image is already being loaded, returns that load's promise. */
   load(reference: string, archive: Archive): Promise<void> {
     const loading =
-      this.#loads.get(reference) ??
+      this.#activeLoads.get(reference) ??
       this.#load(reference, archive).finally(() => {
-        this.#loads.delete(reference);
+        this.#activeLoads.delete(reference);
         this.#pendingImages.get(reference)?.wake();
       });
-    this.#loads.set(reference, loading);
+    this.#activeLoads.set(reference, loading);
     return loading;
   }
 
   /** Removes all stored images except the listed ones. `isDone` is false if an image cannot be removed yet. */
-  async keep({ references }: KeepImagesRequest): Promise<KeepImagesResponse> {
+  async pruneImages({ references }: PruneImagesRequest): Promise<PruneImagesResponse> {
     const { engine, log, assignedImages } = this.#input;
     const referencesToKeep = new Set(references);
     // Remove nothing during a load, because the new image may share layers with an image that is to be removed.
-    if (this.#loads.size > 0) return { isDone: false };
+    if (this.#activeLoads.size > 0) return { isDone: false };
     let isDone = true;
     for (const image of (await this.list()).filter((reference) => !referencesToKeep.has(reference))) {
       const isRemoved =

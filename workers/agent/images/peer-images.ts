@@ -6,7 +6,7 @@
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isImageName } from "../../../src/core/model/image-name.ts";
-import { isClusterImage, isDigestOf } from "../../../src/core/model/image.ts";
+import { isClusterImage, referenceHasDigest } from "../../../src/core/model/image.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine, ImageArchives } from "../../../src/ports/container-engine.ts";
@@ -29,7 +29,7 @@ const TOKEN_LIFETIME_SECONDS = 60;
 type Peer = Pick<MeshNode, "nodeId" | "name" | "meshAddress" | "agentKey">;
 type LoadArchive = (archive: AsyncIterable<Uint8Array>) => Promise<void>;
 
-export type PeerImagesInput = {
+export type PeerImageTransferInput = {
   readonly nodeId: string;
   readonly port: number;
   /** Returns all nodes of the mesh, including this one. */
@@ -41,15 +41,15 @@ export type PeerImagesInput = {
   readonly clock: Clock;
   readonly log: Log;
   /** The folder that holds a downloaded image until it is verified. */
-  readonly folder: string;
+  readonly downloadDir: string;
 };
 
-export class PeerImages {
-  readonly #input: PeerImagesInput;
+export class PeerImageTransfer {
+  readonly #input: PeerImageTransferInput;
   readonly #challenges = new Map<string, readonly string[]>();
   #server: Bun.Server<undefined> | undefined;
 
-  constructor(input: PeerImagesInput) {
+  constructor(input: PeerImageTransferInput) {
     this.#input = input;
   }
 
@@ -86,7 +86,7 @@ export class PeerImages {
   }
 
   async #fetchFrom(peer: Peer, reference: string, load: LoadArchive): Promise<void> {
-    const { clock, folder } = this.#input;
+    const { clock, downloadDir } = this.#input;
     // imported on demand, because few agents ever need these modules
     const [{ readArchive }, { manifestDigest, writeArchive }, { withIdleTimeout }] = await Promise.all([
       import("../../../src/images/read-archive.ts"),
@@ -96,8 +96,8 @@ export class PeerImages {
     const abortController = new AbortController();
     try {
       const body = await this.#requestImage(peer, reference, abortController);
-      await using archive = await readArchive(withIdleTimeout(body, clock, IDLE_TIMEOUT_MS), folder);
-      const image = archive.images.find((candidate) => isDigestOf(reference, manifestDigest(candidate)));
+      await using archive = await readArchive(withIdleTimeout(body, clock, IDLE_TIMEOUT_MS), downloadDir);
+      const image = archive.images.find((candidate) => referenceHasDigest(reference, manifestDigest(candidate)));
       if (image === undefined) throw new Error("it has a different image under this name");
       await load(writeArchive(reference, image, archive, 0));
     } finally {

@@ -5,7 +5,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { rootCertificates } from "node:tls";
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import { DIGEST } from "../../../src/core/model/image.ts";
+import { DIGEST_PATTERN } from "../../../src/core/model/image.ts";
 import type { ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
 import type { RegistryLogin, RegistrySettings } from "../../../src/ports/container-engine.ts";
 import { repositoryPathOf, splitReference } from "../engine/image-reference.ts";
@@ -87,8 +87,10 @@ async function createSender(endpoint: Endpoint, settings: RegistrySettings, sign
   const texts = await Promise.all(paths.map((path) => readFile(path, "utf8").catch(() => "")));
   const ca = [...rootCertificates, ...texts.filter((text) => text !== "")];
   return (url, method, headers) => {
-    const isDirect = settings.noProxy.some((suffix) => suffix === "*" || `.${url.hostname}`.endsWith(`.${suffix}`));
-    const proxy = settings.proxy === undefined || isDirect ? {} : { proxy: settings.proxy };
+    const bypassesProxy = settings.noProxy.some(
+      (suffix) => suffix === "*" || `.${url.hostname}`.endsWith(`.${suffix}`),
+    );
+    const proxy = settings.proxy === undefined || bypassesProxy ? {} : { proxy: settings.proxy };
     return fetch(url, { method, headers, signal, tls: { ca, rejectUnauthorized: !endpoint.isInsecure }, ...proxy });
   };
 }
@@ -104,7 +106,7 @@ async function requestDigest(
   let response = await send(url, "HEAD", { accept: MANIFEST_TYPES });
   if (response.status === 401) {
     const challenge = response.headers.get("www-authenticate") ?? "";
-    const authorization = await authorize(send, endpoint, { challenge, path, login });
+    const authorization = await getAuthorizationHeader(send, endpoint, { challenge, path, login });
     if (authorization !== undefined) response = await send(url, "HEAD", { accept: MANIFEST_TYPES, authorization });
   }
   if (response.status === 404) throw new Error("it has no such image");
@@ -112,7 +114,7 @@ async function requestDigest(
     throw new Error("access is denied; the image does not exist there, or you must log in with davit registry login");
   if (!response.ok) throw new Error(`it answered with status ${response.status}`);
   const digest = response.headers.get("docker-content-digest") ?? "";
-  if (!DIGEST.test(digest)) throw new Error("its answer has no SHA-256 digest");
+  if (!DIGEST_PATTERN.test(digest)) throw new Error("its answer has no SHA-256 digest");
   return digest;
 }
 
@@ -120,7 +122,7 @@ async function requestDigest(
  * Returns the Authorization header that answers a registry's authentication challenge. See
  * https://distribution.github.io/distribution/spec/auth/token/.
  */
-async function authorize(
+async function getAuthorizationHeader(
   send: Send,
   { isInsecure }: Endpoint,
   {

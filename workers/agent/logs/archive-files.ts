@@ -12,7 +12,7 @@ const EXTENSION = ".log.gz";
 export type ArchivedLog = AttemptLog & { readonly lastLineAtMs: number; readonly file: string };
 
 /** Describes a container's log from its labels. */
-export function logOfContainer({ labels, startedAtMs = 0 }: EngineContainer): AttemptLog {
+export function logMetadataOf({ labels, startedAtMs = 0 }: EngineContainer): AttemptLog {
   const { "davit.stack": stack, "davit.run": run } = labels;
   return {
     service: labels["davit.service"] ?? "",
@@ -27,7 +27,7 @@ export function logOfContainer({ labels, startedAtMs = 0 }: EngineContainer): At
   };
 }
 
-/** Names of services and stacks have at most 63 characters, so the result stays below the limit of 255. */
+/** Service and stack names have at most 63 characters, so the file name stays below the limit of 255 bytes. */
 export function archiveFileName(log: AttemptLog, lastLineAtMs: number): string {
   const { service, stack = "", serviceId, taskId, slot, run = "", version, attempt, startedAtMs } = log;
   const fields = [service, stack, serviceId, taskId, slot, run, version, attempt, startedAtMs, lastLineAtMs];
@@ -54,7 +54,7 @@ export function parseArchiveFileName(file: string): ArchivedLog | undefined {
   };
 }
 
-/** Returns the names of all files in the archive's directory. It does not exist until the first log is saved. */
+/** Returns the names of all files in the archive's directory, which does not exist until the first log is saved. */
 export async function listFiles(directory: string): Promise<readonly string[]> {
   try {
     return await readdir(directory);

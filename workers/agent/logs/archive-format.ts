@@ -1,5 +1,5 @@
 // Writes and reads one file of the log archive. Each line of the gzip file is "TIME STREAM TEXT", so that zcat and
-// zgrep can read it too. A file gets its name only when it is complete and on the disk.
+// zgrep can read it too. A file is written under a temporary name, then synced and renamed.
 
 import { createReadStream } from "node:fs";
 import { mkdir, open, rename, rm } from "node:fs/promises";
@@ -45,7 +45,7 @@ export async function writeArchiveFile(
   }
 }
 
-/** Each process has its own temporary file, because a helper can outlive the agent that started it. */
+/** Each process has its own temporary file, because the log helper process can outlive its agent. */
 export function temporaryPathOf(path: string, pid: number): string {
   return `${path}.${pid}.tmp`;
 }

@@ -1,4 +1,4 @@
-// Reads the past lines of a container in batches and with the time format of the archive.
+// Reads a container's past log lines in batches, with timestamps in the format of the log archive.
 
 import { toLogTime } from "../../../src/core/logs/line-filter.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
@@ -6,7 +6,7 @@ import { type LogLine, LogLineSplitter } from "../http/log-lines.ts";
 import { openLogFiles, readLogFiles } from "./json-log-files.ts";
 
 /** `finalLine` is a line from davit that follows the container's output, such as the reason for a kill. */
-export type ContainerSource = {
+export type ContainerLogSource = {
   readonly containerId: string;
   readonly tty: boolean;
   readonly logPath?: string;
@@ -21,12 +21,12 @@ type ReadOptions = { readonly tail?: number; readonly sinceMs?: number };
 /** Reads the log's files if possible, because that is faster. The result can then include lines before `sinceMs`. */
 export async function* readContainerLines(
   engine: Pick<ContainerEngine, "logs">,
-  source: ContainerSource,
+  source: ContainerLogSource,
   options: ReadOptions,
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogLine[]> {
   const { logPath, finalLine } = source;
-  // The engine finds the last lines without reading the others.
+  // With `tail`, use the engine instead of the files, because it finds the last lines without reading the others.
   const files = logPath === undefined || options.tail !== undefined ? [] : await openLogFiles(logPath);
   yield* files.length > 0 ? readLogFiles(files) : readFromEngine(engine, source, options, signal);
   if (finalLine !== undefined) yield [{ ...finalLine, at: toLogTime(finalLine.at) }];
@@ -34,7 +34,7 @@ export async function* readContainerLines(
 
 async function* readFromEngine(
   engine: Pick<ContainerEngine, "logs">,
-  { containerId, tty }: ContainerSource,
+  { containerId, tty }: ContainerLogSource,
   options: ReadOptions,
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogLine[]> {

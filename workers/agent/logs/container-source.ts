@@ -2,18 +2,18 @@
 // last line with that reason, because the function cannot write it.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { isFunction } from "../../../src/core/model/function.ts";
+import { isServerlessFunction } from "../../../src/core/model/function.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { LogLine } from "../http/log-lines.ts";
 import { exitReason } from "../plan/reasons.ts";
 import type { ObservedContainer } from "../plan/types.ts";
-import type { ContainerSource } from "./container-lines.ts";
+import type { ContainerLogSource } from "./container-lines.ts";
 
-export async function containerSource(
+export async function containerLogSource(
   engine: ContainerEngine,
   container: ObservedContainer,
   assignment: TaskAssignment | undefined,
-): Promise<ContainerSource> {
+): Promise<ContainerLogSource> {
   const tty = (container.tty ?? (await engine.inspectContainer(container.id))?.tty) === true;
   const finalLine = oomKillLine(container, assignment);
   const { id: containerId, logPath } = container;
@@ -22,7 +22,7 @@ export async function containerSource(
 
 export function oomKillLine(container: ObservedContainer, assignment: TaskAssignment | undefined): LogLine | undefined {
   const { oomKilled, finishedAtMs } = container;
-  if (assignment === undefined || !isFunction(assignment.container)) return undefined;
+  if (assignment === undefined || !isServerlessFunction(assignment.container)) return undefined;
   if (oomKilled !== true || finishedAtMs === undefined) return undefined;
   const at = new Date(finishedAtMs).toISOString();
   return { stream: "stderr", at, text: `davit: ${exitReason(container, assignment)}` };

@@ -36,9 +36,9 @@ export async function* readLogFiles(files: readonly FileHandle[]): AsyncGenerato
         highWaterMark: CHUNK_BYTES,
         autoClose: false,
       })) {
-        const texts = `${rest}${chunk as string}`.split("\n");
-        rest = texts.pop() ?? "";
-        yield joiner.push(texts);
+        const jsonLines = `${rest}${chunk as string}`.split("\n");
+        rest = jsonLines.pop() ?? "";
+        yield joiner.push(jsonLines);
       }
     }
     yield joiner.end();
@@ -47,30 +47,30 @@ export async function* readLogFiles(files: readonly FileHandle[]): AsyncGenerato
   }
 }
 
-/** Joins entries to lines. Docker stores a long line as several entries, and only the last ends with a newline. */
+/** Joins entries into lines. Docker stores a long line as several entries, and only the last ends with a newline. */
 class EntryJoiner {
-  readonly #unfinished = new Map<LogLine["stream"], LogLine>();
+  readonly #partialLines = new Map<LogLine["stream"], LogLine>();
 
-  push(texts: readonly string[]): readonly LogLine[] {
+  push(jsonLines: readonly string[]): readonly LogLine[] {
     const lines: LogLine[] = [];
-    for (const json of texts) {
+    for (const json of jsonLines) {
       const entry = parseEntry(json);
       if (entry === undefined) continue;
       const stream = entry.stream === "stderr" ? "stderr" : "stdout";
-      const start = this.#unfinished.get(stream);
-      const at = start?.at ?? toLogTime(entry.time);
-      const text = (start?.text ?? "") + entry.log;
-      if (start !== undefined) this.#unfinished.delete(stream);
+      const partialLine = this.#partialLines.get(stream);
+      const at = partialLine?.at ?? toLogTime(entry.time);
+      const text = (partialLine?.text ?? "") + entry.log;
+      if (partialLine !== undefined) this.#partialLines.delete(stream);
       if (text.endsWith("\n")) lines.push({ stream, at, text: text.slice(0, text.endsWith("\r\n") ? -2 : -1) });
       else if (text.length > MAX_LINE_CHARS) lines.push({ stream, at, text });
-      else this.#unfinished.set(stream, { stream, at, text });
+      else this.#partialLines.set(stream, { stream, at, text });
     }
     return lines;
   }
 
   /** Returns the output that has no final newline. */
   end(): readonly LogLine[] {
-    return [...this.#unfinished.values()];
+    return [...this.#partialLines.values()];
   }
 }
 

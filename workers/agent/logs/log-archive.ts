@@ -2,15 +2,15 @@
 // is loaded when the first log is saved, so that an idle agent stays small.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import { DEFAULT_LOG_RETENTION, keepsLogs, type LogRetention } from "../../../src/core/model/log-retention.ts";
+import { DEFAULT_LOG_RETENTION, isRetentionEnabled, type LogRetention } from "../../../src/core/model/log-retention.ts";
 import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { ObservedContainer } from "../plan/types.ts";
-import { logOfContainer } from "./archive-files.ts";
-import { containerSource } from "./container-source.ts";
+import { logMetadataOf } from "./archive-files.ts";
+import { containerLogSource } from "./container-source.ts";
 import { pruneArchive, spaceForLogs } from "./prune.ts";
 import type { HelperOptions } from "./start-helper.ts";
 
@@ -26,8 +26,8 @@ export type LogArchiveOptions = HelperOptions & {
 
 export class LogArchive {
   readonly options: LogArchiveOptions;
-  /** The searches that are running, identified by their responses. */
-  readonly searches = new Set<object>();
+  /** Each running log search is identified by its HTTP response object. */
+  readonly activeSearches = new Set<object>();
   readonly #helperQueue = new SerialQueue();
   readonly #pruneQueue = new SerialQueue();
   /** Undefined until the node has assignments. Nothing is deleted before the limits are known. */
@@ -51,13 +51,13 @@ export class LogArchive {
   /** Saves the log of a stopped container. The output of `davit run` went to its user, so it is not saved. */
   async save(container: ObservedContainer, assignment: TaskAssignment | undefined, signal: AbortSignal): Promise<void> {
     const retention = this.#retention;
-    if (retention === undefined || !keepsLogs(retention) || "davit.one-off" in container.labels) return;
+    if (retention === undefined || !isRetentionEnabled(retention) || "davit.one-off" in container.labels) return;
     const { engine, readFreeBytes } = this.options;
     const { saveLog } = await import("./save-log.ts");
     const maxBytes = spaceForLogs(retention, readFreeBytes(), this.#usedBytes);
     const context = { ...this.options, helperQueue: this.#helperQueue, maxBytes, signal };
     try {
-      await saveLog(context, logOfContainer(container), await containerSource(engine, container, assignment));
+      await saveLog(context, logMetadataOf(container), await containerLogSource(engine, container, assignment));
     } finally {
       void this.prune();
     }

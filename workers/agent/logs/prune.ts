@@ -3,12 +3,12 @@
 
 import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { keepsLogs, type LogRetention } from "../../../src/core/model/log-retention.ts";
+import { isRetentionEnabled, type LogRetention } from "../../../src/core/model/log-retention.ts";
 import { listFiles, parseArchiveFileName } from "./archive-files.ts";
 
 /** Logs use at most this share of the space that would be free without them: 200 MB of 4 GB, 5 MB of 100 MB. */
 const MAX_SHARE_OF_FREE_SPACE = 0.05;
-/** Limits the time to list the archive. A job that runs every minute fills it in a week. */
+/** Limits the time to list the archive. A job that runs every minute reaches this number in a week. */
 const MAX_FILES = 10_000;
 /** A temporary file of this age belongs to a process that was killed. */
 const ABANDONED_AFTER_MS = 60_000;
@@ -37,9 +37,11 @@ export async function pruneArchive(
   if (files.length === 0) return 0;
   const maxBytes = spaceForLogs(retention, readFreeBytes(), totalOf(files, sizeOf));
   const logs = files.filter(({ service }) => service !== undefined);
-  const recent = keepsLogs(retention) ? logs.filter(({ savedAtMs }) => nowMs - savedAtMs < retention.maxAgeMs) : [];
-  const fitting = fitWithin(recent, maxBytes, sizeOf);
-  const kept = new Set(fitWithin(fitting, MAX_FILES, () => 1));
+  const recent = isRetentionEnabled(retention)
+    ? logs.filter(({ savedAtMs }) => nowMs - savedAtMs < retention.maxAgeMs)
+    : [];
+  const withinSizeLimit = fitWithin(recent, maxBytes, sizeOf);
+  const kept = new Set(fitWithin(withinSizeLimit, MAX_FILES, () => 1));
   for (const file of files) {
     const isBeingWritten = file.service === undefined && nowMs - file.savedAtMs < ABANDONED_AFTER_MS;
     if (!kept.has(file) && !isBeingWritten) await rm(join(directory, file.name), { force: true });
@@ -52,9 +54,9 @@ async function readFiles(directory: string): Promise<readonly StoredFile[]> {
   for (const name of await listFiles(directory)) {
     const service = parseArchiveFileName(name)?.service;
     if (service === undefined && !name.endsWith(".tmp")) continue;
-    const status = await stat(join(directory, name)).catch(() => undefined);
-    if (status !== undefined)
-      files.push({ name, ...(service !== undefined && { service }), bytes: status.size, savedAtMs: status.mtimeMs });
+    const stats = await stat(join(directory, name)).catch(() => undefined);
+    if (stats !== undefined)
+      files.push({ name, ...(service !== undefined && { service }), bytes: stats.size, savedAtMs: stats.mtimeMs });
   }
   return files;
 }
@@ -66,9 +68,9 @@ function fitWithin(
   costOf: (file: StoredFile) => number,
 ): readonly StoredFile[] {
   const newestFirst = files.toSorted((a, b) => b.savedAtMs - a.savedAtMs);
-  const services = [...Map.groupBy(newestFirst, ({ service }) => service).values()].map((ofService) => ({
-    files: ofService,
-    cost: totalOf(ofService, costOf),
+  const services = [...Map.groupBy(newestFirst, ({ service }) => service).values()].map((serviceFiles) => ({
+    files: serviceFiles,
+    cost: totalOf(serviceFiles, costOf),
   }));
   for (let excess = totalOf(files, costOf) - limit; excess > 0;) {
     const largest = services.reduce((a, b) => (b.cost >= a.cost ? b : a));

@@ -12,8 +12,8 @@ import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { LogLine } from "../http/log-lines.ts";
 import { archiveFileName } from "./archive-files.ts";
 import { temporaryPathOf, writeArchiveFile } from "./archive-format.ts";
-import { type ContainerSource, readContainerLines } from "./container-lines.ts";
-import { type HelperOptions, startHelper } from "./start-helper.ts";
+import { type ContainerLogSource, readContainerLines } from "./container-lines.ts";
+import { type HelperOptions, startLogHelper } from "./start-helper.ts";
 
 /** The number of entries that the agent reads itself. Reading many more would make its memory grow. */
 const TAIL_ENTRIES = 1_000;
@@ -30,7 +30,7 @@ export type SaveContext = HelperOptions & {
 };
 
 /** Saves nothing if the log is empty. */
-export async function saveLog(context: SaveContext, log: AttemptLog, source: ContainerSource): Promise<void> {
+export async function saveLog(context: SaveContext, log: AttemptLog, source: ContainerLogSource): Promise<void> {
   const { engine, directory, maxBytes, signal } = context;
   const lines = (await Array.fromAsync(readContainerLines(engine, source, { tail: TAIL_ENTRIES }, signal))).flat();
   const [firstLine] = lines;
@@ -46,10 +46,10 @@ function countEntries(lines: readonly LogLine[]): number {
   return lines.reduce((count, { text }) => count + 1 + Math.floor((Buffer.byteLength(text) + 1) / ENTRY_BYTES), 0);
 }
 
-async function saveWholeLog(context: SaveContext, source: ContainerSource, path: string): Promise<void> {
+async function saveWholeLog(context: SaveContext, source: ContainerLogSource, path: string): Promise<void> {
   const { maxBytes, signal } = context;
   signal.throwIfAborted();
-  const helper = startHelper(context, { kind: "save", source, path, maxBytes }, signal);
+  const helper = startLogHelper(context, { kind: "save", source, path, maxBytes }, signal);
   const [errorOutput] = await Promise.all([readText(helper.stderr), once(helper, "close")]);
   if (helper.exitCode === 0) return;
   await rm(temporaryPathOf(path, helper.pid ?? 0), { force: true });

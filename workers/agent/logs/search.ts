@@ -1,5 +1,5 @@
-// Searches logs in containers and in the archive, and writes the matching lines sorted by time. It runs in the helper
-// process. A log that cannot be read causes a warning, and the search continues with the others.
+// Searches logs in containers and in the archive, and writes the matching lines sorted by time. It runs in a child
+// process of the agent. A log that cannot be read causes a warning, and the search continues with the others.
 
 import { join } from "node:path";
 import { compilePattern, isInTimeRange, type LinePattern } from "../../../src/core/logs/line-filter.ts";
@@ -15,7 +15,7 @@ import { type ContainerEngine, EngineError } from "../../../src/ports/container-
 import type { LogLine } from "../http/log-lines.ts";
 import { type ArchivedLog, listArchive } from "./archive-files.ts";
 import { readArchiveFile } from "./archive-format.ts";
-import { type ContainerSource, readContainerLines } from "./container-lines.ts";
+import { type ContainerLogSource, readContainerLines } from "./container-lines.ts";
 import type { SearchJob } from "./start-helper.ts";
 
 /** The number of lines in one write. */
@@ -75,19 +75,19 @@ class Search {
 
   async *#readArchived(log: AttemptLog | ArchivedLog): AsyncGenerator<readonly LogLine[]> {
     const { directory } = this.#context;
-    const archived = "file" in log ? log : (await listArchive(directory)).find((one) => logKey(one) === logKey(log));
+    const archived =
+      "file" in log ? log : (await listArchive(directory)).find((entry) => logKey(entry) === logKey(log));
     if (archived !== undefined) yield* readArchiveFile(join(directory, archived.file), this.#pattern);
   }
 
   async *#readContainer(
     log: AttemptLog,
-    source: ContainerSource,
+    source: ContainerLogSource,
     tail: number | undefined,
   ): AsyncGenerator<readonly LogLine[]> {
     const { since, isUntilNow, until } = this.#job.request;
     const pattern = this.#pattern;
     // The engine applies `tail` before any filter, so it can be used only if the filter keeps the newest lines.
-    // `isUntilNow` means that `until` is the time at which the logs were listed.
     const canUseTail = tail !== undefined && pattern === undefined && (until === undefined || isUntilNow === true);
     const options = { ...(canUseTail && { tail }), ...(since !== undefined && { sinceMs: Date.parse(since) }) };
     try {

@@ -3,7 +3,7 @@
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import type { AttemptLog, ReadLogsRequest } from "../../../src/core/protocol/log-calls.ts";
-import type { ContainerSource } from "./container-lines.ts";
+import type { ContainerLogSource } from "./container-lines.ts";
 
 export type HelperOptions = {
   /** The program and arguments that start the helper. */
@@ -17,11 +17,11 @@ export type SearchJob = {
   readonly kind: "search";
   readonly request: ReadLogsRequest;
   /** The requested logs that are still in their containers. The others are in the archive. */
-  readonly containers: readonly { readonly log: AttemptLog; readonly source: ContainerSource }[];
+  readonly containers: readonly { readonly log: AttemptLog; readonly source: ContainerLogSource }[];
 };
 type SaveJob = {
   readonly kind: "save";
-  readonly source: ContainerSource;
+  readonly source: ContainerLogSource;
   readonly path: string;
   readonly maxBytes: number;
 };
@@ -30,7 +30,7 @@ type SaveJob = {
 export type HelperInput = Omit<HelperOptions, "helperCommand"> & { readonly job: SearchJob | SaveJob };
 
 /** The helper is killed when `signal` aborts. */
-export function startHelper(
+export function startLogHelper(
   { helperCommand: [program = "", ...args], engineSocket, directory }: HelperOptions,
   job: HelperInput["job"],
   signal: AbortSignal,

@@ -7,28 +7,28 @@ import type { ContainerNetwork } from "../../../src/ports/node-network.ts";
 import { bridgeOptions } from "../engine/bridge-options.ts";
 import { resolvConfPath } from "./dns/dns-controller.ts";
 import { bridgeMtu } from "./mesh/plan-mesh.ts";
-import { findUplinks, linkMtu } from "./mesh/underlay.ts";
-import type { HostCommand } from "./run-command.ts";
+import { findUplinks, smallestMtu } from "./mesh/underlay.ts";
+import type { RunHostCommand } from "./run-command.ts";
 
 /** `resolvConfDirectory` is where the DNS controller writes the tasks' resolv.conf files. */
 export function createContainerNetwork(
   engine: ContainerEngine,
-  run: HostCommand,
+  run: RunHostCommand,
   resolvConfDirectory: string,
 ): ContainerNetwork {
   return {
     async bridgeOptions(name) {
       const { version } = await engine.info();
-      return bridgeOptions(name, version, bridgeMtu(linkMtu(await findUplinks(run, []), mtuOfLink)));
+      return bridgeOptions(name, version, bridgeMtu(smallestMtu(await findUplinks(run, []), readLinkMtu)));
     },
-    resolvConf(task) {
+    findResolvConfPath(task) {
       const path = resolvConfPath(resolvConfDirectory, task);
       return existsSync(path) ? path : undefined;
     },
   };
 }
 
-function mtuOfLink(link: string): number | undefined {
+function readLinkMtu(link: string): number | undefined {
   try {
     return Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
   } catch {

@@ -19,10 +19,10 @@ export function ensureMeshKey(path: string): string {
   if (existingKey !== undefined) return publicKeyOf(existingKey, path);
   const { privateKey } = generateKeyPairSync("x25519");
   const generatedKey = privateKey.export({ format: "der", type: "pkcs8" }).subarray(-KEY_BYTES).toString("base64");
-  const file = openSync(`${path}.new`, "w", 0o600);
-  writeSync(file, `${generatedKey}\n`);
-  fsyncSync(file);
-  closeSync(file);
+  const fd = openSync(`${path}.new`, "w", 0o600);
+  writeSync(fd, `${generatedKey}\n`);
+  fsyncSync(fd);
+  closeSync(fd);
   renameSync(`${path}.new`, path);
   return publicKeyOf(generatedKey, path);
 }

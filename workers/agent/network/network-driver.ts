@@ -12,7 +12,7 @@ import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
 import type { NetworkController, NetworkState, NetworkView } from "../../../src/ports/node-network.ts";
-import { isSameView, tasksWithNetwork } from "./network-view.ts";
+import { isSameView, tasksWithReadyNetwork } from "./network-view.ts";
 
 const FIRST_RETRY_MS = 500;
 /**
@@ -50,8 +50,8 @@ type NetworkDriverContext = {
 class NetworkDriver {
   readonly #context: NetworkDriverContext;
   readonly #loop: Loop;
-  /** The functions that end the controllers' watches. Undefined until the first view is applied. */
-  #watches: readonly (() => void)[] | undefined;
+  /** Undefined until the first view is applied. */
+  #stopWatchCallbacks: readonly (() => void)[] | undefined;
   #retryMs = FIRST_RETRY_MS;
   /** The view that every controller has applied without a problem. The same view is not applied again. */
   #settledView: NetworkView | undefined;
@@ -80,24 +80,24 @@ class NetworkDriver {
     return this.#appliedVersion;
   }
 
-  /** Describes the current problems, except those that `failure` describes. Undefined if there are none. */
-  get problem(): string | undefined {
+  /** Describes the current problems, except those in `totalFailure`. Undefined if there are none. */
+  get partialProblems(): string | undefined {
     const problems = [...this.#problems].filter(([name, reason]) => reason !== this.#failures.get(name));
     return problems.length === 0 ? undefined : problems.map(([name, reason]) => `${name}: ${reason}`).join("; ");
   }
 
   /** The reason why a controller does not work at all, if there is such a controller. */
-  get failure(): string | undefined {
+  get totalFailure(): string | undefined {
     return [...this.#failures.values()].find((reason) => reason !== undefined);
   }
 
   get state(): NetworkState {
     // Without controllers, tasks have nothing to wait for.
-    if (this.#context.controllers.length === 0) return { isConfiguredFor: () => true, reason: "" };
+    if (this.#context.controllers.length === 0) return { isConfiguredFor: () => true, waitReason: "" };
     const readyTasks = this.#readyTasks;
     const waitReason =
       this.#context.input() === undefined ? "its routes have not arrived from the coordinator yet" : "being set up";
-    return { isConfiguredFor: (taskId) => readyTasks.has(taskId), reason: this.problem ?? waitReason };
+    return { isConfiguredFor: (taskId) => readyTasks.has(taskId), waitReason: this.partialProblems ?? waitReason };
   }
 
   /** Requests a reconcile even if the view has not changed, because the host may have. */
@@ -120,7 +120,7 @@ class NetworkDriver {
 
   stop(): void {
     this.#loop.stop();
-    for (const stopWatch of this.#watches ?? []) stopWatch();
+    for (const stopWatch of this.#stopWatchCallbacks ?? []) stopWatch();
   }
 
   async #run(): Promise<number> {
@@ -133,7 +133,7 @@ class NetworkDriver {
     }
     this.#isRecheckRequested = false;
     if (input !== undefined) {
-      this.#watches ??= this.#context.controllers.flatMap(
+      this.#stopWatchCallbacks ??= this.#context.controllers.flatMap(
         (controller) => controller.watch?.(() => this.recheck()) ?? [],
       );
       if (await this.#applyAll(input)) this.#markApplied(input);
@@ -175,8 +175,8 @@ class NetworkDriver {
     const slowTimer = clock.after(SLOW_CONTROLLER_MS, () => this.#setProblem(controller.name, "not finished yet"));
     try {
       await controller.apply(view);
-      this.#failures.set(controller.name, controller.failure);
-      this.#setProblem(controller.name, controller.failure ?? controller.error);
+      this.#failures.set(controller.name, controller.fatalError);
+      this.#setProblem(controller.name, controller.fatalError ?? controller.reportedProblem);
       if (!this.#loop.isStopped) this.#context.onControllerApplied(controller, view);
       return true;
     } catch (error) {
@@ -203,7 +203,7 @@ class NetworkDriver {
 
   #markApplied({ view, version }: NetworkInput): void {
     this.#appliedVersion = version;
-    this.#readyTasks = tasksWithNetwork(view);
+    this.#readyTasks = tasksWithReadyNetwork(view);
     this.#context.onChange();
   }
 }
@@ -215,7 +215,7 @@ export class NetworkStages {
   #ingressInput: NetworkInput | undefined;
 
   constructor(context: Omit<NetworkDriverContext, "onPassFinished">) {
-    const isIngress = ({ isExternalOnly }: NetworkController): boolean => isExternalOnly === true;
+    const isIngress = ({ servesOnlyExternalClients }: NetworkController): boolean => servesOnlyExternalClients === true;
     const ingress = context.controllers.filter(isIngress);
     this.#ingressStage =
       ingress.length === 0
@@ -243,18 +243,20 @@ export class NetworkStages {
 
   /** Describes the current problems of both stages, or is undefined if there are none. */
   get problem(): string | undefined {
-    const problems = [this.#baseStage.problem, this.#ingressStage?.problem].filter((message) => message !== undefined);
+    const problems = [this.#baseStage.partialProblems, this.#ingressStage?.partialProblems].filter(
+      (message) => message !== undefined,
+    );
     return problems.length === 0 ? undefined : problems.join("; ");
   }
 
   /** The reason why the network that containers need does not work, if any. */
-  get baseFailure(): string | undefined {
-    return this.#baseStage.failure;
+  get setupFailure(): string | undefined {
+    return this.#baseStage.totalFailure;
   }
 
   /** The reason why the ingress does not work at all, if any. A single rejected route does not count. */
   get ingressFailure(): string | undefined {
-    return this.#ingressStage?.failure;
+    return this.#ingressStage?.totalFailure;
   }
 
   get state(): NetworkState {

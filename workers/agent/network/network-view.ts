@@ -72,9 +72,9 @@ export function networkView(
 
 export function isSameView(a: NetworkView, b: NetworkView): boolean {
   // `deepEqual` does not compare maps.
-  const comparable = ({ activations, ...rest }: NetworkView): unknown => [
+  const comparable = ({ wakeListeners, ...rest }: NetworkView): unknown => [
     rest,
-    [...(activations ?? [])].map(([serviceId, { address, ports }]) => [serviceId, address, [...ports]]),
+    [...(wakeListeners ?? [])].map(([serviceId, { address, ports }]) => [serviceId, address, [...ports]]),
   ];
   return deepEqual(comparable(a), comparable(b));
 }
@@ -100,7 +100,7 @@ export function withEndpointStates(view: NetworkView, stateOf: (endpoint: Endpoi
  * Returns this node's tasks whose network is ready once the view is applied: those listed as endpoints, and those that
  * do not use davit's network.
  */
-export function tasksWithNetwork(view: NetworkView): ReadonlySet<TaskId> {
+export function tasksWithReadyNetwork(view: NetworkView): ReadonlySet<TaskId> {
   const endpointTaskIds = new Set(view.services.flatMap(({ endpoints }) => endpoints.map(({ taskId }) => taskId)));
   const readyTasks = view.tasks.filter(
     (task) => task.container.networkMode !== undefined || endpointTaskIds.has(task.taskId),

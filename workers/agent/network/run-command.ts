@@ -18,7 +18,7 @@ export type CommandOptions = {
 export type CommandResult = { readonly exitCode: number; readonly stdout: string; readonly stderr: string };
 
 /** Runs a command to completion. Never rejects: the exit code is 127 if the program is missing, and 124 on timeout. */
-export type HostCommand = (argv: readonly string[], options?: CommandOptions) => Promise<CommandResult>;
+export type RunHostCommand = (argv: readonly string[], options?: CommandOptions) => Promise<CommandResult>;
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** The environment for host programs. */
@@ -27,8 +27,8 @@ export const HOST_ENVIRONMENT = {
   LC_ALL: "C",
 } as const;
 
-/** Implements HostCommand with a child process. */
-export const runOnHost: HostCommand = ([program = "", ...args], options = {}) => {
+/** Implements RunHostCommand with a child process. */
+export const runOnHost: RunHostCommand = ([program = "", ...args], options = {}) => {
   const { stdin = "", timeoutMs = DEFAULT_TIMEOUT_MS, maxOutputChars = Infinity } = options;
   return new Promise((resolve) => {
     const child = spawn(program, args, { env: HOST_ENVIRONMENT });
@@ -73,8 +73,8 @@ async function writeInput(stdin: Writable, input: AsyncIterable<Uint8Array>): Pr
  * Runs a command and returns its standard output. Rejects with `unavailable` and the program's output unless it exits
  * with 0. `action` starts the error message, such as "set up the mesh".
  */
-export async function mustRun(
-  run: HostCommand,
+export async function runOrThrow(
+  run: RunHostCommand,
   action: string,
   argv: readonly string[],
   options?: CommandOptions,

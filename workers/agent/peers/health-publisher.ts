@@ -54,7 +54,7 @@ export class HealthPublisher {
   }
 
   /** Opens and closes connections to match the current peers. */
-  retain(peers: readonly MeshNode[]): void {
+  setPeers(peers: readonly MeshNode[]): void {
     const peersById = new Map(peers.map((peer) => [peer.nodeId, peer]));
     for (const [id, { connection, address }] of this.#connections) {
       if (peersById.get(id)?.meshAddress === address) continue;

@@ -29,7 +29,7 @@ export type HealthReceiverContext = {
   readonly verifierOf: (publicJwk: string) => Verifier;
   /** Returns the nodes that may connect. */
   readonly peers: () => readonly MeshNode[];
-  readonly onReport: (nodeId: NodeId, tasks: ReadonlySet<string>) => void;
+  readonly onReport: (nodeId: NodeId, readyTaskIds: ReadonlySet<string>) => void;
 };
 
 export class HealthReceiver {
@@ -43,25 +43,26 @@ export class HealthReceiver {
     this.#context = context;
   }
 
-  /** Handles a new connection from the address `from`. */
-  accept(stream: PeerStream, from: string): void {
-    const peer = this.#context.peers().find((node) => node.meshAddress === from);
-    const streams = this.#streamsByAddress.get(from) ?? new Set();
+  /** Handles a new connection. */
+  accept(stream: PeerStream, remoteAddress: string): void {
+    const peer = this.#context.peers().find((node) => node.meshAddress === remoteAddress);
+    const streams = this.#streamsByAddress.get(remoteAddress) ?? new Set();
     if (peer === undefined || streams.size >= MAX_STREAMS_PER_PEER)
       return stream.close(peer === undefined ? "not a peer" : "too many streams");
-    this.#streamsByAddress.set(from, streams.add(stream));
+    this.#streamsByAddress.set(remoteAddress, streams.add(stream));
     new IncomingStream(this.#context, peer, stream, {
       onAuthenticated: () => this.#activate(peer.nodeId, stream),
       onClosed: () => {
         streams.delete(stream);
-        if (streams.size === 0 && this.#streamsByAddress.get(from) === streams) this.#streamsByAddress.delete(from);
+        if (streams.size === 0 && this.#streamsByAddress.get(remoteAddress) === streams)
+          this.#streamsByAddress.delete(remoteAddress);
         if (this.#activeStreams.get(peer.nodeId) === stream) this.#activeStreams.delete(peer.nodeId);
       },
     }).start();
   }
 
   /** Closes the streams of nodes that are no longer peers. */
-  retain(peers: ReadonlySet<NodeId>): void {
+  closeStreamsExcept(peers: ReadonlySet<NodeId>): void {
     for (const [id, stream] of this.#activeStreams) if (!peers.has(id)) stream.close("not a peer any more");
   }
 

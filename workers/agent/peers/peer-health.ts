@@ -18,10 +18,10 @@ export const STALE_REPORT_TTL_MS = 10_000;
 /** This many failed probes in a row mark an endpoint as unreachable. */
 const FAILURE_THRESHOLD = 2;
 
-type HealthReport = { readonly tasks: ReadonlySet<string>; readonly receivedAtMs: number };
+type HealthReport = { readonly readyTaskIds: ReadonlySet<string>; readonly receivedAtMs: number };
 
 export class PeerHealth {
-  readonly #silenceMs: number;
+  readonly #reportTimeoutMs: number;
   readonly #reports = new Map<NodeId, HealthReport>();
   /** When each peer was added. Its silence is measured from then until its first report. */
   readonly #addedAtMs = new Map<NodeId, number>();
@@ -29,35 +29,36 @@ export class PeerHealth {
   readonly #failures = new Map<string, number>();
 
   constructor(intervalMs: number) {
-    this.#silenceMs = intervalMs * SILENCE_INTERVALS;
+    this.#reportTimeoutMs = intervalMs * SILENCE_INTERVALS;
   }
 
   /** Records a peer's report. Returns true if it differs from the previous one or ends a silence. */
-  recordReport(nodeId: NodeId, tasks: ReadonlySet<string>, nowMs: number): boolean {
+  recordReport(nodeId: NodeId, readyTaskIds: ReadonlySet<string>, nowMs: number): boolean {
     const previousReport = this.#reports.get(nodeId);
     const hasChanged =
-      !this.isLive(nodeId, nowMs) ||
+      !this.hasRecentReport(nodeId, nowMs) ||
       previousReport === undefined ||
-      (previousReport.tasks !== tasks && previousReport.tasks.symmetricDifference(tasks).size > 0);
-    this.#reports.set(nodeId, { tasks, receivedAtMs: nowMs });
+      (previousReport.readyTaskIds !== readyTaskIds &&
+        previousReport.readyTaskIds.symmetricDifference(readyTaskIds).size > 0);
+    this.#reports.set(nodeId, { readyTaskIds, receivedAtMs: nowMs });
     return hasChanged;
   }
 
   /** Sets the current peers and discards the reports of all other nodes. */
-  retain(peers: ReadonlySet<NodeId>, nowMs: number): void {
+  setPeers(peers: ReadonlySet<NodeId>, nowMs: number): void {
     for (const id of this.#reports.keys()) if (!peers.has(id)) this.#reports.delete(id);
     for (const id of this.#addedAtMs.keys()) if (!peers.has(id)) this.#addedAtMs.delete(id);
     for (const id of peers) if (!this.#addedAtMs.has(id)) this.#addedAtMs.set(id, nowMs);
   }
 
-  isLive(nodeId: NodeId, nowMs: number): boolean {
+  hasRecentReport(nodeId: NodeId, nowMs: number): boolean {
     const report = this.#reports.get(nodeId);
-    return report !== undefined && nowMs < report.receivedAtMs + this.#silenceMs;
+    return report !== undefined && nowMs < report.receivedAtMs + this.#reportTimeoutMs;
   }
 
   /** Returns the time from which a peer's endpoints should be probed, unless it reports again. */
   silentFromMs(nodeId: NodeId): number {
-    return (this.#reports.get(nodeId)?.receivedAtMs ?? this.#addedAtMs.get(nodeId) ?? Infinity) + this.#silenceMs;
+    return (this.#reports.get(nodeId)?.receivedAtMs ?? this.#addedAtMs.get(nodeId) ?? Infinity) + this.#reportTimeoutMs;
   }
 
   get hasFailedProbes(): boolean {
@@ -89,9 +90,10 @@ export class PeerHealth {
     const { standing: routedState, nodeId, taskId, address } = endpoint;
     if (routedState === "out") return "out";
     const report = this.#reports.get(nodeId);
-    if (report !== undefined && this.isLive(nodeId, nowMs)) return report.tasks.has(taskId) ? "in" : "waiting";
+    if (report !== undefined && this.hasRecentReport(nodeId, nowMs))
+      return report.readyTaskIds.has(taskId) ? "in" : "waiting";
     if (routedState === "waiting" || this.isUnreachable(address)) return "waiting";
     const isReportValid = report !== undefined && (!hasLease || nowMs - report.receivedAtMs < STALE_REPORT_TTL_MS);
-    return isReportValid && !report.tasks.has(taskId) ? "waiting" : "in";
+    return isReportValid && !report.readyTaskIds.has(taskId) ? "waiting" : "in";
   }
 }

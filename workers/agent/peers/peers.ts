@@ -41,7 +41,7 @@ export type PeersContext = PeerDeps & {
   readonly signer: Signer;
   readonly newNonce: () => string;
   readonly randomFraction: () => number;
-  readonly hasLease: () => boolean;
+  readonly hasCoordinatorLease: () => boolean;
   /** Returns the ids of this node's ready tasks, or undefined while they are unknown. */
   readonly readyTaskIds: () => ReadonlySet<string> | undefined;
   /** Returns the endpoints in the current routes. */
@@ -62,7 +62,7 @@ export class Peers {
   /** The time of the last round of probes, even if it had nothing to probe. */
   #probedAtMs = Number.NEGATIVE_INFINITY;
   #isStopped = false;
-  readonly #probing = new Set<string>();
+  readonly #addressesBeingProbed = new Set<string>();
   /** The IDs of the tasks whose state differed from the routes at the last comparison, joined by commas. */
   #overriddenTasks = "";
   /** Where the next round of probes starts, if there are more endpoints than can be probed at once. */
@@ -94,7 +94,7 @@ export class Peers {
       dial: (address) => links.dial(address),
       sign: (to, challenge) => signer.sign(claimsFor(nodeId, to, challenge, clock.nowMs())),
       readyTaskIds,
-      isLive: (peer) => this.#health.isLive(peer, clock.bootMs()),
+      isLive: (peer) => this.#health.hasRecentReport(peer, clock.bootMs()),
     });
   }
 
@@ -105,9 +105,9 @@ export class Peers {
     const { clock } = this.#context;
     const peers = this.#peers();
     const ids = new Set(peers.map(({ nodeId }) => nodeId));
-    this.#health.retain(ids, clock.bootMs());
-    this.#receiver.retain(ids);
-    this.#publisher.retain(peers);
+    this.#health.setPeers(ids, clock.bootMs());
+    this.#receiver.closeStreamsExcept(ids);
+    this.#publisher.setPeers(peers);
     this.#timer ??= clock.after(0, () => void this.#runInterval());
     this.#scheduleProbes();
   }
@@ -133,7 +133,7 @@ export class Peers {
    * Call this when the routes have changed. It records which tasks now have a different state than in the routes, so
    * that later changes can be detected. It does not call `onChange`, because the caller reads the new states anyway.
    */
-  routesChanged(): void {
+  updateOverriddenTasks(): void {
     this.#overriddenTasks = this.#context
       .endpoints()
       .flatMap((endpoint) => (this.stateOf(endpoint) === endpoint.standing ? [] : [endpoint.taskId]))
@@ -150,12 +150,12 @@ export class Peers {
 
   /** Returns an endpoint's state, which decides whether it gets new connections from this node. */
   stateOf(endpoint: Endpoint): EndpointState {
-    const { clock, hasLease, nodeId, readyTaskIds } = this.#context;
+    const { clock, hasCoordinatorLease, nodeId, readyTaskIds } = this.#context;
     if (endpoint.nodeId === nodeId) {
       const readyTasks = endpoint.standing === "out" ? undefined : readyTaskIds();
       return readyTasks === undefined ? endpoint.standing : readyTasks.has(endpoint.taskId) ? "in" : "waiting";
     }
-    return this.#health.stateOf(endpoint, clock.bootMs(), hasLease());
+    return this.#health.stateOf(endpoint, clock.bootMs(), hasCoordinatorLease());
   }
 
   #peers(): MeshRoutes["nodes"] {
@@ -189,43 +189,43 @@ export class Peers {
       .map(({ nodeId }) => this.#health.silentFromMs(nodeId))
       .map((silentFromMs) => (silentFromMs > this.#probedAtMs ? silentFromMs : nextRoundMs));
     // After a silence, one more round discards the results of the probes.
-    if (this.#probing.size > 0 || this.#health.hasFailedProbes) times.push(nextRoundMs);
+    if (this.#addressesBeingProbed.size > 0 || this.#health.hasFailedProbes) times.push(nextRoundMs);
     if (times.length === 0 || this.#isStopped) return;
     this.#probeTimer = clock.after(Math.max(1, Math.ceil(Math.min(...times) - clock.bootMs())), () => {
-      this.#probeSilentPeers();
+      this.#probeUnresponsivePeers();
       this.#scheduleProbes();
     });
   }
 
-  #probeSilentPeers(): void {
+  #probeUnresponsivePeers(): void {
     const { clock, endpoints } = this.#context;
     const nowMs = clock.bootMs();
     this.#probedAtMs = nowMs;
-    const silentPeers = new Set(
+    const unresponsivePeers = new Set(
       this.#peers().flatMap(({ nodeId }) => (nowMs >= this.#health.silentFromMs(nodeId) ? [nodeId] : [])),
     );
     const candidates =
-      silentPeers.size === 0
+      unresponsivePeers.size === 0
         ? []
-        : endpoints().filter((endpoint) => endpoint.standing === "in" && silentPeers.has(endpoint.nodeId));
+        : endpoints().filter((endpoint) => endpoint.standing === "in" && unresponsivePeers.has(endpoint.nodeId));
     this.#health.retainProbes(new Set(candidates.map(({ address }) => address)));
     const startIndex = candidates.length === 0 ? 0 : this.#probeOffset % candidates.length;
     const batch = [...candidates.slice(startIndex), ...candidates.slice(0, startIndex)].slice(
       0,
-      MAX_CONCURRENT_PROBES - this.#probing.size,
+      MAX_CONCURRENT_PROBES - this.#addressesBeingProbed.size,
     );
     this.#probeOffset = startIndex + batch.length;
     for (const { address } of batch) this.#probe(address);
     // Reports expire, so states can change without any event.
-    if (silentPeers.size > 0 || this.#overriddenTasks !== "") this.#notifyIfChanged();
+    if (unresponsivePeers.size > 0 || this.#overriddenTasks !== "") this.#notifyIfChanged();
   }
 
   #probe(address: string): void {
-    if (this.#probing.has(address)) return;
-    this.#probing.add(address);
+    if (this.#addressesBeingProbed.has(address)) return;
+    this.#addressesBeingProbed.add(address);
     this.#isReachable(address)
       .then((isReachable) => {
-        this.#probing.delete(address);
+        this.#addressesBeingProbed.delete(address);
         if (this.#health.recordProbe(address, isReachable)) this.#notifyIfChanged();
         return undefined;
       })
@@ -239,8 +239,7 @@ export class Peers {
   #notifyIfChanged(): void {
     if (this.#isStopped) return;
     const previousOverrides = this.#overriddenTasks;
-    // The routes may be unchanged here. This call only recomputes `#overriddenTasks`.
-    this.routesChanged();
+    this.updateOverriddenTasks();
     if (this.#overriddenTasks !== previousOverrides) this.#context.onChange();
   }
 }

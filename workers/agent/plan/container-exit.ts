@@ -43,7 +43,7 @@ export function endAttemptOnExit(
     return endAttempt(run, assignment, end, input.nowMs);
   }
   const rebooted = run.bootId !== input.bootId;
-  const isExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
+  const mayBeExternalStop = EXTERNAL_STOP_EXIT_CODES.has(exitCode) && container.oomKilled !== true;
   if (exitCode === 0 && (assignment.isJob || !(rebooted || container.isExitUnobserved === true))) {
     const externalStop = externalStopReason(container, assignment);
     return endAttempt(
@@ -59,7 +59,7 @@ export function endAttemptOnExit(
       input.nowMs,
     );
   }
-  if (isExternalStop && (rebooted || container.isExitUnobserved === true)) {
+  if (mayBeExternalStop && (rebooted || container.isExitUnobserved === true)) {
     const reason = rebooted ? "the host rebooted" : "it was stopped while the container engine or the agent was down";
     return endAttempt(run, assignment, { state: "failed", reason, interrupted: true, changes }, input.nowMs);
   }

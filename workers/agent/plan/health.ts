@@ -3,7 +3,7 @@
 
 import { firstProtocolWithProbe } from "../../../src/core/protocol/agent-features.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { AgentCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
+import type { AgentHealthCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
  * The time limit for waiting until a container listens on its ports. It applies if the container listens on only some
@@ -26,19 +26,19 @@ const LISTEN_CHECK = {
 
 /** Returns the probe that the agent must run for the container, if any. */
 export function probeOf(assignment: TaskAssignment, container: ObservedContainer): { readonly probe?: ProbeTarget } {
-  const health = agentCheckOf(assignment, container);
+  const health = agentHealthCheckOf(assignment, container);
   if (health === undefined) return {};
   return { probe: targetOf(assignment, container.id, health) };
 }
 
 /** Returns the task's health check if it uses the network, and therefore works while Docker is down. */
 export function networkProbeOf(assignment: TaskAssignment, containerId: string): ProbeTarget | undefined {
-  return isAgentProbe(assignment) && "port" in assignment.health.probe
+  return isProbedByAgent(assignment) && "port" in assignment.health.probe
     ? targetOf(assignment, containerId, assignment.health)
     : undefined;
 }
 
-function targetOf(assignment: TaskAssignment, containerId: string, health: AgentCheck): ProbeTarget {
+function targetOf(assignment: TaskAssignment, containerId: string, health: AgentHealthCheck): ProbeTarget {
   return {
     containerId,
     taskId: assignment.taskId,
@@ -48,8 +48,8 @@ function targetOf(assignment: TaskAssignment, containerId: string, health: Agent
   };
 }
 
-function agentCheckOf(assignment: TaskAssignment, container: ObservedContainer): AgentCheck | undefined {
-  if (isAgentProbe(assignment)) return assignment.health;
+function agentHealthCheckOf(assignment: TaskAssignment, container: ObservedContainer): AgentHealthCheck | undefined {
+  if (isProbedByAgent(assignment)) return assignment.health;
   const probe = listenProbe(assignment, container);
   return probe === undefined ? undefined : { ...LISTEN_CHECK, probe };
 }
@@ -60,9 +60,9 @@ function agentCheckOf(assignment: TaskAssignment, container: ObservedContainer):
  * container has a real health check, or if it has no known ports.
  */
 function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): ListenProbe | undefined {
-  const { pid, engineHealth, declaredPorts = [] } = container;
+  const { pid, engineHealth, exposedPorts = [] } = container;
   if (awaits === undefined || engineHealth !== undefined || pid === undefined) return undefined;
-  const declared = [...new Set([...awaits.declared, ...declaredPorts])];
+  const declared = [...new Set([...awaits.declared, ...exposedPorts])];
   if (awaits.called.length + declared.length === 0) return undefined;
   return { kind: "listen", pid, called: awaits.called, declared };
 }
@@ -70,10 +70,10 @@ function listenProbe({ awaits }: TaskAssignment, container: ObservedContainer): 
 type Health =
   /**
    * A healthy task may have a `warning`, which describes a problem to the user. The task still receives connections.
-   * For an unhealthy task, `answer` is the output of the failed probe.
+   * For an unhealthy task, `output` comes from the failed probe.
    */
   | { readonly kind: "healthy"; readonly warning?: string }
-  | { readonly kind: "unhealthy"; readonly answer: string }
+  | { readonly kind: "unhealthy"; readonly output: string }
   | { readonly kind: "pending"; readonly reason?: string; readonly wakeAtMs?: number };
 
 /**
@@ -86,10 +86,10 @@ export function evaluateHealth(
   run: TaskRun,
   container: ObservedContainer,
 ): Health {
-  if (isAgentProbe(assignment)) {
-    const verdict = input.verdicts.get(container.id);
+  if (isProbedByAgent(assignment)) {
+    const verdict = input.healthResults.get(container.id);
     if (verdict === undefined) return { kind: "pending" };
-    return verdict.healthy ? { kind: "healthy" } : { kind: "unhealthy", answer: verdict.answer };
+    return verdict.healthy ? { kind: "healthy" } : { kind: "unhealthy", output: verdict.output };
   }
   const { kind } = assignment.health.probe;
   if (kind !== "image" && kind !== "none")
@@ -97,7 +97,7 @@ export function evaluateHealth(
   const engineHealth = kind === "image" ? container.engineHealth : undefined;
   if (engineHealth !== undefined) {
     if (engineHealth.status === "starting") return { kind: "pending" };
-    return engineHealth.status === "healthy" ? { kind: "healthy" } : { kind: "unhealthy", answer: engineHealth.answer };
+    return engineHealth.status === "healthy" ? { kind: "healthy" } : { kind: "unhealthy", output: engineHealth.output };
   }
   const probe = listenProbe(assignment, container);
   return probe === undefined
@@ -110,14 +110,14 @@ export function evaluateHealth(
  * time limit has passed.
  */
 function healthFromListening(
-  { verdicts }: PlanInput,
+  { healthResults }: PlanInput,
   probe: ListenProbe,
   run: TaskRun,
   { id }: ObservedContainer,
 ): Health {
-  const verdict = verdicts.get(id);
+  const verdict = healthResults.get(id);
   if (verdict !== undefined)
-    return verdict.answer === "" ? { kind: "healthy" } : { kind: "healthy", warning: verdict.answer };
+    return verdict.output === "" ? { kind: "healthy" } : { kind: "healthy", warning: verdict.output };
   // After an agent restart, a task that was already ready is probed again. No reason is reported for that wait.
   if (run.status.healthy === true) return { kind: "pending" };
   const { called: publishedOrRoutedPorts } = probe;
@@ -147,7 +147,7 @@ export function formatPorts(ports: readonly number[]): string {
  * Returns whether the agent runs the health check itself. Docker runs the image's own check. If a kind of check is too
  * new for this agent, it does not run at all.
  */
-function isAgentProbe({ health }: TaskAssignment): boolean {
+function isProbedByAgent({ health }: TaskAssignment): boolean {
   const { kind } = health.probe;
   return kind !== "image" && kind !== "none" && firstProtocolWithProbe(kind) !== undefined;
 }

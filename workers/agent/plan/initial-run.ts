@@ -3,7 +3,7 @@
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import { firstRun, isEnded, nextAttempt } from "./transitions.ts";
+import { firstRun, isFinalState, nextAttempt } from "./transitions.ts";
 import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
@@ -20,7 +20,7 @@ export function initialRun(input: PlanInput, taskId: TaskId, containers: readonl
   const coordinatorKnowsAttemptEnded = (attempt: number): boolean =>
     coordinatorStatus !== undefined &&
     (attempt < coordinatorStatus.attempt ||
-      (attempt === coordinatorStatus.attempt && isEnded(coordinatorStatus.state)));
+      (attempt === coordinatorStatus.attempt && isFinalState(coordinatorStatus.state)));
   if (
     coordinatorStatus !== undefined &&
     (newestContainer === undefined || coordinatorKnowsAttemptEnded(attemptOf(newestContainer)))
@@ -39,5 +39,5 @@ export function initialRun(input: PlanInput, taskId: TaskId, containers: readonl
  */
 function fromCoordinatorStatus(coordinatorStatus: TaskStatus, newRun: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
   const run = { ...newRun, status: coordinatorStatus };
-  return isEnded(coordinatorStatus.state) && !coordinatorStatus.exhausted ? nextAttempt(run, bootId, nowMs) : run;
+  return isFinalState(coordinatorStatus.state) && !coordinatorStatus.exhausted ? nextAttempt(run, bootId, nowMs) : run;
 }

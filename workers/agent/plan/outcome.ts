@@ -7,15 +7,15 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { watchdogKillReason } from "./plan-lease.ts";
 import { startFailureReason } from "./reasons.ts";
 import { afterResize } from "./resize.ts";
-import { advance, markStartFailed, endAttempt, isEnded } from "./transitions.ts";
-import type { ImageFact, Operation, Outcome, PlanInput, PortOwner, TaskRun } from "./types.ts";
+import { advanceRun, markStartFailed, endAttempt, isFinalState } from "./transitions.ts";
+import type { ImageInspection, Operation, Outcome, PlanInput, DescribePortOwner, TaskRun } from "./types.ts";
 
 const NO_SPACE_PATTERN = /no space left on device/i;
 
 export type OutcomeContext = Pick<PlanInput, "watchdog"> & {
   readonly nodeName: string;
   readonly nowMs: number;
-  readonly portOwner: PortOwner;
+  readonly portOwner: DescribePortOwner;
 };
 
 /** Returns the run record after an operation on the task's container, or the same object if nothing changes. */
@@ -26,13 +26,13 @@ export function applyOutcome(
   outcome: Outcome,
   context: OutcomeContext,
 ): TaskRun {
-  if (isEnded(run.status.state)) return run;
+  if (isFinalState(run.status.state)) return run;
   if (operation.kind === "resize") return afterResize(run, operation, outcome, context.nowMs);
   const isCurrentPostStart = operation.kind === "postStart" && operation.attempt === run.status.attempt;
   if (outcome.ok && isCurrentPostStart) return { ...run, postStarted: true };
   if (outcome.ok)
     return operation.kind === "create" && outcome.containerId !== undefined
-      ? advance(run, "ready", context.nowMs, { containerId: outcome.containerId })
+      ? advanceRun(run, "ready", context.nowMs, { containerId: outcome.containerId })
       : run;
   if (outcome.errorKind === "unreachable") return run;
   if (operation.kind === "postStart")
@@ -46,7 +46,7 @@ export function applyOutcome(
   // The container may be running, so a new attempt could leave two containers running. It is inspected before the start
   // is retried.
   if (operation.kind === "start" && outcome.errorKind === "timeout")
-    return advance(run, "starting", context.nowMs, { reason: outcome.reason });
+    return advanceRun(run, "starting", context.nowMs, { reason: outcome.reason });
   const killReason = operation.kind === "start" ? watchdogKillReason(context, assignment) : undefined;
   if (killReason !== undefined)
     return endAttempt(run, assignment, { state: "failed", reason: killReason, interrupted: true }, context.nowMs);
@@ -56,7 +56,7 @@ export function applyOutcome(
     assignment,
     {
       state: "rejected",
-      reason: withFullDiskFirst(reason),
+      reason: withDiskFullPrefix(reason),
       cause: startFailureCause(outcome.reason),
       interrupted: false,
     },
@@ -65,22 +65,19 @@ export function applyOutcome(
 }
 
 /**
- * Returns what is known about an image (its `ImageFact`) after a failed pull. If the registry is unreachable, an image
+ * Returns what is known about an image after a failed pull. If the registry is unreachable, an image
  * that is already present is used. Returns undefined if Docker itself was unreachable.
  */
-export function imageAfterFailure(
-  previousFact: ImageFact | undefined,
+export function imageInspectionAfterFailedPull(
+  previous: ImageInspection | undefined,
   image: string,
   outcome: Extract<Outcome, { ok: false }>,
   nodeName: string,
   nowMs: number,
-): ImageFact | undefined {
+): ImageInspection | undefined {
   if (outcome.errorKind === "unreachable") return undefined;
-  if (
-    previousFact?.kind === "present" &&
-    (outcome.errorKind === "registry_unreachable" || outcome.errorKind === "timeout")
-  )
-    return { ...previousFact, pulledAtMs: nowMs };
+  if (previous?.kind === "present" && (outcome.errorKind === "registry_unreachable" || outcome.errorKind === "timeout"))
+    return { ...previous, pulledAtMs: nowMs };
   const reason = pullFailureReason(image, outcome, nodeName);
   return { kind: "failed", reason, atMs: nowMs, cause: pullFailureCause(outcome) };
 }
@@ -102,7 +99,7 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
     case "registry_unreachable":
       return `image ${image} is not on ${nodeName}, and cannot be pulled: ${outcome.reason}`;
     default:
-      return withFullDiskFirst(outcome.reason);
+      return withDiskFullPrefix(outcome.reason);
   }
 }
 
@@ -110,6 +107,6 @@ function pullFailureReason(image: string, outcome: Extract<Outcome, { ok: false 
  * If the reason mentions a full disk, repeats that at the start. Docker mentions it only at the end of a long message,
  * which the CLI's tables truncate.
  */
-function withFullDiskFirst(reason: string): string {
+function withDiskFullPrefix(reason: string): string {
   return NO_SPACE_PATTERN.test(reason) ? `the node's disk is full: ${reason}` : reason;
 }

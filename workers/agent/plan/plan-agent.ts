@@ -7,36 +7,35 @@ import type { AgentPlan, Operation, PlanInput, ProbeTarget, ObservedContainer, T
 
 /**
  * Plans every assigned task, and the removal of this cluster's containers whose task is no longer assigned. In the
- * result, `unsettled` holds the tasks that do not match their assignment yet, and `wakeAtMs` is when to plan again.
+ * result, `wakeAtMs` is when to plan again.
  */
 export function planAgent(input: PlanInput): AgentPlan {
-  const byTask = groupByTask(input);
+  const containersByTask = groupByTask(input);
   const operations = new Map<string, Operation>();
   const probes: ProbeTarget[] = [];
   const runs: TaskRun[] = [];
   const removedTaskIds: TaskId[] = [];
-  const unsettled = new Set<TaskId>();
-  let wakeAtMs = Infinity;
-  for (const taskId of taskIds(input, byTask)) {
+  const unconvergedTaskIds = new Set<TaskId>();
+  let replanAtMs = Infinity;
+  for (const taskId of taskIds(input, containersByTask)) {
     const run = input.runs.get(taskId);
-    const plan = planTaskOrRemoval(input, taskId, run, byTask.get(taskId) ?? []);
+    const plan = planTaskOrRemoval(input, taskId, run, containersByTask.get(taskId) ?? []);
     if (plan.run !== undefined && plan.run !== run) runs.push(plan.run);
-    if (plan.forget === true) removedTaskIds.push(taskId);
+    if (plan.isRemoved === true) removedTaskIds.push(taskId);
     if (plan.probe !== undefined) probes.push(plan.probe);
-    if (!plan.settled) unsettled.add(taskId);
-    // Two tasks can need the same image or volume, so operations are deduplicated by `subject`, the resource that they
-    // act on.
+    if (!plan.isConverged) unconvergedTaskIds.add(taskId);
+    // Two tasks can need the same image or volume, so operations are deduplicated by resource.
     for (const operation of plan.operations)
-      if (!input.busySubjects.has(operation.subject)) operations.set(operation.subject, operation);
-    wakeAtMs = Math.min(wakeAtMs, plan.wakeAtMs ?? Infinity);
+      if (!input.busyResourceKeys.has(operation.resourceKey)) operations.set(operation.resourceKey, operation);
+    replanAtMs = Math.min(replanAtMs, plan.wakeAtMs ?? Infinity);
   }
   return {
     runs,
     removedTaskIds,
     probes,
-    unsettled,
+    unconvergedTaskIds,
     operations: [...operations.values()],
-    ...(wakeAtMs === Infinity ? {} : { wakeAtMs }),
+    ...(replanAtMs === Infinity ? {} : { replanAtMs }),
   };
 }
 
@@ -55,9 +54,12 @@ function planTaskOrRemoval(
  * Returns all task IDs, sorted so that the plan is deterministic. Returns none before the first assignments have
  * arrived, so that nothing is removed.
  */
-function taskIds(input: PlanInput, byTask: ReadonlyMap<TaskId, readonly ObservedContainer[]>): readonly TaskId[] {
+function taskIds(
+  input: PlanInput,
+  containersByTask: ReadonlyMap<TaskId, readonly ObservedContainer[]>,
+): readonly TaskId[] {
   if (input.node === undefined) return [];
-  return [...new Set([...input.tasks.keys(), ...input.runs.keys(), ...byTask.keys()])].toSorted();
+  return [...new Set([...input.tasks.keys(), ...input.runs.keys(), ...containersByTask.keys()])].toSorted();
 }
 
 function groupByTask(input: PlanInput): ReadonlyMap<TaskId, readonly ObservedContainer[]> {

@@ -8,7 +8,7 @@ import type { PlanInput } from "./types.ts";
 /** The longest delay. After it, the tasks start anyway, because a node must recover without a coordinator. */
 const MAX_CONFIRMATION_WAIT_MS = 60_000;
 /** A confirmation from this long before the agent's start still counts, so that a restart of the agent delays nothing. */
-const EARLIER_CONFIRMATION_MS = 10_000;
+const CONFIRMATION_LOOKBACK_MS = 10_000;
 
 /** How often a waiting task checks for the confirmation. */
 export const CONFIRMATION_CHECK_MS = 250;
@@ -21,7 +21,7 @@ export function confirmationWaitReason(
   const volume = volumes.find(({ lineage, mustExist }) => mustExist && lineage !== undefined);
   if (volume === undefined || uptimeMs >= MAX_CONFIRMATION_WAIT_MS) return undefined;
   // Each confirmation renews the task leases. A lease of the length below therefore has time left only if a
-  // confirmation arrived after the agent's start, or less than `EARLIER_CONFIRMATION_MS` before it.
-  if (leaseLeftMs(uptimeMs + EARLIER_CONFIRMATION_MS) > 0) return undefined;
+  // confirmation arrived after the agent's start, or less than `CONFIRMATION_LOOKBACK_MS` before it.
+  if (leaseLeftMs(uptimeMs + CONFIRMATION_LOOKBACK_MS) > 0) return undefined;
   return `waits up to ${MAX_CONFIRMATION_WAIT_MS / 1_000} s for a coordinator to confirm that ${volume.name} still has its current data on this node`;
 }

@@ -38,25 +38,25 @@ export function planDrain(
     return { kind: "done" };
   const { nowMs } = input;
   // A wall clock that was set back must not extend the drain time.
-  const sinceMs = Math.min(run.drainSinceMs ?? nowMs, nowMs);
-  const endsAtMs = sinceMs + drainMs;
+  const drainStartMs = Math.min(run.drainSinceMs ?? nowMs, nowMs);
+  const endsAtMs = drainStartMs + drainMs;
   const lastCount = input.connections.get(assignment.taskId);
-  const firstCountAtMs = sinceMs + IN_FLIGHT_MS;
+  const firstCountAtMs = drainStartMs + IN_FLIGHT_MS;
   if (nowMs >= endsAtMs || (lastCount !== undefined && lastCount.open === 0 && lastCount.atMs >= firstCountAtMs))
     return { kind: "done" };
-  const drainingRun = { ...run, drainSinceMs: sinceMs, status: { ...run.status, reason: drainReason(drainMs) } };
+  const drainingRun = { ...run, drainSinceMs: drainStartMs, status: { ...run.status, reason: drainReason(drainMs) } };
   const nextCountAtMs =
     lastCount === undefined || lastCount.atMs < firstCountAtMs
       ? firstCountAtMs
-      : lastCount.atMs + pollIntervalMs(lastCount.atMs - sinceMs);
-  // If the next count is due later than the longest interval, the clock was set back. Count at once in that case.
+      : lastCount.atMs + pollIntervalMs(lastCount.atMs - drainStartMs);
+  // If the next count is more than the longest interval away, the clock was set back. Count at once in that case.
   if (nextCountAtMs > nowMs && nextCountAtMs <= nowMs + MAX_POLL_INTERVAL_MS)
     return { kind: "draining", run: drainingRun, operations: [], wakeAtMs: Math.min(nextCountAtMs, endsAtMs) };
   const { taskId, address } = assignment;
   const countOperation: Operation = {
     kind: "countConnections",
     pool: "inspect",
-    subject: `drain/${taskId}`,
+    resourceKey: `drain/${taskId}`,
     taskId,
     address,
   };

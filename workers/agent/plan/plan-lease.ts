@@ -3,7 +3,7 @@
 // or is about to expire. A lease is a time-limited permission to run, which the coordinator renews. No side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { stop } from "./task-operations.ts";
+import { stopOperation } from "./task-operations.ts";
 import { isUp, type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
@@ -13,10 +13,10 @@ import { isUp, type Operation, type PlanInput, type ObservedContainer, type Task
 const START_MARGIN_MS = 5_000;
 
 /**
- * Returns stop operations for containers whose lease has expired. Operations with the same `subject` run one at a time,
+ * Returns stop operations for containers whose lease has expired. Operations with the same `resourceKey` run one at a time,
  * so these get their own subject: a hanging operation of the task cannot delay them.
  */
-export function stopsOnLeaseExpiry(
+export function planLeaseExpiryStops(
   input: PlanInput,
   assignment: TaskAssignment,
   containers: readonly ObservedContainer[],
@@ -26,8 +26,8 @@ export function stopsOnLeaseExpiry(
   return containers
     .filter((container) => isUp(container) && !input.stoppingContainerIds.has(container.id))
     .map((container) => ({
-      ...stop(taskId, container, leaseExpiredReason(leaseMs), assignment.container),
-      subject: `lease/${container.id}`,
+      ...stopOperation(taskId, container, leaseExpiredReason(leaseMs), assignment.container),
+      resourceKey: `lease/${container.id}`,
     }));
 }
 
@@ -71,7 +71,7 @@ export function leaseExpiredReason(leaseMs: number): string {
  * Clears `run.isLeaseExpired` if the lease was renewed before the agent began to stop the container. A later exit then
  * counts as an ordinary exit of the task.
  */
-export function afterLeaseRenewal(
+export function clearLeaseExpiryIfRenewed(
   input: PlanInput,
   { leaseMs = 0 }: TaskAssignment,
   run: TaskRun | undefined,

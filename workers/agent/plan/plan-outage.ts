@@ -4,9 +4,9 @@
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import { networkProbeOf } from "./health.ts";
-import type { PlanInput, ProbeTarget, TaskRun, HealthVerdict } from "./types.ts";
+import type { PlanInput, ProbeTarget, TaskRun, HealthResult } from "./types.ts";
 
-export type OutageInput = Pick<PlanInput, "tasks" | "runs" | "verdicts"> & {
+export type OutageInput = Pick<PlanInput, "tasks" | "runs" | "healthResults"> & {
   /** Ids of the containers that have a process. */
   readonly liveContainers: ReadonlySet<string>;
 };
@@ -21,7 +21,7 @@ export type OutagePlan = {
  * Plans the status updates and probes. Never records a task's run as finished, because only Docker has the exit code
  * that shows whether the task failed.
  */
-export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInput): OutagePlan {
+export function planOutage({ tasks, runs, healthResults, liveContainers }: OutageInput): OutagePlan {
   const changedRuns: TaskRun[] = [];
   const probes: ProbeTarget[] = [];
   for (const run of runs.values()) {
@@ -32,7 +32,7 @@ export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInpu
     const probe = isLive ? networkProbeOf(assignment, containerId) : undefined;
     if (probe !== undefined) probes.push(probe);
     const updatedRun = isLive
-      ? applyHealthVerdict(run, probe === undefined ? undefined : verdicts.get(containerId))
+      ? applyHealthResult(run, probe === undefined ? undefined : healthResults.get(containerId))
       : markDown(run, "exited", "its process is gone");
     if (updatedRun !== run) changedRuns.push(updatedRun);
   }
@@ -41,12 +41,12 @@ export function planOutage({ tasks, runs, verdicts, liveContainers }: OutageInpu
 
 /**
  * Applies a probe's result to the run record. `run.failureReason`, if set, is the failure for which the container is
- * already being stopped. `verdict.answer` is the output of the failed probe.
+ * already being stopped.
  */
-function applyHealthVerdict(run: TaskRun, verdict: HealthVerdict | undefined): TaskRun {
+function applyHealthResult(run: TaskRun, result: HealthResult | undefined): TaskRun {
   if (run.failureReason !== undefined) return markDown(run, "unhealthy", run.failureReason);
-  if (verdict === undefined) return run;
-  if (!verdict.healthy) return markDown(run, "unhealthy", `unhealthy: ${verdict.answer}`);
+  if (result === undefined) return run;
+  if (!result.healthy) return markDown(run, "unhealthy", `unhealthy: ${result.output}`);
   if (run.status.healthy === true) return run;
   return { ...run, status: { ...withoutOutage(run).status, healthy: true } };
 }

@@ -3,7 +3,7 @@
 // rejected. Has no side effects.
 
 import type { TaskFailureCause } from "../../../src/contract/constants.ts";
-import { parsePort, type HostPortBinding, portOwner } from "../../../src/core/facts/ports.ts";
+import { parsePort, type HostPortBinding, findConflictingBinding } from "../../../src/core/facts/ports.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { ConfigMount, Mount } from "../../../src/core/model/mounts.ts";
@@ -21,7 +21,7 @@ export const BRIDGE_RETRY_MS = 5_000;
  * How often to recheck a port or address that another davit container still uses. That container's exit also wakes the
  * planner.
  */
-const HOLDER_RETRY_MS = 1_000;
+const IN_USE_RETRY_MS = 1_000;
 
 export type Preparation =
   | { readonly kind: "ready" }
@@ -58,7 +58,7 @@ function isBridgeRetryDue(atMs: number, nowMs: number): boolean {
 }
 
 /**
- * Returns whether an inspection result (a fact) was recorded during this attempt. A timestamp in the future is stale:
+ * Returns whether an inspection result was recorded during this attempt. A timestamp in the future is stale:
  * it was recorded before the wall clock was set back.
  */
 function isFromThisAttempt(atMs: number, run: TaskRun, nowMs: number): boolean {
@@ -71,16 +71,16 @@ function needsOperation(operation: Operation): Preparation {
 
 function prepareBridge(input: PlanInput): Preparation {
   const { bridge, node, nowMs } = input;
-  const subject = "bridge";
+  const resourceKey = "bridge";
   if (node === undefined)
     return { kind: "waiting", reason: "the node has no subnet yet", wakeAtMs: nowMs + BRIDGE_RETRY_MS };
-  if (bridge === undefined) return needsOperation({ kind: "inspectBridge", pool: "inspect", subject });
+  if (bridge === undefined) return needsOperation({ kind: "inspectBridge", pool: "inspect", resourceKey });
   switch (bridge.kind) {
     case "missing":
-      return needsOperation({ kind: "createBridge", pool: "change", subject, subnet: node.subnet });
+      return needsOperation({ kind: "createBridge", pool: "change", resourceKey, subnet: node.subnet });
     case "failed":
       if (isBridgeRetryDue(bridge.atMs, nowMs))
-        return needsOperation({ kind: "inspectBridge", pool: "inspect", subject });
+        return needsOperation({ kind: "inspectBridge", pool: "inspect", resourceKey });
       return {
         kind: "waiting",
         reason: `network ${BRIDGE}: ${bridge.reason}`,
@@ -89,16 +89,16 @@ function prepareBridge(input: PlanInput): Preparation {
     case "present":
       if (bridge.subnet === node.subnet && (bridge.mismatch === undefined || isMismatchTolerated(bridge)))
         return { kind: "ready" };
-      if (bridge.containers === 0)
-        return needsOperation({ kind: "removeBridge", pool: "change", subject, subnet: bridge.subnet });
+      if (bridge.containerCount === 0)
+        return needsOperation({ kind: "removeBridge", pool: "change", resourceKey, subnet: bridge.subnet });
       if (isBridgeRetryDue(bridge.atMs, nowMs))
-        return needsOperation({ kind: "inspectBridge", pool: "inspect", subject });
+        return needsOperation({ kind: "inspectBridge", pool: "inspect", resourceKey });
       return {
         kind: "waiting",
         reason:
           bridge.subnet === node.subnet
-            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.mismatch?.reason}), and has ${bridge.containers} containers: it is recreated once no container uses it (davit node drain ${node.nodeName})`
-            : `network ${BRIDGE} on ${node.nodeName} has subnet ${bridge.subnet} instead of ${node.subnet}, and ${bridge.containers} containers use it: remove them and the network`,
+            ? `network ${BRIDGE} on ${node.nodeName} was not created for a mesh (${bridge.mismatch?.reason}), and has ${bridge.containerCount} containers: it is recreated once no container uses it (davit node drain ${node.nodeName})`
+            : `network ${BRIDGE} on ${node.nodeName} has subnet ${bridge.subnet} instead of ${node.subnet}, and ${bridge.containerCount} containers use it: remove them and the network`,
         wakeAtMs: bridge.atMs + BRIDGE_RETRY_MS,
       };
   }
@@ -110,12 +110,12 @@ function prepareBridge(input: PlanInput): Preparation {
  */
 function isMismatchTolerated({
   mismatch,
-  containers,
+  containerCount,
 }: {
   readonly mismatch?: BridgeMismatch;
-  readonly containers: number;
+  readonly containerCount: number;
 }): boolean {
-  return mismatch?.isTolerable === true && containers > 0;
+  return mismatch?.isTolerable === true && containerCount > 0;
 }
 
 /**
@@ -124,7 +124,7 @@ function isMismatchTolerated({
  */
 function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskAssignment): Preparation {
   if (network.isConfiguredFor(taskId)) return { kind: "ready" };
-  const reason = `waits for its network on ${node?.nodeName ?? "this node"}: ${network.reason}`;
+  const reason = `waits for its network on ${node?.nodeName ?? "this node"}: ${network.waitReason}`;
   return { kind: "waiting", reason, wakeAtMs: Infinity };
 }
 
@@ -133,30 +133,30 @@ function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskAssignment
  * returns with its old containers.
  */
 function prepareAddress(input: PlanInput, { address, taskId }: TaskAssignment): Preparation {
-  const holder = input.containers.find(
+  const conflictingContainer = input.containers.find(
     (container) =>
       isUp(container) && container.labels[ADDRESS_LABEL] === address && container.labels["davit.task"] !== taskId,
   );
-  if (holder === undefined) return { kind: "ready" };
-  const reason = `waits for its address ${address}, still held by ${holder.name}`;
-  return { kind: "waiting", reason, wakeAtMs: input.nowMs + HOLDER_RETRY_MS };
+  if (conflictingContainer === undefined) return { kind: "ready" };
+  const reason = `waits for its address ${address}, still held by ${conflictingContainer.name}`;
+  return { kind: "waiting", reason, wakeAtMs: input.nowMs + IN_USE_RETRY_MS };
 }
 
 function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Preparation {
   const { image, pullPolicy } = assignment.container;
-  const fact = input.images.get(image);
-  const subject = `image/${image}`;
+  const inspection = input.images.get(image);
+  const resourceKey = `image/${image}`;
   const nodeName = input.node?.nodeName ?? "this node";
-  if (fact === undefined) return needsOperation({ kind: "inspectImage", pool: "inspect", subject, image });
-  switch (fact.kind) {
+  if (inspection === undefined) return needsOperation({ kind: "inspectImage", pool: "inspect", resourceKey, image });
+  switch (inspection.kind) {
     case "failed":
-      if (isFromThisAttempt(fact.atMs, run, input.nowMs))
+      if (isFromThisAttempt(inspection.atMs, run, input.nowMs))
         return {
           kind: "rejected",
-          reason: fact.reason,
-          cause: fact.cause ?? "image_pull",
+          reason: inspection.reason,
+          cause: inspection.cause ?? "image_pull",
         };
-      return needsOperation({ kind: "inspectImage", pool: "inspect", subject, image });
+      return needsOperation({ kind: "inspectImage", pool: "inspect", resourceKey, image });
     case "missing":
       if (pullPolicy === "never" && !isClusterImage(image))
         return {
@@ -164,11 +164,11 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
           reason: `image ${image} is not on ${nodeName}, and its pull policy is 'never'`,
           cause: "image_pull",
         };
-      return needsOperation({ kind: "pull", pool: "pull", subject, image });
+      return needsOperation({ kind: "pull", pool: "pull", resourceKey, image });
     case "present":
       // Only a task's first attempt pulls again, because later attempts must run the same image.
-      if (pullPolicy === "always" && run.status.attempt === 1 && (fact.pulledAtMs ?? 0) < run.attemptAtMs) {
-        return needsOperation({ kind: "pull", pool: "pull", subject, image });
+      if (pullPolicy === "always" && run.status.attempt === 1 && (inspection.pulledAtMs ?? 0) < run.attemptAtMs) {
+        return needsOperation({ kind: "pull", pool: "pull", resourceKey, image });
       }
       return { kind: "ready" };
   }
@@ -176,15 +176,15 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
 
 function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun): Preparation {
   const { name } = volume;
-  const subject = `volume/${name}`;
-  const fact = input.volumes.get(name);
-  if (fact === undefined || !isFromThisAttempt(fact.atMs, run, input.nowMs))
-    return needsOperation({ kind: "inspectVolume", pool: "inspect", subject, volume: name });
-  switch (fact.kind) {
+  const resourceKey = `volume/${name}`;
+  const inspection = input.volumes.get(name);
+  if (inspection === undefined || !isFromThisAttempt(inspection.atMs, run, input.nowMs))
+    return needsOperation({ kind: "inspectVolume", pool: "inspect", resourceKey, volume: name });
+  switch (inspection.kind) {
     case "present":
       return { kind: "ready" };
     case "failed":
-      return { kind: "rejected", reason: fact.reason, cause: "volume" };
+      return { kind: "rejected", reason: inspection.reason, cause: "volume" };
     case "missing": {
       const nodeName = input.node?.nodeName ?? "this node";
       if (volume.external)
@@ -201,10 +201,10 @@ function prepareVolume(input: PlanInput, volume: VolumeAssignment, run: TaskRun)
         };
       }
       // Fetch the volume's initial contents first. `parts` lists their chunks, each stored as a config.
-      const files = (volume.parts ?? []).map((config) => prepareConfig(input, { config, name }, run));
+      const chunkPreparations = (volume.parts ?? []).map((config) => prepareConfig(input, { config, name }, run));
       return (
-        files.find(({ kind }) => kind !== "ready") ??
-        needsOperation({ kind: "createVolume", pool: "change", subject, volume: withClusterLabel(input, volume) })
+        chunkPreparations.find(({ kind }) => kind !== "ready") ??
+        needsOperation({ kind: "createVolume", pool: "change", resourceKey, volume: withClusterLabel(input, volume) })
       );
     }
   }
@@ -233,7 +233,7 @@ function configsOf(mount: Mount): readonly ConfigRef[] {
 
 function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, run: TaskRun): Preparation {
   if (input.storedConfigs.has(config)) return { kind: "ready" };
-  const failedFetch = input.configs.get(config);
+  const failedFetch = input.failedConfigs.get(config);
   if (failedFetch !== undefined && isFromThisAttempt(failedFetch.atMs, run, input.nowMs))
     return { kind: "rejected", reason: failedFetch.reason };
   if (!input.isConnected) {
@@ -245,7 +245,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   return needsOperation({
     kind: "fetchConfig",
     pool: "change",
-    subject: `config/${config}`,
+    resourceKey: `config/${config}`,
     config,
     name,
     ...secretField,
@@ -256,14 +256,14 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
 function preparePorts(input: PlanInput, assignment: TaskAssignment): Preparation {
   for (const port of assignment.hostPorts) {
     const portKey = `${port.published}/${port.protocol}`;
-    const holder = portOwner(port, portsOfOtherTasks(input, assignment));
-    if (holder !== undefined)
+    const conflictingBinding = findConflictingBinding(port, portsOfOtherTasks(input, assignment));
+    if (conflictingBinding !== undefined)
       return {
         kind: "waiting",
-        reason: `waits for port ${portKey}, still held by ${holder.containerName}`,
-        wakeAtMs: input.nowMs + HOLDER_RETRY_MS,
+        reason: `waits for port ${portKey}, still held by ${conflictingBinding.containerName}`,
+        wakeAtMs: input.nowMs + IN_USE_RETRY_MS,
       };
-    const owner = input.portOwner(portKey, port.hostIp);
+    const owner = input.describePortOwner(portKey, port.hostIp);
     if (owner !== undefined) {
       return {
         kind: "rejected",

@@ -12,12 +12,18 @@ import { probeOf, evaluateHealth } from "./health.ts";
 import { CONFIRMATION_CHECK_MS, confirmationWaitReason } from "./plan-confirmation.ts";
 import { planDrain } from "./plan-drain.ts";
 import { mayStartNow } from "./start-order.ts";
-import { leaseWaitReason, afterLeaseRenewal, leaseExpiresAtMs, stopsOnLeaseExpiry } from "./plan-lease.ts";
+import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
 import { withoutOutage } from "./plan-outage.ts";
 import { planPrepare } from "./plan-prepare.ts";
 import { planResize } from "./resize.ts";
-import { collectExitInfo, postStart, remove, start, stop } from "./task-operations.ts";
-import { advance, markFailed, endAttempt, isEnded, nextAttempt } from "./transitions.ts";
+import {
+  readExitInfoOperation,
+  postStartOperation,
+  removeOperation,
+  startOperation,
+  stopOperation,
+} from "./task-operations.ts";
+import { advanceRun, markUnhealthy, endAttempt, isFinalState, nextAttempt } from "./transitions.ts";
 import {
   attemptOf,
   isUp,
@@ -26,7 +32,7 @@ import {
   type ProbeTarget,
   type ObservedContainer,
   type TaskRun,
-  taskSubject,
+  taskResourceKey,
 } from "./types.ts";
 import { endAttemptOnExit } from "./container-exit.ts";
 
@@ -36,9 +42,9 @@ export type TaskPlan = {
   readonly probe?: ProbeTarget;
   readonly wakeAtMs?: number;
   /** True if the task matches its assignment, or has reported why it cannot. */
-  readonly settled: boolean;
+  readonly isConverged: boolean;
   /** True if the task is completely removed, so that its run record can be deleted. */
-  readonly forget?: true;
+  readonly isRemoved?: true;
 };
 
 /**
@@ -47,7 +53,7 @@ export type TaskPlan = {
  */
 const MAX_PAUSE_MS = 15_000;
 
-const SETTLED: TaskPlan = { operations: [], settled: true };
+const SETTLED: TaskPlan = { operations: [], isConverged: true };
 
 /**
  * Plans an assigned task. Its desired state is `running`, `shutdown` or `remove`. `containers` holds the containers of
@@ -59,27 +65,32 @@ export function planTask(
   run: TaskRun | undefined,
   containers: readonly ObservedContainer[],
 ): TaskPlan {
-  const operations = stopsOnLeaseExpiry(input, assignment, containers);
+  const operations = planLeaseExpiryStops(input, assignment, containers);
   if (operations.length > 0) {
     const previousRun = run ?? initialRun(input, assignment.taskId, containers);
     return {
       run: previousRun.isLeaseExpired === true ? previousRun : { ...previousRun, isLeaseExpired: true },
       operations,
-      settled: false,
+      isConverged: false,
     };
   }
-  const plan = planDesired(input, assignment, afterLeaseRenewal(input, assignment, run, containers), containers);
+  const plan = planForDesiredState(
+    input,
+    assignment,
+    clearLeaseExpiryIfRenewed(input, assignment, run, containers),
+    containers,
+  );
   const wakeAtMs = Math.min(plan.wakeAtMs ?? Infinity, leaseExpiresAtMs(input, assignment) ?? Infinity);
   return wakeAtMs === Infinity ? plan : { ...plan, wakeAtMs };
 }
 
-function planDesired(
+function planForDesiredState(
   input: PlanInput,
   assignment: TaskAssignment,
   run: TaskRun | undefined,
   containers: readonly ObservedContainer[],
 ): TaskPlan {
-  if (input.busySubjects.has(taskSubject(assignment.taskId))) return { operations: [], settled: false };
+  if (input.busyResourceKeys.has(taskResourceKey(assignment.taskId))) return { operations: [], isConverged: false };
   switch (assignment.desired) {
     case "remove":
       return planRemoval(input, assignment.taskId, run, containers, assignment.container);
@@ -101,10 +112,10 @@ export function planRemoval(
   containers: readonly ObservedContainer[],
   spec?: ContainerSpec,
 ): TaskPlan {
-  if (input.busySubjects.has(taskSubject(taskId))) return { operations: [], settled: false };
+  if (input.busyResourceKeys.has(taskResourceKey(taskId))) return { operations: [], isConverged: false };
   const operation = nextRemoval(taskId, containers, "it is no longer assigned to this node", spec);
-  if (operation !== undefined) return { operations: [operation], settled: false };
-  return run === undefined ? SETTLED : { operations: [], settled: true, forget: true };
+  if (operation !== undefined) return { operations: [operation], isConverged: false };
+  return run === undefined ? SETTLED : { operations: [], isConverged: true, isRemoved: true };
 }
 
 function nextRemoval(
@@ -114,9 +125,9 @@ function nextRemoval(
   spec: ContainerSpec | undefined,
 ): Operation | undefined {
   const runningContainer = containers.find(isUp);
-  if (runningContainer !== undefined) return stop(taskId, runningContainer, reason, spec);
+  if (runningContainer !== undefined) return stopOperation(taskId, runningContainer, reason, spec);
   const [first] = containers;
-  return first === undefined ? undefined : remove(taskId, first, reason);
+  return first === undefined ? undefined : removeOperation(taskId, first, reason);
 }
 
 function planShutdown(
@@ -129,30 +140,34 @@ function planShutdown(
   const runningContainer = containers.find(isUp);
   if (runningContainer !== undefined) {
     const drain = planDrain(input, assignment, run, runningContainer);
-    if (drain.kind === "draining") return { ...drain, settled: false };
+    if (drain.kind === "draining") return { ...drain, isConverged: false };
     return {
       run,
-      operations: [stop(taskId, runningContainer, "the task is shutting down", assignment.container)],
-      settled: false,
+      operations: [stopOperation(taskId, runningContainer, "the task is shutting down", assignment.container)],
+      isConverged: false,
     };
   }
   const unstartedContainer = containers.find((container) => container.state === "created");
   if (unstartedContainer !== undefined)
-    return { run, operations: [remove(taskId, unstartedContainer, "it was never started")], settled: false };
+    return {
+      run,
+      operations: [removeOperation(taskId, unstartedContainer, "it was never started")],
+      isConverged: false,
+    };
   const current = currentContainer(run, containers);
   // Report that no further attempt follows (`exhausted`). Another task may be waiting for that, such as the next writer
   // of a volume.
-  if (isEnded(run.status.state))
+  if (isFinalState(run.status.state))
     return {
       run: run.status.exhausted ? run : { ...run, status: { ...run.status, exhausted: true } },
       operations: [],
-      settled: true,
+      isConverged: true,
     };
   if (current !== undefined && current.exitInfo === undefined)
-    return { run, operations: [collectExitInfo(taskId, current)], settled: false };
+    return { run, operations: [readExitInfoOperation(taskId, current)], isConverged: false };
   const { healthy: _, ...status } = run.status;
   const changes = current?.exitCode === undefined ? { reason: "" } : { reason: "", exitCode: current.exitCode };
-  return { run: advance({ ...run, status }, "shutdown", input.nowMs, changes), operations: [], settled: true };
+  return { run: advanceRun({ ...run, status }, "shutdown", input.nowMs, changes), operations: [], isConverged: true };
 }
 
 function planRunning(
@@ -163,14 +178,16 @@ function planRunning(
 ): TaskPlan {
   const { taskId } = assignment;
   let run = previousRun;
-  if (isEnded(run.status.state)) {
+  if (isFinalState(run.status.state)) {
     if (!isRetryDue(run, input.nowMs)) {
       const oldContainer = oldContainers(run, containers, 1)[0];
       return {
         run,
         operations:
-          oldContainer === undefined ? [] : [remove(taskId, oldContainer, "only the last ended attempt is kept")],
-        settled: true,
+          oldContainer === undefined
+            ? []
+            : [removeOperation(taskId, oldContainer, "only the last ended attempt is kept")],
+        isConverged: true,
         // A shutdown sets `exhausted` (no further attempt) but keeps `retryAtMs`. A coordinator that was restored from
         // a backup may later ask for the task to run again, and that old time must not set a timer.
         ...(run.retryAtMs === undefined || run.status.exhausted ? {} : { wakeAtMs: run.retryAtMs }),
@@ -184,15 +201,15 @@ function planRunning(
   if (outdatedContainer !== undefined)
     return {
       run,
-      operations: [stop(taskId, outdatedContainer, "a later attempt replaces it", assignment.container)],
-      settled: false,
+      operations: [stopOperation(taskId, outdatedContainer, "a later attempt replaces it", assignment.container)],
+      isConverged: false,
     };
   const plan = planAttempt(input, assignment, run, currentContainer(run, containers));
   if (plan.operations.length > 0) return plan;
   const [oldContainer] = oldContainers(plan.run ?? run, containers, 1);
   return oldContainer === undefined
     ? plan
-    : { ...plan, operations: [remove(taskId, oldContainer, "only the last ended attempt is kept")] };
+    : { ...plan, operations: [removeOperation(taskId, oldContainer, "only the last ended attempt is kept")] };
 }
 
 /** Whether the next attempt is due. It is also due if the wall clock was set back to before the last attempt ended. */
@@ -216,7 +233,7 @@ function planAttempt(
     return {
       run: endAttempt(run, assignment, end, input.nowMs),
       operations: [],
-      settled: false,
+      isConverged: false,
       wakeAtMs: input.nowMs,
     };
   }
@@ -229,18 +246,22 @@ function planAttempt(
       // The container's process exited while Docker was down. Right after Docker restarts, it may not have noticed that
       // yet. Stopping the container makes Docker report the exit code.
       if (run.status.outage === "exited")
-        return { run, operations: [stop(taskId, container, "its process is gone", undefined)], settled: false };
+        return {
+          run,
+          operations: [stopOperation(taskId, container, "its process is gone", undefined)],
+          isConverged: false,
+        };
       return planRunningContainer(input, assignment, withoutOutage(run), container);
     case "removing":
-      return { run, operations: [], settled: false };
+      return { run, operations: [], isConverged: false };
     case "exited":
     case "dead":
       if (container.exitInfo === undefined)
-        return { run, operations: [collectExitInfo(taskId, container)], settled: false };
+        return { run, operations: [readExitInfoOperation(taskId, container)], isConverged: false };
       return {
         run: endAttemptOnExit(input, assignment, run, container, container.exitInfo.lastOutput),
         operations: [],
-        settled: false,
+        isConverged: false,
         wakeAtMs: input.nowMs,
       };
   }
@@ -250,7 +271,7 @@ function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun):
   // Inspection results must be newer than the attempt's start time. If the wall clock was set back, move that time back
   // too, or the inspections would repeat forever.
   const clampedRun = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
-  const preparing = advance(clampedRun, "preparing", input.nowMs);
+  const preparing = advanceRun(clampedRun, "preparing", input.nowMs);
   const preparation = planPrepare(input, assignment, preparing);
   switch (preparation.kind) {
     case "rejected": {
@@ -263,30 +284,30 @@ function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun):
       return {
         run: endAttempt(preparing, assignment, end, input.nowMs),
         operations: [],
-        settled: false,
+        isConverged: false,
         wakeAtMs: input.nowMs,
       };
     }
     case "waiting":
       return {
-        run: advance(preparing, "preparing", input.nowMs, { reason: preparation.reason }),
+        run: advanceRun(preparing, "preparing", input.nowMs, { reason: preparation.reason }),
         operations: [],
-        settled: false,
+        isConverged: false,
         wakeAtMs: preparation.wakeAtMs,
       };
     case "needsOperations":
       return {
         run: preparing,
-        operations: preparation.operations.filter((operation) => !input.busySubjects.has(operation.subject)),
-        settled: false,
+        operations: preparation.operations.filter((operation) => !input.busyResourceKeys.has(operation.resourceKey)),
+        isConverged: false,
       };
     case "ready": {
       const { taskId } = assignment;
       const request = containerRequest(input, assignment, run.status.attempt);
       return {
         run: preparing,
-        operations: [{ kind: "create", pool: "start", subject: taskSubject(taskId), taskId, request }],
-        settled: false,
+        operations: [{ kind: "create", pool: "start", resourceKey: taskResourceKey(taskId), taskId, request }],
+        isConverged: false,
       };
     }
   }
@@ -299,30 +320,30 @@ function planCreatedContainer(
   container: ObservedContainer,
 ): TaskPlan {
   if (!mayStartNow(input, assignment)) {
-    const prepared = advance(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
-    return { run: prepared, operations: [], settled: true };
+    const prepared = advanceRun(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
+    return { run: prepared, operations: [], isConverged: true };
   }
   const reason = leaseWaitReason(input, assignment);
   if (reason !== undefined)
-    return { run: advance(run, "ready", input.nowMs, { reason }), operations: [], settled: true };
+    return { run: advanceRun(run, "ready", input.nowMs, { reason }), operations: [], isConverged: true };
   const confirmationReason = confirmationWaitReason(input, assignment);
   if (confirmationReason !== undefined) {
-    const waiting = advance(run, "ready", input.nowMs, { reason: confirmationReason });
-    return { run: waiting, operations: [], settled: true, wakeAtMs: input.nowMs + CONFIRMATION_CHECK_MS };
+    const waiting = advanceRun(run, "ready", input.nowMs, { reason: confirmationReason });
+    return { run: waiting, operations: [], isConverged: true, wakeAtMs: input.nowMs + CONFIRMATION_CHECK_MS };
   }
   // The container may have been created before a reboot. Record the current boot, so that a later exit is not
   // attributed to that reboot.
   const withCurrentBootId = run.bootId === input.bootId ? run : { ...run, bootId: input.bootId };
   // The wait is over, so clear its reason. Later attempts keep the reason why the previous attempt ended.
   const clearedReason = run.status.attempt === 1 && run.status.state !== "starting" ? { reason: "" } : {};
-  const starting = advance(withCurrentBootId, "starting", input.nowMs, {
+  const starting = advanceRun(withCurrentBootId, "starting", input.nowMs, {
     containerId: container.id,
     ...clearedReason,
   });
   return {
     run: starting,
-    operations: [start(assignment.taskId, container, run.status.state === "starting")],
-    settled: false,
+    operations: [startOperation(assignment.taskId, container, run.status.state === "starting")],
+    isConverged: false,
   };
 }
 
@@ -340,28 +361,28 @@ function planRunningContainer(
   if (previousRun.failureReason !== undefined) {
     return {
       run: previousRun,
-      operations: [stop(assignment.taskId, container, previousRun.failureReason, assignment.container)],
-      settled: false,
+      operations: [stopOperation(assignment.taskId, container, previousRun.failureReason, assignment.container)],
+      isConverged: false,
     };
   }
   if (hasJustStarted && previousRun.postStarted !== true && (assignment.container.postStart ?? []).length > 0) {
     return {
-      run: advance(previousRun, "starting", input.nowMs, startFields),
+      run: advanceRun(previousRun, "starting", input.nowMs, startFields),
       operations:
         container.state === "running"
-          ? [postStart(assignment.taskId, container, previousRun.status.attempt, assignment.container)]
+          ? [postStartOperation(assignment.taskId, container, previousRun.status.attempt, assignment.container)]
           : [],
-      settled: false,
+      isConverged: false,
     };
   }
   const resize = planResize(
     assignment,
-    advance(previousRun, "running", input.nowMs, hasJustStarted ? { ...startFields, reason: "" } : startFields),
+    advanceRun(previousRun, "running", input.nowMs, hasJustStarted ? { ...startFields, reason: "" } : startFields),
     container,
     input.nowMs,
   );
   if (resize.operation !== undefined)
-    return { run: resize.run, operations: [resize.operation], settled: false, ...probeOf(assignment, container) };
+    return { run: resize.run, operations: [resize.operation], isConverged: false, ...probeOf(assignment, container) };
   if (container.state === "paused") return planPaused(input, assignment, resize.run, container);
   return planHealth(input, assignment, withoutPause(resize.run), container);
 }
@@ -383,7 +404,7 @@ function planPaused(
   const deadlineMs = pausedAtMs + MAX_PAUSE_MS;
   if (input.nowMs < deadlineMs) return { ...plan, run, wakeAtMs: deadlineMs };
   const reason = `its container is paused: run docker unpause ${container.name} on its host`;
-  return { ...plan, run: advance(run, "running", input.nowMs, { healthy: false, reason }) };
+  return { ...plan, run: advanceRun(run, "running", input.nowMs, { healthy: false, reason }) };
 }
 
 function withoutPause(run: TaskRun): TaskRun {
@@ -399,27 +420,28 @@ function planHealth(
 ): TaskPlan {
   const health = evaluateHealth(input, assignment, run, container);
   if (health.kind === "unhealthy") {
-    const markedFailed = markFailed(
+    const markedFailed = markUnhealthy(
       run,
-      `unhealthy: ${health.answer === "" ? "its probe failed" : health.answer}`,
-      health.answer,
+      `unhealthy: ${health.output === "" ? "its probe failed" : health.output}`,
+      health.output,
     );
     return {
       run: markedFailed,
-      operations: [stop(assignment.taskId, container, "unhealthy", assignment.container)],
-      settled: false,
+      operations: [stopOperation(assignment.taskId, container, "unhealthy", assignment.container)],
+      isConverged: false,
     };
   }
-  const basePlan = { operations: [], settled: true, ...probeOf(assignment, container) };
+  const basePlan = { operations: [], isConverged: true, ...probeOf(assignment, container) };
   if (health.kind === "healthy")
     return {
       ...basePlan,
-      run: advance(run, "running", input.nowMs, {
+      run: advanceRun(run, "running", input.nowMs, {
         healthy: true,
-        reason: health.warning ?? remainingReason(assignment, run),
+        reason: health.warning ?? resizeFailureReason(assignment, run),
       }),
     };
-  const pending = health.reason === undefined ? run : advance(run, "running", input.nowMs, { reason: health.reason });
+  const pending =
+    health.reason === undefined ? run : advanceRun(run, "running", input.nowMs, { reason: health.reason });
   return { ...basePlan, run: pending, ...(health.wakeAtMs === undefined ? {} : { wakeAtMs: health.wakeAtMs }) };
 }
 
@@ -427,7 +449,7 @@ function planHealth(
  * Returns the status reason for a healthy task. It is empty unless Docker rejected the new resource limits
  * (`unresizedTo` holds their spec version).
  */
-function remainingReason(assignment: TaskAssignment, { status }: TaskRun): string {
+function resizeFailureReason(assignment: TaskAssignment, { status }: TaskRun): string {
   return status.unresizedTo === assignment.specVersion ? status.reason : "";
 }
 
@@ -436,16 +458,16 @@ function currentContainer(run: TaskRun, containers: readonly ObservedContainer[]
 }
 
 /**
- * Returns the stopped containers of earlier attempts that can be removed. The newest `keep` containers are not
+ * Returns the stopped containers of earlier attempts that can be removed. The newest `keepCount` containers are not
  * returned, so that the last failure can still be examined with Docker.
  */
 function oldContainers(
   run: TaskRun,
   containers: readonly ObservedContainer[],
-  keep: number,
+  keepCount: number,
 ): readonly ObservedContainer[] {
   const stopped = containers.filter(
     (container) => attemptOf(container) !== run.status.attempt && !isUp(container) && container.state !== "removing",
   );
-  return stopped.toSorted((a, b) => attemptOf(b) - attemptOf(a)).slice(keep);
+  return stopped.toSorted((a, b) => attemptOf(b) - attemptOf(a)).slice(keepCount);
 }

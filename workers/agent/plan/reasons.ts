@@ -1,9 +1,9 @@
 // Builds the messages that explain to users why an attempt ended or could not start.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import type { PortOwner, ObservedContainer } from "./types.ts";
+import type { DescribePortOwner, ObservedContainer } from "./types.ts";
 
-const SIGNALS: Readonly<Record<number, string>> = {
+const SIGNAL_NAMES: Readonly<Record<number, string>> = {
   1: "SIGHUP",
   2: "SIGINT",
   3: "SIGQUIT",
@@ -28,7 +28,7 @@ export function externalStopReason(
   if (signal === undefined || finishedAtMs === undefined) return undefined;
   // A much earlier signal, for example one to reload the configuration, did not cause the exit.
   if (finishedAtMs - signal.atMs > assignment.container.stopGraceMs + KILL_MARGIN_MS) return undefined;
-  const name = SIGNALS[signal.number] ?? `signal ${signal.number}`;
+  const name = SIGNAL_NAMES[signal.number] ?? `signal ${signal.number}`;
   return `it was stopped outside davit, for example with docker stop (${name}, exit code ${exitCode})`;
 }
 
@@ -45,7 +45,7 @@ export function exitReason(container: ObservedContainer, assignment: TaskAssignm
   if (container.error !== undefined && container.error !== "") return `exit code ${code}: ${container.error}`;
   if (code === 126) return "exit code 126: its command cannot be executed";
   if (code === 127) return "exit code 127: its command was not found in the image";
-  const signal = SIGNALS[code - 128];
+  const signal = SIGNAL_NAMES[code - 128];
   if (signal !== undefined) return `exit code ${code}: ended by ${signal}`;
   return `exit code ${code}`;
 }
@@ -59,7 +59,7 @@ export function startFailureReason(
   message: string,
   assignment: TaskAssignment,
   nodeName: string,
-  portOwner: PortOwner,
+  portOwner: DescribePortOwner,
 ): string {
   switch (errorKind) {
     case "port_taken": {

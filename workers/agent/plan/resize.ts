@@ -5,8 +5,8 @@
 import { canonicalJson } from "../../../src/core/model/canonical.ts";
 import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
-import { advance } from "./transitions.ts";
-import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskSubject } from "./types.ts";
+import { advanceRun } from "./transitions.ts";
+import { type Operation, type Outcome, type ObservedContainer, type TaskRun, taskResourceKey } from "./types.ts";
 
 /** The label that holds the limits with which a container was created. */
 export const LIMITS_LABEL = "davit.limits";
@@ -32,13 +32,13 @@ export function planResize(
   const desiredLimits = limitsKey(assignment.resources);
   const currentLimits = run.limits ?? container.labels[LIMITS_LABEL] ?? desiredLimits;
   if (currentLimits === desiredLimits)
-    return { run: advance(run, "running", nowMs, { limitsOf: assignment.specVersion }) };
+    return { run: advanceRun(run, "running", nowMs, { limitsOf: assignment.specVersion }) };
   if (run.refusedLimits === desiredLimits) return { run };
   const { memorySwapBytes } = assignment.container.runtime;
   const operation: Operation = {
     kind: "resize",
     pool: "change",
-    subject: taskSubject(assignment.taskId),
+    resourceKey: taskResourceKey(assignment.taskId),
     taskId: assignment.taskId,
     containerId: container.id,
     version: assignment.specVersion,
@@ -66,12 +66,12 @@ export function afterResize(
   if (outcome.ok) {
     const { refusedLimits: _, ...rest } = run;
     const { unresizedTo: __, ...status } = rest.status;
-    return advance({ ...rest, status, limits: key }, run.status.state, nowMs, { limitsOf: operation.version });
+    return advanceRun({ ...rest, status, limits: key }, run.status.state, nowMs, { limitsOf: operation.version });
   }
   if (outcome.errorKind === "unreachable" || outcome.errorKind === "timeout" || outcome.errorKind === "not_found")
     return run;
   const reason = `its limits could not be changed in place: ${outcome.reason}`;
-  return advance({ ...run, limits: operation.previousLimits, refusedLimits: key }, run.status.state, nowMs, {
+  return advanceRun({ ...run, limits: operation.previousLimits, refusedLimits: key }, run.status.state, nowMs, {
     unresizedTo: operation.version,
     reason,
     ...(operation.previousVersion === undefined ? {} : { limitsOf: operation.previousVersion }),

@@ -11,7 +11,7 @@ export const RETRY_DELAY_MIN_MS = 500;
 /** An attempt that ran at least this long resets the backoff. */
 export const STABLE_RUN_MS = 60_000;
 /** The number of retry timestamps that are kept. No realistic policy allows more attempts within its window. */
-export const MAX_RETRIES_KEPT = 100;
+export const MAX_RETRY_TIMESTAMPS = 100;
 
 export type EndedAttempt = {
   readonly policy: RestartPolicy;
@@ -23,30 +23,28 @@ export type EndedAttempt = {
 };
 
 export type RetryDecision =
-  | { readonly retryAtMs: number; readonly quickExits: number }
-  | { readonly exhausted: true; readonly reason: string };
+  | { readonly retryAtMs: number; readonly quickExitsInARow: number }
+  | { readonly isLastAttempt: true; readonly reason: string };
 
-/**
- * Decides whether and when an ended attempt is retried. `quickExits` counts consecutive short attempts, and `exhausted`
- * means that no attempt follows.
- */
+/** Decides whether and when an ended attempt is retried. */
 export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision {
   const { policy, nowMs } = attempt;
-  if (attempt.succeeded && (attempt.isJob || policy.condition === "on-failure")) return { exhausted: true, reason: "" };
+  if (attempt.succeeded && (attempt.isJob || policy.condition === "on-failure"))
+    return { isLastAttempt: true, reason: "" };
   if (attempt.interrupted && !(attempt.isJob && policy.condition === "none"))
-    return { retryAtMs: nowMs, quickExits: 0 };
-  if (policy.condition === "none") return { exhausted: true, reason: "restart condition is 'none'" };
+    return { retryAtMs: nowMs, quickExitsInARow: 0 };
+  if (policy.condition === "none") return { isLastAttempt: true, reason: "restart condition is 'none'" };
   const recentRetries =
     policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter((at) => at > nowMs - policy.windowMs);
-  if (policy.maxAttempts > 0 && recentRetries.length >= Math.min(policy.maxAttempts, MAX_RETRIES_KEPT)) {
-    return { exhausted: true, reason: `no attempts left: it was restarted ${policy.maxAttempts} times` };
+  if (policy.maxAttempts > 0 && recentRetries.length >= Math.min(policy.maxAttempts, MAX_RETRY_TIMESTAMPS)) {
+    return { isLastAttempt: true, reason: `no attempts left: it was restarted ${policy.maxAttempts} times` };
   }
   const wasStable = run.status.startedAtMs !== undefined && nowMs - run.status.startedAtMs >= STABLE_RUN_MS;
-  const quickExits = wasStable ? 1 : run.quickExits + 1;
-  return { retryAtMs: nowMs + retryDelayMs(policy.delayMs, quickExits), quickExits };
+  const quickExitsInARow = wasStable ? 1 : run.quickExits + 1;
+  return { retryAtMs: nowMs + retryDelayMs(policy.delayMs, quickExitsInARow), quickExitsInARow };
 }
 
 /** Returns the delay before the next attempt, after `quickExits` consecutive short attempts (1 or more). */
-export function retryDelayMs(firstDelayMs: number, quickExits: number): number {
-  return backoffMs(Math.max(firstDelayMs, quickExits > 1 ? RETRY_DELAY_MIN_MS : 0), quickExits);
+export function retryDelayMs(firstDelayMs: number, quickExitsInARow: number): number {
+  return backoffMs(Math.max(firstDelayMs, quickExitsInARow > 1 ? RETRY_DELAY_MIN_MS : 0), quickExitsInARow);
 }

@@ -23,13 +23,15 @@ export function mayStartNow(
  */
 function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">, taskId: TaskId): boolean {
   if (tasks.get(taskId)?.desired === "running") return false;
-  return containers.every((container) => container.labels["davit.task"] !== taskId || isDown(container));
+  return containers.every(
+    (container) => container.labels["davit.task"] !== taskId || hasExitedAndReleasedPorts(container),
+  );
 }
 
 /**
  * Whether the container has exited and released its ports. Docker shows it as exited only after releasing them. If it
  * has no ports, the `die` event is enough.
  */
-function isDown({ state, labels, hasDied }: ObservedContainer): boolean {
+function hasExitedAndReleasedPorts({ state, labels, hasDied }: ObservedContainer): boolean {
   return state === "exited" || state === "dead" || (hasDied === true && (labels["davit.ports"] ?? "") === "");
 }

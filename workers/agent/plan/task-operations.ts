@@ -1,15 +1,15 @@
-// Builds the operations on a task's containers for the planner (plan-task.ts). Operations with the same `subject` run
-// one at a time, and each `pool` has its own concurrency limit.
+// Builds the operations on a task's containers for the planner (plan-task.ts). Operations with the same
+// `resourceKey` run one at a time, and each `pool` has its own concurrency limit.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
-import { type Operation, type ObservedContainer, taskSubject } from "./types.ts";
+import { type Operation, type ObservedContainer, taskResourceKey } from "./types.ts";
 
 /**
  * Stops a container with the grace period and hooks of the task's spec. Without a spec, the container's own stop
  * timeout applies.
  */
-export function stop(
+export function stopOperation(
   taskId: TaskId,
   container: ObservedContainer,
   reason: string,
@@ -18,7 +18,7 @@ export function stop(
   return {
     kind: "stop",
     pool: "stop",
-    subject: taskSubject(taskId),
+    resourceKey: taskResourceKey(taskId),
     taskId,
     containerId: container.id,
     reason,
@@ -27,20 +27,33 @@ export function stop(
   };
 }
 
-export function remove(taskId: TaskId, container: ObservedContainer, reason: string): Operation {
-  return { kind: "remove", pool: "change", subject: taskSubject(taskId), taskId, containerId: container.id, reason };
+export function removeOperation(taskId: TaskId, container: ObservedContainer, reason: string): Operation {
+  return {
+    kind: "remove",
+    pool: "change",
+    resourceKey: taskResourceKey(taskId),
+    taskId,
+    containerId: container.id,
+    reason,
+  };
 }
 
 /** Reads the exit details and last log lines of an exited container. */
-export function collectExitInfo(taskId: TaskId, container: ObservedContainer): Operation {
-  return { kind: "readExitInfo", pool: "inspect", subject: taskSubject(taskId), taskId, containerId: container.id };
+export function readExitInfoOperation(taskId: TaskId, container: ObservedContainer): Operation {
+  return {
+    kind: "readExitInfo",
+    pool: "inspect",
+    resourceKey: taskResourceKey(taskId),
+    taskId,
+    containerId: container.id,
+  };
 }
 
-export function start(taskId: TaskId, container: ObservedContainer, isRetry: boolean): Operation {
+export function startOperation(taskId: TaskId, container: ObservedContainer, isRetry: boolean): Operation {
   return {
     kind: "start",
     pool: "start",
-    subject: taskSubject(taskId),
+    resourceKey: taskResourceKey(taskId),
     taskId,
     containerId: container.id,
     isRetry,
@@ -48,9 +61,9 @@ export function start(taskId: TaskId, container: ObservedContainer, isRetry: boo
 }
 
 /**
- * Runs the post_start hooks. This operation has its own subject, so that the task can still be stopped if a hook hangs.
+ * Runs the post_start hooks. It has its own resource key, so that the task can still be stopped if a hook hangs.
  */
-export function postStart(
+export function postStartOperation(
   taskId: TaskId,
   container: ObservedContainer,
   attempt: number,
@@ -59,7 +72,7 @@ export function postStart(
   return {
     kind: "postStart",
     pool: "hook",
-    subject: `hook/${taskId}`,
+    resourceKey: `hook/${taskId}`,
     taskId,
     containerId: container.id,
     attempt,

@@ -8,13 +8,13 @@ import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskState, TaskStatus } from "../../../src/core/model/records.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { stateRank } from "../../../src/core/assignments/merge-status.ts";
-import { decideRetry, MAX_RETRIES_KEPT } from "./restart.ts";
+import { decideRetry, MAX_RETRY_TIMESTAMPS } from "./restart.ts";
 import type { TaskRun } from "./types.ts";
 
 const FINAL_STATES: ReadonlySet<TaskState> = new Set(["complete", "shutdown", "failed", "rejected", "remove"]);
 
 /** Returns whether this is a final state of an attempt. */
-export function isEnded(state: TaskState): boolean {
+export function isFinalState(state: TaskState): boolean {
   return FINAL_STATES.has(state);
 }
 
@@ -43,7 +43,7 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
     exhausted: false,
     ...(run.status.interrupted === undefined ? {} : { interrupted: run.status.interrupted }),
   };
-  const retriedAtMs = run.quickExits === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRIES_KEPT);
+  const retriedAtMs = run.quickExits === 0 ? run.retriedAtMs : [...run.retriedAtMs, nowMs].slice(-MAX_RETRY_TIMESTAMPS);
   return { status, bootId, attemptAtMs: nowMs, quickExits: run.quickExits, retriedAtMs };
 }
 
@@ -51,7 +51,7 @@ export function nextAttempt(run: TaskRun, bootId: string, nowMs: number): TaskRu
  * Advances a run record to a state and applies `changes`. Returns the same object if that would move the state
  * backwards or change nothing, so that no update is reported.
  */
-export function advance(run: TaskRun, state: TaskState, nowMs: number, changes: Partial<TaskStatus> = {}): TaskRun {
+export function advanceRun(run: TaskRun, state: TaskState, nowMs: number, changes: Partial<TaskStatus> = {}): TaskRun {
   const { status } = run;
   if (stateRank(state) < stateRank(status.state)) return run;
   if (state !== status.state) return { ...run, status: { ...status, ...changes, state, stateAtMs: nowMs } };
@@ -89,18 +89,18 @@ export function endAttempt(run: TaskRun, assignment: TaskAssignment, end: Attemp
     postStarted: _postStarted,
     isLeaseExpired: _isLeaseExpired,
     ...rest
-  } = advance(run, end.state, nowMs, {
+  } = advanceRun(run, end.state, nowMs, {
     ...end.changes,
     reason: end.reason,
     failureCause: end.cause ?? (end.state === "rejected" ? "container_start" : "exit"),
     ...(end.interrupted ? { interrupted: (run.status.interrupted ?? 0) + 1 } : {}),
   });
   const { healthy: _healthy, ...status } = rest.status;
-  if ("exhausted" in decision) {
+  if ("isLastAttempt" in decision) {
     const reason = [end.reason, decision.reason].filter((part) => part !== "").join("; ");
     return { ...rest, status: { ...status, exhausted: true, reason } };
   }
-  return { ...rest, status, quickExits: decision.quickExits, retryAtMs: decision.retryAtMs };
+  return { ...rest, status, quickExits: decision.quickExitsInARow, retryAtMs: decision.retryAtMs };
 }
 
 /**
@@ -112,9 +112,9 @@ export function markStartFailed(run: TaskRun, reason: string): TaskRun {
 }
 
 /**
- * Marks an unhealthy attempt as failed, and stores the probe's output as `probeAnswer`. The planner then stops the
+ * Marks an unhealthy attempt as failed, and stores the probe's output. The planner then stops the
  * container.
  */
-export function markFailed(run: TaskRun, reason: string, probeOutput: string): TaskRun {
+export function markUnhealthy(run: TaskRun, reason: string, probeOutput: string): TaskRun {
   return { ...run, failureReason: reason, status: { ...run.status, healthy: false, reason, probeAnswer: probeOutput } };
 }

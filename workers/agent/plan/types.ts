@@ -1,5 +1,5 @@
-// Defines the input and output types of the agent's planner. An attempt is one run of a task's container. A "fact" is a
-// cached inspection result.
+// Defines the input and output types of the agent's planner. An attempt is one run of a task's container. Inspection
+// results are cached.
 
 import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -33,7 +33,7 @@ export type TaskRun = {
   readonly attemptAtMs: number;
   /** The number of consecutive attempts that ended quickly. The backoff doubles with each. */
   readonly quickExits: number;
-  /** The times of the retries that count against the restart policy. At most MAX_RETRIES_KEPT are kept. */
+  /** The times of the retries that count against the restart policy. At most MAX_RETRY_TIMESTAMPS are kept. */
   readonly retriedAtMs: readonly number[];
   /** When the next attempt is due. Set only on an ended attempt that will be retried. */
   readonly retryAtMs?: number;
@@ -86,7 +86,7 @@ export function attemptOf(container: ObservedContainer): number {
   return Number(container.labels["davit.attempt"] ?? 0);
 }
 
-export type ImageFact =
+export type ImageInspection =
   | { readonly kind: "missing" }
   | {
       readonly kind: "present";
@@ -99,16 +99,16 @@ export type ImageFact =
  * The result of inspecting a volume. Volumes are inspected again for each attempt, because Docker would silently
  * replace a deleted volume with an empty one.
  */
-export type VolumeFact =
+export type VolumeInspection =
   | { readonly kind: "missing"; readonly atMs: number }
   | { readonly kind: "present"; readonly atMs: number }
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
-export type BridgeFact =
+export type BridgeInspection =
   | { readonly kind: "missing" }
   | {
       readonly kind: "present";
       readonly subnet: string;
-      readonly containers: number;
+      readonly containerCount: number;
       /** The option mismatch that blocks traffic between nodes, if any. */
       readonly mismatch?: BridgeMismatch;
       readonly atMs: number;
@@ -116,10 +116,10 @@ export type BridgeFact =
   | { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
 
 /** A config that could not be fetched. Stored configs are listed in `PlanInput.storedConfigs`. */
-export type ConfigFact = { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
+export type ConfigFetchFailure = { readonly kind: "failed"; readonly reason: string; readonly atMs: number };
 
-/** The current health of a container according to its probes. `answer` is the output of the last failed probe. */
-export type HealthVerdict = { readonly healthy: boolean; readonly answer: string };
+/** The current health of a container according to its probes. `output` is the output of the last failed probe. */
+export type HealthResult = { readonly healthy: boolean; readonly output: string };
 
 export type AssignedTasks = ReadonlyMap<TaskId, TaskAssignment>;
 
@@ -127,7 +127,7 @@ export type AssignedTasks = ReadonlyMap<TaskId, TaskAssignment>;
  * Describes the process that listens on a host port ("8080/tcp"), on `hostIp` or, without it, on any address. Returns
  * undefined if the port is free.
  */
-export type PortOwner = (port: string, hostIp?: string) => string | undefined;
+export type DescribePortOwner = (port: string, hostIp?: string) => string | undefined;
 
 export type PlanInput = {
   readonly clusterId: string;
@@ -142,17 +142,17 @@ export type PlanInput = {
   readonly knownStatusOf: (taskId: TaskId) => TaskStatus | undefined;
   /** Only the containers of this cluster. */
   readonly containers: readonly ObservedContainer[];
-  readonly images: ReadonlyMap<string, ImageFact>;
-  readonly volumes: ReadonlyMap<string, VolumeFact>;
-  readonly bridge: BridgeFact | undefined;
+  readonly images: ReadonlyMap<string, ImageInspection>;
+  readonly volumes: ReadonlyMap<string, VolumeInspection>;
+  readonly bridge: BridgeInspection | undefined;
   /**
    * A container starts only after the node's network has been configured for its task. `reason` explains why the
    * network is not configured for a task yet.
    */
-  readonly network: { readonly isConfiguredFor: (taskId: TaskId) => boolean; readonly reason: string };
+  readonly network: { readonly isConfiguredFor: (taskId: TaskId) => boolean; readonly waitReason: string };
   readonly storedConfigs: ReadonlySet<string>;
   /** The configs that could not be fetched. */
-  readonly configs: ReadonlyMap<string, ConfigFact>;
+  readonly failedConfigs: ReadonlyMap<string, ConfigFetchFailure>;
   /** A coordinator is connected. */
   readonly isConnected: boolean;
   /** Open connections can be counted, so that tasks can be drained. */
@@ -160,7 +160,7 @@ export type PlanInput = {
   /** The last connection count of each draining task. */
   readonly connections: ReadonlyMap<TaskId, { readonly open: number; readonly atMs: number }>;
   /** The current health of each probed container, by container ID. */
-  readonly verdicts: ReadonlyMap<string, HealthVerdict>;
+  readonly healthResults: ReadonlyMap<string, HealthResult>;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. If the result is 0 or
    * less, the task must not run.
@@ -170,9 +170,9 @@ export type PlanInput = {
   readonly watchdog: Pick<Watchdog, "problem" | "hasKilled">;
   /** The IDs of the containers that are being stopped. */
   readonly stoppingContainerIds: ReadonlySet<string>;
-  /** The subjects of the operations that are in progress. */
-  readonly busySubjects: ReadonlySet<string>;
-  readonly portOwner: PortOwner;
+  /** The resource keys of the operations that are in progress. */
+  readonly busyResourceKeys: ReadonlySet<string>;
+  readonly describePortOwner: DescribePortOwner;
   readonly bootId: string;
   /** The time since this agent process started. */
   readonly uptimeMs: number;
@@ -180,10 +180,10 @@ export type PlanInput = {
 };
 
 /**
- * An action for the agent to execute. `subject` names the resource that it acts on; at most one operation per subject
+ * An action for the agent to execute. At most one operation per `resourceKey`
  * runs at a time. Each `pool` has its own concurrency limit; the pool `change` is for quick changes.
  */
-export type Operation = { readonly subject: string; readonly taskId?: TaskId } & (
+export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId } & (
   | { readonly kind: "inspectBridge"; readonly pool: "inspect" }
   | { readonly kind: "createBridge"; readonly pool: "change"; readonly subnet: string }
   | { readonly kind: "removeBridge"; readonly pool: "change"; readonly subnet: string }
@@ -252,9 +252,9 @@ export type Outcome =
       readonly ok: true;
       readonly containerId?: string;
       readonly connections?: number;
-      readonly image?: ImageFact;
-      readonly volume?: VolumeFact;
-      readonly bridge?: BridgeFact;
+      readonly image?: ImageInspection;
+      readonly volume?: VolumeInspection;
+      readonly bridge?: BridgeInspection;
     }
   | { readonly ok: false; readonly errorKind: string; readonly reason: string };
 
@@ -265,14 +265,14 @@ export type Outcome =
 export type ListenProbe = ReadinessPorts & { readonly kind: "listen"; readonly pid: number };
 
 /** A health check from the spec, or the listen probe that is used if there is none. */
-export type AgentCheck = Omit<HealthSpec, "probe"> & { readonly probe: HealthSpec["probe"] | ListenProbe };
+export type AgentHealthCheck = Omit<HealthSpec, "probe"> & { readonly probe: HealthSpec["probe"] | ListenProbe };
 
 /** A container that the agent itself must probe. */
 export type ProbeTarget = {
   readonly containerId: string;
   readonly taskId: TaskId;
   readonly address: string;
-  readonly health: AgentCheck;
+  readonly health: AgentHealthCheck;
 };
 
 export type AgentPlan = {
@@ -283,9 +283,9 @@ export type AgentPlan = {
   readonly removedTaskIds: readonly TaskId[];
   readonly operations: readonly Operation[];
   /** The earliest wall clock time at which planning again could give a different result. */
-  readonly wakeAtMs?: number;
+  readonly replanAtMs?: number;
   /** The tasks that neither match their assignment yet nor have reported why they cannot. */
-  readonly unsettled: ReadonlySet<TaskId>;
+  readonly unconvergedTaskIds: ReadonlySet<TaskId>;
 };
 
 /** Describes an operation for logs and debugging, such as "pull image nginx". */
@@ -326,7 +326,7 @@ export function describeOperation(operation: Operation): string {
   }
 }
 
-/** Returns the subject that all operations on one task's containers share. */
-export function taskSubject(taskId: string): string {
+/** Returns the resource key that all operations on one task's containers share. */
+export function taskResourceKey(taskId: string): string {
   return `task/${taskId}`;
 }

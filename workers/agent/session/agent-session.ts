@@ -1,6 +1,6 @@
 // Implements the agent's side of one session with a coordinator: the handshake, heartbeats and lease renewals, incoming
 // assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments) is in
-// SessionShared. A newer session closes the older session. A store's `position` is the version that it has received.
+// SharedSessionState. A newer session closes the older session.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
@@ -21,7 +21,7 @@ import type { Timer } from "../../../src/ports/clock.ts";
 import { ConfigFetcher } from "../state/config-fetcher.ts";
 import { checkHandshakeToken } from "./check-token.ts";
 import { StateReporter } from "./state-reporter.ts";
-import type { AgentStream, OpenSession, SessionShared } from "./shared.ts";
+import type { AgentStream, OpenSession, SharedSessionState } from "./shared.ts";
 import { checkVoteToken } from "./witness.ts";
 
 /**
@@ -33,9 +33,9 @@ export const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 export class AgentSession implements OpenSession {
   readonly #stream: AgentStream;
-  readonly #shared: SessionShared;
+  readonly #shared: SharedSessionState;
   readonly #nonce: string;
-  readonly #configs: ConfigFetcher;
+  readonly #configFetcher: ConfigFetcher;
   #epoch: Epoch | undefined;
   #isOpen = false;
   #isClosed = false;
@@ -51,22 +51,22 @@ export class AgentSession implements OpenSession {
   /** The parts of a routes delta that have arrived so far. */
   #routesParts: RoutesDelta[] = [];
 
-  constructor(stream: AgentStream, shared: SessionShared) {
+  constructor(stream: AgentStream, shared: SharedSessionState) {
     this.#stream = stream;
     this.#shared = shared;
     this.#nonce = shared.newNonce();
-    this.#configs = new ConfigFetcher((frame) => stream.send(frame), shared.clock);
+    this.#configFetcher = new ConfigFetcher((frame) => stream.send(frame), shared.clock);
     this.#stateReporter = new StateReporter(shared, this.#nonce);
     this.#handshakeTimer = this.#startHandshakeTimer();
     stream.onFrame((frame) => this.#receive(frame));
-    stream.onClose((reason) => this.#end(reason));
+    stream.onClose((reason) => this.#markClosed(reason));
     stream.send({
       type: "challenge",
       protocol: HANDSHAKE_VERSION,
       agentVersion: shared.agentVersion,
       nodeId: shared.nodeId,
       nonce: this.#nonce,
-      knownKeys: shared.issuerKeys.ids,
+      trustedKeyIds: shared.issuerKeys.ids,
       canReportStoredState: true,
       canWitness: true,
     });
@@ -77,7 +77,7 @@ export class AgentSession implements OpenSession {
   }
 
   /** Reports changed and removed tasks to the coordinator, within STATUS_BATCH_MS. */
-  observe(statuses: readonly TaskStatus[], removed: readonly string[]): void {
+  reportTaskChanges(statuses: readonly TaskStatus[], removed: readonly string[]): void {
     if (!this.#isOpen || this.#isClosed) return;
     for (const status of statuses) {
       this.#changedStatuses.set(status.id, status);
@@ -88,7 +88,9 @@ export class AgentSession implements OpenSession {
       this.#changedStatuses.delete(id);
     }
     const sinceFlushMs = this.#shared.clock.bootMs() - this.#flushedAtMs;
-    this.#batchTimer ??= this.#shared.clock.after(Math.max(0, STATUS_BATCH_MS - sinceFlushMs), () => this.#flush());
+    this.#batchTimer ??= this.#shared.clock.after(Math.max(0, STATUS_BATCH_MS - sinceFlushMs), () =>
+      this.#flushTaskStatuses(),
+    );
   }
 
   /** Sends a frame. Does nothing unless the session is open. */
@@ -101,28 +103,33 @@ export class AgentSession implements OpenSession {
    * `unavailable`.
    */
   fetchConfig(config: string): Promise<Uint8Array> {
-    return this.#configs.fetch(config);
+    return this.#configFetcher.fetch(config);
   }
 
-  refuse(code: RefuseFrame["code"], message: string, proof?: string): void {
+  refuse(code: RefuseFrame["code"], message: string, otherCoordinatorToken?: string): void {
     if (this.#isClosed) return;
     this.#shared.log.warn("refused a coordinator", { code, message });
-    this.#stream.send({ type: "refuse", code, message, ...(proof === undefined ? {} : { proof }) });
+    this.#stream.send({
+      type: "refuse",
+      code,
+      message,
+      ...(otherCoordinatorToken === undefined ? {} : { otherCoordinatorToken }),
+    });
     this.close(message);
   }
 
   close(reason: string): void {
-    this.#end(reason);
+    this.#markClosed(reason);
     this.#stream.close(reason);
   }
 
-  #end(reason: string): void {
+  #markClosed(reason: string): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#handshakeTimer.cancel();
     this.#heartbeatTimer?.cancel();
     this.#batchTimer?.cancel();
-    this.#configs.end(reason);
+    this.#configFetcher.failAll(reason);
     this.#shared.onSessionEnded(this, reason);
   }
 
@@ -153,7 +160,7 @@ export class AgentSession implements OpenSession {
         return this.#handleRoutes(frame);
       case "config":
       case "configUnavailable":
-        return this.#configs.handleFrame(frame);
+        return this.#configFetcher.handleFrame(frame);
       case "keptImages":
         return this.#shared.onKeptImages(frame.images);
       case "shutdownProgress":
@@ -167,7 +174,10 @@ export class AgentSession implements OpenSession {
     }
   }
 
-  /** A failing disk is not the member's fault, so it closes the stream without a refusal. */
+  /**
+   * Answers a coordinator of a primary/standby pair that uses this node as its witness (tie-breaker). An invalid token
+   * gets a refusal. A disk error on this node only closes the stream, because it is not the coordinator's fault.
+   */
   async #answerVoteRequest({ seq, token, action }: VoteRequest): Promise<void> {
     await this.#answerWithoutSession(async () => {
       await checkVoteToken(this.#shared, token, this.#nonce);
@@ -204,13 +214,13 @@ export class AgentSession implements OpenSession {
     } catch (error) {
       return this.refuse("unauthenticated", reasonOf(error));
     }
-    const epochCheck = await shared.epochs.accept(handshake.epoch, frame.chain);
+    const epochCheck = await shared.epochs.accept(handshake.epoch, frame.epochHistory);
     if (epochCheck.kind === "forked")
-      return this.refuse("forked_history", epochCheck.message, await shared.epochs.proof());
-    await shared.epochs.keepProof(handshake.epoch, frame.token);
+      return this.refuse("forked_history", epochCheck.message, await shared.epochs.readProofToken());
+    await shared.epochs.saveProofToken(handshake.epoch, frame.token);
     await shared.issuerKeys.replace(frame.issuerKeys);
     const token = await shared.signChallenge(frame.nonce);
-    const node = await shared.nodeFacts();
+    const node = await shared.readNodeInfo();
     if (this.#isClosed) return;
     // During the awaits above, the node may have accepted a newer epoch, which means that the coordinator has
     // restarted.
@@ -225,15 +235,15 @@ export class AgentSession implements OpenSession {
     this.#stream.send({
       type: "welcome",
       token,
-      ...(assignments.position === undefined ? {} : { assignmentsVersion: assignments.position }),
+      ...(assignments.version === undefined ? {} : { assignmentsVersion: assignments.version }),
       assignmentHashes: assignments.hashes,
-      ...(routes.position === undefined ? {} : { routes: { version: routes.position, hashes: routes.hashes } }),
+      ...(routes.version === undefined ? {} : { routes: { version: routes.version, hashes: routes.hashes } }),
       node,
-      tasks: shared.statuses(),
+      tasks: shared.taskStatuses(),
     });
     if (shared.isShuttingDown) this.#stream.send({ type: "shuttingDown" });
-    this.observe([], shared.removedTaskIds());
-    shared.sendProgress();
+    this.reportTaskChanges([], shared.removedTaskIds());
+    shared.sendAppliedVersions();
     this.#heartbeat();
   }
 
@@ -247,12 +257,12 @@ export class AgentSession implements OpenSession {
   #handleLeaseRenewal(renewal: LeaseRenewal): void {
     const epoch = this.#epoch;
     if (!this.#isOpen || epoch === undefined || renewal.epoch !== epoch.epoch || renewal.nonce !== epoch.nonce) return;
-    this.#shared.issuerTime.sync(renewal.issuerTimeMs);
+    this.#shared.issuerTime.sync(renewal.coordinatorTimeMs);
     this.#shared.lease.renew(
       renewal.seq,
       renewal.leaseMs,
       renewal.assignmentsVersion,
-      this.#shared.assignments.position,
+      this.#shared.assignments.version,
     );
   }
 
@@ -261,7 +271,7 @@ export class AgentSession implements OpenSession {
     const result = await this.#shared.assignments.receive(delta);
     switch (result.kind) {
       case "stored":
-        return this.#shared.onAssignmentsReceived(result.changed);
+        return this.#shared.onAssignmentsReceived(result.changedSectionKeys);
       case "stale":
         return this.#shared.log.warn("stale assignments ignored", { epoch: delta.epoch, generation: delta.generation });
       case "resync":
@@ -287,7 +297,7 @@ export class AgentSession implements OpenSession {
     }
   }
 
-  #flush(): void {
+  #flushTaskStatuses(): void {
     this.#batchTimer = undefined;
     this.#flushedAtMs = this.#shared.clock.bootMs();
     if (this.#changedStatuses.size === 0 && this.#removedTaskIds.size === 0) return;

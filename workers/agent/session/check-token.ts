@@ -6,7 +6,7 @@ import { checkClaims } from "../../../src/auth/claims.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { Epoch } from "../../../src/core/model/lease.ts";
 import type { Claims, Verifier } from "../../../src/ports/signer.ts";
-import type { IssuerTime } from "./issuer.ts";
+import type { CoordinatorClock } from "./issuer.ts";
 
 /** The tolerance for token times. It allows for transit time, and for times being truncated to seconds. */
 const LEEWAY_SECONDS = 2;
@@ -38,17 +38,17 @@ export type RequestContext = {
   readonly nodeId: string;
   /** The newest epoch that this node has accepted. Undefined before its first session. */
   readonly newestEpoch: Epoch | undefined;
-  readonly issuerTime: IssuerTime;
+  readonly coordinatorClock: CoordinatorClock;
 };
 
 /**
  * Validates a request token and returns its claims. Throws `unauthenticated` or `forbidden`, or `not_yet` if no session
  * has been opened since the agent started.
  */
-export async function checkRequest(context: RequestContext, token: string, scope: string): Promise<Claims> {
+export async function checkRequestToken(context: RequestContext, token: string, scope: string): Promise<Claims> {
   const { newestEpoch } = context;
   const claims = await context.verifier.verify(token);
-  const nowMs = context.issuerTime.nowMs();
+  const nowMs = context.coordinatorClock.nowMs();
   if (nowMs === undefined || newestEpoch === undefined) {
     throw new DavitError(
       "not_yet",

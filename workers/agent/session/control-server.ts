@@ -17,7 +17,7 @@ const MAX_STREAMS = 8;
 const MAX_WRITE_QUEUE_BYTES = MAX_QUEUED_BYTES + 4 * 1024 * 1024;
 
 /** Opens the socket (mode 0660, group `groupId`) and passes each connection to `accept` as a stream. */
-export function listenForControl(
+export function listenForControlStreams(
   path: string,
   groupId: number | undefined,
   accept: (stream: AgentStream) => void,

@@ -1,19 +1,19 @@
 // Stores the newest epoch that this node has accepted. An epoch (a number and a nonce) identifies one run of the
-// coordinator process. The coordinator sends its chain, the list of all its epochs, and is accepted only if the chain
+// coordinator process. The coordinator sends the history of all its epochs, and is accepted only if that history
 // contains the stored epoch. The new epoch is saved to disk before the agent follows that coordinator's instructions. A
 // coordinator with old data therefore cannot take over the node.
 
-import type { Epoch, EpochChain } from "../../../src/core/model/lease.ts";
+import type { Epoch, EpochHistory } from "../../../src/core/model/lease.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import type { AgentDisk } from "../state/disk.ts";
 import { readState } from "../state/read-state.ts";
 
 const EPOCH_FILE = "epoch.json";
 /**
- * The file with the coordinator's whole epoch chain. After a restore from a backup, the coordinator reads it to find
+ * The file with the coordinator's epoch history. After a restore from a backup, the coordinator reads it to find
  * the missing epochs.
  */
-const CHAIN_FILE = "epochs.json";
+const HISTORY_FILE = "epochs.json";
 /** The file with the token of the newest accepted epoch. It proves to another coordinator that this epoch exists. */
 const PROOF_FILE = "epoch-proof.json";
 
@@ -40,12 +40,12 @@ export class EpochStore {
   }
 
   /** Returns the token with which the newest accepted coordinator opened its session, if it is stored. */
-  async proof(): Promise<string | undefined> {
+  async readProofToken(): Promise<string | undefined> {
     return (await this.#readProof())?.token;
   }
 
   /** Stores the token of an accepted epoch, unless one is stored already or a newer epoch was accepted meanwhile. */
-  keepProof(epoch: Epoch, token: string): Promise<void> {
+  saveProofToken(epoch: Epoch, token: string): Promise<void> {
     return this.#queue.run(async () => {
       if (this.#newest?.nonce !== epoch.nonce || (await this.#readProof())?.nonce === epoch.nonce) return;
       await this.#disk.write(PROOF_FILE, JSON.stringify({ nonce: epoch.nonce, token } satisfies EpochProof));
@@ -57,41 +57,43 @@ export class EpochStore {
   }
 
   /** Returns the epochs that this node has seen, oldest first, ending with the newest accepted one. */
-  async chain(): Promise<EpochChain> {
+  async epochHistory(): Promise<EpochHistory> {
     // Older agent versions did not write this file.
-    const storedChain = (await readState(this.#disk, CHAIN_FILE).catch(() => undefined)) as EpochChain | undefined;
+    const storedHistory = (await readState(this.#disk, HISTORY_FILE).catch(() => undefined)) as
+      | EpochHistory
+      | undefined;
     const newest = this.#newest;
     if (newest === undefined) return [];
-    return [...(storedChain ?? []).filter((epoch) => !isSameEpoch(epoch, newest)), newest];
+    return [...(storedHistory ?? []).filter((epoch) => !isSameEpoch(epoch, newest)), newest];
   }
 
   /**
-   * Accepts `head`, the chain's last epoch, if the chain contains the newest accepted epoch; otherwise the result is
-   * "forked". An accepted head is on disk when this resolves.
+   * Accepts `newEpoch`, the last one in `history`, if the history contains the newest accepted epoch; otherwise the
+   * result is "forked". An accepted epoch is on disk when this resolves.
    */
-  accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
+  accept(newEpoch: Epoch, history: EpochHistory): Promise<EpochCheck> {
     // Calls are queued, so that each call is checked against the epoch that the previous call stored.
-    return this.#queue.run(() => this.#accept(head, chain));
+    return this.#queue.run(() => this.#accept(newEpoch, history));
   }
 
-  async #accept(head: Epoch, chain: EpochChain): Promise<EpochCheck> {
+  async #accept(newEpoch: Epoch, history: EpochHistory): Promise<EpochCheck> {
     const newest = this.#newest;
-    const last = chain.at(-1);
-    if (last === undefined || !isSameEpoch(last, head))
+    const last = history.at(-1);
+    if (last === undefined || !isSameEpoch(last, newEpoch))
       return {
         kind: "forked",
         message: "the coordinator's token does not name the last epoch in the coordinator's epoch chain",
       };
-    if (newest !== undefined && !chain.some((epoch) => isSameEpoch(epoch, newest))) {
+    if (newest !== undefined && !history.some((epoch) => isSameEpoch(epoch, newest))) {
       return {
         kind: "forked",
         message: `the coordinator's data is old or belongs to another cluster: it does not contain epoch ${newest.epoch}, which this node has accepted`,
       };
     }
-    if (newest !== undefined && isSameEpoch(newest, head)) return { kind: "accepted" };
-    await this.#disk.write(CHAIN_FILE, JSON.stringify(chain));
-    await this.#disk.write(EPOCH_FILE, JSON.stringify(head));
-    this.#newest = head;
+    if (newest !== undefined && isSameEpoch(newest, newEpoch)) return { kind: "accepted" };
+    await this.#disk.write(HISTORY_FILE, JSON.stringify(history));
+    await this.#disk.write(EPOCH_FILE, JSON.stringify(newEpoch));
+    this.#newest = newEpoch;
     return { kind: "accepted" };
   }
 }

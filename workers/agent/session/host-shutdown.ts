@@ -37,7 +37,7 @@ export class HostShutdown {
   readonly #startedMs: number;
   readonly #done = Promise.withResolvers<string>();
   /** The number of tasks that are still moving, as last reported by the coordinator. */
-  #movingTasks: number | undefined;
+  #movingTaskCount: number | undefined;
 
   constructor(input: HostShutdownInput) {
     this.#input = input;
@@ -52,15 +52,15 @@ export class HostShutdown {
   }
 
   /** A short status text that says what the shutdown is waiting for. */
-  get state(): string {
-    return this.#movingTasks === undefined
+  get statusText(): string {
+    return this.#movingTaskCount === undefined
       ? "the host is shutting down: asking the coordinator to move tasks away"
-      : `tasks still moving to other nodes before the host shuts down: ${this.#movingTasks}`;
+      : `tasks still moving to other nodes before the host shuts down: ${this.#movingTaskCount}`;
   }
 
   /** Records the coordinator's report of how many tasks are still moving. */
-  setMovingTasks(tasks: number): void {
-    this.#movingTasks = tasks;
+  setMovingTaskCount(tasks: number): void {
+    this.#movingTaskCount = tasks;
     this.#resolveIfDone();
   }
 
@@ -77,10 +77,10 @@ export class HostShutdown {
   #doneReason(): string | undefined {
     const { clock, isConnected, hasLease } = this.#input;
     const waitedMs = clock.bootMs() - this.#startedMs;
-    if (this.#movingTasks === 0) return "nothing is left to move";
+    if (this.#movingTaskCount === 0) return "nothing is left to move";
     if (!isConnected() || !hasLease()) return "no coordinator is in contact";
-    if (this.#movingTasks === undefined)
+    if (this.#movingTaskCount === undefined)
       return waitedMs >= FIRST_RESPONSE_TIMEOUT_MS ? "the coordinator does not answer" : undefined;
-    return waitedMs >= MAX_SHUTDOWN_DELAY_MS ? `tasks that did not move in time: ${this.#movingTasks}` : undefined;
+    return waitedMs >= MAX_SHUTDOWN_DELAY_MS ? `tasks that did not move in time: ${this.#movingTaskCount}` : undefined;
   }
 }

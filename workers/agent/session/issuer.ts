@@ -65,7 +65,7 @@ function hasSameKeys(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((key) => b.includes(key));
 }
 
-export class IssuerTime {
+export class CoordinatorClock {
   readonly #clock: Clock;
   #lastSync: { readonly issuerMs: number; readonly bootMs: number } | undefined;
 

@@ -51,8 +51,8 @@ export class LeaseStore {
     return this.#lease.confirmedBootMs + leaseMs - this.#clock.bootMs();
   }
 
-  get isHeld(): boolean {
-    return isLeaseHeld(this.#lease, this.#clock.bootMs());
+  get isValid(): boolean {
+    return isLeaseValid(this.#lease, this.#clock.bootMs());
   }
 
   beginSession(): void {
@@ -61,7 +61,7 @@ export class LeaseStore {
 
   /** Records that a heartbeat is being sent, and returns its sequence number. */
   recordHeartbeat(): number {
-    const { lease, seq } = sendHeartbeat(this.#lease, this.#clock.bootMs());
+    const { lease, seq } = recordHeartbeatSent(this.#lease, this.#clock.bootMs());
     this.#lease = lease;
     return seq;
   }
@@ -75,7 +75,7 @@ export class LeaseStore {
   }
 
   /** Call this when new assignments are stored. Renewals that were waiting for this version now take effect. */
-  confirm(storedVersion: DocumentVersion | undefined): void {
+  confirmRenewals(storedVersion: DocumentVersion | undefined): void {
     this.#setLease(confirmLease(this.#lease, storedVersion));
   }
 
@@ -115,9 +115,9 @@ export type AgentLease = {
   /** When the lease expires, in milliseconds since boot, or 0 if no lease has been granted since the boot. */
   readonly endsBootMs: number;
   /** The sequence number of the last acknowledged heartbeat. */
-  readonly grantedSeq: number;
+  readonly lastAcknowledgedSeq: number;
   /** The send time (boot time) of each heartbeat of the current session, by sequence number. */
-  readonly sent: ReadonlyMap<number, number>;
+  readonly sendTimesBySeq: ReadonlyMap<number, number>;
   readonly nextSeq: number;
   /**
    * When the newest confirmed heartbeat was sent, in milliseconds since boot, or -Infinity if none has been confirmed
@@ -126,14 +126,21 @@ export type AgentLease = {
    */
   readonly confirmedBootMs: number;
   /** Acknowledged heartbeats whose assignments version has not arrived yet, oldest first. */
-  readonly unconfirmed: readonly PendingRenewal[];
+  readonly pendingRenewals: readonly PendingRenewal[];
 };
 
 type PendingRenewal = { readonly sentMs: number; readonly requiredVersion: DocumentVersion };
 
 /** Returns the lease state at agent startup. It keeps only the remaining time of a lease from the same boot. */
 export function initialLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_INFINITY): AgentLease {
-  return { endsBootMs, grantedSeq: 0, sent: new Map(), nextSeq: 1, confirmedBootMs, unconfirmed: [] };
+  return {
+    endsBootMs,
+    lastAcknowledgedSeq: 0,
+    sendTimesBySeq: new Map(),
+    nextSeq: 1,
+    confirmedBootMs,
+    pendingRenewals: [],
+  };
 }
 
 /**
@@ -141,16 +148,19 @@ export function initialLease(endsBootMs = 0, confirmedBootMs = Number.NEGATIVE_I
  * remaining lease time is kept.
  */
 export function beginSession(lease: AgentLease): AgentLease {
-  return { ...lease, grantedSeq: lease.nextSeq - 1, sent: new Map(), unconfirmed: [] };
+  return { ...lease, lastAcknowledgedSeq: lease.nextSeq - 1, sendTimesBySeq: new Map(), pendingRenewals: [] };
 }
 
 /** Records a heartbeat that is about to be sent, and returns its sequence number. */
-export function sendHeartbeat(lease: AgentLease, bootMs: number): { readonly lease: AgentLease; readonly seq: number } {
+export function recordHeartbeatSent(
+  lease: AgentLease,
+  bootMs: number,
+): { readonly lease: AgentLease; readonly seq: number } {
   const seq = lease.nextSeq;
-  const sent = new Map(lease.sent);
-  sent.set(seq, bootMs);
-  sent.delete(seq - MAX_TRACKED_HEARTBEATS);
-  return { lease: { ...lease, sent, nextSeq: seq + 1 }, seq };
+  const sendTimesBySeq = new Map(lease.sendTimesBySeq);
+  sendTimesBySeq.set(seq, bootMs);
+  sendTimesBySeq.delete(seq - MAX_TRACKED_HEARTBEATS);
+  return { lease: { ...lease, sendTimesBySeq, nextSeq: seq + 1 }, seq };
 }
 
 /**
@@ -163,11 +173,16 @@ export function applyRenewal(
   leaseMs: number,
   requiredVersion?: DocumentVersion,
 ): AgentLease {
-  const sentMs = lease.sent.get(seq);
-  if (sentMs === undefined || seq <= lease.grantedSeq) return lease;
+  const sentMs = lease.sendTimesBySeq.get(seq);
+  if (sentMs === undefined || seq <= lease.lastAcknowledgedSeq) return lease;
   const renewals = requiredVersion === undefined ? [] : [{ sentMs, requiredVersion }];
-  const unconfirmed = [...lease.unconfirmed, ...renewals].slice(-MAX_TRACKED_HEARTBEATS);
-  return { ...lease, unconfirmed, grantedSeq: seq, endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs) };
+  const pendingRenewals = [...lease.pendingRenewals, ...renewals].slice(-MAX_TRACKED_HEARTBEATS);
+  return {
+    ...lease,
+    pendingRenewals,
+    lastAcknowledgedSeq: seq,
+    endsBootMs: Math.max(lease.endsBootMs, sentMs + leaseMs),
+  };
 }
 
 /**
@@ -175,18 +190,18 @@ export function applyRenewal(
  * task leases.
  */
 export function confirmLease(lease: AgentLease, storedVersion: DocumentVersion | undefined): AgentLease {
-  const isStored = ({ requiredVersion }: PendingRenewal): boolean =>
+  const hasRequiredVersion = ({ requiredVersion }: PendingRenewal): boolean =>
     storedVersion !== undefined && compareDocumentVersions(requiredVersion, storedVersion) <= 0;
-  const confirmedTimes = lease.unconfirmed.filter(isStored).map(({ sentMs }) => sentMs);
+  const confirmedTimes = lease.pendingRenewals.filter(hasRequiredVersion).map(({ sentMs }) => sentMs);
   if (confirmedTimes.length === 0) return lease;
-  const unconfirmed = lease.unconfirmed.filter((renewal) => !isStored(renewal));
-  return { ...lease, unconfirmed, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmedTimes) };
+  const pendingRenewals = lease.pendingRenewals.filter((renewal) => !hasRequiredVersion(renewal));
+  return { ...lease, pendingRenewals, confirmedBootMs: Math.max(lease.confirmedBootMs, ...confirmedTimes) };
 }
 
 /**
- * Returns whether the node's lease is held, meaning that it has not expired. Check it again after every await that
+ * Returns true until the node's lease expires. Check it again after every await that
  * precedes a side effect.
  */
-export function isLeaseHeld(lease: AgentLease, bootMs: number): boolean {
+export function isLeaseValid(lease: AgentLease, bootMs: number): boolean {
   return bootMs < lease.endsBootMs;
 }

@@ -2,7 +2,7 @@
 // sessions share. AgentCore and the Unix socket adapter implement them, and so can the simulator.
 
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { VoteBox } from "../../../src/core/pair/vote-box.ts";
+import type { VoteStore } from "../../../src/core/pair/vote-store.ts";
 import type { AgentFrame, CoordinatorFrame, RefuseFrame, Welcome } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
@@ -10,13 +10,13 @@ import type { Verifier } from "../../../src/ports/signer.ts";
 import type { RoutesStore } from "../state/routes-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { EpochStore } from "./epoch-store.ts";
-import type { IssuerKeys, IssuerTime } from "./issuer.ts";
+import type { IssuerKeys, CoordinatorClock } from "./issuer.ts";
 import type { LeaseStore } from "./lease-store.ts";
 
 /** The methods with which the agent uses an open session. */
 export interface OpenSession {
   /** Reports changed and removed tasks. */
-  observe(statuses: readonly TaskStatus[], removed: readonly string[]): void;
+  reportTaskChanges(statuses: readonly TaskStatus[], removed: readonly string[]): void;
   /**
    * Sends a report frame to the coordinator. "node" has the node's facts, "metrics" its metrics, and "applied" the
    * versions that it has applied.
@@ -36,19 +36,19 @@ export interface OpenSession {
   close(reason: string): void;
 }
 
-export interface SessionShared {
+export interface SharedSessionState {
   readonly nodeId: string;
   readonly agentVersion: string;
   readonly clock: Clock;
   readonly log: Log;
   readonly verifier: Verifier;
   readonly epochs: EpochStore;
-  /** The votes that this node keeps as the witness of a pair. */
-  readonly votes: VoteBox;
+  /** The failover votes that this node stores as the witness (tiebreaker) for a primary and its standby. */
+  readonly votes: VoteStore;
   readonly lease: LeaseStore;
   readonly assignments: AssignmentStore;
   readonly routes: RoutesStore;
-  readonly issuerTime: IssuerTime;
+  readonly issuerTime: CoordinatorClock;
   /** The public keys that verify the coordinator's tokens. */
   readonly issuerKeys: IssuerKeys;
   /** True while the host is shutting down. */
@@ -62,8 +62,8 @@ export interface SessionShared {
   newNonce(): string;
   /** Returns the agent's token in response to a coordinator's challenge. */
   signChallenge(challenge: string): Promise<string>;
-  nodeFacts(): Promise<Welcome["node"]>;
-  statuses(): readonly TaskStatus[];
+  readNodeInfo(): Promise<Welcome["node"]>;
+  taskStatuses(): readonly TaskStatus[];
   /** Returns the IDs of the tasks whose requested removal has finished. */
   removedTaskIds(): readonly string[];
   /** Called when a session has opened. It replaces any previous session. */
@@ -74,11 +74,11 @@ export interface SessionShared {
   /** Called when new routes are on disk. */
   onRoutesReceived(): void;
   /** Called during a host shutdown, with the number of tasks that are still moving to other nodes. */
-  onTasksMoving(tasks: number): void;
+  onTasksMoving(taskCount: number): void;
   /** Called with the images that the coordinator's saved service versions use, in response to "keptImagesRequest". */
   onKeptImages(images: readonly string[]): void;
   /** Sends the received and applied versions, if there are any. */
-  sendProgress(): void;
+  sendAppliedVersions(): void;
 }
 
 export interface AgentStream {

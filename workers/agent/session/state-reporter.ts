@@ -6,18 +6,18 @@ import { checkClaims } from "../../../src/auth/claims.ts";
 import type { NodeStateReport } from "../../../src/core/model/node-state-report.ts";
 import { STORED_STATE_PART_CHARS, type StoredStatePart } from "../../../src/core/protocol/frames.ts";
 import { STATE_REPORT_NAMES } from "../../../src/core/protocol/wire-names.ts";
-import type { SessionShared } from "./shared.ts";
+import type { SharedSessionState } from "./shared.ts";
 
 /** The kinds of route sections that are omitted, because they contain private keys or ACME challenge responses. */
 const SECRET_KINDS: ReadonlySet<string> = new Set(["certificate", "challenge"]);
 
 export class StateReporter {
-  readonly #shared: SessionShared;
+  readonly #shared: SharedSessionState;
   readonly #nonce: string;
   /** The serialised report. It is cached, so that all parts come from the same snapshot. */
   #reportJson: string | undefined;
 
-  constructor(shared: SessionShared, nonce: string) {
+  constructor(shared: SharedSessionState, nonce: string) {
     this.#shared = shared;
     this.#nonce = nonce;
   }
@@ -42,19 +42,19 @@ export class StateReporter {
 }
 
 /**
- * Builds the report. `chain` lists the epochs that this node has seen. An epoch identifies one run of the coordinator
+ * Builds the report. `epochHistory` lists the epochs that this node has seen. An epoch identifies one run of the coordinator
  * process.
  */
-async function buildReport(shared: SessionShared): Promise<NodeStateReport> {
+async function buildReport(shared: SharedSessionState): Promise<NodeStateReport> {
   const { assignments, routes, epochs, lease } = shared;
   const images = await shared.listStoredImages();
   return {
-    chain: await epochs.chain(),
-    // The lease must also be valid (`isHeld`), because a connection to a machine that has lost power looks open for a
+    epochHistory: await epochs.epochHistory(),
+    // The lease must also be valid, because a connection to a machine that has lost power looks open for a
     // long time.
-    hasCoordinator: shared.isConnected && lease.isHeld,
+    hasCoordinator: shared.isConnected && lease.isValid,
     tasks: [...assignments.tasks.values()],
-    statuses: shared.statuses(),
+    statuses: shared.taskStatuses(),
     routes: Object.values(routes.sections)
       .map(({ content }) => content)
       .filter(({ kind }) => !SECRET_KINDS.has(kind)),

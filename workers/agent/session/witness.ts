@@ -2,17 +2,17 @@
 // keeps votes on its disk, and learns nothing about the cluster.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
-import { VoteBox, VOTES_FILE } from "../../../src/core/pair/vote-box.ts";
+import { VoteStore, VOTES_FILE } from "../../../src/core/pair/vote-store.ts";
 import type { AgentDisk } from "../state/disk.ts";
-import type { SessionShared } from "./shared.ts";
+import type { SharedSessionState } from "./shared.ts";
 
-export function createVoteBox(disk: AgentDisk, newId: () => string): VoteBox {
-  return new VoteBox({ read: () => disk.read(VOTES_FILE), write: (text) => disk.write(VOTES_FILE, text), newId });
+export function createVoteStore(disk: AgentDisk, newId: () => string): VoteStore {
+  return new VoteStore({ read: () => disk.read(VOTES_FILE), write: (text) => disk.write(VOTES_FILE, text), newId });
 }
 
 /** Rejects with `unauthenticated` or `forbidden` unless the cluster's key signed the token for this connection. */
 export async function checkVoteToken(
-  { verifier, nodeId }: SessionShared,
+  { verifier, nodeId }: SharedSessionState,
   token: string,
   challenge: string,
 ): Promise<void> {

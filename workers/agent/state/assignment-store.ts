@@ -1,4 +1,4 @@
-// Stores the last task assignments that the node received. Their version is called `position`, and consists of an epoch
+// Stores the last task assignments that the node received. Their version consists of an epoch
 // and a generation. Changes arrive as deltas, which are applied in version order and written to disk before the agent
 // acts on them. Registry logins are kept on tmpfs only.
 
@@ -33,7 +33,7 @@ type StoredAssignments = {
 };
 
 export type ApplyResult =
-  | { readonly kind: "stored"; readonly changed: readonly string[] }
+  | { readonly kind: "stored"; readonly changedSectionKeys: readonly string[] }
   /** The delta is older than the stored version. */
   | { readonly kind: "stale" }
   /** The delta is not based on the stored version, so the coordinator must send all sections again. */
@@ -41,7 +41,7 @@ export type ApplyResult =
 
 export class AssignmentStore {
   readonly #disk: AgentDisk;
-  #position: DocumentVersion | undefined;
+  #version: DocumentVersion | undefined;
   #sections: Sections = {};
   #tasks: ReadonlyMap<TaskId, TaskAssignment> = new Map();
   #knownStatuses: KnownStatuses = {};
@@ -70,8 +70,8 @@ export class AssignmentStore {
     return store;
   }
 
-  get position(): DocumentVersion | undefined {
-    return this.#position;
+  get version(): DocumentVersion | undefined {
+    return this.#version;
   }
 
   get hashes(): Readonly<Record<string, string>> {
@@ -107,28 +107,28 @@ export class AssignmentStore {
   }
 
   async #receive(delta: AssignmentsDelta): Promise<ApplyResult> {
-    const result = applyDelta(this.#position, this.#sections, delta);
+    const result = applyDelta(this.#version, this.#sections, delta);
     if (result.kind !== "applied") return result;
-    const { position, sections, changed } = result;
+    const { version, sections, changed: changedSectionKeys } = result;
     const knownStatuses = onlyAssignedTasks(
       delta.base === undefined ? (delta.known ?? {}) : this.#knownStatuses,
       sections,
     );
-    await this.#persist(position, sections, knownStatuses);
-    this.#setState(position, sections, knownStatuses);
-    return { kind: "stored", changed };
+    await this.#persist(version, sections, knownStatuses);
+    this.#setState(version, sections, knownStatuses);
+    return { kind: "stored", changedSectionKeys };
   }
 
-  async #persist(position: DocumentVersion, sections: Sections, knownStatuses: KnownStatuses): Promise<void> {
+  async #persist(version: DocumentVersion, sections: Sections, knownStatuses: KnownStatuses): Promise<void> {
     const { [LOGINS_KEY]: logins, ...rest } = sections;
     // write the logins first: after a crash between the two writes, they are simply received again
     if (logins !== undefined) await this.#disk.writeVolatile(LOGINS_FILE, JSON.stringify(logins));
-    const stored: StoredAssignments = { position, sections: rest, known: knownStatuses };
+    const stored: StoredAssignments = { position: version, sections: rest, known: knownStatuses };
     await this.#disk.write(ASSIGNMENTS_FILE, JSON.stringify(stored));
   }
 
-  #setState(position: DocumentVersion, sections: Sections, knownStatuses: KnownStatuses): void {
-    this.#position = position;
+  #setState(version: DocumentVersion, sections: Sections, knownStatuses: KnownStatuses): void {
+    this.#version = version;
     this.#sections = sections;
     this.#knownStatuses = knownStatuses;
     const tasks = new Map<TaskId, TaskAssignment>();

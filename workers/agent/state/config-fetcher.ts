@@ -36,10 +36,10 @@ export class ConfigFetcher {
    * Returns the contents of a config. Rejects with `not_found` if the coordinator does not provide it, and with
    * `unavailable` on other failures.
    */
-  fetch(config: string): Promise<Uint8Array> {
+  fetch(configId: string): Promise<Uint8Array> {
     const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>();
-    this.#fail(config, "unavailable", "a newer request replaced this one");
-    this.#fetches.set(config, { text: "", resolve, reject });
+    this.#fail(configId, "unavailable", "a newer request replaced this one");
+    this.#fetches.set(configId, { text: "", resolve, reject });
     this.#startNext();
     return promise;
   }
@@ -49,20 +49,20 @@ export class ConfigFetcher {
    * the config, and `frame.length` is the length of its whole Base64 text, not of this chunk.
    */
   handleFrame(frame: ConfigPart | ConfigUnavailable): void {
-    const fetch = this.#fetches.get(frame.config);
+    const fetch = this.#fetches.get(frame.configId);
     if (fetch?.timer === undefined) return;
     if (frame.type === "configUnavailable")
-      return this.#fail(frame.config, "not_found", "the coordinator does not have it for this node");
+      return this.#fail(frame.configId, "not_found", "the coordinator does not have it for this node");
     if (frame.offset !== fetch.text.length) return;
     fetch.text += frame.data;
     if (frame.length > MAX_CONFIG_CHARS || (frame.data === "" && fetch.text.length < frame.length))
-      return this.#fail(frame.config, "unavailable", "the coordinator sent an invalid config chunk");
+      return this.#fail(frame.configId, "unavailable", "the coordinator sent an invalid config chunk");
     fetch.timer.cancel();
     if (fetch.text.length < frame.length) {
-      fetch.timer = this.#startTimeout(frame.config);
-      return this.#send({ type: "configRequest", config: frame.config, offset: fetch.text.length });
+      fetch.timer = this.#startTimeout(frame.configId);
+      return this.#send({ type: "configRequest", configId: frame.configId, offset: fetch.text.length });
     }
-    this.#fetches.delete(frame.config);
+    this.#fetches.delete(frame.configId);
     fetch.resolve(Buffer.from(fetch.text, "base64"));
     this.#startNext();
   }
@@ -70,33 +70,33 @@ export class ConfigFetcher {
   #startNext(): void {
     const [first] = this.#fetches;
     if (first === undefined || first[1].timer !== undefined) return;
-    const [config, fetch] = first;
-    fetch.timer = this.#startTimeout(config);
-    this.#send({ type: "configRequest", config, offset: 0 });
+    const [configId, fetch] = first;
+    fetch.timer = this.#startTimeout(configId);
+    this.#send({ type: "configRequest", configId, offset: 0 });
   }
 
   /** Fails all fetches because the session has ended. */
-  end(reason: string): void {
+  failAll(reason: string): void {
     // fail them in reverse order, so that no queued fetch is started
     for (const config of [...this.#fetches.keys()].toReversed()) this.#fail(config, "unavailable", reason);
   }
 
-  #startTimeout(config: string): Timer {
+  #startTimeout(configId: string): Timer {
     return this.#clock.after(CHUNK_TIMEOUT_MS, () =>
-      this.#fail(config, "unavailable", `the coordinator sent nothing for ${CHUNK_TIMEOUT_MS / 1_000} s`),
+      this.#fail(configId, "unavailable", `the coordinator sent nothing for ${CHUNK_TIMEOUT_MS / 1_000} s`),
     );
   }
 
-  #fail(config: string, code: "not_found" | "unavailable", reason: string): void {
-    const fetch = this.#fetches.get(config);
+  #fail(configId: string, code: "not_found" | "unavailable", reason: string): void {
+    const fetch = this.#fetches.get(configId);
     if (fetch === undefined) return;
-    this.#fetches.delete(config);
+    this.#fetches.delete(configId);
     fetch.timer?.cancel();
-    fetch.reject(new DavitError(code, `cannot fetch config ${shortId(config)}: ${reason}`));
+    fetch.reject(new DavitError(code, `cannot fetch config ${shortId(configId)}: ${reason}`));
     this.#startNext();
   }
 }
 
-function shortId(config: string): string {
-  return config.slice(0, 12);
+function shortId(configId: string): string {
+  return configId.slice(0, 12);
 }

@@ -7,15 +7,15 @@ import { decodeFolder, type FolderEntry } from "../../../src/core/model/folder-c
 import type { ConfigMount, FolderMount } from "../../../src/core/model/mounts.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import type { TaskAssignment, VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import { mountedConfigs } from "../../../src/core/assignments/assignments.ts";
+import { usedConfigIds } from "../../../src/core/assignments/assignments.ts";
 import type { Hasher } from "../../../src/ports/hasher.ts";
 import type { AgentDisk } from "./disk.ts";
-import type { FileOwnership } from "./write-folder.ts";
+import type { FilePermissions } from "./write-folder.ts";
 
 /** A directory inside the agent's state directory. */
 export const CONFIG_DIRECTORY = "configs";
 /** Only the agent may read the stored contents. */
-const AGENT_ONLY: FileOwnership = { mode: 0o400, uid: 0, gid: 0 };
+const AGENT_ONLY_PERMISSIONS: FilePermissions = { mode: 0o400, uid: 0, gid: 0 };
 const CONFIG_ID_PATTERN = /^[0-9a-f]{64}$/;
 
 export class ConfigStore {
@@ -48,7 +48,7 @@ export class ConfigStore {
           "invalid_input",
           `config ${id.slice(0, 12)} arrived damaged: the hash of its contents does not match its ID`,
         );
-      await this.#disk.writeBytes(contentsFile(id), bytes, AGENT_ONLY);
+      await this.#disk.writeBytes(contentsFile(id), bytes, AGENT_ONLY_PERMISSIONS);
       this.#storedIds.add(id);
     });
   }
@@ -87,7 +87,7 @@ export class ConfigStore {
   }
 
   /** Whether the volume was created but its initial contents are incomplete. */
-  async isUnfinished(volume: string): Promise<boolean> {
+  async hasIncompleteInitialFiles(volume: string): Promise<boolean> {
     return (await this.#disk.read(unfinishedMarker(volume))) !== undefined;
   }
 
@@ -102,21 +102,21 @@ export class ConfigStore {
     return decodeFolder(Buffer.concat(chunks));
   }
 
-  async #read(name: string, config: string): Promise<Uint8Array> {
-    const bytes = await this.#disk.readBytes(contentsFile(config));
-    if (bytes !== undefined && this.#hasher.hashBytes(bytes) === config) return bytes;
-    this.#storedIds.delete(config);
+  async #read(name: string, configId: string): Promise<Uint8Array> {
+    const bytes = await this.#disk.readBytes(contentsFile(configId));
+    if (bytes !== undefined && this.#hasher.hashBytes(bytes) === configId) return bytes;
+    this.#storedIds.delete(configId);
     throw new DavitError("not_found", `config ${name} is gone from this host, or was damaged; it is fetched again`);
   }
 
   /**
    * Deletes all configs that the tasks do not use as mounts or as initial volume contents. This operation may have to
-   * wait for others, so it calls `tasks` only when it starts to run.
+   * wait for others, so it calls `getTasks` only when it starts to run.
    */
-  retain(tasks: () => readonly TaskAssignment[]): Promise<void> {
+  deleteUnused(getTasks: () => readonly TaskAssignment[]): Promise<void> {
     return this.#queue.run(async () => {
-      const assignments = tasks();
-      const neededIds = mountedConfigs(assignments);
+      const assignments = getTasks();
+      const neededIds = usedConfigIds(assignments);
       if ([...this.#storedIds].every((id) => neededIds.has(id))) return;
       const mounts = assignments.flatMap(({ container }) => container.mounts);
       const folders = new Set(mounts.flatMap((mount) => (mount.kind === "folder" ? this.#folderOf(mount) : [])));

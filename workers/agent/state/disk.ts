@@ -1,12 +1,12 @@
 // Provides access to the agent's own files. Durable files survive a power loss once `write` has resolved. Volatile
-// files are lost at reboot, as leases and logins must be. Names may include a directory, such as "configs/ab".
+// files are lost at reboot, which leases and logins require. Names may include a directory, such as "configs/ab".
 
 import { renameSync, writeFileSync } from "node:fs";
 import { mkdir, open, opendir, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
 import { DiskReserve } from "../../../src/disk/reserve.ts";
-import { type FileOwnership, writeFolder } from "./write-folder.ts";
+import { type FilePermissions, writeFolder } from "./write-folder.ts";
 
 export interface AgentDisk {
   /** Returns undefined if the file does not exist. */
@@ -16,7 +16,7 @@ export interface AgentDisk {
   /** Returns undefined if the file does not exist. */
   readBytes(name: string): Promise<Uint8Array | undefined>;
   /** Like `write`, but sets the owner and mode, for files that containers mount. */
-  writeBytes(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<void>;
+  writeBytes(name: string, bytes: Uint8Array, ownership: FilePermissions): Promise<void>;
   /** Lists the durable files in a directory. Returns an empty list if it does not exist. */
   list(directory: string): Promise<readonly string[]>;
   /** Returns the host path of a durable file. */
@@ -29,7 +29,7 @@ export interface AgentDisk {
   /** Writes atomically. Only root can read the file. */
   writeVolatile(name: string, text: string): Promise<void>;
   /** Writes a file on tmpfs for a container to mount, and returns its host path. */
-  writeVolatileMount(name: string, bytes: Uint8Array, ownership: FileOwnership): Promise<string>;
+  writeVolatileMount(name: string, bytes: Uint8Array, ownership: FilePermissions): Promise<string>;
   /** Lists the volatile files in a directory. Returns an empty list if it does not exist. */
   listVolatile(directory: string): Promise<readonly string[]>;
   /** Succeeds if the file does not exist. */
@@ -108,7 +108,7 @@ async function listIfExists(path: string): Promise<readonly string[]> {
 export async function writeDurably(
   path: string,
   contents: string | Uint8Array,
-  ownership?: FileOwnership,
+  ownership?: FilePermissions,
 ): Promise<void> {
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });
   const file = await open(`${path}.new`, "w", 0o600);

@@ -27,7 +27,7 @@ const STATE_FILES = [
  * Assigns the state directory to this node. If it belonged to another node id or cluster, that state is deleted.
  * Resolves when the change is on disk.
  */
-export async function claimState(disk: AgentDisk, config: NodeConfig, log: Log): Promise<void> {
+export async function assignStateToNode(disk: AgentDisk, config: NodeConfig, log: Log): Promise<void> {
   const identity = JSON.stringify({ nodeId: config.nodeId, clusterId: config.clusterId });
   const storedIdentity = await disk.read(IDENTITY_FILE);
   if (storedIdentity === identity) return;

@@ -1,4 +1,4 @@
-// Stores the last routes (network configuration) that the node received; `position` is their version. They are written
+// Stores the last routes (network configuration) that the node received, and their version. They are written
 // to disk before they are applied, so that a reboot never restores outdated routes. Sections whose name starts with
 // "secret/" are kept on tmpfs only.
 
@@ -19,7 +19,7 @@ type StoredRoutes = { readonly position: DocumentVersion; readonly sections: Sec
 
 export class RoutesStore {
   readonly #disk: AgentDisk;
-  #position: DocumentVersion | undefined;
+  #version: DocumentVersion | undefined;
   #sections: Sections = {};
   readonly #queue = new SerialQueue();
 
@@ -36,14 +36,14 @@ export class RoutesStore {
     const stored = (await readState(disk, ROUTES_FILE)) as StoredRoutes | undefined;
     if (stored === undefined) return store;
     const secrets = await disk.readVolatile(SECRETS_FILE);
-    store.#position = stored.position;
+    store.#version = stored.position;
     store.#sections =
       secrets === undefined ? stored.sections : { ...stored.sections, ...(JSON.parse(secrets) as Sections) };
     return store;
   }
 
-  get position(): DocumentVersion | undefined {
-    return this.#position;
+  get version(): DocumentVersion | undefined {
+    return this.#version;
   }
 
   get sections(): Sections {
@@ -64,17 +64,18 @@ export class RoutesStore {
   }
 
   async #receive(delta: RoutesDelta): Promise<ApplyResult> {
-    const result = applyDelta(this.#position, this.#sections, delta);
+    const result = applyDelta(this.#version, this.#sections, delta);
     if (result.kind !== "applied") return result;
-    const { position, sections, changed } = result;
+    const { version, sections, changed: changedSectionKeys } = result;
     const isSecret = (key: string): boolean => key.startsWith(SECRET_PREFIX);
     // write the secrets first: after a crash between the two writes, they are simply received again
-    if (changed.some(isSecret)) await this.#disk.writeVolatile(SECRETS_FILE, JSON.stringify(pick(sections, isSecret)));
-    const stored: StoredRoutes = { position, sections: pick(sections, (key) => !isSecret(key)) };
+    if (changedSectionKeys.some(isSecret))
+      await this.#disk.writeVolatile(SECRETS_FILE, JSON.stringify(pick(sections, isSecret)));
+    const stored: StoredRoutes = { position: version, sections: pick(sections, (key) => !isSecret(key)) };
     await this.#disk.write(ROUTES_FILE, JSON.stringify(stored));
-    this.#position = position;
+    this.#version = version;
     this.#sections = sections;
-    return { kind: "stored", changed };
+    return { kind: "stored", changedSectionKeys };
   }
 }
 

@@ -79,7 +79,7 @@ export class RunStore {
     this.#isDirty = true;
   }
 
-  forget(taskId: TaskId): void {
+  delete(taskId: TaskId): void {
     this.#isDirty = this.#runs.delete(taskId) || this.#isDirty;
   }
 
@@ -87,13 +87,13 @@ export class RunStore {
   flush(): Promise<void> {
     if (this.#writing === undefined) return this.#isDirty ? this.#write() : Promise.resolve();
     this.#nextWrite ??= this.#writing.then(
-      () => this.#startNext(),
-      () => this.#startNext(),
+      () => this.#startNextWrite(),
+      () => this.#startNextWrite(),
     );
     return this.#nextWrite;
   }
 
-  #startNext(): Promise<void> {
+  #startNextWrite(): Promise<void> {
     this.#nextWrite = undefined;
     return this.#isDirty ? this.#write() : Promise.resolve();
   }

@@ -3,26 +3,26 @@
 
 import { randomBytes } from "node:crypto";
 import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
-import { SEAL_KEY_BYTES, seal, unseal } from "../../../src/auth/seal.ts";
+import { ENCRYPTION_KEY_BYTES, encrypt, decrypt } from "../../../src/auth/encryption.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
-import type { Sealer } from "./secret-store.ts";
+import type { Cipher } from "./secret-store.ts";
 
 /** Reads the key, creating it first if it does not exist. */
 export function ensureSecretKey(path: string): Uint8Array {
   if (!existsSync(path)) {
-    const file = openSync(`${path}.new`, "w", 0o600);
-    writeSync(file, randomBytes(SEAL_KEY_BYTES));
-    fsyncSync(file);
-    closeSync(file);
+    const fd = openSync(`${path}.new`, "w", 0o600);
+    writeSync(fd, randomBytes(ENCRYPTION_KEY_BYTES));
+    fsyncSync(fd);
+    closeSync(fd);
     renameSync(`${path}.new`, path);
   }
   const key = new Uint8Array(readFileSync(path));
-  if (key.length === SEAL_KEY_BYTES) return key;
+  if (key.length === ENCRYPTION_KEY_BYTES) return key;
   throw new DavitError("storage_failed", `cannot read the key of this node's secrets: ${path} is damaged`, {
     hint: "remove the file and restart davit-agent. The agent then creates a new key, and the coordinator sends the secrets again",
   });
 }
 
-export function createSealer(key: Uint8Array): Sealer {
-  return { seal: (text) => seal(key, text), unseal: (sealed) => unseal(key, sealed) };
+export function createCipher(key: Uint8Array): Cipher {
+  return { encrypt: (text) => encrypt(key, text), decrypt: (encrypted) => decrypt(key, encrypted) };
 }

@@ -5,38 +5,38 @@
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { SecretMount } from "../../../src/core/model/mounts.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
-import { type SecretUse, secretValuesOf } from "../../../src/core/model/secret.ts";
+import { type SecretUse, secretValueIdsOf } from "../../../src/core/model/secret.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { AgentDisk } from "./disk.ts";
 
 /** A directory inside both the agent's state directory and its tmpfs directory. */
 export const SECRET_DIRECTORY = "secrets";
 
-/** Encrypts (`seal`) and decrypts (`unseal`) text with a key that only this node has. */
-export type Sealer = {
-  readonly seal: (text: string) => string;
+/** Encrypts and decrypts text with a key that only this node has. */
+export type Cipher = {
+  readonly encrypt: (text: string) => string;
   /** Throws if the text was encrypted with another key or was altered. */
-  readonly unseal: (sealed: string) => string;
+  readonly decrypt: (encrypted: string) => string;
 };
 
 export class SecretStore {
   readonly #disk: AgentDisk;
-  readonly #sealer: Sealer;
+  readonly #cipher: Cipher;
   readonly #storedIds: Set<string>;
   /** The names of the decrypted files on tmpfs. */
   readonly #mountFiles: Set<string>;
   readonly #queue = new SerialQueue();
 
-  private constructor(disk: AgentDisk, sealer: Sealer, storedIds: Iterable<string>, mountFiles: Iterable<string>) {
+  private constructor(disk: AgentDisk, cipher: Cipher, storedIds: Iterable<string>, mountFiles: Iterable<string>) {
     this.#disk = disk;
-    this.#sealer = sealer;
+    this.#cipher = cipher;
     this.#storedIds = new Set(storedIds);
     this.#mountFiles = new Set(mountFiles);
   }
 
-  static async load(disk: AgentDisk, sealer: Sealer): Promise<SecretStore> {
+  static async load(disk: AgentDisk, cipher: Cipher): Promise<SecretStore> {
     const storedIds = await disk.list(SECRET_DIRECTORY);
-    return new SecretStore(disk, sealer, storedIds, await disk.listVolatile(SECRET_DIRECTORY));
+    return new SecretStore(disk, cipher, storedIds, await disk.listVolatile(SECRET_DIRECTORY));
   }
 
   /** The ids of the stored values. */
@@ -47,7 +47,7 @@ export class SecretStore {
   /** Encrypts a value and stores it on disk. */
   save(id: string, bytes: Uint8Array): Promise<void> {
     return this.#queue.run(async () => {
-      await this.#disk.write(secretPath(id), this.#sealer.seal(Buffer.from(bytes).toString("base64")));
+      await this.#disk.write(secretPath(id), this.#cipher.encrypt(Buffer.from(bytes).toString("base64")));
       this.#storedIds.add(id);
     });
   }
@@ -66,7 +66,7 @@ export class SecretStore {
   }
 
   /** Recreates a container's secret files if a reboot has emptied tmpfs. Throws like `prepareMount`. */
-  async restore({ mounts }: Pick<TaskAssignment["container"], "mounts">): Promise<void> {
+  async restoreMountFiles({ mounts }: Pick<TaskAssignment["container"], "mounts">): Promise<void> {
     const secrets = mounts.filter((mount) => mount.kind === "secret");
     if (secrets.length === 0) return;
     const existing = await this.#disk.listVolatile(SECRET_DIRECTORY);
@@ -87,9 +87,9 @@ export class SecretStore {
 
   /** `secret` is the secret's name, and `value` is the ID of its value. */
   async #read({ secret, value = "" }: SecretUse): Promise<Uint8Array> {
-    const sealed = await this.#disk.read(secretPath(value));
+    const encrypted = await this.#disk.read(secretPath(value));
     try {
-      if (sealed !== undefined) return Buffer.from(this.#sealer.unseal(sealed), "base64");
+      if (encrypted !== undefined) return Buffer.from(this.#cipher.decrypt(encrypted), "base64");
     } catch {
       // the value is damaged, or was encrypted with a key that no longer exists
     }
@@ -101,11 +101,11 @@ export class SecretStore {
    * Deletes all secrets except those used by tasks whose desired state is "running". This operation may have to wait
    * for others, so it calls `tasks` only when it starts to run.
    */
-  retain(tasks: () => readonly TaskAssignment[]): Promise<void> {
+  deleteUnused(tasks: () => readonly TaskAssignment[]): Promise<void> {
     return this.#queue.run(async () => {
       if (this.#storedIds.size === 0 && this.#mountFiles.size === 0) return;
       const running = tasks().filter(({ desired }) => desired === "running");
-      const neededIds = secretValuesOf(running.map(({ container }) => container));
+      const neededIds = secretValueIdsOf(running.map(({ container }) => container));
       for (const name of [...this.#mountFiles].filter((entry) => !neededIds.has(valueIdOf(entry)))) {
         await this.#disk.removeVolatile(secretPath(name));
         this.#mountFiles.delete(name);

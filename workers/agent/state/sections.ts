@@ -15,7 +15,7 @@ export type Delta<Section> = DocumentVersion & {
 export type DeltaResult<Section> =
   | {
       readonly kind: "applied";
-      readonly position: DocumentVersion;
+      readonly version: DocumentVersion;
       readonly sections: Sections<Section>;
       /** The keys of sections that were added, removed or changed. */
       readonly changed: readonly string[];
@@ -24,7 +24,7 @@ export type DeltaResult<Section> =
   | { readonly kind: "resync" };
 
 /**
- * Returns the document after the delta, with its new version as `position`. Returns `stale` if the delta is older than
+ * Returns the document after the delta, with its new version. Returns `stale` if the delta is older than
  * the stored version, and `resync` if its base is another version.
  */
 export function applyDelta<Section extends { readonly hash: string }>(
@@ -44,5 +44,5 @@ export function applyDelta<Section extends { readonly hash: string }>(
   const changed = [...new Set([...Object.keys(sections), ...Object.keys(storedSections)])].filter(
     (key) => sections[key]?.hash !== storedSections[key]?.hash,
   );
-  return { kind: "applied", position: { epoch: delta.epoch, generation: delta.generation }, sections, changed };
+  return { kind: "applied", version: { epoch: delta.epoch, generation: delta.generation }, sections, changed };
 }

@@ -14,23 +14,23 @@ export async function writeFolder(root: string, entries: readonly FolderEntry[])
   for (const entry of entries) {
     const path = join(root, entry.path);
     if (entry.kind === "link") continue;
-    const owner = { mode: entry.mode, uid: entry.uid ?? 0, gid: entry.gid ?? 0 };
+    const permissions = { mode: entry.mode, uid: entry.uid ?? 0, gid: entry.gid ?? 0 };
     if (entry.kind === "file" && !(await hasContents(path, entry.data))) {
-      await writeAtomically(path, Buffer.from(entry.data, "base64"), owner);
+      await writeAtomically(path, Buffer.from(entry.data, "base64"), permissions);
       foldersToSync.add(dirname(path));
       continue;
     }
     if (entry.kind === "directory") {
-      if (!(await isKind(path, "directory"))) await mkdir(path, { mode: 0o700 });
+      if (!(await existsAs(path, "directory"))) await mkdir(path, { mode: 0o700 });
       foldersToSync.add(path);
     }
-    await chown(path, owner.uid, owner.gid);
-    await chmod(path, owner.mode);
+    await chown(path, permissions.uid, permissions.gid);
+    await chmod(path, permissions.mode);
   }
   for (const entry of entries) {
     if (entry.kind !== "link") continue;
     const path = join(root, entry.path);
-    if ((await isKind(path, "link")) && (await readlink(path)) === entry.to) continue;
+    if ((await existsAs(path, "link")) && (await readlink(path)) === entry.to) continue;
     await rm(path, { force: true });
     await symlink(entry.to, path);
     foldersToSync.add(dirname(path));
@@ -38,7 +38,7 @@ export async function writeFolder(root: string, entries: readonly FolderEntry[])
   for (const folder of foldersToSync) await syncDirectory(folder);
 }
 
-async function isKind(path: string, kind: FolderEntry["kind"]): Promise<boolean> {
+async function existsAs(path: string, kind: FolderEntry["kind"]): Promise<boolean> {
   try {
     const stats = await lstat(path);
     if (kind === "link") return stats.isSymbolicLink();
@@ -50,11 +50,11 @@ async function isKind(path: string, kind: FolderEntry["kind"]): Promise<boolean>
 }
 
 async function hasContents(path: string, data: string): Promise<boolean> {
-  return (await isKind(path, "file")) && (await readFile(path)).toString("base64") === data;
+  return (await existsAs(path, "file")) && (await readFile(path)).toString("base64") === data;
 }
 
 /** Replaces the file atomically, so that a container with the folder mounted sees either the old or the new file. */
-async function writeAtomically(path: string, bytes: Uint8Array, { mode, uid, gid }: FileOwnership): Promise<void> {
+async function writeAtomically(path: string, bytes: Uint8Array, { mode, uid, gid }: FilePermissions): Promise<void> {
   const tempPath = `${path}.davit-new`;
   // remove any leftover of an interrupted write; if it is a symlink, nothing is written through it
   await rm(tempPath, { force: true });
@@ -80,4 +80,4 @@ async function syncDirectory(path: string): Promise<void> {
 }
 
 /** The permission bits, numeric owner and numeric group of a file. */
-export type FileOwnership = { readonly mode: number; readonly uid: number; readonly gid: number };
+export type FilePermissions = { readonly mode: number; readonly uid: number; readonly gid: number };

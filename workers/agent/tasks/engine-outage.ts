@@ -20,11 +20,11 @@ type EngineOutageContext = {
 
 type ConditionFacts = Pick<Welcome["node"], "conditions" | "uncheckedConditions">;
 
-export class EngineOutage {
+export class EngineOutageMonitor {
   readonly #context: EngineOutageContext;
   #facts: ConditionFacts = { uncheckedConditions: ["engine"] };
-  /** The current outage, or undefined while Docker responds. `sinceMs` is its start, in milliseconds since boot. */
-  #outage: { readonly sinceMs: number; readonly reason: string } | undefined;
+  /** The current outage, or undefined while Docker responds. */
+  #outage: { readonly startedAtBootMs: number; readonly reason: string } | undefined;
   #timer: Timer | undefined;
 
   constructor(context: EngineOutageContext) {
@@ -37,17 +37,20 @@ export class EngineOutage {
 
   /** Call this after each failed attempt to reach Docker. */
   recordFailure(error: unknown): void {
-    this.#outage = { sinceMs: this.#outage?.sinceMs ?? this.#context.clock.bootMs(), reason: outageReason(error) };
+    this.#outage = {
+      startedAtBootMs: this.#outage?.startedAtBootMs ?? this.#context.clock.bootMs(),
+      reason: outageReason(error),
+    };
     this.#timer ??= this.#scheduleCheck();
   }
 
   /** Call this when Docker responds again. */
-  end(): void {
+  recordRecovery(): void {
     this.stop();
     this.#report({});
   }
 
-  /** Stops the checks. Unlike `end`, it does not report that the outage is over. */
+  /** Stops the checks. Unlike `recordRecovery`, it does not report that the outage is over. */
   stop(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -60,11 +63,11 @@ export class EngineOutage {
 
   #check(): void {
     if (this.#outage === undefined) return;
-    const { sinceMs, reason } = this.#outage;
+    const { startedAtBootMs, reason } = this.#outage;
     this.#timer = this.#scheduleCheck();
     this.#context.checkTasks();
     // Half an interval is subtracted, because timers can fire slightly early.
-    const shouldReport = this.#context.clock.bootMs() - sinceMs > REPORT_AFTER_MS - CHECK_INTERVAL_MS / 2;
+    const shouldReport = this.#context.clock.bootMs() - startedAtBootMs > REPORT_AFTER_MS - CHECK_INTERVAL_MS / 2;
     if (shouldReport) this.#report({ conditions: { engine: { reason } } });
   }
 

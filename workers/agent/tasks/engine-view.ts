@@ -3,7 +3,13 @@
 // and at regular intervals.
 
 import type { ContainerEngine, EngineContainer, EngineEvent } from "../../../src/ports/container-engine.ts";
-import type { BridgeFact, ConfigFact, ImageFact, ObservedContainer, VolumeFact } from "../plan/types.ts";
+import type {
+  BridgeInspection,
+  ConfigFetchFailure,
+  ImageInspection,
+  ObservedContainer,
+  VolumeInspection,
+} from "../plan/types.ts";
 
 /** The number of concurrent inspections during a full refresh. */
 const MAX_PARALLEL_INSPECTIONS = 8;
@@ -15,27 +21,27 @@ const STATE_CHANGE_EVENTS = /^(die|start|pause|unpause|health_status)/;
 
 export class EngineView {
   readonly #engine: ContainerEngine;
-  readonly #label: string;
+  readonly #clusterLabel: string;
   readonly #containers = new Map<string, ObservedContainer>();
-  readonly images = new Map<string, ImageFact>();
-  /** The IDs of the images that this cluster's containers have used. The image collector clears the set. */
-  readonly imageIds = new Set<string>();
-  readonly volumes = new Map<string, VolumeFact>();
+  readonly images = new Map<string, ImageInspection>();
+  /** The IDs of the images that this cluster's containers have used. The image pruner clears the set. */
+  readonly usedImageIds = new Set<string>();
+  readonly volumes = new Map<string, VolumeInspection>();
   /** Configs that could not be fetched. */
-  readonly configs = new Map<string, ConfigFact>();
-  bridge: BridgeFact | undefined;
+  readonly failedConfigs = new Map<string, ConfigFetchFailure>();
+  bridge: BridgeInspection | undefined;
 
   constructor(engine: ContainerEngine, clusterId: string) {
     this.#engine = engine;
-    this.#label = `davit.cluster=${clusterId}`;
+    this.#clusterLabel = `davit.cluster=${clusterId}`;
   }
 
   get containers(): readonly ObservedContainer[] {
     return [...this.#containers.values()];
   }
 
-  get label(): string {
-    return this.#label;
+  get clusterLabel(): string {
+    return this.#clusterLabel;
   }
 
   container(id: string): ObservedContainer | undefined {
@@ -51,7 +57,7 @@ export class EngineView {
   }
 
   /** Clears the cached inspection results, which may have become outdated while Docker was unreachable. */
-  clearFacts(): void {
+  clearInspections(): void {
     this.images.clear();
     this.volumes.clear();
     this.bridge = undefined;
@@ -63,7 +69,7 @@ export class EngineView {
    */
   async refresh(): Promise<void> {
     const previousIds = new Set(this.#containers.keys());
-    const listedContainers = await this.#engine.listContainers(this.#label);
+    const listedContainers = await this.#engine.listContainers(this.#clusterLabel);
     const changedContainers = listedContainers.filter(
       (container) => this.#containers.get(container.id)?.state !== container.state,
     );
@@ -80,7 +86,7 @@ export class EngineView {
   async inspect(id: string, isRefresh = false): Promise<void> {
     const container = await this.#engine.inspectContainer(id);
     if (container === undefined) return void this.#containers.delete(id);
-    if (container.imageId !== "") this.imageIds.add(container.imageId);
+    if (container.imageId !== "") this.usedImageIds.add(container.imageId);
     const cached = this.#containers.get(id);
     const isExited = hasExited(container);
     const exitInfoField = isExited && cached?.exitInfo !== undefined ? { exitInfo: cached.exitInfo } : {};

@@ -19,7 +19,7 @@ const FULL_REFRESH_INTERVAL_MS = 60_000;
 const PING_INTERVAL_MS = 2_000;
 
 /** A component that may run only while Docker responds. */
-export interface EngineWorker {
+export interface EngineListener {
   /** Called when Docker responds and a full refresh has completed. */
   resume(wasUnavailable: boolean): void;
   pause(): void;
@@ -32,14 +32,14 @@ export interface EngineWorker {
 export class EngineWatch {
   readonly #engine: ContainerEngine;
   readonly #view: EngineView;
-  readonly #reconciler: EngineWorker;
+  readonly #reconciler: EngineListener;
   readonly #clock: Clock;
   readonly #log: Log;
   #connection = new AbortController();
   #unavailableReason: string | undefined = "not connected yet";
   #updateQueue: Promise<void> = Promise.resolve();
 
-  constructor(engine: ContainerEngine, view: EngineView, reconciler: EngineWorker, clock: Clock, log: Log) {
+  constructor(engine: ContainerEngine, view: EngineView, reconciler: EngineListener, clock: Clock, log: Log) {
     this.#engine = engine;
     this.#view = view;
     this.#reconciler = reconciler;
@@ -69,7 +69,7 @@ export class EngineWatch {
         await this.#engine.ping();
         await this.#followEvents(connection, () => (retryMs = FIRST_RETRY_MS));
       } catch (error) {
-        if (!signal.aborted) this.#pause(connection.signal.aborted ? connection.signal.reason : error);
+        if (!signal.aborted) this.#markUnavailable(connection.signal.aborted ? connection.signal.reason : error);
       } finally {
         signal.removeEventListener("abort", stop);
         connection.abort();
@@ -84,7 +84,7 @@ export class EngineWatch {
 
   async #followEvents(connection: AbortController, onConnected: () => void): Promise<void> {
     const events = this.#engine.events(
-      this.#view.label,
+      this.#view.clusterLabel,
       connection.signal,
       () => void this.#enqueue(connection, () => this.#refreshAll(connection, onConnected)),
       (event) => {
@@ -116,8 +116,8 @@ export class EngineWatch {
   }
 
   async #refreshAll(connection: AbortController, onConnected: () => void): Promise<void> {
-    // Cached inspection results ("facts") may have become outdated while Docker was unreachable.
-    if (this.#unavailableReason !== undefined) this.#view.clearFacts();
+    // Cached inspection results may have become outdated while Docker was unreachable.
+    if (this.#unavailableReason !== undefined) this.#view.clearInspections();
     await this.#view.refresh();
     if (connection.signal.aborted) return;
     const wasUnavailable = this.#unavailableReason !== undefined;
@@ -135,7 +135,7 @@ export class EngineWatch {
     if (await this.#view.applyEvent(event)) this.#reconciler.wake();
   }
 
-  #pause(error: unknown): void {
+  #markUnavailable(error: unknown): void {
     const reason = reasonOf(error);
     if (this.#unavailableReason === undefined) this.#log.warn("container engine lost", { reason });
     this.#unavailableReason = reason;

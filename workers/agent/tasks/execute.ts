@@ -7,7 +7,7 @@ import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { LoginsAssignment } from "../../../src/core/model/assignments.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import {
-  type ConfigPaths,
+  type HostPathsByTarget,
   type ContainerEngine,
   type ContainerRequest,
   EngineError,
@@ -18,7 +18,7 @@ import { RESOLV_CONF } from "../engine/create-body.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
 import type { ConfigStore } from "../state/config-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
-import { BRIDGE, type ImageFact, type Operation, type Outcome } from "../plan/types.ts";
+import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
 import { registryOf } from "../../../src/core/model/registry-key.ts";
@@ -38,20 +38,20 @@ export type ExecuteContext = {
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
   /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
   readonly fetchConfig: (config: string) => Promise<Uint8Array>;
-  readonly connections: ConnectionCounter | undefined;
+  readonly connectionCounter: ConnectionCounter | undefined;
   /** Recreates a task's secret files on tmpfs, in case the host has rebooted since its container was created. */
   readonly restoreSecrets: (taskId: TaskId) => Promise<void>;
   /**
    * Rejects if this node's copy of one of the task's volumes is outdated, because newer data has superseded it.
    * Otherwise records that the task is about to use the volumes.
    */
-  readonly admitTask: (taskId: TaskId) => Promise<void>;
+  readonly checkAndRecordVolumeUse: (taskId: TaskId) => Promise<void>;
   /** Gives a task with a lease the parent cgroup that the watchdog watches. Returns other requests unchanged. */
   readonly withCgroup: (request: ContainerRequest) => Promise<ContainerRequest>;
   /** Returns whether a task may still be started. Check it again after an await. */
   readonly mayStart: (taskId: TaskId) => boolean;
   /** Writes the run records to disk. Called before a container is created, resized or removed. */
-  readonly flush: () => Promise<void>;
+  readonly flushRunRecords: () => Promise<void>;
   readonly onProgress: (operation: Operation, text: string) => void;
   /** Logs a failure that does not affect the outcome. */
   readonly warn: (text: string) => void;
@@ -79,13 +79,13 @@ function dispatch(context: ExecuteContext, operation: Operation): Promise<Outcom
     case "inspectBridge":
     case "createBridge":
     case "removeBridge":
-      return runOnBridge(context, operation);
+      return runBridgeOperation(context, operation);
     case "inspectImage":
     case "pull":
-      return runOnImage(context, operation);
+      return runImageOperation(context, operation);
     case "inspectVolume":
     case "createVolume":
-      return runOnVolume(context, operation);
+      return runVolumeOperation(context, operation);
     case "fetchConfig":
       return fetchConfig(context, operation);
     case "countConnections":
@@ -93,20 +93,20 @@ function dispatch(context: ExecuteContext, operation: Operation): Promise<Outcom
     case "postStart":
       return postStart(context, operation);
     default:
-      return runOnContainer(context, operation);
+      return runContainerOperation(context, operation);
   }
 }
 
 type OperationOf<Kind extends Operation["kind"]> = Extract<Operation, { readonly kind: Kind }>;
 
 async function countConnections(
-  { connections }: ExecuteContext,
+  { connectionCounter }: ExecuteContext,
   { address }: OperationOf<"countConnections">,
 ): Promise<Outcome> {
-  return { ok: true, connections: (await connections?.countOpenTo(address)) ?? 0 };
+  return { ok: true, connections: (await connectionCounter?.countOpenConnectionsTo(address)) ?? 0 };
 }
 
-async function runOnBridge(
+async function runBridgeOperation(
   { engine, clock, containerNetwork }: ExecuteContext,
   operation: OperationOf<"inspectBridge" | "createBridge" | "removeBridge">,
 ): Promise<Outcome> {
@@ -119,36 +119,43 @@ async function runOnBridge(
       const mismatchField = mismatch === undefined ? {} : { mismatch };
       return {
         ok: true,
-        bridge: { kind: "present", subnet, containers: members.length, ...mismatchField, atMs: clock.nowMs() },
+        bridge: { kind: "present", subnet, containerCount: members.length, ...mismatchField, atMs: clock.nowMs() },
       };
     }
     case "createBridge":
       await engine.createNetwork(BRIDGE, operation.subnet, await containerNetwork.bridgeOptions(BRIDGE), {
         "davit.bridge": "1",
       });
-      return { ok: true, bridge: { kind: "present", subnet: operation.subnet, containers: 0, atMs: clock.nowMs() } };
+      return {
+        ok: true,
+        bridge: { kind: "present", subnet: operation.subnet, containerCount: 0, atMs: clock.nowMs() },
+      };
     case "removeBridge":
       await engine.removeNetwork(BRIDGE);
       return { ok: true, bridge: { kind: "missing" } };
   }
 }
 
-async function runOnImage(context: ExecuteContext, operation: OperationOf<"inspectImage" | "pull">): Promise<Outcome> {
+async function runImageOperation(
+  context: ExecuteContext,
+  operation: OperationOf<"inspectImage" | "pull">,
+): Promise<Outcome> {
   const { engine, clock, logins, onProgress, fetchImage } = context;
-  if (operation.kind === "inspectImage") return { ok: true, image: await imageFact(context, operation.image) };
+  if (operation.kind === "inspectImage") return { ok: true, image: await inspectImage(context, operation.image) };
   const login = logins()[registryOf(operation.image)];
   if (fetchImage !== undefined && isClusterImage(operation.image)) await fetchImage(operation.image);
   else await engine.pullImage(operation.image, login, (text) => onProgress(operation, text));
-  return { ok: true, image: await imageFact(context, operation.image, clock.nowMs()) };
+  return { ok: true, image: await inspectImage(context, operation.image, clock.nowMs()) };
 }
 
-async function runOnVolume(
+async function runVolumeOperation(
   { engine, clock, configs }: ExecuteContext,
   operation: OperationOf<"inspectVolume" | "createVolume">,
 ): Promise<Outcome> {
   if (operation.kind === "inspectVolume") {
     // A volume counts as missing until its initial contents are completely written.
-    const exists = (await engine.volumeExists(operation.volume)) && !(await configs.isUnfinished(operation.volume));
+    const exists =
+      (await engine.volumeExists(operation.volume)) && !(await configs.hasIncompleteInitialFiles(operation.volume));
     const kind = exists ? "present" : "missing";
     return { ok: true, volume: { kind, atMs: clock.nowMs() } };
   }
@@ -156,14 +163,14 @@ async function runOnVolume(
   return { ok: true, volume: { kind: "present", atMs: clock.nowMs() } };
 }
 
-async function runOnContainer(
+async function runContainerOperation(
   context: ExecuteContext,
   operation: OperationOf<"create" | "start" | "resize" | "readExitInfo" | "stop" | "remove">,
 ): Promise<Outcome> {
-  const { engine, view, flush, mayStart } = context;
+  const { engine, view, flushRunRecords, mayStart } = context;
   switch (operation.kind) {
     case "create": {
-      await flush();
+      await flushRunRecords();
       const { name, labels } = operation.request;
       const request = await withSecretVariables(context, await context.withCgroup(operation.request));
       const containerId = await engine.createContainer(request, await prepareMounts(context, request));
@@ -178,13 +185,13 @@ async function runOnContainer(
         if (view.container(operation.containerId)?.state !== "created" || !mayStart(operation.taskId))
           return { ok: true };
       }
-      await context.admitTask(operation.taskId);
+      await context.checkAndRecordVolumeUse(operation.taskId);
       await context.restoreSecrets(operation.taskId);
       await engine.startContainer(operation.containerId);
       await view.inspect(operation.containerId);
       return { ok: true };
     case "resize":
-      await flush();
+      await flushRunRecords();
       await engine.updateContainer(operation.containerId, operation.resources, operation.memorySwapBytes);
       return { ok: true };
     case "readExitInfo":
@@ -195,14 +202,14 @@ async function runOnContainer(
       await view.inspect(operation.containerId);
       return { ok: true };
     case "remove":
-      await flush();
+      await flushRunRecords();
       await engine.removeContainer(operation.containerId);
       view.delete(operation.containerId);
       return { ok: true };
   }
 }
 
-async function imageFact(context: ExecuteContext, reference: string, pulledAtMs?: number): Promise<ImageFact> {
+async function inspectImage(context: ExecuteContext, reference: string, pulledAtMs?: number): Promise<ImageInspection> {
   const image = await context.engine.inspectImage(reference);
   if (image === undefined) return { kind: "missing" };
   const digest = image.digest === undefined ? {} : { digest: image.digest };
@@ -224,8 +231,8 @@ async function fetchConfig(context: ExecuteContext, operation: OperationOf<"fetc
 async function prepareMounts(
   { configs, secrets, containerNetwork }: ExecuteContext,
   request: ContainerRequest,
-): Promise<ConfigPaths> {
-  const resolvConfPath = containerNetwork.resolvConf(request.task);
+): Promise<HostPathsByTarget> {
+  const resolvConfPath = containerNetwork.findResolvConfPath(request.task);
   const paths: Record<string, string> = resolvConfPath === undefined ? {} : { [RESOLV_CONF]: resolvConfPath };
   for (const mount of request.task.container.mounts)
     if (mount.kind === "config" || mount.kind === "folder") paths[mount.target] = await configs.prepareMount(mount);

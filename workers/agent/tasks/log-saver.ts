@@ -1,4 +1,4 @@
-// Delays the removal of a container until its log is saved. Saving runs beside the planned operations, so it delays no
+// Delays the removal of a container until its log is saved. Saving runs alongside planned operations, so it delays no
 // other operation of the task. If it fails or takes too long, the container is removed anyway.
 
 import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
@@ -38,7 +38,7 @@ export class LogSaver {
     this.#options = options;
   }
 
-  /** Passes the cluster's limits on, and forgets containers that no longer exist. */
+  /** Passes the node's log retention limits to the store, and forgets containers that no longer exist. */
   update(node: NodeAssignment | undefined, exists: (containerId: string) => boolean): void {
     if (node !== undefined) this.#options.store.configure(node);
     for (const id of this.#states.keys()) if (!exists(id)) this.#states.delete(id);

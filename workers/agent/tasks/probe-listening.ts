@@ -18,17 +18,17 @@ export function probeListening(probe: ListenProbe): ProbeResult {
 
 /**
  * Checks whether a container listens on the ports that the probe waits for. `probe.called` is the list of ports that
- * clients connect to: the published and routed ones. The result's `answer` is the warning for the user, if any.
+ * clients connect to: the published and routed ones. The result's `output` is the warning for the user, if any.
  */
 export function evaluateListening(probe: ListenProbe, sockets: readonly ListeningSocket[]): ProbeResult {
   const expectedPorts = awaitedPorts(probe);
   const reachablePorts = new Set(sockets.filter(({ address }) => isReachable(address)).map(({ port }) => port));
   const missingPorts = expectedPorts.filter((port) => !reachablePorts.has(`${port}/tcp`));
-  if (missingPorts.length === 0) return { ok: true, answer: "" };
+  if (missingPorts.length === 0) return { ok: true, output: "" };
   const { called: publishedOrRoutedPorts } = probe;
   if (publishedOrRoutedPorts.length === 0 || missingPorts.length < expectedPorts.length)
-    return { ok: false, answer: "", graceMs: PARTIAL_LISTEN_GRACE_MS };
-  return { ok: false, answer: explainMissingPorts(missingPorts, sockets), graceMs: NO_LISTEN_GRACE_MS };
+    return { ok: false, output: "", graceMs: PARTIAL_LISTEN_GRACE_MS };
+  return { ok: false, output: explainMissingPorts(missingPorts, sockets), graceMs: NO_LISTEN_GRACE_MS };
 }
 
 /**

@@ -5,41 +5,41 @@
 // gets its full time. A listen probe, which checks for listening ports, ends once it has a verdict.
 
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
-import type { AgentCheck, ProbeTarget, HealthVerdict } from "../plan/types.ts";
+import type { AgentHealthCheck, ProbeTarget, HealthResult } from "../plan/types.ts";
 
 /**
- * The schedule of early probes. The first runs after `firstMs`. Each further delay is a fraction (`share`) of the
+ * The schedule of early probes. The first runs after `firstMs`. Each further delay is a fraction of the
  * container's age. Network probes are cheap, so they repeat after 25% of the age. Command probes start a process, so
  * they repeat less often.
  */
 const EARLY_PROBE_SCHEDULE = {
-  network: { firstMs: 10, share: 0.25 },
-  process: { firstMs: 50, share: 1 },
+  network: { firstMs: 10, ageFraction: 0.25 },
+  command: { firstMs: 50, ageFraction: 1 },
 } as const;
 /** The maximum length of the probe output that is kept. */
 export const MAX_PROBE_OUTPUT_CHARS = 4 * 1024;
 
 /**
- * The result of one probe. `answer` is its output or error. A failure is ignored until the container is `graceMs` old;
+ * The result of one probe. `output` may be an error text. A failure is ignored until the container is `graceMs` old;
  * the default is the health check's start period.
  */
 export type ProbeResult = {
   readonly ok: boolean;
-  readonly answer: string;
+  readonly output: string;
   readonly graceMs?: number;
   /** The probe could not run because Docker does not respond. The result is ignored. */
   readonly isSkipped?: true;
 };
 
-/** Runs one probe and never rejects. The result's `answer` holds the response or the error. */
+/** Runs one probe and never rejects. */
 export interface ProbeRunner {
   probe(target: ProbeTarget): Promise<ProbeResult>;
 }
 
-/** The probing state of one container. `sinceMs` is when probing began; the container's age is counted from then. */
-type Watch = {
+/** The probing state of one container. The container's age is counted from `probingStartedAtMs`. */
+type ProbeState = {
   readonly target: ProbeTarget;
-  readonly sinceMs: number;
+  readonly probingStartedAtMs: number;
   timer: Timer;
   failures: number;
   /** The container's age at the last failure that counted. */
@@ -51,8 +51,8 @@ export class Prober {
   readonly #runner: ProbeRunner;
   readonly #clock: Clock;
   readonly #onVerdict: () => void;
-  readonly #watches = new Map<string, Watch>();
-  readonly #verdicts = new Map<string, HealthVerdict>();
+  readonly #probeStates = new Map<string, ProbeState>();
+  readonly #verdicts = new Map<string, HealthResult>();
 
   constructor(runner: ProbeRunner, clock: Clock, onVerdict: () => void) {
     this.#runner = runner;
@@ -61,28 +61,28 @@ export class Prober {
   }
 
   /** The verdicts by container ID. A container without an entry has no verdict yet. */
-  get verdicts(): ReadonlyMap<string, HealthVerdict> {
+  get verdicts(): ReadonlyMap<string, HealthResult> {
     return this.#verdicts;
   }
 
   /** Starts probing these targets and stops probing all others. */
   sync(targets: readonly ProbeTarget[]): void {
     const targetsById = new Map(targets.map((target) => [target.containerId, target]));
-    for (const [id, watch] of this.#watches) {
-      if (isSameProcess(watch.target, targetsById.get(id))) continue;
-      watch.timer.cancel();
-      this.#watches.delete(id);
+    for (const [id, state] of this.#probeStates) {
+      if (isSameProcess(state.target, targetsById.get(id))) continue;
+      state.timer.cancel();
+      this.#probeStates.delete(id);
       this.#verdicts.delete(id);
     }
-    for (const target of targets) if (!this.#watches.has(target.containerId)) this.#startWatch(target);
+    for (const target of targets) if (!this.#probeStates.has(target.containerId)) this.#startProbing(target);
   }
 
-  #startWatch(target: ProbeTarget): void {
+  #startProbing(target: ProbeTarget): void {
     const id = target.containerId;
     const timer = this.#clock.after(earlyScheduleOf(target).firstMs, () => void this.#runProbe(id));
-    this.#watches.set(id, {
+    this.#probeStates.set(id, {
       target,
-      sinceMs: this.#clock.bootMs(),
+      probingStartedAtMs: this.#clock.bootMs(),
       timer,
       failures: 0,
       failedAtAgeMs: 0,
@@ -91,64 +91,64 @@ export class Prober {
   }
 
   async #runProbe(id: string): Promise<void> {
-    const watch = this.#watches.get(id);
-    if (watch === undefined) return;
-    const result = await this.#runner.probe(watch.target);
-    // The watch may have been stopped or replaced while the probe ran.
-    if (this.#watches.get(id) !== watch) return;
+    const state = this.#probeStates.get(id);
+    if (state === undefined) return;
+    const result = await this.#runner.probe(state.target);
+    // Probing may have been stopped or restarted while this probe ran.
+    if (this.#probeStates.get(id) !== state) return;
     const wasHealthy = this.#verdicts.get(id)?.healthy;
-    this.#recordResult(watch, result);
-    const isDecided = watch.target.health.probe.kind === "listen" && this.#verdicts.has(id);
-    if (!isDecided) watch.timer = this.#clock.after(this.#nextDelayMs(watch), () => void this.#runProbe(id));
+    this.#recordResult(state, result);
+    const isListenProbeDone = state.target.health.probe.kind === "listen" && this.#verdicts.has(id);
+    if (!isListenProbeDone) state.timer = this.#clock.after(this.#nextDelayMs(state), () => void this.#runProbe(id));
     if (this.#verdicts.get(id)?.healthy !== wasHealthy) this.#onVerdict();
   }
 
-  #recordResult(watch: Watch, result: ProbeResult): void {
-    const { health, containerId } = watch.target;
+  #recordResult(state: ProbeState, result: ProbeResult): void {
+    const { health, containerId } = state.target;
     if (result.isSkipped === true) return;
     if (result.ok) {
-      watch.failures = 0;
-      watch.hasSucceeded = true;
-      this.#verdicts.set(containerId, { healthy: true, answer: "" });
+      state.failures = 0;
+      state.hasSucceeded = true;
+      this.#verdicts.set(containerId, { healthy: true, output: "" });
       return;
     }
-    if (!watch.hasSucceeded && this.#isFailureIgnored(watch, result)) return;
-    watch.failures++;
-    watch.failedAtAgeMs = this.#ageMs(watch);
-    if (watch.failures >= Math.max(1, health.retries))
-      this.#verdicts.set(containerId, { healthy: false, answer: result.answer.slice(0, MAX_PROBE_OUTPUT_CHARS) });
+    if (!state.hasSucceeded && this.#isFailureIgnored(state, result)) return;
+    state.failures++;
+    state.failedAtAgeMs = this.#ageMs(state);
+    if (state.failures >= Math.max(1, health.retries))
+      this.#verdicts.set(containerId, { healthy: false, output: result.output.slice(0, MAX_PROBE_OUTPUT_CHARS) });
   }
 
-  #ageMs(watch: Watch): number {
-    return this.#clock.bootMs() - watch.sinceMs;
+  #ageMs(state: ProbeState): number {
+    return this.#clock.bootMs() - state.probingStartedAtMs;
   }
 
-  #isFailureIgnored(watch: Watch, { graceMs = watch.target.health.startPeriodMs }: ProbeResult): boolean {
-    const { health } = watch.target;
-    const ageMs = this.#ageMs(watch);
+  #isFailureIgnored(state: ProbeState, { graceMs = state.target.health.startPeriodMs }: ProbeResult): boolean {
+    const { health } = state.target;
+    const ageMs = this.#ageMs(state);
     if (ageMs < graceMs) return true;
-    return isNetworkProbe(health) ? this.#isEarly(watch) : ageMs - watch.failedAtAgeMs < health.intervalMs;
+    return isNetworkProbe(health) ? this.#isInEarlyProbePhase(state) : ageMs - state.failedAtAgeMs < health.intervalMs;
   }
 
-  #isEarly(watch: Watch): boolean {
-    return this.#ageMs(watch) < 2 * startupIntervalMs(watch.target.health);
+  #isInEarlyProbePhase(state: ProbeState): boolean {
+    return this.#ageMs(state) < 2 * startupIntervalMs(state.target.health);
   }
 
-  #nextDelayMs(watch: Watch): number {
-    const { health } = watch.target;
-    if (watch.hasSucceeded) return health.intervalMs;
+  #nextDelayMs(state: ProbeState): number {
+    const { health } = state.target;
+    if (state.hasSucceeded) return health.intervalMs;
     const intervalMs = startupIntervalMs(health);
-    if (!this.#isEarly(watch)) return intervalMs;
-    const { firstMs, share } = earlyScheduleOf(watch.target);
-    return Math.min(intervalMs, Math.max(firstMs, Math.round(this.#ageMs(watch) * share)));
+    if (!this.#isInEarlyProbePhase(state)) return intervalMs;
+    const { firstMs, ageFraction } = earlyScheduleOf(state.target);
+    return Math.min(intervalMs, Math.max(firstMs, Math.round(this.#ageMs(state) * ageFraction)));
   }
 }
 
 function earlyScheduleOf({ health }: ProbeTarget): (typeof EARLY_PROBE_SCHEDULE)[keyof typeof EARLY_PROBE_SCHEDULE] {
-  return isNetworkProbe(health) ? EARLY_PROBE_SCHEDULE.network : EARLY_PROBE_SCHEDULE.process;
+  return isNetworkProbe(health) ? EARLY_PROBE_SCHEDULE.network : EARLY_PROBE_SCHEDULE.command;
 }
 
-function isNetworkProbe({ probe }: AgentCheck): boolean {
+function isNetworkProbe({ probe }: AgentHealthCheck): boolean {
   return "port" in probe || probe.kind === "listen";
 }
 
@@ -163,6 +163,6 @@ function isSameProcess(
 }
 
 /** Returns the interval between probes until the first success. */
-function startupIntervalMs(health: AgentCheck): number {
+function startupIntervalMs(health: AgentHealthCheck): number {
   return Math.min(health.startIntervalMs > 0 ? health.startIntervalMs : health.intervalMs, health.intervalMs);
 }

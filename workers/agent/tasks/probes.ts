@@ -8,7 +8,7 @@ import type { ProbeKind, ProbeOf } from "../../../src/core/model/service-spec.ts
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import { describeCommandFailure, MAX_OUTPUT_BYTES, runCommand } from "../engine/run-command.ts";
-import type { AgentCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
+import type { AgentHealthCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
 import { probeListening } from "./probe-listening.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
 import { describeCommand } from "../../../src/core/model/program-name.ts";
@@ -19,7 +19,7 @@ export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeR
     async probe(target) {
       const result = await runProbe({ engine, clock, target }).catch((error: unknown) => ({
         ok: false,
-        answer: `${describeProbe(target)}: ${reasonOf(error)}`,
+        output: `${describeProbe(target)}: ${reasonOf(error)}`,
       }));
       const { kind } = target.health.probe;
       if (result.ok || (kind !== "command" && kind !== "shell")) return result;
@@ -69,8 +69,8 @@ const RUNNERS = {
   readonly listen: Runner<ListenProbe>;
 };
 
-function runnerOf({ probe }: AgentCheck): Runner<AgentCheck["probe"]> | undefined {
-  return (RUNNERS as Readonly<Record<string, unknown>>)[probe.kind] as Runner<AgentCheck["probe"]> | undefined;
+function runnerOf({ probe }: AgentHealthCheck): Runner<AgentHealthCheck["probe"]> | undefined {
+  return (RUNNERS as Readonly<Record<string, unknown>>)[probe.kind] as Runner<AgentHealthCheck["probe"]> | undefined;
 }
 
 function describeProbe({ health }: ProbeTarget): string {
@@ -96,12 +96,12 @@ async function probeHttp(target: ProbeTarget, port: number, path: string): Promi
     const ok = response.status >= 200 && response.status < 400;
     if (ok) {
       await response.body?.cancel();
-      return { ok, answer: "" };
+      return { ok, output: "" };
     }
     const body = (await response.text()).slice(0, MAX_OUTPUT_BYTES).trim();
     return {
       ok,
-      answer: `${describeProbe(target)}: ${response.status} ${response.statusText}${body === "" ? "" : `: ${body}`}`,
+      output: `${describeProbe(target)}: ${response.status} ${response.statusText}${body === "" ? "" : `: ${body}`}`,
     };
   } catch (error) {
     if (error instanceof Error && error.name === "TimeoutError")
@@ -122,7 +122,7 @@ async function probeTcp(target: ProbeTarget, port: number): Promise<ProbeResult>
   connecting.catch((error: unknown) => reject(error instanceof Error ? error : new Error(String(error))));
   try {
     await promise;
-    return { ok: true, answer: "" };
+    return { ok: true, output: "" };
   } finally {
     clearTimeout(timer);
     connecting.then(
@@ -175,7 +175,7 @@ async function probeGrpc(target: ProbeTarget, port: number, service: string): Pr
       const state = responseBody[5] === RESPONSE_TAG ? (responseBody[6] ?? 0) : 0;
       const ok = problem === "" && state === GRPC_STATES.indexOf("SERVING");
       const description = problem === "" ? (GRPC_STATES[state] ?? `state ${state}`) : problem;
-      resolve({ ok, answer: ok ? "" : `${describeProbe(target)}: ${description}` });
+      resolve({ ok, output: ok ? "" : `${describeProbe(target)}: ${description}` });
     });
     call.end(Buffer.concat([Buffer.from([0, 0, 0, field.length >> 8, field.length & 255]), field]));
     return await promise;
@@ -189,6 +189,6 @@ async function probeCommand({ engine, clock, target }: ProbeContext, argv: reado
   const { timeoutMs } = target.health;
   const result = await runCommand(engine, clock, target.containerId, { argv }, timeoutMs);
   return result.exitCode === 0
-    ? { ok: true, answer: "" }
-    : { ok: false, answer: describeCommandFailure(describeProbe(target), result, timeoutMs) };
+    ? { ok: true, output: "" }
+    : { ok: false, output: describeCommandFailure(describeProbe(target), result, timeoutMs) };
 }

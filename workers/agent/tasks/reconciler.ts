@@ -16,7 +16,7 @@ import type { ConfigStore } from "../state/config-store.ts";
 import type { AssignmentStore } from "../state/assignment-store.ts";
 import type { SecretStore } from "../state/secret-store.ts";
 import type { RunStore } from "../state/run-store.ts";
-import { imageAfterFailure, applyOutcome } from "../plan/outcome.ts";
+import { imageInspectionAfterFailedPull, applyOutcome } from "../plan/outcome.ts";
 import { planAgent } from "../plan/plan-agent.ts";
 import { leaseWaitReason } from "../plan/plan-lease.ts";
 import { planOutage } from "../plan/plan-outage.ts";
@@ -28,7 +28,7 @@ import {
   type Outcome,
   type PlanInput,
   type Pool,
-  type PortOwner,
+  type DescribePortOwner,
   type TaskRun,
 } from "../plan/types.ts";
 import type { EngineView } from "./engine-view.ts";
@@ -37,10 +37,10 @@ import { LogSaver, type LogStore } from "./log-saver.ts";
 import type { Prober } from "./prober.ts";
 import { StatusRecorder } from "./status-recorder.ts";
 
-export type PoolLimits = Readonly<Record<Pool, number>>;
+export type ConcurrencyLimits = Readonly<Record<Pool, number>>;
 
 /** Takes a snapshot of the processes that use host ports. It is called lazily, at most once per planning pass. */
-export type PortOwners = () => PortOwner;
+export type CreatePortOwnerLookup = () => DescribePortOwner;
 
 export type ReconcilerContext = {
   readonly clusterId: string;
@@ -60,8 +60,8 @@ export type ReconcilerContext = {
   readonly configSource: () => ((config: string) => Promise<Uint8Array>) | undefined;
   readonly clock: Clock;
   readonly log: Log;
-  readonly limits: PoolLimits;
-  readonly portOwners: PortOwners;
+  readonly limits: ConcurrencyLimits;
+  readonly createPortOwnerLookup: CreatePortOwnerLookup;
   readonly connections: ConnectionCounter | undefined;
   /**
    * Returns the milliseconds left on a task's lease. `leaseMs` is the full length of that lease. A task with a lease
@@ -73,7 +73,7 @@ export type ReconcilerContext = {
   readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
-  readonly admitTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
+  readonly checkAndRecordVolumeUse?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   /** Called when a task's container has been stopped. Records the end of that use, and never rejects. */
   readonly releaseTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   readonly logStore?: LogStore | undefined;
@@ -90,7 +90,7 @@ export class Reconciler {
   readonly #operationsBySubject = new Map<string, Operation>();
   readonly #runningByPool: Record<Pool, number> = { inspect: 0, change: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
-  readonly #connections = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
+  readonly #connectionCounts = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
   readonly #startedBootMs: number;
   #isRunning = false;
   #isScheduled = false;
@@ -101,7 +101,7 @@ export class Reconciler {
     this.#startedBootMs = context.clock.bootMs();
     this.#recorder = new StatusRecorder({
       ...context,
-      serviceOf: (taskId) => context.assignments.tasks.get(taskId)?.serviceName,
+      serviceNameOf: (taskId) => context.assignments.tasks.get(taskId)?.serviceName,
     });
     const { logStore: store, clock, log } = context;
     this.#logSaver = store && new LogSaver({ store, clock, log, onChange: () => this.wake() });
@@ -136,7 +136,12 @@ export class Reconciler {
   /** Updates task statuses while Docker does not respond. */
   checkWithoutEngine(liveContainers: ReadonlySet<string>): void {
     const { assignments, runs, prober } = this.#context;
-    const plan = planOutage({ tasks: assignments.tasks, runs: runs.all, verdicts: prober.verdicts, liveContainers });
+    const plan = planOutage({
+      tasks: assignments.tasks,
+      runs: runs.all,
+      healthResults: prober.verdicts,
+      liveContainers,
+    });
     this.#record(plan.runs, []);
     prober.sync(plan.probes);
   }
@@ -149,14 +154,25 @@ export class Reconciler {
     this.#record(plan.runs, plan.removedTaskIds);
     prober.sync(plan.probes);
     const deferredOperations = this.#startWithinLimits(plan.operations);
-    this.#wakeAt(plan.wakeAtMs, input.nowMs);
+    this.#wakeAt(plan.replanAtMs, input.nowMs);
     this.#context.onPlanned({ ...plan, operations: deferredOperations });
   }
 
   #buildPlanInput(): PlanInput {
-    const { clusterId, nodeId, bootId, assignments, runs, view, prober, configSource, network, clock, portOwners } =
-      this.#context;
-    let owners: PortOwner | undefined;
+    const {
+      clusterId,
+      nodeId,
+      bootId,
+      assignments,
+      runs,
+      view,
+      prober,
+      configSource,
+      network,
+      clock,
+      createPortOwnerLookup,
+    } = this.#context;
+    let portOwnerLookup: DescribePortOwner | undefined;
     return {
       clusterId,
       nodeId,
@@ -171,12 +187,12 @@ export class Reconciler {
       bridge: view.bridge,
       network: network(),
       storedConfigs: this.#storedFileIds(),
-      configs: view.configs,
+      failedConfigs: view.failedConfigs,
       isConnected: configSource() !== undefined,
       canCountConnections: this.#context.connections !== undefined,
-      connections: this.#connections,
-      verdicts: prober.verdicts,
-      busySubjects: new Set(this.#operationsBySubject.keys()),
+      connections: this.#connectionCounts,
+      healthResults: prober.verdicts,
+      busyResourceKeys: new Set(this.#operationsBySubject.keys()),
       stoppingContainerIds: new Set(
         [...this.#operationsBySubject.values()].flatMap((operation) =>
           operation.kind === "stop" ? [operation.containerId] : [],
@@ -184,7 +200,7 @@ export class Reconciler {
       ),
       leaseLeftMs: this.#context.leaseLeftMs,
       watchdog: this.#context.watchdog,
-      portOwner: (port, hostIp) => (owners ??= portOwners())(port, hostIp),
+      describePortOwner: (port, hostIp) => (portOwnerLookup ??= createPortOwnerLookup())(port, hostIp),
       uptimeMs: clock.bootMs() - this.#startedBootMs,
       nowMs: clock.nowMs(),
     };
@@ -197,7 +213,7 @@ export class Reconciler {
   }
 
   #record(changed: readonly TaskRun[], removed: readonly TaskId[]): void {
-    for (const taskId of removed) this.#connections.delete(taskId);
+    for (const taskId of removed) this.#connectionCounts.delete(taskId);
     this.#recorder.record(changed, removed);
   }
 
@@ -223,7 +239,7 @@ export class Reconciler {
 
   async #run(operation: Operation): Promise<void> {
     const { log, onEngineLost } = this.#context;
-    this.#operationsBySubject.set(operation.subject, operation);
+    this.#operationsBySubject.set(operation.resourceKey, operation);
     this.#runningByPool[operation.pool]++;
     log.debug(describeOperation(operation));
     const outcome = await execute(
@@ -234,15 +250,15 @@ export class Reconciler {
         logins: () => this.#context.assignments.logins,
         configs: this.#context.configs,
         secrets: this.#context.secrets,
-        connections: this.#context.connections,
+        connectionCounter: this.#context.connections,
         containerNetwork: this.#context.containerNetwork,
         fetchImage: this.#context.fetchImage,
         fetchConfig: (config) => this.#fetchConfig(config),
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),
-        admitTask: (taskId) => this.#admitTask(taskId),
+        checkAndRecordVolumeUse: (taskId) => this.#prepareTaskStart(taskId),
         withCgroup: (request) => this.#withCgroup(request),
-        flush: () => this.#context.runs.flush(),
+        flushRunRecords: () => this.#context.runs.flush(),
         onProgress: (pullOperation, text) => log.debug(`${describeOperation(pullOperation)}: ${text}`),
         warn: (text) => log.warn(text, { container: operation.kind === "stop" ? operation.containerId : undefined }),
       },
@@ -250,7 +266,7 @@ export class Reconciler {
     );
     if (operation.kind === "stop" && outcome.ok) this.#releaseTask(operation.taskId);
     this.#runningByPool[operation.pool]--;
-    this.#operationsBySubject.delete(operation.subject);
+    this.#operationsBySubject.delete(operation.resourceKey);
     this.#applyOutcome(operation, outcome);
     if (!outcome.ok && outcome.errorKind === "unreachable") onEngineLost(outcome.reason);
     this.wake();
@@ -259,15 +275,15 @@ export class Reconciler {
   async #restoreSecrets(taskId: TaskId): Promise<void> {
     const { assignments, secrets } = this.#context;
     const assignment = assignments.tasks.get(taskId);
-    if (assignment !== undefined) await secrets.restore(assignment.container);
+    if (assignment !== undefined) await secrets.restoreMountFiles(assignment.container);
   }
 
-  async #admitTask(taskId: TaskId): Promise<void> {
-    const { assignments, admitTask, fence } = this.#context;
+  async #prepareTaskStart(taskId: TaskId): Promise<void> {
+    const { assignments, checkAndRecordVolumeUse, fence } = this.#context;
     const assignment = assignments.tasks.get(taskId);
-    await admitTask?.(assignment?.volumes ?? []);
-    // The container may have outlived its cgroup in a reboot.
-    if (assignment?.leaseMs !== undefined) await fence.guard(taskId);
+    await checkAndRecordVolumeUse?.(assignment?.volumes ?? []);
+    // Create the task's cgroup again: a reboot deletes the cgroup, but not the container.
+    if (assignment?.leaseMs !== undefined) await fence.registerTask(taskId);
   }
 
   /** The time of the last use is only shown to users, so nothing waits for it to be saved. */
@@ -280,7 +296,7 @@ export class Reconciler {
     const { fence, watchdog } = this.#context;
     const { task } = request;
     if (task.leaseMs === undefined) return request;
-    await fence.guard(task.taskId);
+    await fence.registerTask(task.taskId);
     const runtime = { ...task.container.runtime, cgroupParent: await watchdog.cgroupParent(task.taskId) };
     return { ...request, task: { ...task, container: { ...task.container, runtime } } };
   }
@@ -301,12 +317,12 @@ export class Reconciler {
   }
 
   #applyOutcome(operation: Operation, outcome: Outcome): void {
-    const { view, assignments, runs, clock, log, portOwners, watchdog } = this.#context;
+    const { view, assignments, runs, clock, log, createPortOwnerLookup, watchdog } = this.#context;
     const nowMs = clock.nowMs();
     const nodeName = assignments.node?.nodeName ?? "this node";
     if (!outcome.ok)
       log.warn(`${describeOperation(operation)} failed`, { fault: outcome.errorKind, reason: outcome.reason });
-    this.#updateFacts(operation, outcome, nodeName, nowMs);
+    this.#recordInspections(operation, outcome, nodeName, nowMs);
     const run = operation.taskId === undefined ? undefined : runs.all.get(operation.taskId);
     const assignment = operation.taskId === undefined ? undefined : assignments.tasks.get(operation.taskId);
     if (run === undefined || assignment === undefined) return;
@@ -316,7 +332,7 @@ export class Reconciler {
     const updated = applyOutcome(run, assignment, operation, outcome, {
       nodeName,
       nowMs,
-      portOwner: (port, hostIp) => portOwners()(port, hostIp),
+      portOwner: (port, hostIp) => createPortOwnerLookup()(port, hostIp),
       watchdog,
     });
     if (updated !== run) this.#record([updated], []);
@@ -328,7 +344,7 @@ export class Reconciler {
    */
   #dropConnections({ taskId, address }: TaskAssignment): void {
     const { connections, log } = this.#context;
-    this.#connections.delete(taskId);
+    this.#connectionCounts.delete(taskId);
     connections
       ?.deleteConnections(address)
       .catch((error: unknown) =>
@@ -337,38 +353,43 @@ export class Reconciler {
   }
 
   /** Stores what the operation found out about a bridge, image, volume, config or connection count. */
-  #updateFacts(operation: Operation, outcome: Outcome, nodeName: string, nowMs: number): void {
+  #recordInspections(operation: Operation, outcome: Outcome, nodeName: string, nowMs: number): void {
     const { view } = this.#context;
-    const failedFact = outcome.ok ? undefined : ({ kind: "failed", reason: outcome.reason, atMs: nowMs } as const);
+    const failedInspection = outcome.ok
+      ? undefined
+      : ({ kind: "failed", reason: outcome.reason, atMs: nowMs } as const);
     switch (operation.kind) {
       case "inspectBridge":
       case "createBridge":
       case "removeBridge":
-        view.bridge = outcome.ok ? outcome.bridge : failedFact;
+        view.bridge = outcome.ok ? outcome.bridge : failedInspection;
         return;
       case "inspectImage":
       case "pull": {
-        const fact = outcome.ok
+        const inspection = outcome.ok
           ? outcome.image
-          : imageAfterFailure(view.images.get(operation.image), operation.image, outcome, nodeName, nowMs);
-        if (fact !== undefined) view.images.set(operation.image, fact);
+          : imageInspectionAfterFailedPull(view.images.get(operation.image), operation.image, outcome, nodeName, nowMs);
+        if (inspection !== undefined) view.images.set(operation.image, inspection);
         return;
       }
       case "inspectVolume":
       case "createVolume": {
         const name = operation.kind === "createVolume" ? operation.volume.name : operation.volume;
-        const fact = outcome.ok ? outcome.volume : failedFact;
-        if (fact !== undefined) view.volumes.set(name, fact);
+        const inspection = outcome.ok ? outcome.volume : failedInspection;
+        if (inspection !== undefined) view.volumes.set(name, inspection);
         return;
       }
       case "countConnections":
         // If counting fails, assume an open connection and wait for the drain time.
-        this.#connections.set(operation.taskId, { open: outcome.ok ? (outcome.connections ?? 0) : 1, atMs: nowMs });
+        this.#connectionCounts.set(operation.taskId, {
+          open: outcome.ok ? (outcome.connections ?? 0) : 1,
+          atMs: nowMs,
+        });
         return;
       case "fetchConfig":
         // If the coordinator is unavailable, wait for it. An error from the coordinator or the disk ends the attempt.
-        if (outcome.ok || outcome.errorKind === "unavailable") view.configs.delete(operation.config);
-        else view.configs.set(operation.config, { kind: "failed", reason: outcome.reason, atMs: nowMs });
+        if (outcome.ok || outcome.errorKind === "unavailable") view.failedConfigs.delete(operation.config);
+        else view.failedConfigs.set(operation.config, { kind: "failed", reason: outcome.reason, atMs: nowMs });
         return;
       default:
         // The bridge may have caused the failure, so inspect it again before the next attempt.

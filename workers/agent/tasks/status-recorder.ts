@@ -15,7 +15,7 @@ export type StatusRecorderContext = {
   readonly runs: RunStore;
   readonly clock: Clock;
   readonly log: Log;
-  readonly serviceOf: (taskId: TaskId) => string | undefined;
+  readonly serviceNameOf: (taskId: TaskId) => string | undefined;
   readonly onStatuses: (changed: readonly TaskStatus[], removed: readonly TaskId[]) => void;
 };
 
@@ -38,7 +38,7 @@ export class StatusRecorder {
       if (!runs.isFinalStatusSaved(run)) this.#unsavedFinalStatuses.add(run.status.id);
     }
     for (const taskId of removed) {
-      runs.forget(taskId);
+      runs.delete(taskId);
       this.#unsavedFinalStatuses.delete(taskId);
     }
     onStatuses(
@@ -49,10 +49,10 @@ export class StatusRecorder {
   }
 
   #logReason({ status }: TaskRun): void {
-    const { runs, log, serviceOf } = this.#context;
+    const { runs, log, serviceNameOf } = this.#context;
     const { id: task, attempt, state, reason } = status;
     if (reason === "" || reason === runs.all.get(task)?.status.reason) return;
-    log.info("task", { service: serviceOf(task), task, attempt, state, reason });
+    log.info("task", { service: serviceNameOf(task), task, attempt, state, reason });
   }
 
   #write(): void {

@@ -5,6 +5,6 @@ import { HistoryFiles } from "./store/history-files.ts";
 import { createVolumeDisk } from "./store/volume-disk.ts";
 
 /** Returns false for a history file that was copied from another host, because it records a different inode. */
-export async function hasHistory(clusterId: string, volume: EngineVolume): Promise<boolean> {
+export async function hasValidHistoryFile(clusterId: string, volume: EngineVolume): Promise<boolean> {
   return (await new HistoryFiles(createVolumeDisk(), clusterId).read(volume))?.history !== undefined;
 }

@@ -3,7 +3,7 @@
 // replaced atomically, so a crash or a full disk cannot lock the coordinator out.
 
 import { open, readFile, rename } from "node:fs/promises";
-import { readProgram } from "./program.ts";
+import { readProgramOutput } from "./program.ts";
 
 export const SSH_USER = "davit";
 const SSH_USER_HOME = "/var/lib/davit-ssh";
@@ -38,7 +38,7 @@ export async function authorizeKey(publicKey: string, command: string): Promise<
 
 async function findKeysFile(): Promise<string> {
   const connection = `user=${SSH_USER},host=localhost,addr=127.0.0.1,laddr=127.0.0.1,lport=22`;
-  const settings = await readProgram("cannot read the settings of sshd", ["sshd", "-T", "-C", connection]).catch(
+  const settings = await readProgramOutput("cannot read the settings of sshd", ["sshd", "-T", "-C", connection]).catch(
     () => "",
   );
   for (const path of keysFilesOf(settings)) {

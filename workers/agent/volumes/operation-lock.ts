@@ -5,7 +5,7 @@
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { OperationContext } from "./operation.ts";
 
-type RunningOperation = { readonly abort: AbortController; readonly ended: Promise<unknown> };
+type RunningOperation = { readonly abortController: AbortController; readonly ended: Promise<unknown> };
 const runningOperations = new Map<string, RunningOperation>();
 
 /** Aborts any earlier operation that holds the lock `name`, waits until it has cleaned up, and then calls `run`. */
@@ -16,17 +16,17 @@ export async function withOperationLock<Result>(
 ): Promise<Result> {
   const key = `${context.stateDir}/${name}`;
   const earlier = runningOperations.get(key);
-  earlier?.abort.abort(new DavitError("unavailable", "a newer operation on the same volume has started"));
-  const abort = new AbortController();
-  const signal = AbortSignal.any([context.signal, abort.signal]);
+  earlier?.abortController.abort(new DavitError("unavailable", "a newer operation on the same volume has started"));
+  const abortController = new AbortController();
+  const signal = AbortSignal.any([context.signal, abortController.signal]);
   const result = Promise.resolve(earlier?.ended).then(() => {
     signal.throwIfAborted();
     return run({ ...context, signal });
   });
-  runningOperations.set(key, { abort, ended: result.catch(() => undefined) });
+  runningOperations.set(key, { abortController, ended: result.catch(() => undefined) });
   try {
     return await result;
   } finally {
-    if (runningOperations.get(key)?.abort === abort) runningOperations.delete(key);
+    if (runningOperations.get(key)?.abortController === abortController) runningOperations.delete(key);
   }
 }

@@ -6,7 +6,7 @@ import type { Clock } from "../../../src/ports/clock.ts";
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { ProgramObserver } from "./program.ts";
 
-export type VolumeHost = {
+export type VolumeOperationDeps = {
   readonly volumes: EngineVolumes;
   readonly clock: Clock;
   readonly clusterId: string;
@@ -18,7 +18,7 @@ export type VolumeHost = {
   readonly lowerPriority?: ProgramObserver;
 };
 
-export type OperationContext = VolumeHost & {
+export type OperationContext = VolumeOperationDeps & {
   readonly input: AsyncIterable<Uint8Array>;
   /** Sends bytes to the coordinator. Resolves when more can be sent. */
   readonly output: (bytes: Uint8Array) => Promise<void>;

@@ -9,7 +9,7 @@ import type { PeerListener, PeerRoute } from "../../../src/core/protocol/volume-
 import { authorizeKey, SSH_USER } from "./one-time-keys.ts";
 import { type OperationContext, PeerConnectionError } from "./operation.ts";
 import bridgeScript from "./pipe-bridge.sh" with { type: "text" };
-import { mustRunProgram, type ProgramOptions, type ProgramResult, runProgram } from "./program.ts";
+import { runProgramOrThrow, type ProgramOptions, type ProgramResult, runProgram } from "./program.ts";
 
 const CONNECT_POLL_MS = 20;
 const PROGRESS_BYTE = Uint8Array.of(10);
@@ -39,7 +39,7 @@ export async function withPeerCommand<Result>(
   route: PeerRoute,
   use: (command: string) => Promise<Result>,
 ): Promise<Result> {
-  const folder = await createFolder(context);
+  const folder = await createPipeFolder(context);
   try {
     return route.kind === "direct" ? await overSsh(folder, route, use) : await overRelay(context, folder, use);
   } finally {
@@ -101,7 +101,7 @@ export async function servePeer(
 ): Promise<ProgramResult> {
   const { input, output, signal } = context;
   if (listener.kind === "relay") return await runProgram(argv, { signal, ...options, input, output });
-  const folder = await createFolder(context);
+  const folder = await createPipeFolder(context);
   const descriptors: number[] = [];
   try {
     const bridgeCommand = await createPipes(folder);
@@ -127,7 +127,7 @@ export async function servePeer(
 }
 
 /** Creates a folder on tmpfs that the agent's group, and thus the SSH user, can enter. */
-async function createFolder({ runtimeDir }: OperationContext): Promise<string> {
+async function createPipeFolder({ runtimeDir }: OperationContext): Promise<string> {
   await mkdir(`${runtimeDir}/pipes`, { recursive: true });
   await chmod(`${runtimeDir}/pipes`, 0o710);
   const folder = await mkdtemp(`${runtimeDir}/pipes/pipe-`);
@@ -137,7 +137,7 @@ async function createFolder({ runtimeDir }: OperationContext): Promise<string> {
 
 /** Creates the named pipes `in` and `out`. Returns the command that connects its standard input and output to them. */
 async function createPipes(folder: string): Promise<string> {
-  await mustRunProgram("cannot create named pipes", ["mkfifo", "--mode=660", `${folder}/in`, `${folder}/out`]);
+  await runProgramOrThrow("cannot create named pipes", ["mkfifo", "--mode=660", `${folder}/in`, `${folder}/out`]);
   const script = `${folder}/bridge.sh`;
   await writeFile(script, bridgeScript);
   await chmod(script, 0o640);

@@ -1,15 +1,15 @@
 // Deletes the files of a volume to make space for an import or a restore. Only `--delete-previous` allows that.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
-import type { VolumeHost } from "./operation.ts";
-import { mustRunProgram } from "./program.ts";
+import type { VolumeOperationDeps } from "./operation.ts";
+import { runProgramOrThrow } from "./program.ts";
 import { HistoryFiles } from "./store/history-files.ts";
 import { createVolumeDisk } from "./store/volume-disk.ts";
-import { activeUsersOf, dataPathOf } from "./transfer/volume-access.ts";
+import { activeContainersUsing, dataPathOf } from "./transfer/volume-access.ts";
 
 /** Rejects with `conflict` if a container uses the volume. */
-export async function checkUnused(host: VolumeHost, volume: string): Promise<void> {
-  const names = (await activeUsersOf(host, volume)).map(({ name }) => name);
+export async function checkUnused(host: VolumeOperationDeps, volume: string): Promise<void> {
+  const names = (await activeContainersUsing(host, volume)).map(({ name }) => name);
   if (names.length > 0)
     throw new DavitError("conflict", `cannot delete the previous data: container ${names.join(", ")} uses it`, {
       hint: "scale the volume's services to 0 first: davit service scale SERVICE=0",
@@ -17,14 +17,14 @@ export async function checkUnused(host: VolumeHost, volume: string): Promise<voi
 }
 
 /** Call `checkUnused` first. */
-export async function deletePreviousData(host: VolumeHost, volume: string): Promise<void> {
+export async function deletePreviousData(host: VolumeOperationDeps, volume: string): Promise<void> {
   const argv = ["find", await dataPathOf(host, volume), "-mindepth", "1", "-delete"];
   await markAsDeleted(host, volume);
-  await mustRunProgram("cannot delete the previous data", argv);
+  await runProgramOrThrow("cannot delete the previous data", argv);
 }
 
 /** The node records the deletion itself, because the coordinator may be killed before it learns of it. */
-async function markAsDeleted({ volumes, clusterId }: VolumeHost, name: string): Promise<void> {
+async function markAsDeleted({ volumes, clusterId }: VolumeOperationDeps, name: string): Promise<void> {
   const files = new HistoryFiles(createVolumeDisk(), clusterId);
   const volume = await volumes.inspect(name);
   const data = volume && (await files.read(volume));

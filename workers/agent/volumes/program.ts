@@ -21,7 +21,7 @@ export type ProgramOptions = {
    * resolves. Default: the output is discarded.
    */
   readonly output?: ((bytes: Uint8Array) => void | Promise<void>) | number;
-  /** Is called for each line of standard error. Lines for which it returns true are left out of `errors`. */
+  /** Is called for each line of standard error. Lines for which it returns true are left out of the result. */
   readonly ignoreError?: (line: string) => boolean;
   /** Added to the default environment. */
   readonly env?: Readonly<Record<string, string>>;
@@ -34,7 +34,7 @@ export type ProgramResult = {
   /** 127 if the program is missing, and 128 if a signal ended it. */
   readonly exitCode: number;
   /** The last lines of standard error. */
-  readonly errors: readonly string[];
+  readonly stderrLines: readonly string[];
 };
 
 /** Is called with the process group of a program that has started. Returns a function to call when it has exited. */
@@ -74,33 +74,42 @@ export async function runProgram(argv: readonly string[], options: ProgramOption
     // Children that outlive the program would keep its pipes open.
     killGroup(child, "SIGKILL");
   });
-  const [exitCode, errors] = await Promise.all([
+  const [exitCode, stderrLines] = await Promise.all([
     exit,
     readErrors(child.stderr, options.ignoreError),
     child.stdout && typeof output === "function" ? readOutput(child.stdout, output).catch(fail) : undefined,
   ]);
   signal?.removeEventListener("abort", onAbort);
-  if (exitCode instanceof Error) return { exitCode: 127, errors: [`cannot run ${argv[0] ?? ""}: ${exitCode.message}`] };
+  if (exitCode instanceof Error)
+    return { exitCode: 127, stderrLines: [`cannot run ${argv[0] ?? ""}: ${exitCode.message}`] };
   if (failures.length > 0) throw failures[0];
-  return { exitCode, errors };
+  return { exitCode, stderrLines };
 }
 
-/** Like `runProgram`, but rejects with `unavailable` unless the exit code is 0. `action` starts the error message. */
-export async function mustRunProgram(action: string, argv: readonly string[], options?: ProgramOptions): Promise<void> {
+/** Like `runProgram`, but rejects with `unavailable` unless the exit code is 0. */
+export async function runProgramOrThrow(
+  errorPrefix: string,
+  argv: readonly string[],
+  options?: ProgramOptions,
+): Promise<void> {
   const result = await runProgram(argv, options);
-  if (result.exitCode !== 0) throw programError(action, result);
+  if (result.exitCode !== 0) throw programError(errorPrefix, result);
 }
 
-/** Like `mustRunProgram`, but returns standard output. Only for programs that print little. */
-export async function readProgram(action: string, argv: readonly string[], options?: ProgramOptions): Promise<string> {
+/** Like `runProgramOrThrow`, but returns standard output. Only for programs that print little. */
+export async function readProgramOutput(
+  errorPrefix: string,
+  argv: readonly string[],
+  options?: ProgramOptions,
+): Promise<string> {
   const chunks: Uint8Array[] = [];
-  await mustRunProgram(action, argv, { ...options, output: (bytes) => void chunks.push(bytes) });
+  await runProgramOrThrow(errorPrefix, argv, { ...options, output: (bytes) => void chunks.push(bytes) });
   return Buffer.concat(chunks).toString();
 }
 
-export function programError(action: string, { exitCode, errors }: ProgramResult): DavitError {
-  const reason = errors.slice(0, 3).join("; ").slice(0, MAX_REPORTED_CHARS) || `exit code ${exitCode}`;
-  return new DavitError("unavailable", `${action}: ${reason}`);
+export function programError(errorPrefix: string, { exitCode, stderrLines }: ProgramResult): DavitError {
+  const reason = stderrLines.slice(0, 3).join("; ").slice(0, MAX_REPORTED_CHARS) || `exit code ${exitCode}`;
+  return new DavitError("unavailable", `${errorPrefix}: ${reason}`);
 }
 
 /** Resolves when the stream can take more data or has closed. Data for a closed stream is dropped. */

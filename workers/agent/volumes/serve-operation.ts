@@ -7,7 +7,7 @@ import { encodeExecFrame, EXEC_FRAME, ExecFrameDecoder } from "../../../src/core
 import type { VolumeOperationName, VolumeOperationOutcome } from "../../../src/core/protocol/volume-operations.ts";
 import type { PassOptions } from "../../../src/core/protocol/volume-transfer-calls.ts";
 import { UPGRADE_RESPONSE } from "../http/exec.ts";
-import { type OperationContext, PeerConnectionError, type VolumeHost } from "./operation.ts";
+import { type OperationContext, PeerConnectionError, type VolumeOperationDeps } from "./operation.ts";
 import { VOLUME_OPERATIONS } from "./operations.ts";
 import { observePrograms, writeWithBackpressure } from "./program.ts";
 
@@ -19,10 +19,10 @@ const FRAME_BYTES = 256 * 1024;
  * copy, which a service is waiting for.
  */
 export async function serveVolumeOperation(
-  host: VolumeHost,
+  host: VolumeOperationDeps,
   name: string,
   socket: Duplex,
-  head: Uint8Array,
+  initialBytes: Uint8Array,
 ): Promise<void> {
   if (!Object.hasOwn(VOLUME_OPERATIONS, name))
     throw new DavitError("not_found", `the agent has no volume operation ${name}`);
@@ -34,7 +34,7 @@ export async function serveVolumeOperation(
   const disconnect = (): void => abort.abort(new DavitError("unavailable", "the coordinator closed the connection"));
   socket.on("close", disconnect).on("end", disconnect);
   socket.write(UPGRADE_RESPONSE);
-  const { request, input } = readInput(socket, head, abort.signal);
+  const { request, input } = readInput(socket, initialBytes, abort.signal);
   const output = async (bytes: Uint8Array): Promise<void> => {
     for (let offset = 0; offset < bytes.length; offset += FRAME_BYTES) {
       const frame = encodeExecFrame(EXEC_FRAME.stdout, bytes.subarray(offset, offset + FRAME_BYTES));
@@ -53,12 +53,12 @@ export async function serveVolumeOperation(
 }
 
 /**
- * The first frame is the request. An empty frame ends the input. `head` holds the bytes that arrived together with the
+ * The first frame is the request. An empty frame ends the input. `initialBytes` arrived together with the
  * HTTP upgrade request.
  */
 function readInput(
   socket: Duplex,
-  head: Uint8Array,
+  initialBytes: Uint8Array,
   signal: AbortSignal,
 ): { readonly request: Promise<string>; readonly input: PassThrough } {
   const { promise: request, resolve, reject } = Promise.withResolvers<string>();
@@ -83,7 +83,7 @@ function readInput(
     reject(signal.reason);
     input.destroy();
   });
-  if (head.length > 0) onData(head);
+  if (initialBytes.length > 0) onData(initialBytes);
   socket.on("data", onData);
   return { request, input };
 }

@@ -1,7 +1,7 @@
 // Measures the disk space that a folder occupies and the free space of its file system.
 
 import { statfs } from "node:fs/promises";
-import type { Space } from "../../../src/core/protocol/volume-transfer-calls.ts";
+import type { DiskSpace } from "../../../src/core/protocol/volume-transfer-calls.ts";
 import { programError, runProgram } from "./program.ts";
 
 /**
@@ -16,7 +16,7 @@ const RESERVE_INODES = 100;
  * Returns the space that a copy may use on the file system of `path`: the free space minus a reserve. `freed` is the
  * space of files that would be deleted first.
  */
-export async function availableSpace(path: string, freed: Space = { bytes: 0, inodes: 0 }): Promise<Space> {
+export async function availableSpace(path: string, freed: DiskSpace = { bytes: 0, inodes: 0 }): Promise<DiskSpace> {
   const { bsize, blocks, bavail, files, ffree } = await statfs(path);
   const reserveBytes = Math.min(MAX_RESERVE_BYTES, Math.ceil(blocks * bsize * RESERVE_SHARE));
   return {
@@ -27,7 +27,7 @@ export async function availableSpace(path: string, freed: Space = { bytes: 0, in
 }
 
 /** Returns the space that a folder occupies. Holes in sparse files do not count, and hard links count once. */
-export async function usedSpace(path: string, signal?: AbortSignal): Promise<Space> {
+export async function usedSpace(path: string, signal?: AbortSignal): Promise<DiskSpace> {
   const du = async (unit: string): Promise<number> => {
     let text = "";
     const result = await runProgram(["du", "--summarize", unit, "--", path], {

@@ -3,9 +3,9 @@
 
 import { invariant } from "../../../src/core/model/invariant.ts";
 import { parseStagingName } from "../../../src/core/model/staging-volume.ts";
-import type { VolumeHost } from "./operation.ts";
+import type { VolumeOperationDeps } from "./operation.ts";
 
-type StagingHost = Pick<VolumeHost, "volumes" | "clusterId">;
+type StagingHost = Pick<VolumeOperationDeps, "volumes" | "clusterId">;
 
 /** Creates an empty staging volume and returns its data directory. Deletes the data of an earlier attempt first. */
 export async function createStaging(host: StagingHost, name: string): Promise<string> {

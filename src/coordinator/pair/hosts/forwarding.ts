@@ -1,6 +1,7 @@
 // Lets clients use the standby like the primary. The standby accepts connections on its socket and its TCP port, and
-// passes their bytes to the primary, so streams and clients of every release work. The owner's connections and those
-// from TCP travel apart and end at different listeners, so a token keeps its role. Without a primary it answers 503.
+// passes their bytes to the primary, so streams and clients of every release work. Connections from the Unix socket (the
+// "owner") and from TCP use separate tunnels to different listeners, so a TCP client gets only its token's permissions.
+// Without a primary, the standby answers 503.
 
 import { STATUS_CODES } from "node:http";
 import { connect, type Socket } from "node:net";
@@ -12,13 +13,13 @@ import { DavitError, reasonOf } from "../../../core/model/errors.ts";
 import { Tunnel } from "../../../core/protocol/tunnel.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import {
-  type Audience,
+  type RequestOrigin,
   listen,
   type Listener,
-  listenPrivately,
+  listenOnPrivateSocket,
   type MemberDialer,
-  readLine,
-  writeLine,
+  readJsonLine,
+  writeJsonLine,
 } from "./member-socket.ts";
 
 /** How often the standby checks whether its primary is gone, to end the connections that wait for it. */
@@ -28,40 +29,42 @@ const REFUSAL_TIMEOUT_MS = 5_000;
 
 export type ForwarderInput = {
   readonly socketPath: string;
-  readonly listen: { readonly host: string; readonly port: number } | undefined;
+  readonly listenAddress: { readonly host: string; readonly port: number } | undefined;
   readonly clock: Pick<Clock, "after">;
   readonly dial: MemberDialer;
-  /** Whether this member has just heard from a primary. */
+  /** Whether this standby has recently received a message from a primary. */
   readonly hasPrimary: () => boolean;
   readonly view: () => StandbyView;
 };
 
 /** Starts to listen. Throws `unavailable` if the socket or port cannot be bound. */
 export async function startForwarding(input: ForwarderInput): Promise<Listener> {
-  const tunnels = new Map<Audience, PendingTunnel>();
-  const tunnelFor = (audience: Audience): Promise<Tunnel> => {
-    const pending = tunnels.get(audience) ?? openTunnel(input.dial, audience, () => tunnels.delete(audience));
-    tunnels.set(audience, pending);
+  const tunnels = new Map<RequestOrigin, PendingTunnel>();
+  const tunnelFor = (origin: RequestOrigin): Promise<Tunnel> => {
+    const pending = tunnels.get(origin) ?? openTunnel(input.dial, origin, () => tunnels.delete(origin));
+    tunnels.set(origin, pending);
     return pending.tunnel;
   };
-  const accept = (audience: Audience) => (socket: Socket) => {
-    if (!input.hasPrimary()) return refuse(input, socket, audience);
-    return void tunnelFor(audience).then(
+  const accept = (origin: RequestOrigin) => (socket: Socket) => {
+    if (!input.hasPrimary()) return refuse(input, socket, origin);
+    return void tunnelFor(origin).then(
       (tunnel) => (socket.destroyed ? undefined : tunnel.forward(socket)),
-      (error: unknown) => refuse(input, socket, audience, reasonOf(error)),
+      (error: unknown) => refuse(input, socket, origin, reasonOf(error)),
     );
   };
   const closeTunnels = (): void => {
     for (const { close } of tunnels.values()) close();
   };
-  const listeners = [await listenPrivately(input.socketPath, undefined, accept("owner"))];
-  if (input.listen !== undefined)
-    listeners.push(await listen(input.listen, accept(isLoopback(input.listen.host) ? "loopback" : "network")));
-  const check = (): void => {
+  const listeners = [await listenOnPrivateSocket(input.socketPath, undefined, accept("owner"))];
+  if (input.listenAddress !== undefined)
+    listeners.push(
+      await listen(input.listenAddress, accept(isLoopback(input.listenAddress.host) ? "loopback" : "network")),
+    );
+  const checkPrimary = (): void => {
     if (!input.hasPrimary()) closeTunnels();
-    timer = input.clock.after(CHECK_INTERVAL_MS, check);
+    timer = input.clock.after(CHECK_INTERVAL_MS, checkPrimary);
   };
-  let timer = input.clock.after(CHECK_INTERVAL_MS, check);
+  let timer = input.clock.after(CHECK_INTERVAL_MS, checkPrimary);
   return {
     close: () => {
       timer.cancel();
@@ -74,7 +77,7 @@ export async function startForwarding(input: ForwarderInput): Promise<Listener> 
 type PendingTunnel = { readonly tunnel: Promise<Tunnel>; readonly close: () => void };
 
 /** `onClosed` is called once, when the tunnel has failed, has ended or was closed. */
-function openTunnel(dial: MemberDialer, audience: Audience, onClosed: () => void): PendingTunnel {
+function openTunnel(dial: MemberDialer, origin: RequestOrigin, onClosed: () => void): PendingTunnel {
   const { promise, resolve, reject } = Promise.withResolvers<Tunnel>();
   const closing = Promise.withResolvers<void>();
   void closing.promise.then(onClosed);
@@ -83,9 +86,9 @@ function openTunnel(dial: MemberDialer, audience: Audience, onClosed: () => void
     closing.resolve();
   };
   const run = async (): Promise<void> => {
-    const stream = await dial({ service: "api", audience });
+    const stream = await dial({ service: "api", audience: origin });
     void closing.promise.then(stream.close);
-    await readLine(stream.duplex);
+    await readJsonLine(stream.duplex);
     const tunnel = new Tunnel(stream.duplex);
     stream.duplex.resume();
     void closing.promise.then(() => tunnel.close());
@@ -98,31 +101,36 @@ function openTunnel(dial: MemberDialer, audience: Audience, onClosed: () => void
 
 /** On the primary: connects what a standby forwards to the API's listener at `socketPath`. */
 export function serveForwarded(stream: Duplex, socketPath: string): Tunnel {
-  writeLine(stream, { isReady: true });
+  writeJsonLine(stream, { isReady: true });
   const tunnel = new Tunnel(stream, () => connect(socketPath));
   stream.resume();
   return tunnel;
 }
 
 /**
- * Answers one request without a primary. Only the owner learns why there is none, because no token can be checked here.
+ * Answers one request while there is no primary. Only clients of the Unix socket get the reason, because the standby
+ * cannot check tokens.
  */
-function refuse({ view, clock }: ForwarderInput, socket: Socket, audience: Audience, cause?: string): void {
+function refuse({ view, clock }: ForwarderInput, socket: Socket, origin: RequestOrigin, cause?: string): void {
   const timer = clock.after(REFUSAL_TIMEOUT_MS, () => socket.destroy());
   socket.once("close", () => timer.cancel());
   socket.once("data", (head: Buffer) => {
-    if (audience !== "owner")
-      return respond(socket, "no primary coordinator answers", "run sudo davit standby ls on this machine");
+    if (origin !== "owner")
+      return respondUnavailable(socket, "no primary coordinator answers", "run sudo davit standby ls on this machine");
     const current = view();
     const problem = current.problem ?? { kind: "forwarding", message: cause ?? "the primary is starting" };
     if (/^GET \/v1\/standby[ ?]/.test(head.toString("latin1", 0, 32)))
       return send(socket, 200, "application/json", { ...current, state: "waiting", problem });
-    return respond(socket, `no primary coordinator answers: ${problem.message}`, problem.command);
+    return respondUnavailable(socket, `no primary coordinator answers: ${problem.message}`, problem.command);
   });
   socket.resume();
 }
 
-function respond(socket: Socket, message: string, hint = "try again; davit standby ls shows both coordinators"): void {
+function respondUnavailable(
+  socket: Socket,
+  message: string,
+  hint = "try again; davit standby ls shows both coordinators",
+): void {
   send(
     socket,
     503,

@@ -4,9 +4,9 @@
 import type { MemberView } from "../../../contract/standby.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { World } from "../../../core/model/world.ts";
-import type { PairRow } from "../../../core/pair/row.ts";
+import type { PairRecord } from "../../../core/pair/pair-record.ts";
 import type { HostCommands } from "../../../ports/host-shell.ts";
-import { PACKAGED_BINARY } from "../../../ssh/paths.ts";
+import { DEBIAN_BINARY_PATH } from "../../../ssh/paths.ts";
 import { scriptArgv } from "../../../ssh/script.ts";
 import inspectScript from "./inspect-member.sh" with { type: "text" };
 
@@ -14,13 +14,13 @@ import inspectScript from "./inspect-member.sh" with { type: "text" };
 const INSPECT_TIMEOUT_MS = 60_000;
 
 export async function inspectMembers(
-  row: PairRow | undefined,
+  pairRecord: PairRecord | undefined,
   { state, presence }: World,
   commands: (node: Node) => HostCommands,
 ): Promise<readonly MemberView[]> {
-  if (row === undefined) return [];
+  if (pairRecord === undefined) return [];
   const members = (["primary", "standby"] as const).map(async (role): Promise<MemberView> => {
-    const nodeId = row[role];
+    const nodeId = pairRecord[role];
     const node = state.node.get(nodeId);
     const installation = node && presence.get(nodeId) !== "lost" ? await inspect(commands(node)) : undefined;
     return { role, nodeId, node: node?.name ?? nodeId, ...(installation && { installation }) };
@@ -29,7 +29,7 @@ export async function inspectMembers(
 }
 
 async function inspect(shell: HostCommands): Promise<MemberView["installation"]> {
-  const argv = scriptArgv("davit-member", inspectScript, PACKAGED_BINARY);
+  const argv = scriptArgv("davit-member", inspectScript, DEBIAN_BINARY_PATH);
   const result = await shell.exec(argv, { timeoutMs: INSPECT_TIMEOUT_MS }).catch(() => undefined);
   if (result?.exitCode !== 0) return undefined;
   const [sha256 = "", version = "", origin] = result.stdout.split("\n");

@@ -5,56 +5,65 @@
 import type { Duplex } from "node:stream";
 import type { ImageBlob } from "../../../core/model/image.ts";
 import type { BlobStore, MissingBlob } from "../../../images/blob-store.ts";
-import type { Bytes } from "../../../images/streams.ts";
+import type { ByteStream } from "../../../images/streams.ts";
 import { waitForDrain } from "../../agent-client/host-stream.ts";
-import { type MemberDialer, readBytes, readLine, writeLine } from "./member-socket.ts";
+import { type MemberDialer, readBytes, readJsonLine, writeJsonLine } from "./member-socket.ts";
 
 type MissingLayers = { readonly missing: readonly MissingBlob[] };
-type Copy = { readonly done: Promise<unknown>; readonly listeners: Set<() => void> };
+type Transfer = { readonly done: Promise<unknown>; readonly progressListeners: Set<() => void> };
 
 export class LayerSender {
   readonly #store: BlobStore;
-  /** The running copies, by digest. The standby takes only one upload of a layer at a time. */
-  readonly #copies = new Map<string, Copy>();
+  /** The standby accepts only one upload of a layer at a time. */
+  readonly #transfersByDigest = new Map<string, Transfer>();
 
   constructor(store: BlobStore) {
     this.#store = store;
   }
 
-  /** Resolves when the standby has those of the layers that this machine has. Calls `onProgress` while data flows. */
-  async send(dial: MemberDialer, wanted: readonly ImageBlob[], onProgress = (): void => undefined): Promise<void> {
+  /** Copies the layers to the standby, skipping any that this machine lacks. Calls `onProgress` while data flows. */
+  async send(
+    dial: MemberDialer,
+    requestedBlobs: readonly ImageBlob[],
+    onProgress = (): void => undefined,
+  ): Promise<void> {
     const blobs: ImageBlob[] = [];
-    for (const blob of wanted) if ((await this.#store.sizeOf(blob.digest)) !== undefined) blobs.push(blob);
+    for (const blob of requestedBlobs) if ((await this.#store.sizeOf(blob.digest)) !== undefined) blobs.push(blob);
     if (blobs.length === 0) return;
-    for (let other = this.#runningCopy(blobs); other !== undefined; other = this.#runningCopy(blobs)) {
-      other.listeners.add(onProgress);
+    for (let other = this.#findRunningTransfer(blobs); other !== undefined; other = this.#findRunningTransfer(blobs)) {
+      other.progressListeners.add(onProgress);
       await other.done.catch(() => undefined);
     }
-    const listeners = new Set([onProgress]);
-    const done = this.#copy(dial, blobs, () => listeners.forEach((listener) => listener())).finally(() => {
-      for (const { digest } of blobs) this.#copies.delete(digest);
+    const progressListeners = new Set([onProgress]);
+    const done = this.#copy(dial, blobs, () => progressListeners.forEach((listener) => listener())).finally(() => {
+      for (const { digest } of blobs) this.#transfersByDigest.delete(digest);
     });
-    for (const { digest } of blobs) this.#copies.set(digest, { done, listeners });
+    for (const { digest } of blobs) this.#transfersByDigest.set(digest, { done, progressListeners });
     await done;
   }
 
-  #runningCopy(blobs: readonly ImageBlob[]): Copy | undefined {
-    return blobs.map(({ digest }) => this.#copies.get(digest)).find((copy) => copy !== undefined);
+  #findRunningTransfer(blobs: readonly ImageBlob[]): Transfer | undefined {
+    return blobs.map(({ digest }) => this.#transfersByDigest.get(digest)).find((copy) => copy !== undefined);
   }
 
   async #copy(dial: MemberDialer, blobs: readonly ImageBlob[], onProgress: () => void): Promise<void> {
     const { duplex, close } = await dial({ service: "layers", blobs });
     try {
-      for (const { blob, offset } of withSizes(blobs, await readLine<MissingLayers>(duplex)))
-        // Both run at once, so that an error of the standby ends the wait for a write.
-        await Promise.all([readLine(duplex), writeFrom(duplex, this.#store.read(blob), offset, onProgress)]);
+      for (const { blob, offset } of missingBlobsWithOffsets(blobs, await readJsonLine<MissingLayers>(duplex)))
+        // Read the confirmation while writing, so that an error from the standby ends the wait for a blocked write.
+        await Promise.all([readJsonLine(duplex), writeFromOffset(duplex, this.#store.read(blob), offset, onProgress)]);
     } finally {
       close();
     }
   }
 }
 
-async function writeFrom(stream: Duplex, bytes: Bytes, offset: number, onProgress: () => void): Promise<void> {
+async function writeFromOffset(
+  stream: Duplex,
+  bytes: ByteStream,
+  offset: number,
+  onProgress: () => void,
+): Promise<void> {
   let position = 0;
   for await (const chunk of bytes) {
     const part = chunk.subarray(Math.max(0, offset - position));
@@ -72,16 +81,16 @@ export async function receiveLayers(
   nowMs: number,
 ): Promise<void> {
   const digests = blobs.map(({ digest }) => digest);
-  const answer: MissingLayers = { missing: await store.findMissing(digests, nowMs) };
-  writeLine(stream, answer);
-  for (const { blob, offset } of withSizes(blobs, answer)) {
+  const reply: MissingLayers = { missing: await store.findMissing(digests, nowMs) };
+  writeJsonLine(stream, reply);
+  for (const { blob, offset } of missingBlobsWithOffsets(blobs, reply)) {
     await store.receive(blob, offset, readBytes(stream, blob.sizeBytes - offset));
-    writeLine(stream, { stored: blob.digest });
+    writeJsonLine(stream, { stored: blob.digest });
   }
   stream.resume().end();
 }
 
-function withSizes(
+function missingBlobsWithOffsets(
   blobs: readonly ImageBlob[],
   { missing }: MissingLayers,
 ): readonly { readonly blob: ImageBlob; readonly offset: number }[] {

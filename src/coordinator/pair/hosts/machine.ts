@@ -2,24 +2,24 @@
 
 import { parseNodeFile } from "../../../ssh/bootstrap/node-file.ts";
 import { readFileOrEmpty } from "../../../ssh/local-file.ts";
-import { MEMBER_SOCKET, NODE_FILE, USER } from "../../../ssh/paths.ts";
+import { PAIR_MEMBER_SOCKET, NODE_FILE, SSH_USER } from "../../../ssh/paths.ts";
 
 export type Machine = {
   /** Whether this process is the service of `davit install`, which systemd restarts after every exit. */
-  readonly isService: () => boolean;
+  readonly runsAsSystemdService: () => boolean;
   /** The ID of the node on this machine, if there is one. */
   readonly nodeId: () => string | undefined;
   /** The group of the user as whom the other member logs in. */
-  readonly groupId: () => number | undefined;
+  readonly sshUserGroupId: () => number | undefined;
   readonly memberSocket: string;
 };
 
 export const THIS_MACHINE: Machine = {
-  isService: () => /\/davit\.service$/m.test(readFileOrEmpty("/proc/self/cgroup")),
+  runsAsSystemdService: () => /\/davit\.service$/m.test(readFileOrEmpty("/proc/self/cgroup")),
   nodeId: () => parseNodeFile(readFileOrEmpty(NODE_FILE))?.nodeId,
-  groupId: () => {
-    const id = new RegExp(`^${USER}:[^:]*:(\\d+):`, "m").exec(readFileOrEmpty("/etc/group"))?.[1];
+  sshUserGroupId: () => {
+    const id = new RegExp(`^${SSH_USER}:[^:]*:(\\d+):`, "m").exec(readFileOrEmpty("/etc/group"))?.[1];
     return id === undefined ? undefined : Number(id);
   },
-  memberSocket: MEMBER_SOCKET,
+  memberSocket: PAIR_MEMBER_SOCKET,
 };

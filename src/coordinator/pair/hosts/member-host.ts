@@ -1,5 +1,5 @@
-// Runs a member of a pair on a real host. It serves the other member, and until this member is the primary it forwards
-// the API and cleans up the copied layers. Without a standby it opens no socket and waits for nothing.
+// Runs one coordinator (member) of a primary/standby pair, and serves the other coordinator's requests. Until it is the
+// primary, it forwards API requests to the primary and deletes unused image layers. Without a standby it does nothing.
 
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
@@ -11,26 +11,26 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Log } from "../../../ports/log.ts";
 import { Loop } from "../../../ports/loop.ts";
 import type { UpOptions } from "../../options.ts";
-import type { Member } from "../member.ts";
+import type { PairMember } from "../member.ts";
 import { serveForwarded, startForwarding } from "./forwarding.ts";
 import { receiveLayers } from "./layers.ts";
 import type { Machine } from "./machine.ts";
 import {
-  type Audience,
+  type RequestOrigin,
   type Listener,
-  listenPrivately,
+  listenOnPrivateSocket,
   type MemberDialer,
   type MemberRequest,
   serveMemberStream,
 } from "./member-socket.ts";
-import { type HostNetwork, toPeerStream } from "./network.ts";
+import { type SshPairNetwork, toPeerStream } from "./network.ts";
 import { standbyView } from "./view.ts";
 
 const CLEANUP_INTERVAL_MS = 600_000;
 
-export type MemberHostInput = {
-  readonly member: Member;
-  readonly network: HostNetwork;
+export type PairMemberServerInput = {
+  readonly member: PairMember;
+  readonly network: SshPairNetwork;
   readonly machine: Machine;
   readonly blobs: BlobStore;
   readonly options: Pick<UpOptions, "dataDir" | "listen">;
@@ -38,15 +38,15 @@ export type MemberHostInput = {
   readonly log: Log;
 };
 
-export class MemberHost {
-  readonly #input: MemberHostInput;
+export class PairMemberServer {
+  readonly #input: PairMemberServerInput;
   readonly #cleanup: Loop;
   readonly #forwardedStreams = new Set<{ readonly close: () => void }>();
   #listener: Listener | undefined;
   #forwarder: Listener | undefined;
   #api: ApiServer | undefined;
 
-  constructor(input: MemberHostInput) {
+  constructor(input: PairMemberServerInput) {
     this.#input = input;
     this.#cleanup = new Loop({
       clock: input.clock,
@@ -63,7 +63,7 @@ export class MemberHost {
     await this.listen();
     this.#forwarder = await startForwarding({
       socketPath: join(options.dataDir, "davit.sock"),
-      listen: options.listen,
+      listenAddress: options.listen,
       clock,
       dial: (request) => this.#dialPrimary(request),
       hasPrimary: () => member.primaryNode !== undefined,
@@ -72,10 +72,10 @@ export class MemberHost {
     this.#cleanup.wakeIn(CLEANUP_INTERVAL_MS);
   }
 
-  /** Starts to listen for the other member, unless it listens already. */
+  /** Starts listening for connections from the other coordinator. Does nothing if already listening. */
   async listen(): Promise<void> {
     const { machine } = this.#input;
-    this.#listener ??= await listenPrivately(machine.memberSocket, machine.groupId(), (socket) => {
+    this.#listener ??= await listenOnPrivateSocket(machine.memberSocket, machine.sshUserGroupId(), (socket) => {
       void serveMemberStream(socket, (request, stream) => this.#serve(request, stream));
     });
   }
@@ -88,7 +88,7 @@ export class MemberHost {
     return this.#api;
   }
 
-  /** Takes no more requests for the API. The pair's own messages still pass. */
+  /** Stops accepting API requests. The two coordinators can still exchange messages. */
   stopApi(): void {
     this.#api = undefined;
     this.#cleanup.stop();
@@ -115,7 +115,7 @@ export class MemberHost {
       case "layers":
         return await receiveLayers(stream, blobs, request.blobs, clock.nowMs());
       case "api": {
-        const tunnel = serveForwarded(stream, this.#socketFor(request.audience));
+        const tunnel = serveForwarded(stream, this.#apiSocketFor(request.audience));
         this.#forwardedStreams.add(tunnel);
         await tunnel.closed;
         return void this.#forwardedStreams.delete(tunnel);
@@ -125,23 +125,23 @@ export class MemberHost {
     }
   }
 
-  /** Returns the API's listener for the standby's clients. Only the owner of the standby's socket needs no token. */
-  #socketFor(audience: Audience): string {
+  /** Returns the API socket for a forwarded request. All clients but the owner of the standby's socket need a token. */
+  #apiSocketFor(audience: RequestOrigin): string {
     if (this.#api === undefined) throw new DavitError("unavailable", "the primary is starting or stopping");
     const { dataDir } = this.#input.options;
     if (audience === "owner") return join(dataDir, "davit.sock");
     const path = join(dataDir, audience === "network" ? "davit.sock-network" : "davit.sock-loopback");
-    if (audience === "network") this.#api.listenForAnyHost(path);
-    else this.#api.listenForTokens(path);
+    if (audience === "network") this.#api.listenWithoutHostCheck(path);
+    else this.#api.listenWithTokenAuth(path);
     return path;
   }
 
   async #deleteUnusedLayers(): Promise<number> {
     const { member, blobs, clock } = this.#input;
-    // Only a paired standby knows all images.
+    // Until the standby is in sync with the primary, its list of images may be incomplete.
     if (member.status().isPaired) {
       const needed = new Set([...member.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
-      await blobs.sweep((digest) => needed.has(digest), clock.nowMs());
+      await blobs.deleteUnused((digest) => needed.has(digest), clock.nowMs());
     }
     return CLEANUP_INTERVAL_MS;
   }

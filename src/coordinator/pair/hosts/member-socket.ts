@@ -12,27 +12,27 @@ import { MAX_PAIR_MESSAGE_BYTES } from "../../../core/pair/messages.ts";
 import type { MemberStream } from "../../../ssh/node-links.ts";
 
 /** Who sent a forwarded request: the owner of the standby's socket, or a client of its TCP port. */
-export type Audience = "owner" | "loopback" | "network";
+export type RequestOrigin = "owner" | "loopback" | "network";
 
 /** The first line of a stream. A standby may be newer than its primary, so only add services and optional fields. */
 export type MemberRequest =
   | { readonly service: "pair" }
-  | { readonly service: "api"; readonly audience: Audience }
+  | { readonly service: "api"; readonly audience: RequestOrigin }
   | { readonly service: "layers"; readonly blobs: readonly ImageBlob[] };
 
 /** Serves one stream. The stream is paused, and positioned after its first line. */
 export type MemberHandler = (request: MemberRequest, stream: Duplex) => void | Promise<void>;
 
-/** Opens a stream to a service of the other member. */
+/** Opens a stream to a service of the other coordinator. */
 export type MemberDialer = (request: MemberRequest) => Promise<MemberStream>;
 
-/** The longest line: a message of the pair with room to spare, or a list of 100,000 layers. */
+/** Large enough for any message between the two coordinators, or for a list of 100,000 layers. */
 const MAX_LINE_BYTES = 4 * MAX_PAIR_MESSAGE_BYTES;
 
 export type Listener = { readonly close: () => void };
 
 /** Listens on a Unix socket that only the owner can use, and the group if one is given. */
-export async function listenPrivately(
+export async function listenOnPrivateSocket(
   path: string,
   groupId: number | undefined,
   accept: (socket: Socket) => void,
@@ -68,7 +68,7 @@ export async function listen(
 /** Reads the first line of a stream and passes the stream to `handle`. An error of the handler is sent as a line. */
 export async function serveMemberStream(stream: Duplex, handle: MemberHandler): Promise<void> {
   try {
-    await handle(await readLine<MemberRequest>(stream), stream);
+    await handle(await readJsonLine<MemberRequest>(stream), stream);
   } catch (error) {
     if (stream.destroyed) return;
     // Discard further input, so that a sender can finish its write and read the reason.
@@ -76,12 +76,12 @@ export async function serveMemberStream(stream: Duplex, handle: MemberHandler): 
   }
 }
 
-export function writeLine(stream: Duplex, value: object): void {
+export function writeJsonLine(stream: Duplex, value: object): void {
   stream.write(`${JSON.stringify(value)}\n`);
 }
 
 /** Reads one line of JSON and leaves the rest in the stream. Rejects if the line reports an error. */
-export async function readLine<Value extends object>(stream: Duplex): Promise<Value> {
+export async function readJsonLine<Value extends object>(stream: Duplex): Promise<Value> {
   const parts: Buffer[] = [];
   for (let size = 0; size <= MAX_LINE_BYTES;) {
     const chunk = await readChunk(stream);

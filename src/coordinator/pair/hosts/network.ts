@@ -1,5 +1,5 @@
-// Gives a member of a pair its connections on real hosts: to the other member and to the agents, all over SSH with the
-// cluster's key. They are separate from the coordinator's own, because a standby has no coordinator yet.
+// Connects one coordinator of a primary/standby pair to the other and to the agents, over SSH with the cluster's key.
+// These connections are separate from the ones that manage the nodes, because a standby does not have those.
 
 import type { Duplex } from "node:stream";
 import { reasonOf } from "../../../core/model/errors.ts";
@@ -12,28 +12,28 @@ import type { MemberStream, NodeLinks } from "../../../ssh/node-links.ts";
 import { openSshConnections } from "../../host-operations.ts";
 import { signerFactory } from "../../keys/start-up.ts";
 import { LayerSender } from "./layers.ts";
-import { type MemberDialer, type MemberRequest, readLine, writeLine } from "./member-socket.ts";
+import { type MemberDialer, type MemberRequest, readJsonLine, writeJsonLine } from "./member-socket.ts";
 
-export type HostNetwork = PairNetwork & {
+export type SshPairNetwork = PairNetwork & {
   /** Returns a dialer whose streams each have a connection of their own. */
   readonly dialerOf: (node: Node, state: State) => MemberDialer;
   readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[], state: State) => Promise<void>;
   readonly close: () => void;
 };
 
-/** `decrypt` is first called when a state has the cluster's key. */
-export function createHostNetwork(blobs: BlobStore, decrypt: (sealed: string) => string): HostNetwork {
+/** `decrypt` is not called until the first use, because a new standby's state does not contain the cluster's key yet. */
+export function createSshPairNetwork(blobs: BlobStore, decrypt: (encrypted: string) => string): SshPairNetwork {
   const layers = new LayerSender(blobs);
   let links: NodeLinks | undefined;
   const linksOf = (state: State): NodeLinks => (links ??= openSshConnections(state, decrypt).links);
-  const dialerOf: HostNetwork["dialerOf"] = (node, state) => async (request) =>
-    withRequest(await linksOf(state).member(node), request);
-  const bulkDialerOf: HostNetwork["dialerOf"] = (node, state) => async (request) =>
-    withRequest(await linksOf(state).memberBulk(node), request);
+  const dialerOf: SshPairNetwork["dialerOf"] = (node, state) => async (request) =>
+    sendRequestLine(await linksOf(state).openMemberStream(node), request);
+  const bulkDialerOf: SshPairNetwork["dialerOf"] = (node, state) => async (request) =>
+    sendRequestLine(await linksOf(state).openBulkMemberStream(node), request);
   return {
     dialerOf,
     dialMember: async (node, state) => toPeerStream(await dialerOf(node, state)({ service: "pair" })),
-    dialAgent: async (node, state) => await linksOf(state).control(node),
+    dialAgent: async (node, state) => await linksOf(state).openControlStream(node),
     signerOf: (keys: () => readonly IssuerKey[]) => signerFactory(decrypt)(keys),
     sendLayers: (standby, images, state, onProgress) =>
       layers.send(bulkDialerOf(standby, state), images.flatMap(blobsOf), onProgress),
@@ -42,8 +42,8 @@ export function createHostNetwork(blobs: BlobStore, decrypt: (sealed: string) =>
   };
 }
 
-function withRequest(stream: MemberStream, request: MemberRequest): MemberStream {
-  writeLine(stream.duplex, request);
+function sendRequestLine(stream: MemberStream, request: MemberRequest): MemberStream {
+  writeJsonLine(stream.duplex, request);
   return stream;
 }
 
@@ -62,7 +62,7 @@ export function toPeerStream<Out extends object, In extends object>({
   };
   return {
     close,
-    send: (message) => (closeReason === undefined ? writeLine(duplex, { message }) : undefined),
+    send: (message) => (closeReason === undefined ? writeJsonLine(duplex, { message }) : undefined),
     onFrame: (listener) =>
       void readMessages(duplex, (message) => (closeReason === undefined ? listener(message as In) : undefined)).catch(
         (error: unknown) => close(reasonOf(error)),
@@ -75,5 +75,5 @@ export function toPeerStream<Out extends object, In extends object>({
 }
 
 async function readMessages(duplex: Duplex, listener: (message: unknown) => void): Promise<never> {
-  for (;;) listener((await readLine<{ readonly message: unknown }>(duplex)).message);
+  for (;;) listener((await readJsonLine<{ readonly message: unknown }>(duplex)).message);
 }

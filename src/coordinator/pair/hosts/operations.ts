@@ -1,5 +1,5 @@
 // Implements `davit standby add`, `switch` and `rm` on the primary. It installs and removes the standby's service through
-// the node's agent, so it needs no login of the user. The member does everything that concerns the data.
+// the node's agent, so it needs no SSH login from the user. `PairMember` handles the replication of the data.
 
 import packageJson from "../../../../package.json" with { type: "json" };
 import type { StandbyBackend } from "../../../api/standby-backend.ts";
@@ -12,8 +12,8 @@ import type { World } from "../../../core/model/world.ts";
 import type {
   StandbyRemoval,
   StandbyRemovalResult,
-  StandbySetUp,
-  StandbySetUpResult,
+  StandbySetup,
+  StandbySetupResult,
 } from "../../../core/pair/set-up.ts";
 import { FIRST_PROTOCOL_WITH_STANDBY } from "../../../core/protocol/agent-features.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -23,33 +23,33 @@ import { architectureOf } from "../../../ssh/bootstrap/architecture.ts";
 import { uploadBinary } from "../../../ssh/bootstrap/binary.ts";
 import { lastLine } from "../../../ssh/host-shell.ts";
 import { AGENT_BINARY } from "../../../ssh/paths.ts";
-import type { AgentBinaries } from "../../nodes/agent-binary.ts";
-import type { Member } from "../member.ts";
+import type { AgentBinaryProvider } from "../../nodes/agent-binary.ts";
+import type { PairMember } from "../member.ts";
 import { inspectMembers } from "./installations.ts";
 import type { Machine } from "./machine.ts";
 import { standbyView } from "./view.ts";
 
 /** The set-up copies a binary and starts a service, which takes long only on a very slow disk. */
-const SET_UP_TIMEOUT_MS = 180_000;
-/** The time in which the answer to a request for a switch leaves this machine. */
+const SETUP_TIMEOUT_MS = 180_000;
+/** Delays a role switch, so that the API response to the switch request can be sent first. */
 const SWITCH_DELAY_MS = 100;
 
-type Report = (progress: JoinProgress) => void;
+type ReportProgress = (progress: JoinProgress) => void;
 
 export type StandbyOperationsInput = {
   readonly member: Pick<
-    Member,
-    "hasStandby" | "status" | "add" | "remove" | "checkSwitch" | "switchRoles" | "standbyNode"
+    PairMember,
+    "hasStandby" | "status" | "addStandby" | "removeStandby" | "checkSwitchover" | "switchRoles" | "standbyNode"
   >;
   readonly machine: Machine;
-  /** Starts to listen for the other member, unless it listens already. */
+  /** Starts listening for connections from the other coordinator. Does nothing if already listening. */
   readonly listen: () => Promise<void>;
   readonly sendBlobs: (standby: Node, blobs: readonly ImageBlob[]) => Promise<void>;
   readonly world: () => World;
-  readonly commands: (node: Node) => HostCommands;
-  readonly binaryFor: AgentBinaries;
+  readonly shellFor: (node: Node) => HostCommands;
+  readonly binaryFor: AgentBinaryProvider;
   readonly secretKey: Uint8Array;
-  readonly options: StandbySetUp["options"];
+  readonly options: StandbySetup["options"];
   readonly clock: Pick<Clock, "after" | "bootMs">;
   readonly log: Log;
 };
@@ -61,7 +61,7 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
     if (isBusy)
       throw new DavitError("conflict", "a standby is being added or removed", { hint: "wait until that has ended" });
   };
-  const alone = async (operation: () => Promise<void>): Promise<void> => {
+  const runExclusively = async (operation: () => Promise<void>): Promise<void> => {
     checkIdle();
     isBusy = true;
     await operation().finally(() => (isBusy = false));
@@ -76,21 +76,21 @@ export function createStandbyOperations(input: StandbyOperationsInput): StandbyB
   return {
     exists: () => member.hasStandby,
     view: () => standbyView(member.status(), input.world().state),
-    members: () => inspectMembers(member.status().row, input.world(), input.commands),
-    add: (node, witness, report) => alone(() => addStandby(input, node, witness, report)),
-    remove: (node, report) => alone(() => removeStandby(input, node, report)),
-    checkSwitch: () => (checkIdle(), member.checkSwitch()),
-    switchSoon: () => void input.clock.after(SWITCH_DELAY_MS, switchRoles),
+    members: () => inspectMembers(member.status().pairRecord, input.world(), input.shellFor),
+    add: (node, witness, report) => runExclusively(() => addStandby(input, node, witness, report)),
+    remove: (node, report) => runExclusively(() => removeStandby(input, node, report)),
+    checkSwitchover: () => (checkIdle(), member.checkSwitchover()),
+    scheduleSwitchover: () => void input.clock.after(SWITCH_DELAY_MS, switchRoles),
     copyLayers: async (blobs) => {
       if (member.standbyNode === undefined) return;
       await input
         .sendBlobs(member.standbyNode, blobs)
         .catch((error: unknown) => log.warn("cannot send a layer to the standby", { reason: reasonOf(error) }));
     },
-    refuseRemovalOfMember: ({ id, name }) => {
-      const { row } = member.status();
-      if (id !== row?.primary && id !== row?.standby) return;
-      const role = id === row.primary ? "primary" : "standby";
+    throwIfPairMember: ({ id, name }) => {
+      const { pairRecord } = member.status();
+      if (id !== pairRecord?.primary && id !== pairRecord?.standby) return;
+      const role = id === pairRecord.primary ? "primary" : "standby";
       throw new DavitError("in_use", `cannot remove ${name}: it has the ${role} coordinator`, {
         hint: `first run ${role === "primary" ? "davit standby switch, then " : ""}davit standby rm ${name}`,
       });
@@ -102,41 +102,41 @@ async function addStandby(
   input: StandbyOperationsInput,
   node: Node,
   witness: Node | undefined,
-  report: Report,
+  report: ReportProgress,
 ): Promise<void> {
   const { member } = input;
   const primary = checkRoles(input, node, witness);
-  await step(input, report, "check", "compare the versions", () => checkBinary(input, node));
+  await runStep(input, report, "check", "compare the versions", () => checkBinary(input, node));
   await input.listen();
   const isNew = !member.hasStandby;
-  const memberText = await member.add({
+  const memberText = await member.addStandby({
     primary: primary.id,
     standby: node.id,
     ...(witness && { witness: witness.id }),
   });
-  const setUp: StandbySetUp = {
+  const setup: StandbySetup = {
     clusterId: clusterOf(input.world().state).id,
     secretKey: Buffer.from(input.secretKey).toString("base64"),
     memberText,
-    options: optionsFor(input.options, primary, node),
+    options: standbyOptionsFrom(input.options, primary, node),
   };
-  const output = await step(input, report, "install", "install the coordinator's service", () =>
-    runOnHost(input, node, "add", setUp),
+  const output = await runStep(input, report, "install", "install the coordinator's service", () =>
+    runOnHost(input, node, "add", setup),
   ).catch(async (error: unknown) => {
     if (isNew) await undoAdd(input, node);
     throw error;
   });
-  const { binaryFolder, notes } = JSON.parse(lastLine(output)) as StandbySetUpResult;
+  const { binaryFolder, notes } = JSON.parse(lastLine(output)) as StandbySetupResult;
   for (const message of notes) report({ step: "install", state: "done", message, elapsedMs: 0 });
   if (binaryFolder !== undefined) await copyOtherBinaries(input, node, binaryFolder, report);
 }
 
-/** The installation may have failed after it has written the cluster's key to the node. */
+/** Undoes a failed add. Also cleans up the node, because the installation may already have written the secret key. */
 async function undoAdd(input: StandbyOperationsInput, node: Node): Promise<void> {
-  const { row } = input.member.status();
-  await input.member.remove();
-  if (row === undefined) return;
-  await runOnHost(input, node, "rm", { pair: row.id } satisfies StandbyRemoval).catch((error: unknown) =>
+  const { pairRecord } = input.member.status();
+  await input.member.removeStandby();
+  if (pairRecord === undefined) return;
+  await runOnHost(input, node, "rm", { pair: pairRecord.id } satisfies StandbyRemoval).catch((error: unknown) =>
     input.log.warn("cannot clean up after the failed installation of a standby", {
       node: node.name,
       reason: reasonOf(error),
@@ -147,37 +147,37 @@ async function undoAdd(input: StandbyOperationsInput, node: Node): Promise<void>
 /** Throws unless these nodes can take their roles. Returns the node of this machine. */
 function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witness: Node | undefined): Node {
   const { state, presence } = world();
-  const refusal = (code: ErrorCode, reason: string, hint: string): DavitError =>
+  const addError = (code: ErrorCode, reason: string, hint: string): DavitError =>
     new DavitError(code, `cannot add a standby on ${node.name}: ${reason}`, { hint });
-  if (!machine.isService())
-    throw refusal(
+  if (!machine.runsAsSystemdService())
+    throw addError(
       "not_supported",
       "the coordinator does not run as the service davit.service, so nothing would restart it",
       "run davit backup, stop this coordinator, then run sudo davit install and sudo davit restore FILE",
     );
   const primary = state.node.get(machine.nodeId() ?? "");
   if (primary === undefined)
-    throw refusal(
+    throw addError(
       "conflict",
       "the coordinator's machine is not a node, so the standby could not reach it",
       "add it with davit node add, at an address that the other nodes reach. To keep tasks off it, use davit node drain",
     );
-  if (node.id === primary.id) throw refusal("invalid_input", "the primary runs there", "name another node");
+  if (node.id === primary.id) throw addError("invalid_input", "the primary runs there", "name another node");
   if (witness?.id === primary.id || witness?.id === node.id)
-    throw refusal("invalid_input", "the witness must be a third node", "name another witness, or leave out --witness");
+    throw addError("invalid_input", "the witness must be a third node", "name another witness, or leave out --witness");
   for (const { id, name } of [primary, node, ...(witness === undefined ? [] : [witness])]) {
-    if (presence.get(id) !== "ready") throw refusal("unavailable", `${name} does not answer`, "see davit node ls");
+    if (presence.get(id) !== "ready") throw addError("unavailable", `${name} does not answer`, "see davit node ls");
     if ((state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_STANDBY)
-      throw refusal("conflict", `the agent of ${name} is too old`, "run davit upgrade");
+      throw addError("conflict", `the agent of ${name} is too old`, "run davit upgrade");
   }
   return primary;
 }
 
-/** The standby gets the agent's binary, which must therefore be the primary's release. */
+/** Throws unless the node's agent binary matches the primary's build, because the standby runs a copy of it. */
 async function checkBinary(input: StandbyOperationsInput, node: Node): Promise<void> {
   const architecture = architectureOf(input.world().state.nodeStatus.get(node.id)?.platform.arch ?? "");
   const expected = architecture && (await input.binaryFor(architecture)).sha256;
-  if (expected !== undefined && (await hasFile(input.commands(node), AGENT_BINARY, expected))) return;
+  if (expected !== undefined && (await hasFileWithHash(input.shellFor(node), AGENT_BINARY, expected))) return;
   throw new DavitError(
     "conflict",
     `cannot add a standby on ${node.name}: its agent is not the coordinator's build of davit ${packageJson.version}`,
@@ -185,12 +185,12 @@ async function checkBinary(input: StandbyOperationsInput, node: Node): Promise<v
   );
 }
 
-async function hasFile(shell: HostCommands, path: string, sha256: string): Promise<boolean> {
+async function hasFileWithHash(shell: HostCommands, path: string, sha256: string): Promise<boolean> {
   return (await shell.exec(["sha256sum", path])).stdout.startsWith(sha256);
 }
 
 /** If the primary's API listens on the address of its node, the standby's listens on the address of its own node. */
-function optionsFor(options: StandbySetUp["options"], primary: Node, standby: Node): StandbySetUp["options"] {
+function standbyOptionsFrom(options: StandbySetup["options"], primary: Node, standby: Node): StandbySetup["options"] {
   const listen = options["--listen"];
   if (listen?.startsWith(`${primary.address.host}:`) !== true) return options;
   return { ...options, "--listen": listen.replace(primary.address.host, standby.address.host) };
@@ -201,30 +201,30 @@ async function copyOtherBinaries(
   input: StandbyOperationsInput,
   node: Node,
   folder: string,
-  report: Report,
+  report: ReportProgress,
 ): Promise<void> {
-  const own = architectureOf(input.world().state.nodeStatus.get(node.id)?.platform.arch ?? "");
-  const architecture = own === "x64" ? "arm64" : "x64";
+  const nodeArchitecture = architectureOf(input.world().state.nodeStatus.get(node.id)?.platform.arch ?? "");
+  const architecture = nodeArchitecture === "x64" ? "arm64" : "x64";
   // The primary itself has that binary only if its user has put it there.
   const binary = await input.binaryFor(architecture).catch(() => undefined);
-  const [shell, path] = [input.commands(node), `${folder}/davit-linux-${architecture}`];
-  if (binary === undefined || (await hasFile(shell, path, binary.sha256))) return;
-  await step(input, report, "binary", `copy the agent for ${architecture} nodes`, async () =>
-    uploadBinary(shell, path, { gz: await binary.pack(), sha256: binary.sha256 }, { isForHost: false }),
+  const [shell, path] = [input.shellFor(node), `${folder}/davit-linux-${architecture}`];
+  if (binary === undefined || (await hasFileWithHash(shell, path, binary.sha256))) return;
+  await runStep(input, report, "binary", `copy the agent for ${architecture} nodes`, async () =>
+    uploadBinary(shell, path, { gz: await binary.compress(), sha256: binary.sha256 }, { shouldTestRun: false }),
   );
 }
 
-async function removeStandby(input: StandbyOperationsInput, node: Node, report: Report): Promise<void> {
-  const { row } = input.member.status();
-  if (row?.standby !== node.id)
+async function removeStandby(input: StandbyOperationsInput, node: Node, report: ReportProgress): Promise<void> {
+  const { pairRecord } = input.member.status();
+  if (pairRecord?.standby !== node.id)
     throw new DavitError("not_found", `cannot remove the standby on ${node.name}: it has none`, {
       hint:
-        row?.primary === node.id
+        pairRecord?.primary === node.id
           ? "it has the primary. Run davit standby switch first"
           : "davit standby ls shows the roles",
     });
-  await step(input, report, "pair", "continue without the standby", () => input.member.remove());
-  const removal: StandbyRemoval = { pair: row.id };
+  await runStep(input, report, "pair", "continue without the standby", () => input.member.removeStandby());
+  const removal: StandbyRemoval = { pair: pairRecord.id };
   const skip = (message: string): void => report({ step: "uninstall", state: "skipped", message, elapsedMs: 0 });
   const startedMs = input.clock.bootMs();
   const progress = { step: "uninstall", message: "stop its service and delete its data" };
@@ -245,13 +245,13 @@ async function removeStandby(input: StandbyOperationsInput, node: Node, report: 
 
 /** Runs `davit standby-host` on the node, and returns its output. */
 async function runOnHost(
-  { commands }: StandbyOperationsInput,
+  { shellFor }: StandbyOperationsInput,
   node: Node,
   verb: "add" | "rm",
   request: object,
 ): Promise<string> {
-  const options = { stdin: JSON.stringify(request), timeoutMs: SET_UP_TIMEOUT_MS };
-  const { exitCode, stdout, stderr } = await commands(node).exec([AGENT_BINARY, "standby-host", verb], options);
+  const options = { stdin: JSON.stringify(request), timeoutMs: SETUP_TIMEOUT_MS };
+  const { exitCode, stdout, stderr } = await shellFor(node).exec([AGENT_BINARY, "standby-host", verb], options);
   if (exitCode === 0) return stdout;
   const [message = "", hint] = stderr.trim().split("\n  hint: ");
   throw new DavitError("bootstrap_failed", `${node.name}: ${lastLine(message).replace(/^davit: /, "")}`, {
@@ -259,9 +259,9 @@ async function runOnHost(
   });
 }
 
-async function step<Result>(
+async function runStep<Result>(
   { clock }: StandbyOperationsInput,
-  report: Report,
+  report: ReportProgress,
   name: string,
   message: string,
   run: () => Promise<Result>,

@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { clusterOf } from "../../../core/facts/nodes.ts";
 import { DavitError } from "../../../core/model/errors.ts";
 import type { State } from "../../../core/model/world.ts";
-import { MEMBER_FILE } from "../../../core/pair/row.ts";
-import type { StandbySetUp } from "../../../core/pair/set-up.ts";
+import { MEMBER_FILE } from "../../../core/pair/pair-record.ts";
+import type { StandbySetup } from "../../../core/pair/set-up.ts";
 import { isEmptyCluster } from "../../../core/restore/overwrite-check.ts";
-import { writePrivate } from "../../keys/secret-key.ts";
+import { writePrivateFile } from "../../keys/secret-key.ts";
 
-/** How a restore reads and replaces the files of the data directory. */
-type DataAccess = {
+/** Reads and replaces the files of the data directory. */
+type DataDirAccess = {
   readonly load: () => Promise<State | undefined>;
   readonly stagingDir: string;
   /** Moves the files of `stagingDir` into place. Returns the folder with the previous files, if there were any. */
@@ -22,8 +22,8 @@ type DataAccess = {
 /** Returns the folder with the previous data, unless that was an empty cluster. Refuses another cluster's data. */
 export async function prepareStandbyData(
   dataDir: string,
-  { clusterId, secretKey, memberText }: StandbySetUp,
-  { load, stagingDir, replace }: DataAccess,
+  { clusterId, secretKey, memberText }: StandbySetup,
+  { load, stagingDir, replace }: DataDirAccess,
 ): Promise<string | undefined> {
   const files = { [MEMBER_FILE]: Buffer.from(memberText), "secret.key": Buffer.from(secretKey, "base64") };
   const read = (name: string): Buffer | undefined =>
@@ -39,7 +39,7 @@ export async function prepareStandbyData(
     });
   rmSync(stagingDir, { recursive: true, force: true });
   mkdirSync(stagingDir, { recursive: true, mode: 0o700 });
-  for (const [name, bytes] of Object.entries(files)) writePrivate(join(stagingDir, name), bytes);
-  const kept = await replace();
-  return isEmpty ? undefined : kept;
+  for (const [name, bytes] of Object.entries(files)) writePrivateFile(join(stagingDir, name), bytes);
+  const previousDataDir = await replace();
+  return isEmpty ? undefined : previousDataDir;
 }

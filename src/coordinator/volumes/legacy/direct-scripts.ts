@@ -2,10 +2,10 @@
 // node's SSH server. Each connection uses a one-time key. The key allows no shell and no forwarding, only access to two
 // named pipes that the receiving program uses.
 
-import { RUNTIME_DIR, USER, USER_HOME } from "../../../ssh/paths.ts";
+import { RUNTIME_DIR, SSH_USER, USER_HOME } from "../../../ssh/paths.ts";
 
 /** The working directory, on tmpfs. Each script has a folder here whose name starts with its process ID. */
-const DIRECT_DIR = `${RUNTIME_DIR}/direct`;
+const WORK_DIR = `${RUNTIME_DIR}/direct`;
 /**
  * The authorized_keys file for the one-time SSH keys. The coordinator's SSH key is in a separate file, so that a bug
  * here cannot lock the coordinator out.
@@ -19,18 +19,18 @@ const KEYS_FILE = ".ssh/authorized_keys2";
  */
 const SCRIPT_PREAMBLE = `set -euo pipefail
 shopt -s nullglob
-install -d -m 750 -g ${USER} ${DIRECT_DIR}
-work=$(mktemp -d ${DIRECT_DIR}/$$.XXXXXXXX)
+install -d -m 750 -g ${SSH_USER} ${WORK_DIR}
+work=$(mktemp -d ${WORK_DIR}/$$.XXXXXXXX)
 list_keys() (
   flock 9
-  for folder in ${DIRECT_DIR}/[0-9]*; do
+  for folder in ${WORK_DIR}/[0-9]*; do
     name=\${folder##*/}
     [ -d "/proc/\${name%.*}" ] || rm -rf "$folder"
   done
-  cat /dev/null ${DIRECT_DIR}/*/authorized >${DIRECT_DIR}/keys.new 2>/dev/null || true
-  chmod 644 ${DIRECT_DIR}/keys.new
-  mv ${DIRECT_DIR}/keys.new ${DIRECT_DIR}/keys
-) 9>${DIRECT_DIR}/lock
+  cat /dev/null ${WORK_DIR}/*/authorized >${WORK_DIR}/keys.new 2>/dev/null || true
+  chmod 644 ${WORK_DIR}/keys.new
+  mv ${WORK_DIR}/keys.new ${WORK_DIR}/keys
+) 9>${WORK_DIR}/lock
 tidy() { rm -rf "$work"; list_keys; }
 trap tidy EXIT`;
 
@@ -45,10 +45,10 @@ function scriptArgv(text: string, ...args: readonly string[]): readonly string[]
 export function acceptArgv(publicKey: string, argv: readonly string[]): readonly string[] {
   return scriptArgv(
     `# a login that must fail is not tried: programs such as fail2ban count it
-[[ $(sshd -T -C user=${USER}) == *" ${KEYS_FILE}"* ]] || { echo "its sshd does not read ${KEYS_FILE} (AuthorizedKeysFile)" >&2; exit 1; }
-[ -L ${USER_HOME}/${KEYS_FILE} ] || ln -s ${DIRECT_DIR}/keys ${USER_HOME}/${KEYS_FILE}
+[[ $(sshd -T -C user=${SSH_USER}) == *" ${KEYS_FILE}"* ]] || { echo "its sshd does not read ${KEYS_FILE} (AuthorizedKeysFile)" >&2; exit 1; }
+[ -L ${USER_HOME}/${KEYS_FILE} ] || ln -s ${WORK_DIR}/keys ${USER_HOME}/${KEYS_FILE}
 mkfifo -m 660 "$work/in" "$work/out"
-chgrp -R ${USER} "$work"
+chgrp -R ${SSH_USER} "$work"
 chmod 710 "$work"
 printf 'restrict,expiry-time="%s",command="%s" %s\\n' "$(date -d '5 minutes' +%Y%m%d%H%M)" "cat $work/out & exec cat >$work/in" "$1" >"$work/authorized"
 list_keys
@@ -104,7 +104,7 @@ exec 4>&1 5<&0
   "\${@:4}" < <(cat <&5; exec cat <&3)
 } 3<"$work/answers" | {
   ssh -F none -T ${SSH_OPTIONS.map((option) => `-o ${option}`).join(" ")} \\
-    -o "UserKnownHostsFile=$work/known" -i "$work/key" -p "$2" -l ${USER} -- "$1" davit >"$work/answers" ||
+    -o "UserKnownHostsFile=$work/known" -i "$work/key" -p "$2" -l ${SSH_USER} -- "$1" davit >"$work/answers" ||
     { echo "the connection to $1 failed" >&2; tidy; kill -KILL 0; }
 }`,
     host,

@@ -15,11 +15,11 @@ import { discardOutput, waitForDrain, type HostStream } from "../../agent-client
  * After a direct connection between two nodes fails, their data is relayed through the coordinator for this long.
  * Otherwise retries would keep failing on a path that connects but drops large packets.
  */
-export const AVOID_DIRECT_MS = 15 * 60_000;
+export const RELAY_AFTER_FAILURE_MS = 15 * 60_000;
 
 type Program = { readonly node: Node; readonly argv: readonly string[] };
-/** The program reads the bytes in `head` first, and then the other program's output. */
-type SourceProgram = Program & { readonly head?: Uint8Array };
+/** The program reads the bytes in `stdinPrefix` first, and then the other program's output. */
+type SourceProgram = Program & { readonly stdinPrefix?: Uint8Array };
 
 /** Resolves when both programs have exited with 0. The first failure also kills the other program. */
 export type NodePipe = (from: SourceProgram, to: Program) => Promise<void>;
@@ -32,13 +32,13 @@ export type NodePipeInput = {
 };
 
 export function createNodePipe({ stream, clock, log, newKey }: NodePipeInput): NodePipe {
-  const avoidedUntilMs = new Map<string, number>();
+  const relayUntilMsByPair = new Map<string, number>();
   return async (from, to) => {
     const pair = `${from.node.id} ${to.node.id}`;
-    if (clock.bootMs() >= (avoidedUntilMs.get(pair) ?? 0)) {
+    if (clock.bootMs() >= (relayUntilMsByPair.get(pair) ?? 0)) {
       const failure = await pipeDirectly(stream, from, to, newKey());
       if (failure === undefined) return;
-      avoidedUntilMs.set(pair, clock.bootMs() + AVOID_DIRECT_MS);
+      relayUntilMsByPair.set(pair, clock.bootMs() + RELAY_AFTER_FAILURE_MS);
       const fields = { from: from.node.name, to: to.node.name, reason: reasonOf(failure.error) };
       const outcome = failure.hasStarted
         ? "a copy between two nodes failed after it had started, perhaps not because of the connection"
@@ -61,7 +61,7 @@ async function pipeDirectly(
 ): Promise<Failure | undefined> {
   const { meshEndpoint, address, hostKey } = to.node;
   const peer = { host: meshEndpoint?.host ?? address.host, port: address.port, hostKey };
-  const input = [Buffer.from(`${key.privateKey}\0`), from.head ?? new Uint8Array()];
+  const input = [Buffer.from(`${key.privateKey}\0`), from.stdinPrefix ?? new Uint8Array()];
   const abort = new AbortController();
   let hasStarted = false;
   const connect = async (): Promise<void> => {
@@ -93,7 +93,7 @@ async function relayThroughCoordinator(stream: HostStream, from: SourceProgram, 
       input.destroy();
     }
   };
-  if (from.head !== undefined) backward.write(from.head);
+  if (from.stdinPrefix !== undefined) backward.write(from.stdinPrefix);
   try {
     await Promise.all([run(from, backward, forward), run(to, forward, backward)]);
   } finally {

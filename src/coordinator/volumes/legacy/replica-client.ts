@@ -1,6 +1,5 @@
 // Replicates a volume to a second node with shell scripts. Used when one of the two nodes runs the agent of davit
-// 0.2.0. `stream` runs a command on one node, and `pipe` connects commands on two nodes. `isPaused` is true if the
-// volume's containers are paused during a sync.
+// 0.2.0. `stream` runs a command on one node, and `pipe` connects commands on two nodes.
 
 import type { VolumeId } from "../../../core/model/ids.ts";
 import type { Node, Volume } from "../../../core/model/records.ts";
@@ -18,7 +17,7 @@ import {
   verifyReplicaArgv,
 } from "./replica-scripts.ts";
 import { STATE_DIR } from "../../../ssh/paths.ts";
-import { discardArgv, swapInArgv, removeArgv, sendArgv, unpackArgv } from "./volume-scripts.ts";
+import { discardIncomingArgv, swapInArgv, removeFilesArgv, sendArgv, unpackArgv } from "./volume-scripts.ts";
 import { discardOutput } from "../../agent-client/host-stream.ts";
 import type { VolumeClientInput } from "../volume-client.ts";
 import type { VolumeReplicaClient } from "../volume-replica-client.ts";
@@ -30,17 +29,17 @@ export function createLegacyReplicaClient(
   const listReplica = (to: Node, volume: Volume): AsyncIterable<Uint8Array> =>
     stream(to, listReplicaArgv(volumeNamesOf(volume)));
   return {
-    sync: async (from, to, volume, isPaused) => {
+    sync: async (from, to, volume, areContainersPaused) => {
       const workDir = workDirOf(volume.id);
       const volumeNames = volumeNamesOf(volume);
-      const syncOptions = { volume: volume.name, workDir, nodeId: from.id, isPaused };
+      const syncOptions = { volume: volume.name, workDir, sourceNodeId: from.id, isPaused: areContainersPaused };
       const changeCount = await readText(stream(from, compareReplicaArgv(syncOptions), listReplica(to, volume)));
       if (Number(changeCount) === 0) return false;
       await discardOutput(stream(to, createStagingArgv(volumeNames, clusterId)));
       await discardOutput(
-        stream(to, removeArgv(volumeNames.staging, clusterId), stream(from, deletedFilesArgv(workDir))),
+        stream(to, removeFilesArgv(volumeNames.staging, clusterId), stream(from, deletedFilesArgv(workDir))),
       );
-      const send = sendArgv({ volume: volume.name, workDir, isLast: isPaused });
+      const send = sendArgv({ volume: volume.name, workDir, isFinalPass: areContainersPaused });
       await pipe({ node: from, argv: send }, { node: to, argv: unpackArgv(volumeNames.staging) });
       await discardOutput(
         stream(to, saveSyncTimeArgv(volumeNames.staging), stream(from, syncTimeArgv(workDir, from.id))),
@@ -59,11 +58,11 @@ export function createLegacyReplicaClient(
         incoming: stagingVolumeName(volume.id),
         volume: volume.name,
         labels,
-        isOptional: true,
+        skipIfIncomingMissing: true,
       };
       await discardOutput(stream(to, swapInArgv(swapOptions)));
     },
-    discard: (to, id) => discardOutput(stream(to, discardArgv(stagingVolumeName(id)))).catch(() => undefined),
+    discard: (to, id) => discardOutput(stream(to, discardIncomingArgv(stagingVolumeName(id)))).catch(() => undefined),
   };
 }
 

@@ -22,7 +22,7 @@ export function stagingVolumeName(id: VolumeId): string {
  * A variant of the shell function `list`, which lists a volume's files. It omits link counts, because files in the
  * staging volume have extra hard links. New links are still detected by their ctime.
  */
-const LIST_WITHOUT_LINKS = LIST_FUNCTION.replace("%n", "-");
+const LIST_FUNCTION_WITHOUT_LINK_COUNTS = LIST_FUNCTION.replace("%n", "-");
 /** Defines the shell function `copy`, which prints a volume's directory if the volume holds a replica. */
 const REPLICA_PATH_FUNCTION = `copy() { place "$1" 2>/dev/null | { read -r path && [ -e "\${path%/*}/${SYNC_TIME_FILE}" ] && echo "$path"; }; }`;
 
@@ -34,7 +34,7 @@ export type ReplicaVolumes = { readonly staging: string; readonly volume: string
  */
 export function listReplicaArgv({ staging, volume }: ReplicaVolumes): readonly string[] {
   return volumeScript(
-    `${LIST_WITHOUT_LINKS}${REPLICA_PATH_FUNCTION}
+    `${LIST_FUNCTION_WITHOUT_LINK_COUNTS}${REPLICA_PATH_FUNCTION}
 if path=$(place "$1" 2>/dev/null) || path=$(copy "$2"); then
   cat "\${path%/*}/${SYNC_TIME_FILE}" 2>/dev/null || printf '0 -\\0'
   cd "$path"
@@ -52,7 +52,7 @@ export type ReplicaSyncPass = {
   /** A working directory on the host, for file lists. */
   readonly workDir: string;
   /** The node that has the source volume. A sync time recorded by another node is ignored. */
-  readonly nodeId: string;
+  readonly sourceNodeId: string;
   /** True if the volume's containers are paused. No file may change then, so every error is fatal. */
   readonly isPaused: boolean;
 };
@@ -62,9 +62,14 @@ export type ReplicaSyncPass = {
  * writes lists to the working directory. The file `there` lists the replica's files, the file `here` lists the source's
  * files, and the file `gone` lists the deleted files.
  */
-export function compareReplicaArgv({ volume, workDir: work, nodeId, isPaused }: ReplicaSyncPass): readonly string[] {
+export function compareReplicaArgv({
+  volume,
+  workDir: work,
+  sourceNodeId,
+  isPaused,
+}: ReplicaSyncPass): readonly string[] {
   return volumeScript(
-    `${LIST_WITHOUT_LINKS}
+    `${LIST_FUNCTION_WITHOUT_LINK_COUNTS}
 volume=$1 work=$2 last=$4
 path=$(place "$volume")
 mkdir -p -m 700 "$work"
@@ -80,7 +85,7 @@ same=0; if cmp -s "$work/there" "$work/here"; then same=1; fi
 echo $(($(cat "$work/send" "$work/gone" | tr -dc '\\0' | wc -c) - same))`,
     volume,
     work,
-    nodeId,
+    sourceNodeId,
     isPaused ? "yes" : "no",
   );
 }
@@ -137,10 +142,10 @@ ${ASSERT_SAME_LISTS_SCRIPT}`,
 }
 
 /**
- * Pauses the containers that use these volumes. A systemd timer unpauses them after `limitS` seconds, even if the
+ * Pauses the containers that use these volumes. A systemd timer unpauses them after `maxPauseSeconds` seconds, even if the
  * coordinator, the agent or this script fails.
  */
-export function pauseArgv(workDir: string, limitS: number, volumes: readonly string[]): readonly string[] {
+export function pauseArgv(workDir: string, maxPauseSeconds: number, volumes: readonly string[]): readonly string[] {
   return volumeScript(
     `work=$1 limit=$2
 shift 2
@@ -151,7 +156,7 @@ ids=$(cat "$work/paused")
 systemd-run --quiet --collect --on-active="$limit" --timer-property=AccuracySec=100ms sh -c 'docker unpause "$@" || true' sh $ids
 docker pause $ids >/dev/null`,
     workDir,
-    String(limitS),
+    String(maxPauseSeconds),
     ...volumes,
   );
 }

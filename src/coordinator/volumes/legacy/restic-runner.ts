@@ -10,15 +10,15 @@ import type {
   SnapshotResult,
 } from "../../../core/protocol/backup-calls.ts";
 import { describeFileError, hasVanished, parseFileError } from "../../../core/protocol/restic-errors.ts";
-import { listFirstItems, parseBackupSummary, parseSnapshots } from "../../../core/protocol/restic-output.ts";
+import { formatTruncatedList, parseBackupSummary, parseSnapshots } from "../../../core/protocol/restic-output.ts";
 import { readAsText } from "../../../images/streams.ts";
 import { discardOutput, type HostStream } from "../../agent-client/host-stream.ts";
-import { accessOf, type BackupTarget, type RunRestic } from "../repository-client.ts";
+import { repositoryAccessOf, type BackupTarget, type RunRestic } from "../repository-client.ts";
 import type { NodePipe } from "./node-pipes.ts";
 import {
   backupArgv,
-  connectThroughScript,
-  connectToServer,
+  stdioSftpCommand,
+  sshSftpCommand,
   fileTimesArgv,
   forgetBackupsArgv,
   initArgv,
@@ -47,12 +47,12 @@ export function createLegacyRestic({
     const { node, repositoryNode = node } = target;
     callCount = (callCount + 1) % MAX_RESULT_FILES;
     const resultPath = resultFile(target.volumeId, callCount);
-    const argv = argvOf({ ...scriptTarget(target), result: resultPath });
+    const argv = argvOf({ ...scriptTarget(target), resultPath: resultPath });
     const lines = Object.entries(target.secrets).map(([variable, value]) => `${variable}=${value}\n`);
     // The secrets are sent first on the standard input of the script, followed by an empty line.
-    const head = new TextEncoder().encode(`${lines.join("")}\n`);
-    if (repositoryNode.id === node.id) await discardOutput(stream(node, argv, [head]));
-    else await pipe({ node, argv, head }, { node: repositoryNode, argv: sftpServerArgv() });
+    const stdinPrefix = new TextEncoder().encode(`${lines.join("")}\n`);
+    if (repositoryNode.id === node.id) await discardOutput(stream(node, argv, [stdinPrefix]));
+    else await pipe({ node, argv, stdinPrefix }, { node: repositoryNode, argv: sftpServerArgv() });
     return await readAsText(stream(node, ["sh", "-c", 'cat "$1" && rm "$1"', "davit-result", resultPath]));
   };
   const noResult = (): null => null;
@@ -100,33 +100,35 @@ async function createSnapshot(
   const errors = errorLines.flatMap((line) => parseFileError(line) ?? []);
   if (errors.length === 0)
     return { ...result, readFailure: `restic did not name the unreadable files: ${errorLines.at(-1) ?? ""}` };
-  const unclear = errors.filter(({ kind }) => kind === "unclear");
-  const paths = Buffer.from(unclear.map(({ path }) => `${path}\0`).join(""));
+  const possiblyVanished = errors.filter(({ kind }) => kind === "possiblyVanished");
+  const paths = Buffer.from(possiblyVanished.map(({ path }) => `${path}\0`).join(""));
   const times =
-    unclear.length === 0 ? [] : (await readAsText(stream(target.node, fileTimesArgv(volume), [paths]))).split("\n");
+    possiblyVanished.length === 0
+      ? []
+      : (await readAsText(stream(target.node, fileTimesArgv(volume), [paths]))).split("\n");
   const skippedFiles = [
     ...errors.filter(({ kind }) => kind === "unreadable"),
-    ...unclear.filter((_, index) => !hasVanished(times[index] ?? "", backupStartS)),
+    ...possiblyVanished.filter((_, index) => !hasVanished(times[index] ?? "", backupStartS)),
   ];
   return skippedFiles.length === 0
     ? result
-    : { ...result, readFailure: listFirstItems(skippedFiles.map(describeFileError)) };
+    : { ...result, readFailure: formatTruncatedList(skippedFiles.map(describeFileError)) };
 }
 
 async function findRunningService(
   stream: HostStream,
-  { node, name }: BackupTarget,
+  { node, sourceVolumeName }: BackupTarget,
   services: readonly string[],
 ): Promise<string | undefined> {
-  const argv = ["docker", "ps", "--filter", `volume=${name}`, "--format", '{{.Label "davit.service"}}'];
+  const argv = ["docker", "ps", "--filter", `volume=${sourceVolumeName}`, "--format", '{{.Label "davit.service"}}'];
   const running = (await readAsText(stream(node, argv))).split("\n");
   return services.find((service) => running.includes(service));
 }
 
-function scriptTarget(target: BackupTarget): Omit<ResticTarget, "result"> {
-  const { volumeId, label, location } = accessOf(target);
-  const common = { volumeId, label, lockName: `davit-${target.node.id}` };
-  if (location.kind === "direct") return { ...common, connect: "", repository: location.url };
-  const connect = location.kind === "sftp" ? connectToServer(volumeId, location) : connectThroughScript(volumeId);
-  return { ...common, connect, repository: `sftp:davit:${location.path}` };
+function scriptTarget(target: BackupTarget): Omit<ResticTarget, "resultPath"> {
+  const { volumeId, label: snapshotHostname, location } = repositoryAccessOf(target);
+  const common = { volumeId, snapshotHostname, lockHostname: `davit-${target.node.id}` };
+  if (location.kind === "direct") return { ...common, sftpCommand: "", repository: location.url };
+  const sftpCommand = location.kind === "sftp" ? sshSftpCommand(volumeId, location) : stdioSftpCommand(volumeId);
+  return { ...common, sftpCommand, repository: `sftp:davit:${location.path}` };
 }

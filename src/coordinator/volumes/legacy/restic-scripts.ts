@@ -17,16 +17,16 @@ export type ResticTarget = {
   /** The value for restic's --repo option. */
   readonly repository: string;
   /** The command that opens an SFTP connection to the repository's host. Empty if none is needed. */
-  readonly connect: string;
+  readonly sftpCommand: string;
   /** The host name that restic records in its locks. It is unique, even if hosts share a real host name. */
-  readonly lockName: string;
+  readonly lockHostname: string;
   /**
    * The value for restic's `--host` option, which restic records in snapshots. It stays the same when the volume moves,
    * so that the next backup is still incremental.
    */
-  readonly label: string;
+  readonly snapshotHostname: string;
   /** The path of the file on the host to which the script writes its result. */
-  readonly result: string;
+  readonly resultPath: string;
 };
 
 /** Returns the volume's working directory on the host, which is kept between runs. */
@@ -46,7 +46,7 @@ export function resultFile(volumeId: string, callNumber: number): string {
  * Returns a command that tunnels SFTP through the script's own standard input and output. A second connection waits
  * until the first has ended, so that the first cannot consume its data.
  */
-export function connectThroughScript(volumeId: string): string {
+export function stdioSftpCommand(volumeId: string): string {
   return `flock ${workDirOf(volumeId)}/connection sh -c 'cat <&3 & reader=$!; cat >&4; kill $reader'`;
 }
 
@@ -60,7 +60,7 @@ export type SftpServer = {
  * Returns a command that connects to an SFTP server. The server's host key is trusted on first use and must match from
  * then on.
  */
-export function connectToServer(volumeId: string, { host, user = "root", port = 22 }: SftpServer): string {
+export function sshSftpCommand(volumeId: string, { host, user = "root", port = 22 }: SftpServer): string {
   const options = ["IdentitiesOnly=yes", "BatchMode=yes", "StrictHostKeyChecking=accept-new", "ServerAliveInterval=30"];
   const knownHostsOption = `UserKnownHostsFile=${STATE_DIR}/backups/known_hosts`;
   const flags = [...options, knownHostsOption].map((option) => `-o ${option}`).join(" ");
@@ -114,13 +114,21 @@ tell() {
 }`;
 
 function resticScript(target: ResticTarget, text: string, ...args: readonly string[]): readonly string[] {
-  const { volumeId, repository, connect, lockName, label, result } = target;
-  const commonArgs = [workDirOf(volumeId), keyFile(volumeId), repository, connect, lockName, label, result];
+  const { volumeId, repository, sftpCommand, lockHostname, snapshotHostname, resultPath } = target;
+  const commonArgs = [
+    workDirOf(volumeId),
+    keyFile(volumeId),
+    repository,
+    sftpCommand,
+    lockHostname,
+    snapshotHostname,
+    resultPath,
+  ];
   return volumeScript(`${RESTIC_PREAMBLE}\n${text}`, ...commonArgs, ...args);
 }
 
 /** Commands that run before and after the backup, in a container that mounts the volume. */
-export type ContainerCommands = {
+export type BackupHooks = {
   /**
    * The full name of the service whose container runs the commands. If absent, any container with the volume is used.
    */
@@ -129,7 +137,7 @@ export type ContainerCommands = {
   readonly after?: readonly string[] | undefined;
 };
 
-export type BackupOptions = ContainerCommands & { readonly volume: string };
+export type BackupOptions = BackupHooks & { readonly volume: string };
 
 /** Creates the repository with this format version, unless it exists. */
 export function initArgv(target: ResticTarget, format: number): readonly string[] {

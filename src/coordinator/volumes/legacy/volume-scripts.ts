@@ -81,17 +81,17 @@ export type TransferPass = {
   /** A working directory on the host for file lists. It is kept between passes. */
   readonly workDir: string;
   /** True for the final pass, after the services have stopped. No file may change then, so every error is fatal. */
-  readonly isLast: boolean;
+  readonly isFinalPass: boolean;
 };
 
-function passArgs({ volume, workDir: work, isLast }: TransferPass): readonly string[] {
-  return [volume, work, isLast ? "yes" : "no"];
+function passArgs({ volume, workDir: work, isFinalPass }: TransferPass): readonly string[] {
+  return [volume, work, isFinalPass ? "yes" : "no"];
 }
 
 /**
  * Compares the target's file list (`there`) with the source's (`here`). Records the files to send (`send`), and prints
  * the names to delete on the target. `suspect` lists files that may be damaged on the target. `faults` holds the read
- * errors of the previous pass. Files that changed after the file `since` did are always sent.
+ * errors of the previous pass. Files that changed after the timestamp file `since` are always sent.
  */
 export const COMPARE_LISTS_SCRIPT = `${CHECKED_FUNCTION}
 # after a read error tar sends zeros under the file's own size and time, so the files of that pass are sent again
@@ -110,7 +110,7 @@ for side in there here; do cut -z -d' ' -f1,8- "$work/$side" | sort -z >"$work/$
 comm -z -23 "$work/there.names" "$work/here.names" | cut -z -d' ' -f2-`;
 
 /** Deletes the files whose names it reads from standard input. */
-export function removeArgv(incoming: string, clusterId: string): readonly string[] {
+export function removeFilesArgv(incoming: string, clusterId: string): readonly string[] {
   return volumeScript('path=$(open "$1" "$2"); cd "$path"; xargs -0 -r rm -rf --', incoming, clusterId);
 }
 
@@ -149,11 +149,11 @@ export type SwapOptions = {
    * True if existing data of the volume on this node may be overwritten. Otherwise, such data is treated as unrelated
    * and the script fails.
    */
-  readonly replaces: boolean;
+  readonly mayOverwrite: boolean;
   /** The labels for the volume, if it has to be created. */
   readonly labels: Readonly<Record<string, string>>;
   /** If true, a missing incoming volume means that there is nothing to do. */
-  readonly isOptional?: boolean;
+  readonly skipIfIncomingMissing?: boolean;
 };
 
 /** The name of a file next to a replica's data. It records the time of the last sync and the source node. */
@@ -172,12 +172,12 @@ export function swapInArgv({
   incoming,
   volume,
   transferId,
-  replaces,
+  mayOverwrite,
   labels,
-  isOptional = false,
+  skipIfIncomingMissing = false,
 }: SwapOptions): readonly string[] {
   return volumeScript(
-    `${isOptional ? 'place "$1" >/dev/null 2>&1 || exit 0\n' : ""}incoming=$1 volume=$2 transfer=$3 replaces=$4
+    `${skipIfIncomingMissing ? 'place "$1" >/dev/null 2>&1 || exit 0\n' : ""}incoming=$1 volume=$2 transfer=$3 replaces=$4
 shift 4
 users=$(docker ps --filter "volume=$volume" --format '{{.Names}}')
 if [ -n "$users" ]; then echo "container" $users "uses volume $volume" >&2; exit 1; fi
@@ -204,12 +204,12 @@ docker volume rm "$incoming" >/dev/null 2>&1 || true`,
     incoming,
     volume,
     transferId,
-    replaces ? "yes" : "no",
+    mayOverwrite ? "yes" : "no",
     ...Object.entries(labels).flatMap(([key, value]) => ["--label", `${key}=${value}`]),
   );
 }
 
 /** Deletes an incoming volume that is no longer needed. */
-export function discardArgv(incoming: string): readonly string[] {
+export function discardIncomingArgv(incoming: string): readonly string[] {
   return volumeScript('docker volume rm "$1" >/dev/null 2>&1 || true', incoming);
 }

@@ -19,8 +19,8 @@ export function validateBackup(
   const where = `volumes.${name}`;
   const { repository, keep, secretEnv = {} } = backup;
   const errors: ValidationError[] = [];
-  const uncopyable = uncopyableReason(volume);
-  if (uncopyable !== undefined) errors.push(validationError(where, `x-davit.backup is not possible: ${uncopyable}`));
+  const reason = uncopyableReason(volume);
+  if (reason !== undefined) errors.push(validationError(where, `x-davit.backup is not possible: ${reason}`));
   const hookError = hookServiceError(volume, services);
   if (hookError !== undefined) errors.push(validationError(where, hookError));
   if (parseRepository(repository) === undefined)

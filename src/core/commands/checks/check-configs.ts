@@ -5,7 +5,7 @@ import { reasonOf } from "../../model/errors.ts";
 import { decodeFolder } from "../../model/folder-contents.ts";
 import { type ConfigFile, MAX_CONFIG_BYTES, MAX_STACK_CONFIG_BYTES } from "../../model/mounts.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
-import { mountedConfigs } from "../../assignments/assignments.ts";
+import { usedConfigIds } from "../../assignments/assignments.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const MAX_FILE_MODE = 0o7777;
@@ -21,7 +21,7 @@ export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) 
   // A volume's initial files are sent as configs too (`parts`). They are passed in a dummy template, so that they count
   // as mounted.
   const volumes = spec.volumes.map(({ folder }) => ({ parts: folder?.parts ?? [] }));
-  const mounted = mountedConfigs([
+  const mounted = usedConfigIds([
     ...spec.services.map((service) => service.template),
     { container: { mounts: [] }, volumes },
   ]);
@@ -43,11 +43,11 @@ export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) 
       message: `are larger than ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
       hint: "put large files into an image or a volume",
     });
-  const contents = new Map(configs.map(({ id, data }) => [id, data]));
+  const dataByConfigId = new Map(configs.map(({ id, data }) => [id, data]));
   return [
     ...errors,
     ...spec.services.flatMap((service) => validateConfigMounts(service, ids)),
-    ...validateFolders(foldersOf(spec), contents),
+    ...validateFolders(foldersOf(spec), dataByConfigId),
   ];
 }
 
@@ -65,12 +65,12 @@ function foldersOf({ services, volumes }: StackSpec): readonly Folder[] {
 /** Adds up the parts before it joins any, and decodes a folder only once, however often it is mounted. */
 function validateFolders(
   folders: readonly Folder[],
-  contents: ReadonlyMap<string, string>,
+  dataByConfigId: ReadonlyMap<string, string>,
 ): readonly ValidationError[] {
   const mountsOfFolders = [...Map.groupBy(folders, ({ parts }) => JSON.stringify(parts)).values()];
   const base64Chars = mountsOfFolders
     .flatMap(([first]) => first?.parts ?? [])
-    .reduce((sum, part) => sum + (contents.get(part)?.length ?? 0), 0);
+    .reduce((sum, part) => sum + (dataByConfigId.get(part)?.length ?? 0), 0);
   if ((base64Chars * 3) / 4 > MAX_FOLDERS_BYTES)
     return [
       {
@@ -81,7 +81,7 @@ function validateFolders(
       },
     ];
   return mountsOfFolders.flatMap((mounts) => {
-    const problem = folderProblem(mounts[0]?.parts ?? [], contents);
+    const problem = folderProblem(mounts[0]?.parts ?? [], dataByConfigId);
     return problem === undefined
       ? []
       : mounts.map(({ where, name }) => validationError(where, `folder '${name}': ${problem}`));

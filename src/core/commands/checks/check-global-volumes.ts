@@ -2,7 +2,7 @@
 // each node, so it sees the other service's data on only one of them. Pure.
 
 import { isGlobalService } from "../../facts/tied-nodes.ts";
-import { isPinnedVolume, type ServiceSpec, type VolumeSpec } from "../../model/service-spec.ts";
+import { isNodeLocalVolume, type ServiceSpec, type VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 
 /** `services` are all services as they will be after the deployment. */
@@ -17,12 +17,17 @@ export function globalVolumeWarnings(
       (service) => isGlobalService(service) !== isGlobalService(spec) && volumeNamesOf(service).includes(name),
     );
     const settings = [...state.volume.values(), ...declaredVolumes].find((candidate) => candidate.name === name);
-    if (other === undefined || settings === undefined || !isPinnedVolume(settings) || "device" in settings.driverOpts)
+    if (
+      other === undefined ||
+      settings === undefined ||
+      !isNodeLocalVolume(settings) ||
+      "device" in settings.driverOpts
+    )
       return [];
-    const [global, tied] = isGlobalService(spec) ? [spec, other] : [other, spec];
+    const [globalService, nonGlobalService] = isGlobalService(spec) ? [spec, other] : [other, spec];
     // If both services are in one stack, only one of them warns.
-    if (spec === tied && global.stack === tied.stack) return [];
-    return `volume ${name} has separate data on each node, because the global service ${global.name} mounts it. ${tied.name} stays on the node with its own data, and the volume cannot move or get a second copy. If ${global.name} needs only that data, make it a replicated service`;
+    if (spec === nonGlobalService && globalService.stack === nonGlobalService.stack) return [];
+    return `volume ${name} has separate data on each node, because the global service ${globalService.name} mounts it. ${nonGlobalService.name} stays on the node with its own data, and the volume cannot move or get a second copy. If ${globalService.name} needs only that data, make it a replicated service`;
   });
 }
 

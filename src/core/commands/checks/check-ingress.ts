@@ -3,7 +3,7 @@
 
 import {
   coversHost,
-  hostProblem,
+  hostNameError,
   type IngressSpec,
   isPublicName,
   MAX_ROUTES_PER_SERVICE,
@@ -37,7 +37,7 @@ export function validateIngress(spec: ServiceSpec): readonly ValidationError[] {
 
 function routeProblems(route: IngressSpec): readonly string[] {
   const { host, path, port } = route;
-  const nameProblem = hostProblem(host) ?? pathProblem(path);
+  const nameProblem = hostNameError(host) ?? pathProblem(path);
   if (nameProblem !== undefined) return [`ingress: ${nameProblem}`];
   const problems = [
     ...(isPort(port) ? [] : [`port ${port} is not from 1 to 65535`]),

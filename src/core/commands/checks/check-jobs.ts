@@ -13,17 +13,18 @@ export function validateJob(
   spec: ServiceSpec,
   { nowMs, nextRunTime }: { readonly nowMs: number; readonly nextRunTime: NextRunTime },
 ): readonly ValidationError[] {
-  const { name: where, mode, job } = spec;
+  const { name: serviceName, mode, job } = spec;
   if (!isJobMode(mode))
     return job === undefined
       ? []
-      : [validationError(where, `is ${mode.kind} and has job options, which only jobs can have`)];
-  if (job === undefined) return [validationError(where, `is a ${mode.kind} and needs 'job'`)];
-  const errors: ValidationError[] = [...validateCompletions(where, mode), ...validateJobLimits(where, job)];
+      : [validationError(serviceName, `is ${mode.kind} and has job options, which only jobs can have`)];
+  if (job === undefined) return [validationError(serviceName, `is a ${mode.kind} and needs 'job'`)];
+  const errors: ValidationError[] = [...validateCompletions(serviceName, mode), ...validateJobLimits(serviceName, job)];
   if (job.schedule !== undefined && job.after.length > 0)
-    errors.push(validationError(where, "has both a schedule and an 'after' list: only one of them is allowed"));
-  if (job.schedule !== undefined) errors.push(...validateSchedule(where, job.schedule, nowMs, nextRunTime));
-  if (spec.template.ports.length > 0) errors.push(validationError(where, "is a job, and jobs cannot publish ports"));
+    errors.push(validationError(serviceName, "has both a schedule and an 'after' list: only one of them is allowed"));
+  if (job.schedule !== undefined) errors.push(...validateSchedule(serviceName, job.schedule, nowMs, nextRunTime));
+  if (spec.template.ports.length > 0)
+    errors.push(validationError(serviceName, "is a job, and jobs cannot publish ports"));
   return errors;
 }
 
@@ -57,38 +58,38 @@ export function validateJobOrder(
   return errors;
 }
 
-function validateCompletions(where: string, mode: ServiceMode): readonly ValidationError[] {
+function validateCompletions(serviceName: string, mode: ServiceMode): readonly ValidationError[] {
   if (mode.kind !== "replicated-job") return [];
   const { completions, concurrency } = mode;
   if (completions < 1 || completions > MAX_COMPLETIONS)
-    return [validationError(where, `${completions} completions: must be from 1 to ${MAX_COMPLETIONS}`)];
+    return [validationError(serviceName, `${completions} completions: must be from 1 to ${MAX_COMPLETIONS}`)];
   return concurrency > completions
-    ? [validationError(where, `runs ${concurrency} tasks at once, but needs only ${completions} completions`)]
+    ? [validationError(serviceName, `runs ${concurrency} tasks at once, but needs only ${completions} completions`)]
     : [];
 }
 
-function validateJobLimits(where: string, job: JobSpec): readonly ValidationError[] {
+function validateJobLimits(serviceName: string, job: JobSpec): readonly ValidationError[] {
   const errors: ValidationError[] = [];
   if (!Number.isSafeInteger(job.keptRuns) || job.keptRuns < 1 || job.keptRuns > MAX_RUN_HISTORY)
-    errors.push(validationError(where, `keeps ${job.keptRuns} runs: must be from 1 to ${MAX_RUN_HISTORY}`));
+    errors.push(validationError(serviceName, `keeps ${job.keptRuns} runs: must be from 1 to ${MAX_RUN_HISTORY}`));
   if (!(job.timeoutMs >= 0) || !(job.startingDeadlineMs >= 0))
-    errors.push(validationError(where, "timeout and starting deadline must not be negative"));
+    errors.push(validationError(serviceName, "timeout and starting deadline must not be negative"));
   return errors;
 }
 
 function validateSchedule(
-  where: string,
+  serviceName: string,
   schedule: NonNullable<JobSpec["schedule"]>,
   nowMs: number,
   nextRunTime: NextRunTime,
 ): readonly ValidationError[] {
   try {
     return nextRunTime(schedule, nowMs) === undefined
-      ? [validationError(where, `schedule '${schedule.cron}' never fires: there is no such date`)]
+      ? [validationError(serviceName, `schedule '${schedule.cron}' never fires: there is no such date`)]
       : [];
   } catch (error) {
     if (!(error instanceof DavitError)) throw error;
-    const scheduleError = validationError(where, error.message);
+    const scheduleError = validationError(serviceName, error.message);
     return [error.hint === undefined ? scheduleError : { ...scheduleError, hint: error.hint }];
   }
 }

@@ -19,7 +19,7 @@ export function validatePlacement({ name, mode, template }: ServiceSpec): readon
           `with: only a replicated service can run next to the replicas of ${placement.with}, and this service is ${mode.kind}`,
         ]
       : []),
-    ...contradictions(placement),
+    ...affinityConflicts(placement),
   ];
   return problems.map((problem) => validationError(name, problem));
 }
@@ -33,12 +33,16 @@ function priorityProblems({ priority = 0, preempt = false }: PlacementSpec): rea
 }
 
 /** A service cannot require both affinity and anti-affinity to the same service. */
-function contradictions({ affinity = [], antiAffinity = [], with: colocatedWith }: PlacementSpec): readonly string[] {
-  const antiAffine = new Set(antiAffinity.filter(({ required }) => required).map(({ service }) => service));
-  const affine = affinity.filter(({ required }) => required).map(({ service }) => service);
-  if (colocatedWith !== undefined) affine.push(colocatedWith);
-  return affine
-    .filter((service) => antiAffine.has(service))
+function affinityConflicts({
+  affinity = [],
+  antiAffinity = [],
+  with: colocatedWith,
+}: PlacementSpec): readonly string[] {
+  const antiAffinityServices = new Set(antiAffinity.filter(({ required }) => required).map(({ service }) => service));
+  const affinityServices = affinity.filter(({ required }) => required).map(({ service }) => service);
+  if (colocatedWith !== undefined) affinityServices.push(colocatedWith);
+  return affinityServices
+    .filter((service) => antiAffinityServices.has(service))
     .map((service) => `requires both affinity and anti-affinity to ${service}`);
 }
 

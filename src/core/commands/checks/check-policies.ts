@@ -10,26 +10,33 @@ import { type ValidationError, validationError } from "./validation-error.ts";
 const MIN_PROGRESS_DEADLINE_MS = 1_000;
 
 export function validateUpdatePolicies(spec: ServiceSpec): readonly ValidationError[] {
-  const { name: where, update, rollback } = spec;
+  const { name: serviceName, update, rollback } = spec;
   const { strategy } = update;
   return [
-    ...validatePolicyRanges(where, "update", update),
-    ...validatePolicyRanges(where, "rollback", rollback),
-    ...(strategy === undefined ? [] : [...validateStrategy(where, strategy), ...validateSideBySide(spec, strategy)]),
+    ...validatePolicyRanges(serviceName, "update", update),
+    ...validatePolicyRanges(serviceName, "rollback", rollback),
+    ...(strategy === undefined
+      ? []
+      : [...validateStrategy(serviceName, strategy), ...validateSideBySide(spec, strategy)]),
     ...(rollback.strategy === undefined
       ? []
       : [
           validationError(
-            where,
+            serviceName,
             `rollback: replaces tasks directly, so it cannot use strategy ${rollback.strategy.kind}`,
           ),
         ]),
   ];
 }
 
-function validatePolicyRanges(where: string, name: string, policy: UpdatePolicy): readonly ValidationError[] {
+function validatePolicyRanges(
+  serviceName: string,
+  policyName: string,
+  policy: UpdatePolicy,
+): readonly ValidationError[] {
   const errors: ValidationError[] = [];
-  const addError = (message: string): void => void errors.push(validationError(where, `${name}: ${message}`));
+  const addError = (message: string): void =>
+    void errors.push(validationError(serviceName, `${policyName}: ${message}`));
   if (!Number.isSafeInteger(policy.parallelism) || policy.parallelism < 0)
     addError("parallelism must be a whole number, 0 or more");
   if (policy.parallelismPercent !== undefined && !isPercent(policy.parallelismPercent))
@@ -41,9 +48,9 @@ function validatePolicyRanges(where: string, name: string, policy: UpdatePolicy)
   return errors;
 }
 
-function validateStrategy(where: string, strategy: UpdateStrategy): readonly ValidationError[] {
+function validateStrategy(serviceName: string, strategy: UpdateStrategy): readonly ValidationError[] {
   const errors: ValidationError[] = [];
-  const addError = (message: string): void => void errors.push(validationError(where, `update: ${message}`));
+  const addError = (message: string): void => void errors.push(validationError(serviceName, `update: ${message}`));
   if (strategy.holdMs !== undefined && !(strategy.holdMs >= 0)) addError("'hold' must not be negative");
   if (strategy.kind === "blue-green") {
     if (!(strategy.keepMs >= 0)) addError("'keep' must not be negative");

@@ -7,8 +7,8 @@ import { secretUses } from "../../model/secret.ts";
 import type { Labels, ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
-import { missingItems } from "../restore.ts";
-import { isEncryptedWith, ownerOfSecret } from "../secret-users.ts";
+import { itemsMissingAfterRestore } from "../restore.ts";
+import { hasBackupsEncryptedWith, ownerOfSecret } from "../secret-users.ts";
 
 const SECRET_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 const VARIABLE_NAME_PATTERN = /^[^=\p{Cc}]+$/u;
@@ -62,16 +62,16 @@ export function validateStackSecrets(
   const usedNames = new Set(
     services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
   );
-  const names = new Set<string>();
+  const incomingNames = new Set<string>();
   for (const { name, value } of incomingSecrets) {
     const where = `secrets.${name}`;
     errors.push(...validateSecretName(name), ...validateSecretChange(state, storedSecrets.get(name), stack, value));
-    if (names.has(name)) errors.push(validationError(where, "is listed twice"));
+    if (incomingNames.has(name)) errors.push(validationError(where, "is listed twice"));
     else if (!usedNames.has(name)) errors.push(validationError(where, "is used by no service of the stack"));
-    names.add(name);
+    incomingNames.add(name);
   }
   for (const name of [...usedNames].sort()) {
-    if (names.has(name)) continue;
+    if (incomingNames.has(name)) continue;
     if (storedSecrets.has(name)) {
       errors.push(...validateNotOutdated(state, name));
       continue;
@@ -89,7 +89,7 @@ export function validateStackSecrets(
 
 /** Returns an error if a restore of the coordinator has brought back an older value of the secret. */
 function validateNotOutdated(state: State, name: string): readonly ValidationError[] {
-  const missing = missingItems(state).find((item) => item.kind === "secret" && item.name === name);
+  const missing = itemsMissingAfterRestore(state).find((item) => item.kind === "secret" && item.name === name);
   if (missing === undefined) return [];
   const error = {
     code: "conflict",
@@ -114,7 +114,9 @@ function validateSecretChange(
   // A secret is abandoned if its stack no longer uses it. Another stack may then take it over.
   const isAbandoned = existing.stack !== undefined && ownerOfSecret(state, existing) === undefined;
   if (existing.stack !== stack && !isAbandoned) return nameTakenErrors(existing);
-  const encryptedVolumes = [...state.volume.values()].filter((volume) => isEncryptedWith(state, volume, existing.name));
+  const encryptedVolumes = [...state.volume.values()].filter((volume) =>
+    hasBackupsEncryptedWith(state, volume, existing.name),
+  );
   if (existing.value === value.id || encryptedVolumes.length === 0) return [];
   const error = {
     code: "in_use",

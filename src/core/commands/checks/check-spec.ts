@@ -16,7 +16,7 @@ import {
 } from "../../model/service-spec.ts";
 import { isImageName } from "../../model/image-name.ts";
 import { isStackName, STACK_NAME_RULE } from "../../model/stack-name.ts";
-import { hostIpProblem, isPort, singlePort } from "../../model/published-port.ts";
+import { hostIpProblem, isPort, portUnlessRange } from "../../model/published-port.ts";
 import { validateBackup } from "./check-backups.ts";
 import { validateConfigs } from "./check-configs.ts";
 import { validateVolumeReplicas } from "./check-volume-replicas.ts";
@@ -144,8 +144,8 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
   return [...errors, ...validateFailover(spec)];
 }
 
-/** Returns the settings that conflict with the cgroup and the variable that davit gives a task with a lease. */
-function conflictsWithLease({ runtime, env, secretEnv = [] }: ContainerSpec): readonly string[] {
+/** A task with a lease gets its own parent cgroup and a fencing token variable. Some settings conflict with those. */
+function describeLeaseConflicts({ runtime, env, secretEnv = [] }: ContainerSpec): readonly string[] {
   const isSet = {
     cgroup_parent: runtime.cgroupParent !== undefined,
     cpu_shares: runtime.cpuShares !== undefined,
@@ -169,7 +169,7 @@ function validateFailover({ name, mode, template, replaceAfterMs }: ServiceSpec)
   const { onLeaseLost, leaseMs } = template;
   const errors: ValidationError[] = [];
   if (onLeaseLost === "stop")
-    errors.push(...conflictsWithLease(template.container).map((message) => validationError(name, message)));
+    errors.push(...describeLeaseConflicts(template.container).map((message) => validationError(name, message)));
   if (onLeaseLost === "stop" && isJobMode(mode))
     errors.push(validationError(name, "x-davit.on_lease_lost: 'stop' is not possible for jobs"));
   if (leaseMs !== undefined && onLeaseLost !== "stop")
@@ -272,7 +272,7 @@ function validatePorts(where: string, ports: readonly PortSpec[]): readonly Vali
       );
     const problem = hostIpProblem(port.hostIp);
     if (problem !== undefined) errors.push(validationError(where, `port ${from}: ${problem}`));
-    for (const binding of singlePort(port)) {
+    for (const binding of portUnlessRange(port)) {
       if (earlierPorts.ownersOf(binding).length === 0) earlierPorts.add(binding);
       else errors.push({ code: "conflict", where, message: `publishes ${port.protocol} port ${from} twice` });
     }
@@ -307,8 +307,8 @@ export function definitePortConflict(a: ServiceSpec, b: ServiceSpec): string | u
     spec.template.placement.platforms.length === 0;
   if (!runsOnEveryNode(a) && !runsOnEveryNode(b)) return undefined;
   if (a.template.ports.length === 0 || b.template.ports.length === 0) return undefined;
-  const others = new PortClaims(b.template.ports.flatMap(singlePort));
-  const port = a.template.ports.flatMap(singlePort).find((candidate) => others.ownersOf(candidate).length > 0);
+  const others = new PortClaims(b.template.ports.flatMap(portUnlessRange));
+  const port = a.template.ports.flatMap(portUnlessRange).find((candidate) => others.ownersOf(candidate).length > 0);
   if (port === undefined) return undefined;
   return `${port.protocol} port ${port.published} is published by both ${a.name} and ${b.name}, and one of them runs on every node`;
 }

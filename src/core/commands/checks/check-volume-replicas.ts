@@ -4,7 +4,7 @@ import { uncopyableReason } from "../../facts/volume-transfers.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS } from "../../model/volume-replica.ts";
 import type { State } from "../../model/world.ts";
-import { meetsConstraint, runsPlatform } from "../../place/constraint.ts";
+import { meetsConstraint, supportsAnyPlatform } from "../../place/constraint.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** The minimum interval between syncs. Each sync scans all files of the volume on both nodes. */
@@ -40,9 +40,10 @@ export function validateVolumeReplicas({ services, volumes }: StackSpec): readon
  */
 export function volumeReplicaWarnings(state: State, { services, volumes }: StackSpec): readonly string[] {
   return volumes.flatMap(({ name, external, copy: settings }) => {
-    const isOfAnotherStack = external && [...state.volume.values()].some((one) => one.name === name && !one.external);
-    if (settings === undefined || state.node.size === 0 || isOfAnotherStack) return [];
-    const users = services.filter(({ template }) =>
+    const belongsToAnotherStack =
+      external && [...state.volume.values()].some((volume) => volume.name === name && !volume.external);
+    if (settings === undefined || state.node.size === 0 || belongsToAnotherStack) return [];
+    const mountingServices = services.filter(({ template }) =>
       template.container.mounts.some((mount) => mount.kind === "volume" && mount.volume === name),
     );
     const suitableNodes = [...state.node.values()].filter((node) => {
@@ -50,15 +51,15 @@ export function volumeReplicaWarnings(state: State, { services, volumes }: Stack
       const isActive = node.availability === "active" && node.confirmedDeadAtMs === undefined;
       return (
         isActive &&
-        users.every(
+        mountingServices.every(
           ({ template: { placement } }) =>
-            runsPlatform(placement.platforms, status) &&
+            supportsAnyPlatform(placement.platforms, status) &&
             placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)),
         )
       );
     });
     if (suitableNodes.length > 1) return [];
-    const userNames = users.map((user) => user.name).join(", ") || "its services";
-    return [`volume ${name} gets no second copy: fewer than two active nodes can run ${userNames}`];
+    const serviceNames = mountingServices.map((service) => service.name).join(", ") || "its services";
+    return [`volume ${name} gets no second copy: fewer than two active nodes can run ${serviceNames}`];
   });
 }

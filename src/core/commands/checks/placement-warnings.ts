@@ -5,7 +5,7 @@ import { closestMatch } from "../../model/closest-match.ts";
 import type { Node } from "../../model/records.ts";
 import type { Constraint, ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { attributeOf, meetsConstraint, renderConstraint, runsPlatform } from "../../place/constraint.ts";
+import { attributeOf, meetsConstraint, renderConstraint, supportsAnyPlatform } from "../../place/constraint.ts";
 import { genericCapacityOf } from "../../place/node-usage.ts";
 
 /** Returns the warnings for all services, or none while the cluster has no nodes. */
@@ -30,7 +30,7 @@ function warningsOf(state: State, nodes: readonly Node[], { template }: ServiceS
   );
   const isPlatformUnavailable =
     placement.platforms.length > 0 &&
-    !nodes.some((node) => runsPlatform(placement.platforms, state.nodeStatus.get(node.id)));
+    !nodes.some((node) => supportsAnyPlatform(placement.platforms, state.nodeStatus.get(node.id)));
   return [
     ...unmetConstraints.map(
       (constraint) => `no node meets '${renderConstraint(constraint)}'${constraintHint(state, nodes, constraint)}`,

@@ -8,7 +8,7 @@ import type { State } from "../../model/world.ts";
 import {
   byName,
   type DeployContext,
-  isOwnedByAnother,
+  isOwnedByOtherStack,
   addStepWithEvent,
   addStep,
   nameTakenError,
@@ -29,7 +29,7 @@ export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
     );
     return;
   }
-  if (isOwnedByAnother(existing, spec) && !isAbandoned(deploy.state, existing))
+  if (isOwnedByOtherStack(existing, spec) && !isUnusedByOwner(deploy.state, existing))
     throw nameTakenError("network", spec.name, existing.stack);
   const { id: _id, index: _index, createdAtMs: _created, ...existingSpec } = existing;
   if (spec.external || deepEqual(existingSpec, spec)) {
@@ -44,7 +44,7 @@ export function deployNetwork(deploy: DeployContext, spec: NetworkSpec): void {
  * True if the stack that created the network no longer uses it, but other stacks do. Any stack may then define the
  * network.
  */
-function isAbandoned(state: State, network: Network): boolean {
+function isUnusedByOwner(state: State, network: Network): boolean {
   return network.external && !stacksUsing(state, network).has(network.stack);
 }
 

@@ -2,17 +2,23 @@
 
 import { DavitError } from "../../model/errors.ts";
 import { shortReference } from "../../model/image.ts";
-import { isPublishedBy, type PublishedPort } from "../../model/published-port.ts";
+import { matchesPortSpec, type PublishedPort } from "../../model/published-port.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../model/service-spec.ts";
 import { specHashes } from "../../model/spec-hash.ts";
 import type { State } from "../../model/world.ts";
 import { canResize } from "../../plan/rollout/resize.ts";
 import type { CommandContext } from "../command.ts";
-import { describeMode, describeSpecChange, joinDifferences, renderMode, renderRoutes } from "./describe-change.ts";
-import { describeDigestChange, followsTag, nextImageDigest, nextTemplateHash } from "../image-digests.ts";
+import {
+  describeModeChange,
+  describeSpecChange,
+  joinDifferences,
+  renderMode,
+  renderRoutes,
+} from "./describe-change.ts";
+import { describeDigestChange, shouldResolveTag, nextImageDigest, nextTemplateHash } from "../image-digests.ts";
 import { releaseAddress, needsVirtualAddress } from "../service-address.ts";
-import { applySpec, checkPorts, serviceEvent, withoutStop } from "../services.ts";
+import { applySpec, checkPorts, serviceEvent, withoutStoppedFlag } from "../services.ts";
 import { deployUnchangedService } from "../retry-rollout.ts";
 import { currentVersion, specOf, versionRecord } from "../versions.ts";
 import { type DeployContext, nameTakenError, byName, addStep } from "./deployment.ts";
@@ -23,12 +29,12 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
   if (existing !== undefined && existing.stack !== spec.stack) {
     throw nameTakenError("service", spec.name, existing.stack);
   }
-  checkPorts(spec, [...specsOutside(state, deploy.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
+  checkPorts(spec, [...specsOutsideStack(state, deploy.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
   if (existing === undefined) createService(deploy, spec);
-  else if (!updateExisting(deploy, existing, spec)) {
+  else if (!updateServiceIfChanged(deploy, existing, spec)) {
     deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
     const { image, pullPolicy } = spec.template.container;
-    if (pullPolicy === "always" && followsTag(spec) && deploy.context.digests?.pull !== true)
+    if (pullPolicy === "always" && shouldResolveTag(spec) && deploy.context.digests?.pull !== true)
       deploy.warnings.push(`${spec.name} is unchanged, so ${image} is not pulled; to look for a newer one, use --pull`);
   }
 }
@@ -45,15 +51,15 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
     updatedAtMs: nowMs,
     mode: spec.mode,
     version: 1,
-    force: 0,
+    forceUpdateCount: 0,
     isRollback: false,
     changeReason: "created",
-    ...(needsVirtualAddress(spec) ? { address: deploy.nextAddress() } : {}),
+    ...(needsVirtualAddress(spec) ? { address: deploy.allocateAddress() } : {}),
     ...portsOf(deploy, spec),
-    ...(isJobMode(spec.mode) ? { job: { suspended: false, requested: 0 } } : {}),
+    ...(isJobMode(spec.mode) ? { job: { suspended: false, requestedRunCount: 0 } } : {}),
   };
   changeSet.create("service", record);
-  changeSet.change({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
+  changeSet.addChange({ op: "put", kind: "serviceVersion", record: versionRecord(id, 1, spec, "created", context) });
   const portDescriptions = describeChosenPorts(spec, deploy.ports.get(spec.name) ?? []);
   const description = [
     shortReference(spec.template.container.image),
@@ -61,12 +67,16 @@ function createService(deploy: DeployContext, spec: ServiceSpec): void {
     ...portDescriptions,
     ...renderRoutes(spec.ingress ?? []),
   ].join(", ");
-  changeSet.event(serviceEvent("service.created", record, description));
+  changeSet.addEvent(serviceEvent("service.created", record, description));
   addStep(deploy, "create", "service", spec.name, description, "service.created");
 }
 
 /** Returns the names of the existing services whose tasks the deployment replaces. */
-export function changedTemplates(state: State, spec: StackSpec, context: CommandContext): ReadonlySet<string> {
+export function servicesWithChangedTemplate(
+  state: State,
+  spec: StackSpec,
+  context: CommandContext,
+): ReadonlySet<string> {
   const changed = new Set<string>();
   for (const service of state.service.values()) {
     const next = spec.services.find(({ name }) => name === service.name && service.stack === spec.name);
@@ -84,7 +94,7 @@ function needsNewTasks(current: ServiceVersion, spec: ServiceSpec, context: Comm
 }
 
 /** Updates the service to match `spec`. Returns false if nothing differs. */
-function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSpec): boolean {
+function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: ServiceSpec): boolean {
   const { state, context, changeSet } = deploy;
   const current = currentVersion(state, service);
   if (service.mode.kind !== spec.mode.kind) {
@@ -96,7 +106,7 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
       },
     );
   }
-  const modeChange = describeMode(service.mode, spec.mode);
+  const modeChange = describeModeChange(service.mode, spec.mode);
   const force = deploy.servicesToRestart.has(spec.name) && !isJobMode(spec.mode);
   const imageDigest = nextImageDigest(current, spec, context, force);
   const isNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
@@ -108,16 +118,16 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
     ...(force ? ["restarted together with a service that it depends on"] : []),
     ...(service.stopped === true ? ["started"] : []),
   ]);
-  const change = { isNew: isNewVersion, force, reason: description };
+  const change = { createsVersion: isNewVersion, force, reason: description };
   const next = applySpec(
     state,
     changeSet,
-    withAddressAndPorts(deploy, withoutStop(service), spec),
+    withAddressAndPorts(deploy, withoutStoppedFlag(service), spec),
     spec,
     change,
     context,
   );
-  changeSet.event(serviceEvent("service.updated", next, description));
+  changeSet.addEvent(serviceEvent("service.updated", next, description));
   const replacesTasks = force || needsNewTasks(current, spec, context);
   addStep(deploy, "update", "service", spec.name, description, "service.updated", replacesTasks);
   return true;
@@ -127,7 +137,7 @@ function updateExisting(deploy: DeployContext, service: Service, spec: ServiceSp
 function describeChosenPorts({ template }: ServiceSpec, assignedPorts: readonly PublishedPort[]): readonly string[] {
   const ranges = template.ports.filter(({ published }) => published.from !== published.to);
   return assignedPorts
-    .filter((port) => ranges.some((range) => isPublishedBy(port, range)))
+    .filter((port) => ranges.some((range) => matchesPortSpec(port, range)))
     .map(({ published, target, protocol }) => `port ${published} for ${target}/${protocol}`);
 }
 
@@ -135,7 +145,7 @@ function describeChosenPorts({ template }: ServiceSpec, assignedPorts: readonly 
 function withAddressAndPorts(deploy: DeployContext, service: Service, spec: ServiceSpec): Service {
   const { address, ports: _ports, ...rest } = service;
   const withPorts = { ...rest, ...portsOf(deploy, spec) };
-  if (needsVirtualAddress(spec)) return { ...withPorts, address: address ?? deploy.nextAddress() };
+  if (needsVirtualAddress(spec)) return { ...withPorts, address: address ?? deploy.allocateAddress() };
   releaseAddress(deploy.changeSet, service);
   return withPorts;
 }
@@ -145,20 +155,20 @@ function portsOf({ ports }: DeployContext, { name }: ServiceSpec): Pick<Service,
   return assignedPorts === undefined ? {} : { ports: assignedPorts };
 }
 
-export function removeServices(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
+export function removeServicesExcept(deploy: DeployContext, namesToKeep: ReadonlySet<string>): void {
   const removedServices = [...deploy.state.service.values()].filter(
     (service) => service.stack === deploy.stack && !namesToKeep.has(service.name),
   );
   for (const service of removedServices.sort(byName)) {
     deploy.changeSet.remove("service", service);
     releaseAddress(deploy.changeSet, service);
-    deploy.changeSet.event(serviceEvent("service.removed", service, "its tasks stop"));
+    deploy.changeSet.addEvent(serviceEvent("service.removed", service, "its tasks stop"));
     addStep(deploy, "remove", "service", service.name, "its tasks stop", "service.removed", true);
   }
 }
 
 /** Returns the specifications of all services outside the stack. */
-export function specsOutside(state: State, stack: string): readonly ServiceSpec[] {
+export function specsOutsideStack(state: State, stack: string): readonly ServiceSpec[] {
   return [...state.service.values()]
     .filter((service) => service.stack !== stack)
     .map((service) => specOf(state, service));

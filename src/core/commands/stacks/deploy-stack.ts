@@ -15,19 +15,24 @@ import { checkStack } from "../checks/check-spec.ts";
 import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { specOf } from "../versions.ts";
-import { backupWarnings, deployWarnings, serviceWarnings, standbyWarnings } from "./deploy-warnings.ts";
+import { backupWarnings, deployWarnings, serviceWarnings, missingStandbyWarnings } from "./deploy-warnings.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withStoredImage } from "../images.ts";
 import { checkRequestedSize } from "../limits.ts";
-import { resolvingMissing } from "../restore.ts";
+import { withMissingItemsResolved } from "../restore.ts";
 import { createAddressAllocator } from "../service-address.ts";
 import { assignPublishedPorts } from "../published-ports.ts";
 import { globalVolumeWarnings } from "../checks/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
 import { deploySecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
-import { deployService, changedTemplates, removeServices, specsOutside } from "./deploy-services.ts";
+import {
+  deployService,
+  servicesWithChangedTemplate,
+  removeServicesExcept,
+  specsOutsideStack,
+} from "./deploy-services.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import { deployVolume, findMountingServiceOutsideStack, removeStackVolume } from "./deploy-volumes.ts";
 
@@ -44,26 +49,27 @@ export type DeployResult = {
 export function deployStack(desired: StackSpec, secrets: readonly IncomingSecret[] = []): Command<DeployResult> {
   return (state, context) => {
     const spec = resolveStack(state, desired, secrets, context);
-    checkStack(spec, specsOutside(state, spec.name), context);
-    const servicesToRestart = dependentsToRestart(spec.services, changedTemplates(state, spec, context));
+    checkStack(spec, specsOutsideStack(state, spec.name), context);
+    const servicesToRestart = dependentsToRestart(spec.services, servicesWithChangedTemplate(state, spec, context));
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, spec.services, servicesToRestart);
     deploy.warnings.push(...deployWarnings(state, spec));
     deploy.warnings.push(...sharedVolumeWarnings(state, spec, spec.services));
-    deploy.warnings.push(...standbyWarnings(spec.services, context));
+    deploy.warnings.push(...missingStandbyWarnings(spec.services, context));
     deploySecrets(deploy, spec.services, secrets);
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of spec.services) deployService(deploy, service, spec.services);
-    // The temporary jobs of `davit run` (`oneOffOf`) are not in the Compose file, but must not be removed.
-    const oneOffs = [...state.service.values()].filter(({ oneOffOf }) => oneOffOf !== undefined);
-    removeServices(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
+    // The temporary jobs of `davit run` (`oneOffSourceId`) are not in the Compose file, but must not be removed.
+    const oneOffs = [...state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
+    removeServicesExcept(deploy, new Set([...spec.services, ...oneOffs].map((service) => service.name)));
     removeNetworks(deploy, new Set(spec.networks.map((network) => network.name)));
     const outcome = deploy.changeSet.finish(undefined);
     const warnings = [...deploy.warnings, ...backupWarnings(state, outcome.changes, spec)];
-    const isResolved = (item: MissingItem): boolean => isPartOfStack(item, spec.name) || isSent(item, spec, secrets);
+    const isResolved = (item: MissingItem): boolean =>
+      isPartOfStack(item, spec.name) || isInDeployment(item, spec, secrets);
     const result = { stack: spec.name, steps: deploy.steps, warnings };
-    return resolvingMissing(state, isResolved, { ...outcome, result });
+    return withMissingItemsResolved(state, isResolved, { ...outcome, result });
   };
 }
 
@@ -78,30 +84,32 @@ export function deployPartOfStack(desired: StackSpec, secrets: readonly Incoming
       .filter((service) => service.stack === spec.name && !spec.services.some(({ name }) => name === service.name))
       .map((service) => specOf(state, service));
     const allServices = [...otherServices, ...spec.services];
-    checkPartOfStack(spec, otherServices, specsOutside(state, spec.name), context);
+    checkPartOfStack(spec, otherServices, specsOutsideStack(state, spec.name), context);
     checkRoutes(state, spec);
     const deploy = beginDeployment(state, context, spec, allServices, new Set());
     deploy.warnings.push(...serviceWarnings(state, spec.services), ...sharedVolumeWarnings(state, spec, allServices));
-    deploy.warnings.push(...standbyWarnings(spec.services, context));
+    deploy.warnings.push(...missingStandbyWarnings(spec.services, context));
     deploy.steps.push(...secrets.map((secret) => storeSecret(state, secret, spec.name, context, deploy.changeSet)));
     for (const network of spec.networks) deployNetwork(deploy, network);
     for (const volume of spec.volumes) deployVolume(deploy, volume);
     for (const service of spec.services) deployService(deploy, service, allServices);
     deploy.warnings.push(...missingDependencyWarnings(spec.services, allServices));
     const outcome = deploy.changeSet.finish({ stack: spec.name, steps: deploy.steps, warnings: deploy.warnings });
-    return resolvingMissing(state, (item) => isSent(item, spec, secrets), outcome);
+    return withMissingItemsResolved(state, (item) => isInDeployment(item, spec, secrets), outcome);
   };
 }
 
-/** Whether the stack's Compose file decides about something that is missing since a restore. */
+/** Whether a service or secret that was lost in a restore of the coordinator belongs to this stack. */
 function isPartOfStack(item: MissingItem, stack: string): boolean {
   return item.kind !== "image" && item.stack === stack;
 }
 
-/** Whether a deployment contains something that is missing since a restore. */
-function isSent(item: MissingItem, { services }: StackSpec, secrets: readonly IncomingSecret[]): boolean {
-  const sent: readonly { readonly name: string }[] = { service: services, secret: secrets, image: [] }[item.kind];
-  return sent.some(({ name }) => name === item.name);
+/** Whether the deployment contains this item, which was lost in a restore of the coordinator. */
+function isInDeployment(item: MissingItem, { services }: StackSpec, secrets: readonly IncomingSecret[]): boolean {
+  const deployedItems: readonly { readonly name: string }[] = { service: services, secret: secrets, image: [] }[
+    item.kind
+  ];
+  return deployedItems.some(({ name }) => name === item.name);
 }
 
 /**
@@ -118,23 +126,24 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
     const otherServices = [...state.service.values()]
       .filter(({ stack, name }) => stack === spec.name && name !== service.name)
       .map((other) => specOf(state, other));
-    checkPartOfStack(spec, otherServices, specsOutside(state, spec.name), context);
+    checkPartOfStack(spec, otherServices, specsOutsideStack(state, spec.name), context);
     const deploy = beginDeployment(state, context, spec, [], new Set());
     for (const { value } of secrets)
-      if (!state.secretValue.has(value.id)) deploy.changeSet.change({ op: "put", kind: "secretValue", record: value });
+      if (!state.secretValue.has(value.id))
+        deploy.changeSet.addChange({ op: "put", kind: "secretValue", record: value });
     // An existing network or volume is deployed into this throwaway change set. That checks whether the stack may use
     // it, without changing it.
     const checkOnly = { ...deploy, changeSet: new ChangeSet() };
-    const targetFor = (records: Iterable<{ readonly name: string }>, name: string): DeployContext =>
+    const deployContextFor = (records: Iterable<{ readonly name: string }>, name: string): DeployContext =>
       [...records].some((record) => record.name === name) ? checkOnly : deploy;
-    for (const network of spec.networks) deployNetwork(targetFor(state.network.values(), network.name), network);
-    for (const volume of spec.volumes) deployVolume(targetFor(state.volume.values(), volume.name), volume);
+    for (const network of spec.networks) deployNetwork(deployContextFor(state.network.values(), network.name), network);
+    for (const volume of spec.volumes) deployVolume(deployContextFor(state.volume.values(), volume.name), volume);
     return deploy.changeSet.finish(service);
   };
 }
 
 function sharedVolumeWarnings(state: State, spec: StackSpec, stackServices: readonly ServiceSpec[]): readonly string[] {
-  const services = [...stackServices, ...specsOutside(state, spec.name)];
+  const services = [...stackServices, ...specsOutsideStack(state, spec.name)];
   return spec.services.flatMap((service) => globalVolumeWarnings(state, service, services, spec.volumes));
 }
 
@@ -154,7 +163,9 @@ function checkPartOfStack(
 ): void {
   const withOptionalDependencies = (service: ServiceSpec): ServiceSpec => ({
     ...service,
-    ...(service.dependsOn && { dependsOn: service.dependsOn.map((one) => ({ ...one, required: false })) }),
+    ...(service.dependsOn && {
+      dependsOn: service.dependsOn.map((dependency) => ({ ...dependency, required: false })),
+    }),
   });
   const services = spec.services.map(withOptionalDependencies);
   checkStack({ ...spec, services }, [...outsideServices, ...otherServices], context);
@@ -201,7 +212,7 @@ function beginDeployment(
 ): DeployContext {
   const changeSet = new ChangeSet();
   for (const config of spec.configs ?? [])
-    if (!state.configFile.has(config.id)) changeSet.change({ op: "put", kind: "configFile", record: config });
+    if (!state.configFile.has(config.id)) changeSet.addChange({ op: "put", kind: "configFile", record: config });
   return {
     state,
     context,
@@ -210,7 +221,7 @@ function beginDeployment(
     warnings: [],
     stack: spec.name,
     servicesToRestart,
-    nextAddress: createAddressAllocator(state),
+    allocateAddress: createAddressAllocator(state),
     ports: assignPublishedPorts(state, spec.name, allServices),
   };
 }
@@ -234,10 +245,10 @@ export function removeStack(input: {
       warnings: [],
       stack: input.name,
       servicesToRestart: new Set(),
-      nextAddress: createAddressAllocator(state),
+      allocateAddress: createAddressAllocator(state),
       ports: new Map(),
     };
-    removeServices(deploy, new Set());
+    removeServicesExcept(deploy, new Set());
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
     const removedVolumes = volumes
@@ -260,6 +271,6 @@ export function removeStack(input: {
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
     if (keptNames.length > 0) warnings.push(`these volumes stay: ${keptNames.join(", ")}`);
     const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
-    return resolvingMissing(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
+    return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
   };
 }

@@ -9,29 +9,28 @@ import { keptDataWarning } from "../volumes/kept-volumes.ts";
 import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
 import {
   describeSettingsChange,
-  hasSameSettings,
+  hasSameBackupAndReplica,
   hasBackupOrReplica,
   settingsOwnerOf,
-  ownerOf,
+  owningStackOf,
   desiredVolume,
   withSettings,
 } from "../volumes/volume-settings.ts";
 import { planDataDeletion } from "../volumes/volume-deletions.ts";
-import { type DeployContext, nameTakenError, isOwnedByAnother, addStepWithEvent, addStep } from "./deployment.ts";
+import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
 import { mountsVolume } from "../volumes/volume-users.ts";
 
 /**
- * Creates or updates a volume. A volume can have settings for backups and for a second copy on another node.
- * `hasBackupOrReplica` checks for these two settings. If no stack owns the volume, `settingsStack` records which stack
- * manages them. `perReplica` has nothing to do with the second copy: it gives each replica of a service its own volume.
+ * Creates or updates a volume. If no stack owns the volume, `configuredByStack` is the stack that manages its settings for
+ * backups and replication. `perReplica` is unrelated to replication: it gives each replica of a service its own volume.
  */
 export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const existing = [...deploy.state.volume.values()].find((volume) => volume.name === spec.name);
   if (existing === undefined) return createVolume(deploy, spec);
-  if (isOwnedByAnother(existing, spec) && existing.isUnclaimed !== true)
+  if (isOwnedByOtherStack(existing, spec) && existing.isUnclaimed !== true)
     throw nameTakenError("volume", spec.name, existing.stack);
   checkSettingsOwner(deploy, existing, spec);
-  // The tasks would get a new, empty volume under this name, which davit does not track.
+  // A per-replica volume is only a template. Mounting it by name would create an empty volume that davit does not track.
   if (spec.external && existing.perReplica === true)
     throw new DavitError(
       "conflict",
@@ -42,11 +41,11 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
     );
   const next = desiredVolume(deploy.state, deploy.stack, existing, spec);
   if (spec.backup !== undefined || next.backup === undefined) confirmRetention(deploy, existing);
-  const { index: _index, settingsStack: previousSettingsOwner, ...before } = existing;
-  const { settingsStack: settingsOwner, ...after } = next;
+  const { index: _index, configuredByStack: previousSettingsOwner, ...before } = existing;
+  const { configuredByStack: settingsOwner, ...after } = next;
   if (
     settingsOwner === undefined &&
-    ownerOf(next) === undefined &&
+    owningStackOf(next) === undefined &&
     existing.stack === deploy.stack &&
     hasBackupOrReplica(next)
   )
@@ -79,7 +78,8 @@ function createVolume(deploy: DeployContext, spec: VolumeSpec): void {
   const warning = spec.external ? undefined : keptDataWarning(deploy.state, spec.name);
   if (warning !== undefined) deploy.warnings.push(warning);
   const id = deploy.context.newId<"volume">();
-  const settingsOwner = ownerOf(spec) === undefined && hasBackupOrReplica(spec) ? { settingsStack: deploy.stack } : {};
+  const settingsOwner =
+    owningStackOf(spec) === undefined && hasBackupOrReplica(spec) ? { configuredByStack: deploy.stack } : {};
   deploy.changeSet.create("volume", { ...spec, ...settingsOwner, id, createdAtMs: deploy.context.nowMs });
   addStepWithEvent(
     deploy,
@@ -94,9 +94,9 @@ function createVolume(deploy: DeployContext, spec: VolumeSpec): void {
 function confirmRetention({ state, changeSet }: DeployContext, volume: Volume): void {
   for (const { id } of [volume, ...perReplicaVolumesOf(state, volume)]) {
     const stored = state.volumeBackup.get(id);
-    if (stored?.isKeepUnconfirmed !== true) continue;
-    const { isKeepUnconfirmed: _isKeepUnconfirmed, ...record } = stored;
-    changeSet.change({ op: "put", kind: "volumeBackup", record });
+    if (stored?.isRetentionUnconfirmed !== true) continue;
+    const { isRetentionUnconfirmed: _isKeepUnconfirmed, ...record } = stored;
+    changeSet.addChange({ op: "put", kind: "volumeBackup", record });
   }
 }
 
@@ -116,16 +116,16 @@ function withOwnerStack(volume: Volume, { stack }: VolumeSpec): Volume {
  */
 function checkSettingsOwner({ state, stack, warnings }: DeployContext, existing: Volume, spec: VolumeSpec): void {
   const settingsOwner = settingsOwnerOf(state, existing);
-  if (settingsOwner === undefined || settingsOwner === stack || ownerOf(existing) === stack) return;
-  const alsoOwnsVolume = ownerOf(existing) === settingsOwner;
+  if (settingsOwner === undefined || settingsOwner === stack || owningStackOf(existing) === stack) return;
+  const alsoOwnsVolume = owningStackOf(existing) === settingsOwner;
   const ownership = alsoOwnsVolume
     ? `belongs to stack ${settingsOwner}`
     : `gets the settings for its backups and second copy from stack ${settingsOwner}`;
   const message = `cannot deploy ${stack}: volume ${spec.name} ${ownership}`;
-  if (ownerOf(spec) !== undefined)
+  if (owningStackOf(spec) !== undefined)
     throw new DavitError("conflict", message, { hint: "declare it with external: true" });
   if (!hasBackupOrReplica(spec)) return;
-  if (!hasSameSettings(existing, spec))
+  if (!hasSameBackupAndReplica(existing, spec))
     throw new DavitError("conflict", `${message}, so this file cannot set x-davit.backup or x-davit.copies for it`, {
       hint: `remove these keys here, and set them in the file of stack ${settingsOwner}`,
     });
@@ -149,17 +149,17 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
     });
   }
   deploy.changeSet.remove("volume", volume);
-  deploy.changeSet.change({ op: "delete", kind: "volumePin", id: volume.id });
+  deploy.changeSet.addChange({ op: "delete", kind: "volumePin", id: volume.id });
   if (volume.external) {
     addStepWithEvent(deploy, "remove", "volume", volume, "its data stays, because it is external");
     return [];
   }
-  const { changes, deletingNodeNames, outdatedNodeNames } = planDataDeletion(
-    deploy.state,
-    volume,
-    deploy.context.nowMs,
-  );
-  for (const change of changes) deploy.changeSet.change(change);
+  const {
+    changes,
+    deletingNodeNames,
+    outdatedNodeNames: oldAgentNodeNames,
+  } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
+  for (const change of changes) deploy.changeSet.addChange(change);
   const isExpired = (volume.expiresAtMs ?? Infinity) <= deploy.context.nowMs;
   const exception = isExpired ? ", unless that Docker volume existed before the preview" : "";
   addStepWithEvent(
@@ -169,7 +169,7 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
     volume,
     deletingNodeNames.length === 0 ? "" : `its data on ${deletingNodeNames.join(", ")} is deleted${exception}`,
   );
-  return outdatedNodeNames.map(
+  return oldAgentNodeNames.map(
     (node) =>
       `volume ${volume.name}: its data stays on ${node}, whose agent is too old to delete it: on that host, run docker volume rm ${volume.name}`,
   );

@@ -1,9 +1,9 @@
 // Collects the warnings for a deployment that is valid but may surprise the user. Pure.
 
 import { keptReplicaDataWarnings } from "../volumes/kept-volumes.ts";
-import { backupObstacles } from "../../facts/backup-obstacles.ts";
-import { declaredName, volumesWithData } from "../../facts/per-replica-volumes.ts";
-import { isPresent, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
+import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
+import { declaredVolumeName, nonTemplateVolumes } from "../../facts/per-replica-volumes.ts";
+import { isDesiredOrNotTerminated, serviceNameOf, taskLeaseMs, templateOf } from "../../facts/tasks.ts";
 import type { Change } from "../../model/records.ts";
 import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
@@ -19,8 +19,9 @@ import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
  */
 export function deployWarnings(state: State, spec: StackSpec): readonly string[] {
   const names = new Set(spec.volumes.map((volume) => volume.name));
-  const orphanedVolumes = volumesWithData(state).filter(
-    (volume) => volume.stack === spec.name && volume.originalName === undefined && !names.has(declaredName(volume)),
+  const orphanedVolumes = nonTemplateVolumes(state).filter(
+    (volume) =>
+      volume.stack === spec.name && volume.originalName === undefined && !names.has(declaredVolumeName(volume)),
   );
   return [
     ...orphanedVolumes.map((volume) => `volume ${volume.name} is no longer in the stack; its data stays`),
@@ -37,25 +38,28 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ...services.flatMap((service) =>
       service.mode.kind === "replicated" ? keptReplicaDataWarnings(state, service, service.mode.replicas) : [],
     ),
-    ...services.flatMap((service) => unleasedTasksWarning(state, service) ?? []),
+    ...services.flatMap((service) => tasksWithoutLeaseWarning(state, service) ?? []),
   ];
 }
 
-function unleasedTasksWarning(state: State, { name, template }: ServiceSpec): string | undefined {
+function tasksWithoutLeaseWarning(state: State, { name, template }: ServiceSpec): string | undefined {
   if (template.onLeaseLost !== "stop") return undefined;
-  const hasUnleasedTask = [...state.task.values()].some(
+  const hasTaskWithoutLease = [...state.task.values()].some(
     (task) =>
       task.nodeId !== undefined &&
-      isPresent(state, task) &&
+      isDesiredOrNotTerminated(state, task) &&
       serviceNameOf(task, state) === name &&
       templateOf(state, task)?.onLeaseLost === "keep",
   );
-  if (!hasUnleasedTask) return undefined;
+  if (!hasTaskWithoutLease) return undefined;
   return `${name}: its present tasks have no lease, so on_lease_lost: stop holds only once they have all stopped`;
 }
 
-/** Warns that tasks with a lease depend on the only coordinator. */
-export function standbyWarnings(services: readonly ServiceSpec[], { hasStandby }: CommandContext): readonly string[] {
+/** Warns if there is no standby coordinator, because tasks with a lease stop when no coordinator renews it. */
+export function missingStandbyWarnings(
+  services: readonly ServiceSpec[],
+  { hasStandby }: CommandContext,
+): readonly string[] {
   if (hasStandby !== false) return [];
   return services.flatMap(({ name, template }) => {
     const leaseMs = taskLeaseMs(template);
@@ -73,6 +77,6 @@ export function backupWarnings(before: State, changes: readonly Change[], spec: 
   return [...state.volume.values()]
     .filter(({ name }) => names.has(name))
     .flatMap((volume) =>
-      backupObstacles(state, volume).map((text) => `volume ${volume.name} cannot be backed up: ${text}`),
+      backupSettingsErrors(state, volume).map((text) => `volume ${volume.name} cannot be backed up: ${text}`),
     );
 }

@@ -20,7 +20,7 @@ export type DeployContext = {
   /** Services that restart because a dependency changes. */
   readonly servicesToRestart: ReadonlySet<string>;
   /** Allocates a virtual IP address for a service. */
-  readonly nextAddress: () => string;
+  readonly allocateAddress: () => string;
   /** The published ports that were assigned to each service, by service name. */
   readonly ports: ReadonlyMap<string, readonly PublishedPort[]>;
 };
@@ -33,7 +33,7 @@ export function nameTakenError(resourceKind: string, name: string, owner: string
 }
 
 /** True if the existing volume or network belongs to another stack, and `spec` does not declare it as external. */
-export function isOwnedByAnother(existing: Network | Volume, spec: NetworkSpec | VolumeSpec): boolean {
+export function isOwnedByOtherStack(existing: Network | Volume, spec: NetworkSpec | VolumeSpec): boolean {
   return !spec.external && existing.stack !== spec.stack;
 }
 
@@ -51,7 +51,7 @@ export function addStepWithEvent(
 ): void {
   const pastTense = { create: "created", update: "updated", remove: "removed" }[kind];
   const message = `${resourceKind} ${subject.name} ${pastTense}${description === "" ? "" : `: ${description}`}`;
-  deploy.changeSet.event({
+  deploy.changeSet.addEvent({
     type: `${resourceKind}.${pastTense}`,
     subject: { kind: resourceKind, id: subject.id, name: subject.name },
     message,

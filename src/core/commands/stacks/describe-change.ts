@@ -1,10 +1,10 @@
 // Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Commands and
 // the values of environment variables are omitted, because they may be secret. Pure.
 
-import { formatSpan } from "../../facts/rollouts.ts";
+import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { BUNDLE_FOLDER } from "../../model/function.ts";
 import { deepEqual } from "../../model/canonical.ts";
-import { shortDigest, shortReference } from "../../model/image.ts";
+import { withShortDigest, shortReference } from "../../model/image.ts";
 import { type IngressSpec, needsReload, routeKey } from "../../model/ingress.ts";
 import type { Mount } from "../../model/mounts.ts";
 import type { PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
@@ -60,7 +60,7 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
     { path: "labels", describe: (before, after) => `labels ${describeKeyChanges(before, after)}` },
   ];
 
-/** Returns the differences in a fixed order. Ignores `mode`: see `describeMode`. */
+/** Returns the differences in a fixed order. Ignores `mode`: see `describeModeChange`. */
 export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): readonly string[] {
   const { mode: _before, ...left } = before;
   const { mode: _after, ...right } = after;
@@ -68,7 +68,7 @@ export function describeSpecChange(before: ServiceSpec, after: ServiceSpec): rea
 }
 
 /** Returns text like "replicas 2 → 3", or undefined if the modes are equal. */
-export function describeMode(before: ServiceMode, after: ServiceMode): string | undefined {
+export function describeModeChange(before: ServiceMode, after: ServiceMode): string | undefined {
   if (deepEqual(before, after)) return undefined;
   if (before.kind === "replicated" && after.kind === "replicated")
     return `replicas ${before.replicas} → ${after.replicas}`;
@@ -109,13 +109,13 @@ function differences(path: string, before: unknown, after: unknown): readonly st
   const description = describer?.describe(before, after) ?? "";
   if (description !== "") return [description];
   if (!isObject(before) || !isObject(after))
-    return [`${shortName(path)} ${formatValue(before)} → ${formatValue(after)}`];
-  const fields = [...new Set([...Object.keys(before), ...Object.keys(after)])].sort(byImportance);
+    return [`${displayPath(path)} ${formatValue(before)} → ${formatValue(after)}`];
+  const fields = [...new Set([...Object.keys(before), ...Object.keys(after)])].sort(imageFirstThenByName);
   return fields.flatMap((field) => differences(path === "" ? field : `${path}.${field}`, before[field], after[field]));
 }
 
 /** Orders field names so that `template.container.image` is compared first. Other fields are sorted by name. */
-function byImportance(a: string, b: string): number {
+function imageFirstThenByName(a: string, b: string): number {
   const imagePath = ["template", "container", "image"];
   return Number(imagePath.includes(b)) - Number(imagePath.includes(a)) || (a < b ? -1 : 1);
 }
@@ -124,13 +124,13 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function shortName(path: string): string {
+function displayPath(path: string): string {
   return path.replace(/^template\.(container\.)?|^reach\./, "");
 }
 
 function formatValue(value: unknown): string {
   if (value === undefined) return "none";
-  const text = typeof value === "string" ? shortDigest(shortReference(value)) : JSON.stringify(value);
+  const text = typeof value === "string" ? withShortDigest(shortReference(value)) : JSON.stringify(value);
   return text.length > MAX_VALUE_CHARS ? `${text.slice(0, MAX_VALUE_CHARS)}…` : text;
 }
 
@@ -177,13 +177,13 @@ function mountsByTarget(value: unknown): ReadonlyMap<string, Mount> {
 function formatStrategy(value: unknown): string {
   if (value === undefined) return "rolling";
   const { holdMs, ...rest } = value as UpdateStrategy;
-  const holdText =
-    holdMs === undefined ? "waits until promoted" : holdMs === 0 ? "no wait" : `waits ${formatSpan(holdMs)}`;
+  const promotionText =
+    holdMs === undefined ? "waits until promoted" : holdMs === 0 ? "no wait" : `waits ${formatRoundedDuration(holdMs)}`;
   if (rest.kind === "blue-green")
-    return `${rest.kind}, ${holdText}, keeps the old tasks for ${formatSpan(rest.keepMs)}`;
+    return `${rest.kind}, ${promotionText}, keeps the old tasks for ${formatRoundedDuration(rest.keepMs)}`;
   const { canaries, weight } = rest;
   const canarySize = "tasks" in canaries ? canaries.tasks : `${canaries.percent} %`;
-  return `${rest.kind} of ${canarySize}, weight ${weight}, ${holdText}`;
+  return `${rest.kind} of ${canarySize}, weight ${weight}, ${promotionText}`;
 }
 
 /** Returns text like "ingress +shop.example.com/ ~api.example.com/", with a note if the change needs a proxy reload. */

@@ -38,11 +38,11 @@ export function withLifetime<Result extends DeployResult>(
   deploy: Command<Result>,
 ): Command<Result & { readonly expiresAtMs?: number }> {
   return (state, context) => {
-    const previousMs = previewExpiries(state).get(spec.name);
+    const previousExpiryMs = previewExpiries(state).get(spec.name);
     const expiresAtMs =
-      lifetimeMs === "never" ? undefined : lifetimeMs === undefined ? previousMs : context.nowMs + lifetimeMs;
-    if (previousMs === undefined && expiresAtMs === undefined) return deploy(state, context);
-    if (previousMs === undefined) checkIsNew(state, spec.name);
+      lifetimeMs === "never" ? undefined : lifetimeMs === undefined ? previousExpiryMs : context.nowMs + lifetimeMs;
+    if (previousExpiryMs === undefined && expiresAtMs === undefined) return deploy(state, context);
+    if (previousExpiryMs === undefined) checkStackIsNew(state, spec.name);
     if (expiresAtMs !== undefined) checkNoCustomVolumeNames(spec);
     if (expiresAtMs !== undefined) checkNoEarlierData(state, spec);
     const outcome = withExpiry(state, spec.name, expiresAtMs, deploy(state, context));
@@ -57,7 +57,7 @@ export function withLifetime<Result extends DeployResult>(
   };
 }
 
-function checkIsNew(state: State, stack: string): void {
+function checkStackIsNew(state: State, stack: string): void {
   const hasServices = [...state.service.values()].some((service) => service.stack === stack);
   const volumes = ownVolumes(state, stack).map(({ name }) => name);
   if (!hasServices && volumes.length === 0) return;
@@ -96,10 +96,10 @@ function checkNoEarlierData(state: State, { name: stack, volumes }: Pick<StackSp
   }
 }
 
-/** A host may have had a Docker volume with the same name before the preview. The expiry must leave that one alone. */
-function sparingForeignVolumes(change: Change): Change {
+/** A host may have had a Docker volume with the same name before the preview. That volume must not be deleted. */
+function limitDeletionToCreatedVolumes(change: Change): Change {
   if (change.op !== "put" || change.kind !== "volumeDeletion") return change;
-  const targets = change.record.targets.map((target) => ({ ...target, isOnlyIfCreated: true as const }));
+  const targets = change.record.targets.map((target) => ({ ...target, requiresClusterOwnership: true as const }));
   return { ...change, record: { ...change.record, targets } };
 }
 
@@ -119,12 +119,12 @@ function withExpiry<Result>(
   const changedIds = new Set(outcome.changes.map((change) => (change.op === "put" ? change.record.id : change.id)));
   const isOutdated = (record: Service | Volume): boolean =>
     record.stack === stack && record.expiresAtMs !== expiresAtMs && !changedIds.has(record.id);
-  const others = new ChangeSet();
+  const extraChangeSet = new ChangeSet();
   for (const service of state.service.values())
-    if (isOutdated(service)) others.replace("service", service, setExpiry(service));
+    if (isOutdated(service)) extraChangeSet.replace("service", service, setExpiry(service));
   for (const volume of ownVolumes(state, stack))
-    if (isOutdated(volume)) others.replace("volume", volume, setExpiry(volume));
-  const { changes: otherChanges, preconditions } = others.finish(undefined);
+    if (isOutdated(volume)) extraChangeSet.replace("volume", volume, setExpiry(volume));
+  const { changes: otherChanges, preconditions } = extraChangeSet.finish(undefined);
   const changes = outcome.changes.map((change): Change => {
     if (change.op !== "put") return change;
     if (change.kind === "service" && change.record.stack === stack)
@@ -147,7 +147,7 @@ export function removeExpiredPreview(stack: string): Command<undefined> {
     // Clear the expiry time of the volumes that are kept.
     const outcome = withExpiry(state, stack, undefined, {
       ...removal,
-      changes: removal.changes.map(sparingForeignVolumes),
+      changes: removal.changes.map(limitDeletionToCreatedVolumes),
     });
     const message = [
       `preview ${stack} has expired`,

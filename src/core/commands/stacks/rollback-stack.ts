@@ -32,7 +32,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
       if (target.version !== service.previousVersion)
         warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
       const current = currentVersion(state, service);
-      warnings.push(...exchangedVolumeWarnings(current.spec, target.spec));
+      warnings.push(...changedVolumeWarnings(current.spec, target.spec));
       reverted.push(applyRollback(changeSet, service, target.version, context));
       steps.push({
         kind: "update",
@@ -46,14 +46,14 @@ export function rollbackStack(name: string): Command<DeployResult> {
         replacesTasks: current.templateHash !== target.templateHash,
       });
     }
-    if (steps.length === 0) throw nothingToRollBack(name);
+    if (steps.length === 0) throw nothingToRollBackError(name);
     restartDependents(state, changeSet, reverted, context);
     return changeSet.finish({ stack: name, steps, warnings });
   };
 }
 
 /** Warns of each path at which the earlier version mounts another volume, whose data may be outdated. */
-export function exchangedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
+export function changedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
   return current.template.container.mounts.flatMap((mount) => {
     const earlier = target.template.container.mounts.find((candidate) => candidate.target === mount.target);
     if (mount.kind !== "volume" || earlier?.kind !== "volume" || earlier.volume === mount.volume) return [];
@@ -63,11 +63,11 @@ export function exchangedVolumeWarnings(current: ServiceSpec, target: ServiceSpe
 
 /**
  * Returns the services whose current version was created by the stack's last deployment. The temporary jobs of
- * `davit run` (`oneOffOf`) are left out.
+ * `davit run` (`oneOffSourceId`) are left out.
  */
 function servicesOfLastDeployment(state: State, stack: string): readonly Service[] {
   const services = [...state.service.values()].filter(
-    (service) => service.stack === stack && service.oneOffOf === undefined,
+    (service) => service.stack === stack && service.oneOffSourceId === undefined,
   );
   if (services.length === 0)
     throw new DavitError("not_found", `there is no stack '${stack}'`, { hint: "list the stacks: davit stack ls" });
@@ -75,7 +75,7 @@ function servicesOfLastDeployment(state: State, stack: string): readonly Service
   return services.filter((service) => currentVersion(state, service).createdAtMs === deployedAtMs).sort(byName);
 }
 
-function nothingToRollBack(stack: string): DavitError {
+function nothingToRollBackError(stack: string): DavitError {
   const reason = "its last deployment is already rolled back, or it only added new services";
   return new DavitError("conflict", `cannot roll back ${stack}: ${reason}`, {
     hint: "davit rollout history SERVICE lists a service's versions, and davit service rollback SERVICE --to N returns to one",

@@ -1,13 +1,12 @@
 // Reduces a stack's specification to some of its services and the resources that they use, for `davit deploy SERVICE`.
 // Pure.
 
-import { mountedConfigs } from "../../assignments/assignments.ts";
+import { usedConfigIds } from "../../assignments/assignments.ts";
 import { secretUses } from "../../model/secret.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 
-/** `names` are full service names. */
-export function selectServices(stack: StackSpec, names: readonly string[]): StackSpec {
-  const services = stack.services.filter(({ name }) => names.includes(name));
+export function selectServices(stack: StackSpec, fullServiceNames: readonly string[]): StackSpec {
+  const services = stack.services.filter(({ name }) => fullServiceNames.includes(name));
   const templates = services.map(({ template }) => template);
   const volumeNames = new Set(
     templates.flatMap(({ container }) =>
@@ -17,7 +16,7 @@ export function selectServices(stack: StackSpec, names: readonly string[]): Stac
   const networkNames = new Set(templates.flatMap(({ networks }) => networks.map(({ network }) => network)));
   const volumes = stack.volumes.filter(({ name }) => volumeNames.has(name));
   // The files of a volume that is filled from a local folder are stored as configs too. `parts` has their IDs.
-  const configIds = new Set([...mountedConfigs(templates), ...volumes.flatMap(({ folder }) => folder?.parts ?? [])]);
+  const configIds = new Set([...usedConfigIds(templates), ...volumes.flatMap(({ folder }) => folder?.parts ?? [])]);
   return {
     ...stack,
     services,

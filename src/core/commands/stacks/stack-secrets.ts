@@ -12,7 +12,7 @@ import type { CommandContext } from "../command.ts";
 import { byName, type DeployContext } from "./deployment.ts";
 import type { ChangeSet, Unindexed } from "../change-set.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
-import { isEncryptedWith, servicesUsingSecret, volumesUsingSecret } from "../secret-users.ts";
+import { hasBackupsEncryptedWith, servicesUsingSecret, volumesUsingSecret } from "../secret-users.ts";
 
 /** Writes the IDs of the current secret values into the services. Throws if a secret is missing or used incorrectly. */
 export function resolveSecrets(
@@ -63,7 +63,7 @@ export function withSecretValues(
 
 /**
  * Stores the stack's own secrets. Removes secrets that the stack no longer uses, unless another service or a backup
- * needs them. A volume's `settingsStack` is the stack that configured its backups, if that is not the volume's owner.
+ * needs them. A volume's `configuredByStack` is the stack that configured its backups, if that is not the volume's owner.
  */
 export function deploySecrets(
   deploy: DeployContext,
@@ -86,7 +86,7 @@ export function deploySecrets(
       ...volumesUsingSecret(state, secret.name).filter(
         (volume) =>
           !removedVolumes.includes(volume) &&
-          ((volume.settingsStack ?? volume.stack) !== stack || isEncryptedWith(state, volume, secret.name)),
+          ((volume.configuredByStack ?? volume.stack) !== stack || hasBackupsEncryptedWith(state, volume, secret.name)),
       ),
     ];
     if (users.length > 0) {
@@ -106,12 +106,12 @@ export function storeSecret(
   { nowMs, newId }: CommandContext,
   changeSet: ChangeSet,
 ): DeployStepView {
-  const existing = secretNamed(state, name);
+  const existing = findSecretByName(state, name);
   const labelFields = labels === undefined || Object.keys(labels).length === 0 ? {} : { labels };
-  const isStored = existing !== undefined && existing.stack === stack && existing.value === value.id;
-  if (isStored && deepEqual(existing.labels, labelFields.labels))
+  const hasSameOwnerAndValue = existing !== undefined && existing.stack === stack && existing.value === value.id;
+  if (hasSameOwnerAndValue && deepEqual(existing.labels, labelFields.labels))
     return { kind: "unchanged", subject: { kind: "secret", name }, description: "", replacesTasks: false };
-  if (!state.secretValue.has(value.id)) changeSet.change({ op: "put", kind: "secretValue", record: value });
+  if (!state.secretValue.has(value.id)) changeSet.addChange({ op: "put", kind: "secretValue", record: value });
   const secret: Unindexed<"secret"> = {
     id: existing?.id ?? newId<"secret">(),
     name,
@@ -135,7 +135,7 @@ export function storeSecret(
   );
 }
 
-export function secretNamed(state: State, name: string): Secret | undefined {
+export function findSecretByName(state: State, name: string): Secret | undefined {
   for (const secret of state.secret.values()) if (secret.name === name) return secret;
   return undefined;
 }
@@ -150,6 +150,6 @@ function recordSecretChange(
   const pastTense = { create: "created", update: "updated", remove: "removed" }[kind];
   const eventType = `secret.${pastTense}`;
   const message = `secret ${name} ${pastTense}${description === "" ? "" : `: ${description}`}`;
-  changeSet.event({ type: eventType, subject: { kind: "secret", id, name }, message });
+  changeSet.addEvent({ type: eventType, subject: { kind: "secret", id, name }, message });
   return { kind, subject: { kind: "secret", name }, description, eventType, replacesTasks: false };
 }

@@ -3,17 +3,17 @@
 import type { Volume } from "../../model/records.ts";
 import type { State } from "../../model/world.ts";
 import type { BackupHooks } from "../../protocol/backup-calls.ts";
-import { ownerOf } from "./volume-settings.ts";
+import { owningStackOf } from "./volume-settings.ts";
 import { mountsVolume } from "./volume-users.ts";
 
 /**
  * The commands come from one stack's Compose file, so they never run in a container of another stack. If no stack owns
- * the volume, `settingsStack` names the stack that manages its backup settings.
+ * the volume, `configuredByStack` names the stack that manages its backup settings.
  */
 export function backupHooksOf(state: State, volume: Volume): BackupHooks {
   const { service, before, after } = volume.backup ?? {};
   if (service !== undefined) return { services: [service], before, after };
-  const stack = volume.settingsStack ?? ownerOf(volume) ?? volume.stack;
+  const stack = volume.configuredByStack ?? owningStackOf(volume) ?? volume.stack;
   const mountingServices = [...state.service.values()].filter(
     (candidate) => candidate.stack === stack && mountsVolume(state, candidate, volume),
   );

@@ -15,12 +15,12 @@ import { type CommandOutcome, unchanged } from "../command.ts";
  * Returns the repositories that a volume owns. Records from davit 0.2.0 have no such list. In that case the volume owns
  * the repository of its last backup. `usedSettings` holds the settings of that backup.
  */
-function ownRepositoriesOf({ ownRepositories, usedSettings }: VolumeBackup): readonly string[] {
-  return ownRepositories ?? (usedSettings === undefined ? [] : [usedSettings.repository]);
+function ownedRepositoriesOf({ ownedRepositories, usedSettings }: VolumeBackup): readonly string[] {
+  return ownedRepositories ?? (usedSettings === undefined ? [] : [usedSettings.repository]);
 }
 
 export function ownsRepository(record: VolumeBackup, repository: string): boolean {
-  return ownRepositoriesOf(record).some((own) => isSameRepository(own, repository));
+  return ownedRepositoriesOf(record).some((own) => isSameRepository(own, repository));
 }
 
 function isSameRepository(a: string, b: string): boolean {
@@ -34,9 +34,9 @@ function lastOwnSnapshot(record: VolumeBackup): string | undefined {
     : undefined;
 }
 
-function withOwnRepository(record: VolumeBackup, repository: string): VolumeBackup {
+function withOwnedRepository(record: VolumeBackup, repository: string): VolumeBackup {
   if (ownsRepository(record, repository)) return record;
-  return { ...record, ownRepositories: [...ownRepositoriesOf(record), repository] };
+  return { ...record, ownedRepositories: [...ownedRepositoriesOf(record), repository] };
 }
 
 /**
@@ -52,7 +52,10 @@ export function claimRepository(
     const record = state.volumeBackup.get(id);
     if (record === undefined) return unchanged(undefined);
     const inherited = newestSnapshot === undefined ? {} : { inheritedSnapshot: newestSnapshot };
-    return { ...unchanged(undefined), changes: [put({ ...withOwnRepository(record, repository), ...inherited })] };
+    return {
+      ...unchanged(undefined),
+      changes: [putBackupRecord({ ...withOwnedRepository(record, repository), ...inherited })],
+    };
   };
 }
 
@@ -61,7 +64,7 @@ export function claimRepository(
  * name. A new backup must then wait for the user's decision. `snapshots` lists the complete snapshots in the
  * repository.
  */
-export function foreignBackupsRefusal(
+export function checkForeignBackups(
   record: VolumeBackup,
   { volume, repository }: { readonly volume: string; readonly repository: string },
   snapshots: readonly Snapshot[],
@@ -70,17 +73,17 @@ export function foreignBackupsRefusal(
   if (newest === undefined || record.run?.isForced === true || ownsRepository(record, repository)) return undefined;
   // The user has moved the volume's own backups to this repository.
   if (snapshots.some(({ id }) => id === lastOwnSnapshot(record))) return undefined;
-  const found = `${snapshots.length} ${snapshots.length === 1 ? "backup" : "backups"}`;
-  return `the volume is new to davit, but ${repository} has ${found} of an earlier volume named ${volume}, which new backups could displace. If the volume lacks that data: davit volume restore ${volume} --from ${repository}. If it has the right data, as after a restore of the coordinator: davit volume backup ${volume} --force`;
+  const backupCountText = `${snapshots.length} ${snapshots.length === 1 ? "backup" : "backups"}`;
+  return `the volume is new to davit, but ${repository} has ${backupCountText} of an earlier volume named ${volume}, which new backups could displace. If the volume lacks that data: davit volume restore ${volume} --from ${repository}. If it has the right data, as after a restore of the coordinator: davit volume backup ${volume} --force`;
 }
 
 /**
  * Returns the changes after which the volume owns no repository. Call it when the volume's data is replaced with empty
  * or older data.
  */
-export function disownRepositories(state: State, id: VolumeId): readonly Change[] {
+export function releaseBackupRepositories(state: State, id: VolumeId): readonly Change[] {
   const record = state.volumeBackup.get(id);
-  return record === undefined ? [] : [put({ ...record, ownRepositories: [] })];
+  return record === undefined ? [] : [putBackupRecord({ ...record, ownedRepositories: [] })];
 }
 
 /**
@@ -88,12 +91,12 @@ export function disownRepositories(state: State, id: VolumeId): readonly Change[
  * source node, `from`) changes nothing. If the transfer restored one of the volume's backups, the volume now owns that
  * backup's repository.
  */
-export function backupChangesAfter(state: State, { id, volumeIds, from }: VolumeTransfer): readonly Change[] {
+export function backupChangesAfterTransfer(state: State, { id, volumeIds, from }: VolumeTransfer): readonly Change[] {
   if (from !== undefined) return [];
   return volumeIds.flatMap((volumeId) => {
     const { stagedRestore, ...record } = state.volumeBackup.get(volumeId) ?? { id: volumeId };
     return stagedRestore?.transferId === id
-      ? [put(withOwnRepository(withoutRefusal(record), stagedRestore.repository))]
+      ? [putBackupRecord(withOwnedRepository(withoutRefusal(record), stagedRestore.repository))]
       : clearBackupRefusal(state, volumeId);
   });
 }
@@ -104,7 +107,7 @@ export function backupChangesAfter(state: State, { id, volumeIds, from }: Volume
  */
 export function clearBackupRefusal(state: State, id: VolumeId): readonly Change[] {
   const record = state.volumeBackup.get(id);
-  return record === undefined || withoutRefusal(record) === record ? [] : [put(withoutRefusal(record))];
+  return record === undefined || withoutRefusal(record) === record ? [] : [putBackupRecord(withoutRefusal(record))];
 }
 
 function withoutRefusal(record: VolumeBackup): VolumeBackup {
@@ -113,6 +116,6 @@ function withoutRefusal(record: VolumeBackup): VolumeBackup {
   return Object.keys(others).length === 0 ? rest : { ...rest, lastFailures: others };
 }
 
-function put(record: VolumeBackup): Change {
+function putBackupRecord(record: VolumeBackup): Change {
   return { op: "put", kind: "volumeBackup", record };
 }

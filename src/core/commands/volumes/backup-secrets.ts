@@ -8,8 +8,8 @@ import type { State } from "../../model/world.ts";
 import { SSH_KEY_VARIABLE, type VolumeBackup } from "../../model/volume-backup.ts";
 import { type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { isEncryptedWith } from "../secret-users.ts";
-import { secretNamed, storeSecret } from "../stacks/stack-secrets.ts";
+import { hasBackupsEncryptedWith } from "../secret-users.ts";
+import { findSecretByName, storeSecret } from "../stacks/stack-secrets.ts";
 
 /** The name of the secret that holds the generated repository password. */
 export const PASSWORD_SECRET = "volume_backup_password";
@@ -19,8 +19,10 @@ export const PASSWORD_SECRET = "volume_backup_password";
  * encrypted with it.
  */
 export function ensureDefaultPassword(state: State, value: SecretValue, context: CommandContext): CommandOutcome<void> {
-  if (secretNamed(state, PASSWORD_SECRET) !== undefined) return unchanged(undefined);
-  const encryptedVolume = [...state.volume.values()].find((volume) => isEncryptedWith(state, volume, PASSWORD_SECRET));
+  if (findSecretByName(state, PASSWORD_SECRET) !== undefined) return unchanged(undefined);
+  const encryptedVolume = [...state.volume.values()].find((volume) =>
+    hasBackupsEncryptedWith(state, volume, PASSWORD_SECRET),
+  );
   if (encryptedVolume !== undefined)
     throw new DavitError(
       "not_found",
@@ -57,7 +59,7 @@ export function repositoryAccess(repository: string, volume: Volume): NonNullabl
 export function backupSecrets(
   state: State,
   volume: Pick<Volume, "name" | "backup">,
-  unseal: (sealed: string) => string,
+  decrypt: (encrypted: string) => string,
 ): Readonly<Record<string, string>> {
   const { secretEnv = {}, sshKey } = volume.backup ?? {};
   const secretByVariable = {
@@ -67,8 +69,8 @@ export function backupSecrets(
   };
   return Object.fromEntries(
     Object.entries(secretByVariable).map(([variable, name]) => {
-      const value = state.secretValue.get(secretNamed(state, name)?.value ?? "");
-      if (value !== undefined) return [variable, unseal(value.sealed)];
+      const value = state.secretValue.get(findSecretByName(state, name)?.value ?? "");
+      if (value !== undefined) return [variable, decrypt(value.sealed)];
       throw new DavitError(
         "not_found",
         `the backups of ${volume.name} need the secret ${name}, which does not exist. Create it: davit secret create ${name}`,

@@ -23,14 +23,17 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
   const known = [volume, name].flatMap((candidate) => knownSettings(state, candidate));
   const defaults = known.find(({ repository }) => repository === input.repository) ?? known[0];
   const { repository, password = PASSWORD_SECRET, secretEnv, sshKey } = { ...defaults, ...input };
-  const invalid = (reason: string, hint: string): DavitError =>
+  const invalidInputError = (reason: string, hint: string): DavitError =>
     new DavitError("invalid_input", `cannot read the backups of ${volume}: ${reason}`, { hint });
-  if (!VOLUME_NAME.test(volume)) throw invalid("this is not a volume name", "write its full name, such as shop_data");
-  if (repository === undefined) throw invalid("the backup repository is not known", "name it with --from PLACE");
+  if (!VOLUME_NAME.test(volume))
+    throw invalidInputError("this is not a volume name", "write its full name, such as shop_data");
+  if (repository === undefined)
+    throw invalidInputError("the backup repository is not known", "name it with --from PLACE");
   if (parseRepository(repository) === undefined)
-    throw invalid(`'${repository}' is not a valid backup repository`, `write one of ${REPOSITORY_FORMS}`);
+    throw invalidInputError(`'${repository}' is not a valid backup repository`, `write one of ${REPOSITORY_FORMS}`);
   const badVariable = Object.keys(secretEnv ?? {}).find((variable) => !VARIABLE_NAME_PATTERN.test(variable));
-  if (badVariable !== undefined) throw invalid(`'${badVariable}' is not a variable name`, "write VARIABLE=SECRET");
+  if (badVariable !== undefined)
+    throw invalidInputError(`'${badVariable}' is not a variable name`, "write VARIABLE=SECRET");
   return {
     repository,
     volume,

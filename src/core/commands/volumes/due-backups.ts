@@ -3,10 +3,10 @@
 // only one run is started. Pure.
 
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
-import { hasOnlyOtherCopy } from "../../facts/volume-replicas.ts";
+import { hasOnlyStaleOrReplicaData } from "../../facts/volume-replicas.ts";
 import { withoutExpiredFailure } from "../../facts/volume-backups.ts";
 import { transferOf, uncopyableReason } from "../../facts/volume-transfers.ts";
-import { volumeHold } from "../../facts/volume-holds.ts";
+import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { type BackupRepository, parseRepository } from "../../model/backup-repository.ts";
 import type { IdSource, NodeId } from "../../model/ids.ts";
 import type { JobSchedule, NextRunTime } from "../../model/job.ts";
@@ -16,7 +16,7 @@ import type { BackupRun, NextScheduledRun, VolumeBackup } from "../../model/volu
 import type { State, World } from "../../model/world.ts";
 import type { CommandOutcome } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
-import { backupOf, withReadSettings, repositoryOf, volumeEvent } from "./volume-backups.ts";
+import { backupRecordOf, withLastUsedBackupSettings, repositoryOf, volumeEvent } from "./volume-backups.ts";
 
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;
@@ -55,20 +55,20 @@ export function startDueBackups(input: DueBackupsInput): (state: State) => Comma
   return (state) => {
     const changeSet = new ChangeSet();
     for (const id of state.volumeBackup.keys())
-      if (!state.volume.has(id)) changeSet.change({ op: "delete", kind: "volumeBackup", id });
+      if (!state.volume.has(id)) changeSet.addChange({ op: "delete", kind: "volumeBackup", id });
     for (const volume of state.volume.values()) {
       // Skip the template of per-replica volumes: the individual volumes hold the data.
       if (volume.perReplica === true) continue;
-      const before = backupOf(state, volume.id);
+      const before = backupRecordOf(state, volume.id);
       const next = markIfOverdue(
         input,
         state,
         advanceSchedules(input, volume, withoutExpiredFailure(before, input.nowMs)),
       );
       if (next === before) continue;
-      changeSet.change({ op: "put", kind: "volumeBackup", record: next });
-      if (next.run?.isOverdue === true && before.run?.isOverdue !== true)
-        changeSet.event(
+      changeSet.addChange({ op: "put", kind: "volumeBackup", record: next });
+      if (next.run?.wasReportedOverdue === true && before.run?.wasReportedOverdue !== true)
+        changeSet.addEvent(
           volumeEvent(
             volume,
             "volume.backup_overdue",
@@ -103,37 +103,39 @@ function advanceSchedules(
     const dueTimes = next === undefined ? otherDueTimes : { ...otherDueTimes, [kind]: next };
     record = { ...rest, ...(Object.keys(dueTimes).length === 0 ? {} : { nextRuns: dueTimes }) };
     if (isDue && (kind === "backup" || record.lastBackup !== undefined))
-      record = { ...record, run: { id: newId(), kind, sinceMs: nowMs, isScheduled: true } };
+      record = { ...record, run: { id: newId(), kind, requestedAtMs: nowMs, isScheduled: true } };
   }
   return record;
 }
 
 /**
- * Returns a schedule's next run. `before` is the stored next run. It is returned unchanged while its time is still in
+ * Returns a schedule's next run. The stored next run is returned unchanged while its time is still in
  * the future. If the schedule has changed, the next run is computed from the current time.
  */
 function nextDue(
   schedule: JobSchedule | undefined,
-  before: NextScheduledRun | undefined,
+  storedNextRun: NextScheduledRun | undefined,
   nowMs: number,
   nextRunTime: NextRunTime,
 ): NextScheduledRun | undefined {
   if (schedule === undefined) return undefined;
   const key = `${schedule.cron} ${schedule.timezone}`;
   const atMs = nextRunTime(schedule, nowMs);
-  if (before?.schedule === key) {
-    if (before.atMs === undefined && atMs === undefined) return before;
-    const isInFuture = before.atMs !== undefined && before.atMs > nowMs;
-    if (isInFuture && !(atMs !== undefined && before.atMs - atMs > CLOCK_ERROR_THRESHOLD_MS)) return before;
+  if (storedNextRun?.schedule === key) {
+    if (storedNextRun.atMs === undefined && atMs === undefined) return storedNextRun;
+    const isInFuture = storedNextRun.atMs !== undefined && storedNextRun.atMs > nowMs;
+    if (isInFuture && !(atMs !== undefined && storedNextRun.atMs - atMs > CLOCK_ERROR_THRESHOLD_MS))
+      return storedNextRun;
   }
   return { schedule: key, ...(atMs === undefined ? {} : { atMs }) };
 }
 
 function markIfOverdue({ worldOf, nowMs }: DueBackupsInput, state: State, record: VolumeBackup): VolumeBackup {
   const { run } = record;
-  if (run?.isScheduled !== true || run.isOverdue === true || nowMs - run.sinceMs < OVERDUE_MS) return record;
+  if (run?.isScheduled !== true || run.wasReportedOverdue === true || nowMs - run.requestedAtMs < OVERDUE_MS)
+    return record;
   if (backupReadiness(worldOf(state), record, run).kind !== "wait") return record;
-  return { ...record, run: { ...run, isOverdue: true } };
+  return { ...record, run: { ...run, wasReportedOverdue: true } };
 }
 
 /** Whether a backup run can proceed now, must wait, or must fail. */
@@ -162,14 +164,14 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
     return fail("the volume has changed to another node since the restore was requested");
   // A move or a promotion can supersede the data on the run's node while the run waits.
   const isSuperseded =
-    run.kind !== "restore" && run.nodeId !== undefined && hasOnlyOtherCopy(state, volume, run.nodeId);
+    run.kind !== "restore" && run.nodeId !== undefined && hasOnlyStaleOrReplicaData(state, volume, run.nodeId);
   const [nodeId, ...otherNodeIds] = run.nodeId === undefined || isSuperseded ? nodeIds : [run.nodeId];
   if (nodeId === undefined) return fail("no node has its data yet");
   if (otherNodeIds.length > 0) return fail(`it has separate data on each of ${nodeIds.length} nodes`);
-  // A "hold" means that it is unclear which node has the newest data. A backup waits until the hold ends, because
+  // A backup waits while it is unclear which node has the newest data, because
   // backups of outdated data could push good ones out of the repository.
-  const hold = volumeHold(state, volume);
-  if (hold !== undefined && run.kind === "backup") return { kind: "wait", reason: hold.reason };
+  const blockReason = volumeBlockReason(state, volume);
+  if (blockReason !== undefined && run.kind === "backup") return { kind: "wait", reason: blockReason.reason };
   if (transferOf(state, record.id) !== undefined)
     return { kind: "wait", reason: "a transfer of its data is in progress" };
   if (run.kind === "backup" && pin?.isMissing === true)
@@ -178,12 +180,12 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   const readiness =
     run.source === undefined
       ? repositoryReadiness(world, record, nodeId, "read")
-      : accessReadiness(world, record, nodeId, { ...volume, backup: run.source });
+      : configuredRepositoryReadiness(world, record, nodeId, { ...volume, backup: run.source });
   // Fail instead of waiting for an agent upgrade, because a waiting run would block the scheduled backups.
-  const outdated = readiness.kind === "proceed" ? outdatedNodeOf(state, readiness) : undefined;
-  return outdated === undefined
+  const outdatedNode = readiness.kind === "proceed" ? outdatedNodeOf(state, readiness) : undefined;
+  return outdatedNode === undefined
     ? readiness
-    : fail(`the agent of ${outdated.name} is too old for this: run davit upgrade`);
+    : fail(`the agent of ${outdatedNode.name} is too old for this: run davit upgrade`);
 }
 
 /** Returns the volume's node or the repository's node if its agent is too old to run backup operations. */
@@ -205,7 +207,7 @@ export function repositoryReadiness(
 ): BackupReadiness {
   const volume = world.state.volume.get(record.id);
   if (volume === undefined) return fail("the volume was removed");
-  if (access === "write") return accessReadiness(world, record, nodeId, volume);
+  if (access === "write") return configuredRepositoryReadiness(world, record, nodeId, volume);
   const readinessResults = readableRepositoryCandidates(world, record, nodeId, volume).map(
     ({ readiness }) => readiness,
   );
@@ -214,7 +216,7 @@ export function repositoryReadiness(
   return (
     firstOfKind("proceed") ??
     firstOfKind("wait") ??
-    accessReadiness(world, record, nodeId, withReadSettings(volume, record))
+    configuredRepositoryReadiness(world, record, nodeId, withLastUsedBackupSettings(volume, record))
   );
 }
 
@@ -229,16 +231,21 @@ export function readableRepositoryCandidates(
   nodeId: NodeId,
   volume: Volume,
 ): readonly { readonly name: string; readonly readiness: BackupReadiness }[] {
-  const configured = withReadSettings(volume, record);
+  const configured = withLastUsedBackupSettings(volume, record);
   const name = repositoryOf(configured, record) ?? "";
-  const current = { name, readiness: accessReadiness(world, record, nodeId, configured) };
+  const current = { name, readiness: configuredRepositoryReadiness(world, record, nodeId, configured) };
   const { usedSettings } = record;
   if (usedSettings === undefined || usedSettings.repository === name) return [current];
-  const readiness = accessReadiness(world, record, nodeId, { ...volume, backup: usedSettings });
+  const readiness = configuredRepositoryReadiness(world, record, nodeId, { ...volume, backup: usedSettings });
   return [{ name: `${usedSettings.repository} (has the last backup)`, readiness }, current];
 }
 
-function accessReadiness(world: World, record: VolumeBackup, nodeId: NodeId, volume: Volume): BackupReadiness {
+function configuredRepositoryReadiness(
+  world: World,
+  record: VolumeBackup,
+  nodeId: NodeId,
+  volume: Volume,
+): BackupReadiness {
   const reachability = checkRepositoryReachable(world, nodeId, repositoryOf(volume, record));
   return reachability.kind === "proceed" ? { ...reachability, volume } : reachability;
 }

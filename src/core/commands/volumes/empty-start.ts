@@ -6,32 +6,34 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
 import type { World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
-import { isMountedGlobally, mountsVolume } from "./volume-users.ts";
+import { isMountedByGlobalService, mountsVolume } from "./volume-users.ts";
 
-/** The node, and the volumes whose old copies on it must be set aside. */
-export type EmptyStart = { readonly nodeId: NodeId; readonly volumes: readonly Volume[] };
+/** The node, and the volumes whose old copies on that node must be replaced by empty volumes. */
+export type EmptyStart = { readonly nodeId: NodeId; readonly volumesWithOldCopy: readonly Volume[] };
 
 /**
- * Returns undefined if the services can start without setting an old copy aside. Also returns undefined if they cannot
+ * Returns undefined if the services can start without replacing an old copy. Also returns undefined if they cannot
  * start anyway, because another of their volumes still has its data on a lost node.
  */
 export function planEmptyStart(world: World, nowMs: number, volume: Volume): EmptyStart | undefined {
   const { state } = world;
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
-  const forgotten = [...state.volume.values()].filter(
+  const volumesWithoutData = [...state.volume.values()].filter(
     (other) =>
       state.volumePin.get(other.id)?.nodeIds.length === 0 &&
       canMountTogether(volume, other) &&
       services.some((service) => mountsVolume(state, service, other)),
   );
-  if (forgotten.length === 0 || isMountedGlobally(state, volume)) return undefined;
-  const ids = forgotten.map(({ id }) => id);
+  if (volumesWithoutData.length === 0 || isMountedByGlobalService(state, volume)) return undefined;
+  const ids = volumesWithoutData.map(({ id }) => id);
   const candidates = [...state.node.values()]
     .filter(({ id }) => targetNodeProblem(world, nowMs, ids, id) === undefined)
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ id: nodeId }) => ({
       nodeId,
-      volumes: forgotten.filter(({ id }) => state.volumePin.get(id)?.staleNodeIds?.includes(nodeId)),
+      volumesWithOldCopy: volumesWithoutData.filter(({ id }) =>
+        state.volumePin.get(id)?.staleNodeIds?.includes(nodeId),
+      ),
     }));
-  return candidates.some(({ volumes }) => volumes.length === 0) ? undefined : candidates[0];
+  return candidates.some(({ volumesWithOldCopy }) => volumesWithOldCopy.length === 0) ? undefined : candidates[0];
 }

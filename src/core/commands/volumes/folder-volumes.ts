@@ -7,7 +7,7 @@ import type { Volume } from "../../model/records.ts";
 import type { Mount } from "../../model/mounts.ts";
 import type { ServiceSpec, StackSpec, VolumeSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { mountedConfigs } from "../../assignments/assignments.ts";
+import { usedConfigIds } from "../../assignments/assignments.ts";
 
 /**
  * Assigns each folder its existing volume, or a new volume with an unused name. `isDevice` means that the Compose file
@@ -34,7 +34,7 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
     return existing === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };
   });
   const services = spec.services.map((service) => withRenamedVolumes(service, names));
-  return { ...spec, volumes, services, ...withoutUnneededFiles(spec, volumes) };
+  return { ...spec, volumes, services, ...withoutUnneededConfigs(spec, volumes) };
 }
 
 /**
@@ -57,11 +57,12 @@ function legacyDeviceVolume(state: State, { name, stack }: VolumeSpec): VolumeSp
  * A new folder volume starts with the folder's files. They are sent as configs, whose IDs are listed in `folder.parts`.
  * This function drops those configs for volumes that already exist.
  */
-function withoutUnneededFiles(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
-  const partsOf = (list: readonly VolumeSpec[]): readonly string[] => list.flatMap(({ folder }) => folder?.parts ?? []);
-  const mountedIds = mountedConfigs(spec.services.map(({ template }) => template));
-  const initialFileIds = new Set(partsOf(volumes));
-  const unneededIds = new Set(partsOf(spec.volumes).filter((id) => !initialFileIds.has(id) && !mountedIds.has(id)));
+function withoutUnneededConfigs(spec: StackSpec, volumes: readonly VolumeSpec[]): Pick<StackSpec, "configs"> {
+  const configIdsOf = (list: readonly VolumeSpec[]): readonly string[] =>
+    list.flatMap(({ folder }) => folder?.parts ?? []);
+  const mountedIds = usedConfigIds(spec.services.map(({ template }) => template));
+  const initialFileIds = new Set(configIdsOf(volumes));
+  const unneededIds = new Set(configIdsOf(spec.volumes).filter((id) => !initialFileIds.has(id) && !mountedIds.has(id)));
   return spec.configs === undefined ? {} : { configs: spec.configs.filter(({ id }) => !unneededIds.has(id)) };
 }
 

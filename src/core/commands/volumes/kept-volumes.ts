@@ -2,16 +2,16 @@
 // task is placed on the same node, and otherwise starts empty, so deploying and scaling must say so. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
-import { mountedName } from "../../facts/per-replica-volumes.ts";
+import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/service-spec.ts";
-import type { KeptVolume } from "../../model/volume-pin.ts";
+import type { RemovedVolumeWithData } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
-import { type Inventories, isAbsent } from "../../volume-history/inventory.ts";
+import { type Inventories, isMissingOnNode } from "../../volume-history/inventory.ts";
 import { nodeName, volumeExists } from "./volume-deletions.ts";
 
 /** Call it with the state from before the removal of the volumes. */
-export function recordKeptVolumes(state: State, volumes: readonly Volume[]): readonly Change[] {
+export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {
   const added = volumes.flatMap(({ id, name, stack, external }) => {
     const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
     const owner = stack === undefined || external ? {} : { stack };
@@ -21,23 +21,26 @@ export function recordKeptVolumes(state: State, volumes: readonly Volume[]): rea
   });
   if (added.length === 0) return [];
   const cluster = clusterOf(state);
-  const others = (cluster.keptVolumes ?? []).filter(({ name }) => !added.some((kept) => kept.name === name));
-  return [{ op: "put", kind: "cluster", record: { ...cluster, keptVolumes: [...others, ...added] } }];
+  const others = (cluster.removedVolumesWithData ?? []).filter(({ name }) => !added.some((kept) => kept.name === name));
+  return [{ op: "put", kind: "cluster", record: { ...cluster, removedVolumesWithData: [...others, ...added] } }];
 }
 
-/** Returns the entries whose name no volume has taken, and whose data may still exist. */
-export function remainingKeptVolumes(state: State, inventories: Inventories): readonly KeptVolume[] {
-  return (clusterOf(state).keptVolumes ?? []).filter(
+/** Returns the removed volumes whose name has not been reused, and whose data may still exist. */
+export function remainingRemovedVolumesWithData(
+  state: State,
+  inventories: Inventories,
+): readonly RemovedVolumeWithData[] {
+  return (clusterOf(state).removedVolumesWithData ?? []).filter(
     ({ name, nodeIds }) =>
       ![...state.volume.values()].some((volume) => volume.name === name) &&
-      nodeIds.some((id) => state.node.has(id) && !isAbsent(inventories, id, name)),
+      nodeIds.some((id) => state.node.has(id) && !isMissingOnNode(inventories, id, name)),
   );
 }
 
 /** Returns the names of the nodes with kept data under this name, or under the name of one of its per-replica volumes. */
 export function nodesWithKeptData(state: State, name: string): readonly string[] {
   const [cluster] = state.cluster.values();
-  const matches = (cluster?.keptVolumes ?? []).filter((kept) =>
+  const matches = (cluster?.removedVolumesWithData ?? []).filter((kept) =>
     [kept.name, kept.name.replace(/\.\d+$/, "")].includes(name),
   );
   return [...new Set(matches.flatMap(({ nodeIds }) => nodeIds))].map((id) => nodeName(state, id));
@@ -46,7 +49,7 @@ export function nodesWithKeptData(state: State, name: string): readonly string[]
 /** Returns the warning for a new volume whose name has kept data, or undefined if there is none. */
 export function keptDataWarning(state: State, name: string): string | undefined {
   const [cluster] = state.cluster.values();
-  const [nodeId] = cluster?.keptVolumes?.find((kept) => kept.name === name)?.nodeIds ?? [];
+  const [nodeId] = cluster?.removedVolumesWithData?.find((kept) => kept.name === name)?.nodeIds ?? [];
   if (nodeId === undefined || volumeExists(state, name)) return undefined;
   const node = nodeName(state, nodeId);
   return `an earlier volume ${name} was removed without its data, which is still on ${node}. On another node the volume starts empty. To use that data, run davit volume use ${name} --node ${node} once the service has started`;
@@ -55,10 +58,11 @@ export function keptDataWarning(state: State, name: string): string | undefined 
 /** Returns the warnings for the per-replica volumes that the service creates with this number of replicas. */
 export function keptReplicaDataWarnings(state: State, { template }: ServiceSpec, replicas: number): readonly string[] {
   const [cluster] = state.cluster.values();
-  return (cluster?.keptVolumes ?? []).flatMap(({ name }) => {
+  return (cluster?.removedVolumesWithData ?? []).flatMap(({ name }) => {
     const slot = Number(/\.(\d+)$/.exec(name)?.[1]);
     const isNeeded = template.container.mounts.some(
-      (mount) => mount.kind === "volume" && mount.perReplica && slot <= replicas && mountedName(mount, slot) === name,
+      (mount) =>
+        mount.kind === "volume" && mount.perReplica && slot <= replicas && mountedVolumeName(mount, slot) === name,
     );
     return isNeeded ? (keptDataWarning(state, name) ?? []) : [];
   });

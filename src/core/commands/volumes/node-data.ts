@@ -9,15 +9,15 @@ import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers
 import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
-import { disownRepositories } from "./backup-ownership.ts";
+import { releaseBackupRepositories } from "./backup-ownership.ts";
 import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
 
 /** The result of cleaning a node's host during its removal. */
 export type NodeRemoval = {
   /** False if the host was unreachable, so the agent and its containers may still run. */
-  readonly isCleaned: boolean;
+  readonly isHostCleaned: boolean;
   /** The names of the volumes whose data was deleted from the host. */
-  readonly deleted: ReadonlySet<string>;
+  readonly deletedVolumeNames: ReadonlySet<string>;
 };
 
 /** Returns the volumes whose data is only on this node, sorted by name. Their services cannot run without it. */
@@ -25,7 +25,7 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
   return [...state.volume.values()]
     .filter((volume) => {
       const pin = state.volumePin.get(volume.id);
-      return pin !== undefined && isOnlyOn(state, volume, pin, id);
+      return pin !== undefined && isDataOnlyOnNode(state, volume, pin, id);
     })
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
@@ -35,7 +35,7 @@ export function volumesOnlyOn(state: State, id: NodeId): readonly Volume[] {
  * created there. That is not required of external volumes, or of volumes that were moved or reassigned to the node
  * (`hasReplacedData`), because their data may already have been there.
  */
-function isOnlyOn(state: State, volume: Volume, pin: VolumePin, id: NodeId): boolean {
+function isDataOnlyOnNode(state: State, volume: Volume, pin: VolumePin, id: NodeId): boolean {
   const { createdOnNodeIds = [], hasReplacedData } = pin;
   const nodeIds = dataNodesOf(pin);
   if (!nodeIds.includes(id) || !(createdOnNodeIds.includes(id) || volume.external || hasReplacedData === true))
@@ -48,18 +48,24 @@ function isOnlyOn(state: State, volume: Volume, pin: VolumePin, id: NodeId): boo
  * one is still needed.
  */
 export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemoval, nowMs: number): readonly Change[] {
-  const pins = [...state.volumePin.values()].flatMap((pin) => removeNodeFromPin(state, pin, node.id, removal.deleted));
-  // Drop pending deletions on this node, unless the data is known to exist there (`wasUsed`).
+  const pins = [...state.volumePin.values()].flatMap((pin) =>
+    removeNodeFromPin(state, pin, node.id, removal.deletedVolumeNames),
+  );
+  // Drop pending deletions on this node, unless the data is known to exist there (`isKnownToHaveData`).
   const deletions = [...state.volumeDeletion.values()].flatMap((deletion) =>
-    removeNodeFromDeletion(deletion, node.id, ({ wasUsed }) => wasUsed === true && !removal.deleted.has(deletion.id)),
+    removeNodeFromDeletion(
+      deletion,
+      node.id,
+      ({ isKnownToHaveData }) => isKnownToHaveData === true && !removal.deletedVolumeNames.has(deletion.id),
+    ),
   );
   // A volume whose data was deleted starts empty, so its new backups must not displace the existing ones.
   const backups = volumesOnlyOn(state, node.id)
-    .filter(({ name, external }) => removal.deleted.has(name) && !external)
-    .flatMap((volume) => disownRepositories(state, volume.id));
+    .filter(({ name, external }) => removal.deletedVolumeNames.has(name) && !external)
+    .flatMap((volume) => releaseBackupRepositories(state, volume.id));
   const changes = [...pins, ...deletions, ...backups];
   const { id, name, address, hostKey, jump } = node;
-  const cleanup = removal.isCleaned ? {} : { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } };
+  const cleanup = removal.isHostCleaned ? {} : { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } };
   const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...cleanup };
   if (!isRemovedNodeNeeded(stateAfter(state, changes), record)) return changes;
   return [...changes, { op: "put", kind: "removedNode", record }];
@@ -75,7 +81,7 @@ function removeNodeFromPin(
 ): readonly PinChange[] {
   const volume = state.volume.get(pin.id);
   const isDeleted = volume === undefined || (deletedNames.has(volume.name) && !volume.external);
-  if (!nodeIdsOf(pin).has(id) || (!isDeleted && isOnlyOn(state, volume, pin, id))) return [];
+  if (!nodeIdsOf(pin).has(id) || (!isDeleted && isDataOnlyOnNode(state, volume, pin, id))) return [];
   const staleNodeIds = (pin.staleNodeIds ?? []).filter((other) => other !== id || !isDeleted);
   return [
     putPin({
@@ -84,7 +90,7 @@ function removeNodeFromPin(
       ...(pin.tiedNodeIds && { tiedNodeIds: pin.tiedNodeIds.filter((other) => other !== id) }),
       createdOnNodeIds: (pin.createdOnNodeIds ?? []).filter((other) => other !== id),
       staleNodeIds,
-      ...(volume !== undefined && isOnlyOn(state, volume, pin, id) && { isForgotten: true }),
+      ...(volume !== undefined && isDataOnlyOnNode(state, volume, pin, id) && { wasResetToEmpty: true }),
     }),
   ];
 }
@@ -102,9 +108,9 @@ export function putPin({ createdOnNodeIds = [], staleNodeIds = [], ...pin }: Vol
 }
 
 /**
- * Pins a volume to the node `to`, or to no node if `to` is undefined. Marks the volume's data on all other nodes as
+ * Pins a volume to `targetNodeId`, or to no node if it is undefined. Marks the volume's data on all other nodes as
  * stale. The data gets a new generation ID. `lineage` is the history of these IDs. It records that the new generation
- * supersedes the pin's earlier generations and those in `reported`.
+ * supersedes the pin's earlier generations and those in `reportedLineages`.
  */
 export function repin(
   {
@@ -117,19 +123,19 @@ export function repin(
     conflict,
     staleUsedAtMs,
   }: VolumePin,
-  to: NodeId | undefined,
+  targetNodeId: NodeId | undefined,
   generation: string,
-  reported: readonly Lineage[] = [],
+  reportedLineages: readonly Lineage[] = [],
 ): VolumePin & { readonly lineage: Lineage } {
-  const mayHaveData = hasReplacedData === true || lineage !== undefined ? nodeIds : [];
+  const nodeIdsWithPossibleData = hasReplacedData === true || lineage !== undefined ? nodeIds : [];
   return {
     id,
-    nodeIds: to === undefined ? [] : [to],
-    staleNodeIds: [...new Set([...createdOnNodeIds, ...staleNodeIds, ...mayHaveData])].filter(
-      (nodeId) => nodeId !== to,
+    nodeIds: targetNodeId === undefined ? [] : [targetNodeId],
+    staleNodeIds: [...new Set([...createdOnNodeIds, ...staleNodeIds, ...nodeIdsWithPossibleData])].filter(
+      (nodeId) => nodeId !== targetNodeId,
     ),
     hasReplacedData: true,
-    lineage: nextLineage(generation, lineage, ...reported, ...(conflict?.lineages ?? [])),
+    lineage: nextLineage(generation, lineage, ...reportedLineages, ...(conflict?.lineages ?? [])),
     ...(staleUsedAtMs === undefined ? {} : { staleUsedAtMs }),
   };
 }
@@ -190,7 +196,7 @@ export type HostIdentity = {
  * address is compared instead. A known address with a different key means that the host was reinstalled. It still
  * counts as that node, and a later check of its volumes shows whether it still has the data.
  */
-export function formerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
+export function findFormerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
   const byFormerId = state.removedNode.get(formerId ?? "");
   if (byFormerId !== undefined) return byFormerId;
   const removedNodes = [...state.removedNode.values()].sort(
@@ -217,7 +223,7 @@ export function volumesOnRemovedNodes(state: State): readonly string[] {
   return [...new Set([...pinnedVolumes.map(({ name }) => name), ...pendingDeletions.map(({ id }) => id)])].sort();
 }
 
-export type RecoveredData = {
+export type ReassignedVolumeData = {
   readonly changes: readonly Change[];
   /** The names of the volumes whose data is on the host. */
   readonly found: readonly string[];
@@ -226,26 +232,26 @@ export type RecoveredData = {
 };
 
 /**
- * Reassigns a removed node's volume data to the new node of the same host. `volumes` maps each queried volume name to
- * whether the host still has that volume.
+ * Reassigns a removed node's volume data to the new node of the same host. `existsByVolumeName` tells for each
+ * queried volume whether the host still has it.
  */
-export function recoverData(
+export function reassignVolumeData(
   state: State,
   removedNode: RemovedNode,
-  id: NodeId,
-  volumes: ReadonlyMap<string, boolean>,
-): RecoveredData {
+  newNodeId: NodeId,
+  existsByVolumeName: ReadonlyMap<string, boolean>,
+): ReassignedVolumeData {
   const changes: Change[] = [];
   const found: string[] = [];
   const missing: string[] = [];
   const withNewId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
-    ids.map((nodeId) => (nodeId === removedNode.id ? id : nodeId));
+    ids.map((nodeId) => (nodeId === removedNode.id ? newNodeId : nodeId));
   const withoutOldId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
     ids.filter((nodeId) => nodeId !== removedNode.id);
   for (const volume of state.volume.values()) {
     const pin = state.volumePin.get(volume.id);
     if (pin === undefined || !nodeIdsOf(pin).has(removedNode.id)) continue;
-    const isOnHost = volumes.get(volume.name);
+    const isOnHost = existsByVolumeName.get(volume.name);
     const isPinnedHere = pin.nodeIds.includes(removedNode.id);
     if (isOnHost === true) {
       changes.push(
@@ -264,14 +270,14 @@ export function recoverData(
   for (const deletion of state.volumeDeletion.values()) {
     const targets = deletion.targets.flatMap((target) => {
       if (target.nodeId !== removedNode.id) return [target];
-      return volumes.get(deletion.id) === false ? [] : [{ ...target, nodeId: id }];
+      return existsByVolumeName.get(deletion.id) === false ? [] : [{ ...target, nodeId: newNodeId }];
     });
     if (deletion.targets.some(({ nodeId }) => nodeId === removedNode.id))
       changes.push(...putDeletion({ ...deletion, targets }));
   }
   // The host was cleaned when it rejoined, so no cleanup is pending any more.
   const { cleanup: _cleanup, ...rest } = removedNode;
-  const record: RemovedNode = { ...rest, ...(missing.length === 0 ? {} : { isWithoutData: true }) };
+  const record: RemovedNode = { ...rest, ...(missing.length === 0 ? {} : { hasRejoinedWithoutData: true }) };
   changes.push(
     isRemovedNodeNeeded(stateAfter(state, changes), record)
       ? { op: "put", kind: "removedNode", record }

@@ -88,13 +88,13 @@ export function checkPerReplicaNames(state: State, { name, perReplica }: VolumeS
 
 /**
  * Finds a volume that holds data. Throws `conflict` if the volume is only the template from which per-replica volumes
- * are created. `verb` names the operation in the error message, for example "export".
+ * are created. `operation` appears in the error message, for example "export".
  */
-export function resolveDataVolume(state: State, ref: string, verb: string): Volume {
+export function resolveDataVolume(state: State, ref: string, operation: string): Volume {
   const volume = findByNameOrId("volume", state.volume.values(), ref);
   if (volume.perReplica !== true) return volume;
   const names = perReplicaVolumesOf(state, volume).map(({ name }) => name);
-  throw new DavitError("conflict", `cannot ${verb} ${volume.name}: each replica has a volume of its own`, {
+  throw new DavitError("conflict", `cannot ${operation} ${volume.name}: each replica has a volume of its own`, {
     hint: names.length === 0 ? "scale its service up first" : `name one of them: ${names.join(", ")}`,
   });
 }

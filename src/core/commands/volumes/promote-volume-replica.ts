@@ -4,9 +4,9 @@
 
 import { isLost } from "../../facts/nodes.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
-import { formatSpan } from "../../facts/rollouts.ts";
+import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
-import { checkNotOnHold, volumeHold } from "../../facts/volume-holds.ts";
+import { checkNotBlocked, volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { volumeReplicaOf, primaryNodeOf, replicationLagMs, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
@@ -30,30 +30,30 @@ const AUTO_PROMOTE_DELAY_MS = 300_000;
 
 /**
  * Promotes the replica on request. Throws `conflict` if there is no complete replica, or if the primary data is still
- * available. Throws `unavailable` if the replica cannot be used now. `isPrimaryGone` means that the primary node has
+ * available. Throws `unavailable` if the replica cannot be used now. `isDataReportedMissing` means that the primary node has
  * just reported that its data is missing.
  */
 export function promoteVolumeReplica(
   ref: string,
   worldOf: (state: State) => World,
-  isPrimaryGone = false,
+  isDataReportedMissing = false,
 ): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = resolveDataVolume(state, ref, "promote the copy of");
     const prefix = `cannot promote the copy of ${volume.name}`;
-    checkNotOnHold(state, volume, prefix);
+    checkNotBlocked(state, volume, prefix);
     const replica = volumeReplicaOf(state, volume.id);
-    const oldCopies = staleDataNodesOf(state, volume).map(
+    const oldCopyHints = staleDataNodesOf(state, volume).map(
       (id) => `use an old copy: davit volume use ${volume.name} --node ${nodeName(state, id)}, `,
     );
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
-        hint: `wait for the volume's node, ${oldCopies.join("")}or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
+        hint: `wait for the volume's node, ${oldCopyHints.join("")}or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume`,
       });
     const world = worldOf(state);
     const primaryNodeId = primaryNodeOf(state, replica);
-    const isGone = isPrimaryGone || state.volumePin.get(volume.id)?.isMissing === true;
-    if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready" && !isGone)
+    const isPrimaryDataMissing = isDataReportedMissing || state.volumePin.get(volume.id)?.isMissing === true;
+    if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready" && !isPrimaryDataMissing)
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
         hint: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
       });
@@ -80,7 +80,7 @@ function promotionBlocker(
   if (world.presence.get(nodeId) !== "ready") return `${name} does not answer`;
   const volumeBlocker = volumeIds
     .flatMap((id) => world.state.volume.get(id) ?? [])
-    .map((volume) => volumeHold(world.state, volume))
+    .map((volume) => volumeBlockReason(world.state, volume))
     .find(Boolean);
   if (volumeBlocker !== undefined) return volumeBlocker.reason;
   if (stagedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
@@ -132,7 +132,7 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   return isPresumedDead && promotionBlocker(world, replica, nowMs) === undefined;
 }
 
-/** Tasks with a long lease may write to the primary data for longer than the usual delay. */
+/** Returns the default delay, or longer if a task's lease lets it keep writing to the primary data after that. */
 function autoPromoteDelayMs(world: World, { volumeIds }: VolumeReplica, primaryNodeId: NodeId): number {
   const { state } = world;
   const names = new Set(volumeIds.map((id) => state.volume.get(id)?.name));
@@ -152,8 +152,8 @@ function autoPromoteDelayMs(world: World, { volumeIds }: VolumeReplica, primaryN
 function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOutcome<void> {
   const { id, volumeIds, nodeId } = replica;
   const changeSet = new ChangeSet();
-  changeSet.change({ op: "delete", kind: "volumeReplica", id });
-  const lagText = formatSpan(Math.round((replicationLagMs(state, replica, nowMs) ?? 0) / 1_000) * 1_000);
+  changeSet.addChange({ op: "delete", kind: "volumeReplica", id });
+  const lagText = formatRoundedDuration(Math.round((replicationLagMs(state, replica, nowMs) ?? 0) / 1_000) * 1_000);
   for (const volumeId of volumeIds) {
     const volume = state.volume.get(volumeId);
     const pin = state.volumePin.get(volumeId);
@@ -163,14 +163,15 @@ function promote(state: State, replica: VolumeReplica, nowMs: number): CommandOu
       nodeId,
       `${nodeId}-${nowMs}`,
     );
-    // The replica of a volume that has started empty lacks the earlier contents too.
-    const isForgotten = pin.isForgotten === true && pin.nodeIds.length > 0 && replica.isAbandoned !== true;
-    changeSet.change(putPin({ ...next, createdOnNodeIds: [nodeId], ...(isForgotten && { isForgotten }) }));
+    // Keep the flag if the volume was reset to empty before this replica was made: the replica lacks the old data too.
+    const wasResetToEmpty =
+      pin.wasResetToEmpty === true && pin.nodeIds.length > 0 && replica.isSourceAbandoned !== true;
+    changeSet.addChange(putPin({ ...next, createdOnNodeIds: [nodeId], ...(wasResetToEmpty && { wasResetToEmpty }) }));
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const { name } = volume;
     const lostNodeNames = pin.nodeIds.map((lostNodeId) => nodeName(state, lostNodeId)).join(", ");
     const message = `volume ${name} continues from its copy on ${nodeName(state, nodeId)}: data written in the last ${lagText} is ${pin.isMissing === true ? "lost" : `only on ${lostNodeNames}`}`;
-    changeSet.event({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
+    changeSet.addEvent({ type: "volume.promoted", subject: { kind: "volume", id: volumeId, name }, message });
   }
   return changeSet.finish(undefined);
 }

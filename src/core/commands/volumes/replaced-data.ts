@@ -27,7 +27,7 @@ export type ReplacedData = {
 export function recordReplacedData(
   changeSet: ChangeSet,
   original: Pick<Volume, "name" | "stack">,
-  { id, name, nodeId, atMs, isKeptCopy = false }: ReplacedData,
+  { id, name, nodeId, atMs, isKeptCopy: isKeptAfterDataLoss = false }: ReplacedData,
 ): void {
   changeSet.create("volume", {
     id,
@@ -38,8 +38,8 @@ export function recordReplacedData(
     labels: {},
     external: false,
     originalName: original.name,
-    ...(isKeptCopy ? { isKeptCopy } : {}),
+    ...(isKeptAfterDataLoss ? { isKeptAfterDataLoss } : {}),
     createdAtMs: atMs,
   });
-  changeSet.change(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId] }));
+  changeSet.addChange(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId] }));
 }

@@ -2,16 +2,16 @@
 // and backups that belong to an earlier volume. Users then learn of these problems soon after a deployment, and not
 // only at the first scheduled backup. Pure.
 
-import { backupObstacles } from "../../facts/backup-obstacles.ts";
+import { backupSettingsErrors } from "../../facts/backup-settings-errors.ts";
 import type { Volume } from "../../model/records.ts";
 import type { VolumeBackup } from "../../model/volume-backup.ts";
 import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
-import { secretNamed } from "../stacks/stack-secrets.ts";
+import { findSecretByName } from "../stacks/stack-secrets.ts";
 import { ownsRepository } from "./backup-ownership.ts";
 import { repositoryAccess } from "./backup-secrets.ts";
-import { backupOf, volumeEvent } from "./volume-backups.ts";
+import { backupRecordOf, volumeEvent } from "./volume-backups.ts";
 
 /**
  * How long to wait before a failed check is repeated. The wait is long because servers block clients whose logins keep
@@ -31,11 +31,11 @@ export function repositoryCheckKey(state: State, volume: Volume): string | undef
   if (volume.backup === undefined || volume.perReplica === true) return undefined;
   const { repository, password, sshKey, secretEnv = {} } = repositoryAccess(volume.backup.repository, volume);
   const secrets = [password, sshKey, ...Object.values(secretEnv)].map((name) => {
-    const secret = name === undefined ? undefined : secretNamed(state, name);
+    const secret = name === undefined ? undefined : findSecretByName(state, name);
     return secret && [secret.id, secret.index];
   });
-  const isOwn = ownsRepository(backupOf(state, volume.id), repository);
-  return JSON.stringify([repository, Object.keys(secretEnv), secrets, isOwn]);
+  const isRepositoryOwned = ownsRepository(backupRecordOf(state, volume.id), repository);
+  return JSON.stringify([repository, Object.keys(secretEnv), secrets, isRepositoryOwned]);
 }
 
 /**
@@ -44,11 +44,11 @@ export function repositoryCheckKey(state: State, volume: Volume): string | undef
  */
 export function isRepositoryCheckDue(state: State, volume: Volume, nowMs: number): boolean {
   const key = repositoryCheckKey(state, volume);
-  const { repositoryCheck: check, run, lastFailures } = backupOf(state, volume.id);
+  const { repositoryCheck: check, run, lastFailures } = backupRecordOf(state, volume.id);
   if (key === undefined || run !== undefined || lastFailures?.backup !== undefined) return false;
   const isCurrent =
-    check?.key === key && (check.failure === undefined || Math.abs(nowMs - check.atMs) < RECHECK_INTERVAL_MS);
-  return !isCurrent && backupObstacles(state, volume).length === 0;
+    check?.settingsKey === key && (check.failure === undefined || Math.abs(nowMs - check.atMs) < RECHECK_INTERVAL_MS);
+  return !isCurrent && backupSettingsErrors(state, volume).length === 0;
 }
 
 /**
@@ -56,9 +56,9 @@ export function isRepositoryCheckDue(state: State, volume: Volume, nowMs: number
  * reason.
  */
 export function repositoryCheckFailure(state: State, volume: Volume): string | undefined {
-  const { repositoryCheck: check, lastFailures } = backupOf(state, volume.id);
+  const { repositoryCheck: check, lastFailures } = backupRecordOf(state, volume.id);
   if (check?.failure === undefined || lastFailures?.backup !== undefined) return undefined;
-  return check.key === repositoryCheckKey(state, volume) ? check.failure : undefined;
+  return check.settingsKey === repositoryCheckKey(state, volume) ? check.failure : undefined;
 }
 
 /**
@@ -70,20 +70,20 @@ export function listingFailure({ usedSettings }: VolumeBackup, repository: strin
   return `${repository} cannot be read: ${reason}`;
 }
 
-/** `before` is the record at the start of the check. The result is dropped if a backup or restore has begun since. */
+/** Stores the result of a check, unless a backup or restore has begun since the check started. */
 export function recordRepositoryCheck(
-  before: VolumeBackup,
+  recordAtStart: VolumeBackup,
   check: NonNullable<VolumeBackup["repositoryCheck"]>,
 ): (state: State) => CommandOutcome<void> {
   return (state) => {
-    const [volume, record] = [state.volume.get(before.id), backupOf(state, before.id)];
-    const hasOperationBegun = record.run !== undefined || record.lastBackup?.atMs !== before.lastBackup?.atMs;
-    if (volume === undefined || hasOperationBegun || repositoryCheckKey(state, volume) !== check.key)
+    const [volume, record] = [state.volume.get(recordAtStart.id), backupRecordOf(state, recordAtStart.id)];
+    const hasOperationBegun = record.run !== undefined || record.lastBackup?.atMs !== recordAtStart.lastBackup?.atMs;
+    if (volume === undefined || hasOperationBegun || repositoryCheckKey(state, volume) !== check.settingsKey)
       return unchanged(undefined);
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "volumeBackup", record: { ...record, repositoryCheck: check } });
+    changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, repositoryCheck: check } });
     if (check.failure !== undefined && repositoryCheckFailure(state, volume) === undefined)
-      changeSet.event(
+      changeSet.addEvent(
         volumeEvent(volume, "volume.backup_blocked", `volume ${volume.name} cannot be backed up: ${check.failure}`),
       );
     return changeSet.finish(undefined);

@@ -8,17 +8,17 @@ import type { StagingLeftover } from "../../model/staging-volume.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 
-export function leftoversOn(state: State, nodeId: NodeId): readonly StagingLeftover[] {
+export function stagingLeftoversOnNode(state: State, nodeId: NodeId): readonly StagingLeftover[] {
   return clusterOf(state).stagingLeftovers?.filter((leftover) => leftover.nodeId === nodeId) ?? [];
 }
 
 /** Replaces the leftovers of a node, and drops those of removed nodes. */
-export function recordLeftovers(
+export function recordStagingLeftovers(
   state: State,
   nodeId: NodeId,
   leftovers: readonly StagingLeftover[],
 ): CommandOutcome<void> {
-  if (deepEqual(leftovers, leftoversOn(state, nodeId))) return unchanged(undefined);
+  if (deepEqual(leftovers, stagingLeftoversOnNode(state, nodeId))) return unchanged(undefined);
   const { stagingLeftovers = [], ...cluster } = clusterOf(state);
   const others = stagingLeftovers.filter((other) => other.nodeId !== nodeId && state.node.has(other.nodeId));
   const all = [...others, ...leftovers];

@@ -3,7 +3,7 @@
 
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
-import { volumeHold } from "../../facts/volume-holds.ts";
+import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { clusterOf } from "../../facts/nodes.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -20,13 +20,13 @@ import { volumesToSwitch } from "./volume-transfers.ts";
 import { isMountedOnlyGlobally } from "./volume-users.ts";
 import { switchData } from "./volumes.ts";
 
-export type UseInput = {
+export type UseVolumeDataInput = {
   readonly ref: string;
   /** The node that has the stale data. Not needed if `ref` is a volume that holds replaced data. */
   readonly node?: string | undefined;
   readonly worldOf: (state: State) => World;
   /** The names of the Docker volumes on the node that has the data. */
-  readonly namesOnNode: ReadonlySet<string>;
+  readonly volumeNamesOnNode: ReadonlySet<string>;
 };
 
 /**
@@ -36,17 +36,17 @@ export type UseInput = {
  */
 export function nodeWithStaleData(
   { state, presence }: World,
-  { ref, node: nodeRef }: Pick<UseInput, "ref" | "node">,
+  { ref, node: nodeRef }: Pick<UseVolumeDataInput, "ref" | "node">,
 ): Node {
   const volume = resolveDataVolume(state, ref, "use the data of");
   const prefix = `cannot use the data of ${volume.name}`;
-  const chosen =
+  const chosenNodeRef =
     nodeRef ?? (volume.originalName === undefined ? undefined : state.volumePin.get(volume.id)?.nodeIds[0]);
-  if (chosen === undefined)
+  if (chosenNodeRef === undefined)
     throw new DavitError("invalid_input", `${prefix}: name the node that has the copy to use`, {
       hint: `davit volume ls lists the copies. Then run davit volume use ${volume.name} --node NODE`,
     });
-  const node = findByNameOrId("node", state.node.values(), chosen);
+  const node = findByNameOrId("node", state.node.values(), chosenNodeRef);
   if (presence.get(node.id) === "ready") return node;
   throw new DavitError("unavailable", `${prefix}: ${node.name} does not answer`, { hint: "see davit node ls" });
 }
@@ -55,32 +55,38 @@ export function nodeWithStaleData(
  * The command's result is the volume that receives the data. If a service mounts several volumes, they all switch to
  * the new node together.
  */
-export function useVolumeData(input: UseInput): Command<Volume> {
+export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
   return (state, context) => {
     const world = input.worldOf(state);
     const node = nodeWithStaleData(world, input);
-    const named = resolveDataVolume(state, input.ref, "use the data of");
-    const prefix = `cannot use ${named.name} on ${node.name}`;
-    if (!input.namesOnNode.has(named.name))
+    const requestedVolume = resolveDataVolume(state, input.ref, "use the data of");
+    const prefix = `cannot use ${requestedVolume.name} on ${node.name}`;
+    if (!input.volumeNamesOnNode.has(requestedVolume.name))
       throw new DavitError("conflict", `${prefix}: that node has no such data`, {
         hint: "davit volume ls lists the copies",
       });
     const volume =
-      named.originalName === undefined ? named : findByNameOrId("volume", state.volume.values(), named.originalName);
-    const hold = clusterOf(state).awaitedNodes === undefined ? undefined : volumeHold(state, volume);
-    if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
+      requestedVolume.originalName === undefined
+        ? requestedVolume
+        : findByNameOrId("volume", state.volume.values(), requestedVolume.originalName);
+    const blockReason =
+      clusterOf(state).nodesUnreportedSinceRestore === undefined ? undefined : volumeBlockReason(state, volume);
+    if (blockReason !== undefined)
+      throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
     const volumes = volumesToSwitch(state, volume, node.id);
     if ([volume, ...volumes].some(({ id }) => transferOf(state, id) !== undefined))
       throw transferInProgressError(prefix);
-    const missingVolume = volumes.find((member) => member !== volume && !input.namesOnNode.has(member.name));
+    const missingVolume = volumes.find(
+      (candidate) => candidate !== volume && !input.volumeNamesOnNode.has(candidate.name),
+    );
     if (missingVolume !== undefined)
       throw new DavitError("conflict", `${prefix}: its services also need ${missingVolume.name}, which is not there`, {
-        hint: `to keep the current node, export the data and import it: davit volume export ${named.name} --node ${node.name} | davit volume import ${volume.name}`,
+        hint: `to keep the current node, export the data and import it: davit volume export ${requestedVolume.name} --node ${node.name} | davit volume import ${volume.name}`,
       });
     checkServicesFit(world, context.nowMs, volumes, node, prefix);
-    return named === volume
+    return requestedVolume === volume
       ? useOldCopy(state, context, { volume, volumes, node }, prefix)
-      : useReplacedData(state, context, { volume, replaced: named, node }, prefix);
+      : useReplacedData(state, context, { volume, replaced: requestedVolume, node }, prefix);
   };
 }
 
@@ -112,15 +118,20 @@ function useOldCopy(
     });
   if (volumes.length === 0) return unchanged(volume);
   const changeSet = new ChangeSet();
-  for (const member of volumes) {
-    const { id, name } = member;
+  for (const volumeToSwitch of volumes) {
+    const { id, name } = volumeToSwitch;
     if (volumeReplicaOf(state, id)?.stagedAtMs !== undefined && volumeReplicaOf(state, id)?.nodeId === node.id)
       throw new DavitError("unavailable", `${prefix}: a newer copy is replacing it`, { hint: "try again in a moment" });
     for (const change of cancelDeletionOn(state, name, { nodeId: node.id, isConnected: true }, prefix))
-      changeSet.change(change);
-    switchData(state, changeSet, member, { to: node.id, generation: newId(), nowMs, exists: true });
+      changeSet.addChange(change);
+    switchData(state, changeSet, volumeToSwitch, {
+      targetNodeId: node.id,
+      generation: newId(),
+      nowMs,
+      isKnownToHaveData: true,
+    });
     const message = `volume ${name} is used on ${node.name} from now on; its other copies stay until you run davit volume prune`;
-    changeSet.event({ type: "volume.located", subject: { kind: "volume", id, name }, message });
+    changeSet.addEvent({ type: "volume.located", subject: { kind: "volume", id, name }, message });
   }
   return changeSet.finish(volume);
 }
@@ -139,13 +150,14 @@ function useReplacedData(
     throw new DavitError("not_supported", `${prefix}: its agent is too old`, {
       hint: "run davit upgrade, then try again",
     });
-  const hold = volumeHold(state, volume);
-  if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
+  const blockReason = volumeBlockReason(state, volume);
+  if (blockReason !== undefined)
+    throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   const { id, name } = volume;
   const [replacedNodeId] = dataNodesOf(state.volumePin.get(id));
   const changeSet = new ChangeSet();
-  changeSet.change({
+  changeSet.addChange({
     op: "put",
     kind: "volumeTransfer",
     record: {
@@ -154,11 +166,11 @@ function useReplacedData(
       to: node.id,
       startedAtMs: nowMs,
       isLocked: true,
-      sourceVolume: replaced.name,
+      undoFromVolume: replaced.name,
       ...(replacedNodeId === undefined ? {} : { replacedNodeId }),
     },
   });
   const message = `volume ${name} gets the data of ${replaced.name} back on ${node.name}`;
-  changeSet.event({ type: "volume.importing", subject: { kind: "volume", id, name }, message });
+  changeSet.addEvent({ type: "volume.importing", subject: { kind: "volume", id, name }, message });
   return changeSet.finish(volume);
 }

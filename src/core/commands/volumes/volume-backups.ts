@@ -2,8 +2,13 @@
 // result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
 
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
-import { DAMAGE_ADVICE, failedSpanOf, isRepositoryDamage, PREVIOUS_DATA_WARNING } from "../../facts/volume-backups.ts";
-import { checkDeletesOnlyCurrentData, hasOnlyOtherCopy } from "../../facts/volume-replicas.ts";
+import {
+  DAMAGE_ADVICE,
+  failurePeriodOf,
+  indicatesRepositoryDamage,
+  PREVIOUS_DATA_WARNING,
+} from "../../facts/volume-backups.ts";
+import { checkDeletesOnlyCurrentData, hasOnlyStaleOrReplicaData } from "../../facts/volume-replicas.ts";
 import { transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { parseRepository, REPOSITORY_FORMS } from "../../model/backup-repository.ts";
@@ -23,11 +28,11 @@ import { FOREIGN_SNAPSHOT_MESSAGE } from "../../protocol/backup-calls.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { disownRepositories, ownsRepository } from "./backup-ownership.ts";
+import { releaseBackupRepositories, ownsRepository } from "./backup-ownership.ts";
 import { unclaimedVolume } from "./backup-sources.ts";
 import { putPin } from "./node-data.ts";
 import { resolveDataSource, resolveImportTarget, importVolume } from "./volume-transfers.ts";
-import { forgetData } from "./volumes.ts";
+import { abandonVolumeData } from "./volumes.ts";
 
 /** A run is abandoned after this many failures. A user or the schedule must then request a new run. */
 const MAX_FAILURES = 3;
@@ -49,9 +54,9 @@ export type BackUpInput = BackupCommandInput & {
 export function backUpVolume({ ref, repository, node: nodeRef, force, worldOf }: BackUpInput): Command<Volume> {
   return (state, context) => {
     const { volume, node } = resolveDataSource(state, { ref, node: nodeRef, worldOf }, "back up");
-    const before = backupOf(state, volume.id);
+    const before = backupRecordOf(state, volume.id);
     const prefix = `cannot back up ${volume.name}`;
-    if (hasOnlyOtherCopy(state, volume, node.id))
+    if (hasOnlyStaleOrReplicaData(state, volume, node.id))
       throw new DavitError("conflict", `${prefix}: ${node.name} has only an old copy or the second copy`, {
         hint: `leave out --node. To save that copy: davit volume export ${volume.name} --node ${node.name}`,
       });
@@ -85,7 +90,7 @@ export function backUpVolume({ ref, repository, node: nodeRef, force, worldOf }:
 export function verifyBackup({ ref, worldOf }: BackupCommandInput): Command<Volume> {
   return (state, context) => {
     const { volume, node } = resolveDataSource(state, { ref, worldOf }, "try a restore of");
-    const before = backupOf(state, volume.id);
+    const before = backupRecordOf(state, volume.id);
     if (before.lastBackup === undefined)
       throw new DavitError("conflict", `cannot try a restore of ${volume.name}: it has no backup yet`, {
         hint: `make one: davit volume backup ${volume.name}`,
@@ -112,8 +117,8 @@ export type RestoreInput = BackupCommandInput & {
 export function restoreNewVolume(input: RestoreInput & { readonly source: BackupSource }): Command<Volume> {
   return (state, context) => {
     if ([...state.volume.values()].some(({ name }) => name === input.ref)) return restoreVolume(input)(state, context);
-    const [onlyNode, ...otherNodes] = state.node.values();
-    const node = input.node ?? (otherNodes.length === 0 ? onlyNode?.id : undefined);
+    const [boundNodeId, ...otherNodes] = state.node.values();
+    const node = input.node ?? (otherNodes.length === 0 ? boundNodeId?.id : undefined);
     if (node === undefined)
       throw new DavitError(
         "conflict",
@@ -142,12 +147,12 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
     const { ref, snapshot, source, node: nodeRef, worldOf } = input;
     const volume = findByNameOrId("volume", state.volume.values(), ref);
     const prefix = `cannot restore ${volume.name}`;
-    const before = backupOf(state, volume.id);
+    const before = backupRecordOf(state, volume.id);
     if (!/^(latest|[0-9a-f]{4,64})$/.test(snapshot))
       throw new DavitError("invalid_input", `${prefix}: '${snapshot.slice(0, 80)}' is not a backup ID`, {
         hint: `see them: davit volume snapshots ${volume.name}`,
       });
-    if (source === undefined && repositoryOf(withReadSettings(volume, before), before) === undefined)
+    if (source === undefined && repositoryOf(withLastUsedBackupSettings(volume, before), before) === undefined)
       throw new DavitError("conflict", `${prefix}: davit knows no backups of it`, {
         hint: `if a repository has some, name it: davit volume restore ${volume.name} --from PLACE`,
       });
@@ -163,7 +168,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       );
     const importInput = { ref: volume.id, node, worldOf };
     const target = resolveImportTarget(
-      node === undefined ? state : abandonOtherData(state, volume, node, input, context).state,
+      node === undefined ? state : abandonDataOnOtherNodes(state, volume, node, input, context).state,
       importInput,
       "restore",
     );
@@ -171,10 +176,10 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
     const replaced = primaryNodeId === "" ? {} : { replacedNodeId: primaryNodeId };
     const run = { kind: "restore", nodeId: target.node.id, snapshot, ...replaced, ...(source && { source }) } as const;
     // A restore that waits for a lost node would otherwise block the restore to another node.
-    const { run: activeRun, ...idle } = before;
-    const isStuck = activeRun?.nodeId !== undefined && !input.isConnected(activeRun.nodeId);
+    const { run: activeRun, ...recordWithoutRun } = before;
+    const isRunOnDisconnectedNode = activeRun?.nodeId !== undefined && !input.isConnected(activeRun.nodeId);
     return requestRun(
-      isStuck && activeRun.kind === "restore" ? idle : before,
+      isRunOnDisconnectedNode && activeRun.kind === "restore" ? recordWithoutRun : before,
       volume,
       input.deletePrevious === true ? { ...run, mayDeletePrevious: true } : run,
       context,
@@ -183,7 +188,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
 }
 
 /** Marks the volume's data on all other nodes as stale. Returns the changes, the events and the resulting state. */
-function abandonOtherData(
+function abandonDataOnOtherNodes(
   state: State,
   { id }: Volume,
   node: NodeId,
@@ -192,7 +197,7 @@ function abandonOtherData(
 ): Pick<CommandOutcome<unknown>, "changes" | "events"> & { readonly state: State } {
   if (dataNodesOf(state.volumePin.get(id)).every((nodeId) => nodeId === node))
     return { state, changes: [], events: [] };
-  const { changes, events } = forgetData({ ref: id, node, isConnected })(state, context);
+  const { changes, events } = abandonVolumeData({ ref: id, node, isConnected })(state, context);
   const next = copyState(state);
   applyChanges(next, changes);
   return { state: next, changes, events };
@@ -218,13 +223,13 @@ function requestRun(
       });
   }
   const changeSet = new ChangeSet();
-  const record: VolumeBackup = { ...before, run: { id: newId(), sinceMs: nowMs, ...run } };
-  changeSet.change({ op: "put", kind: "volumeBackup", record });
+  const record: VolumeBackup = { ...before, run: { id: newId(), requestedAtMs: nowMs, ...run } };
+  changeSet.addChange({ op: "put", kind: "volumeBackup", record });
   return changeSet.finish(volume);
 }
 
 /** Returns the backup record of a volume, or an empty one if none is stored. */
-export function backupOf(state: State, id: VolumeId): VolumeBackup {
+export function backupRecordOf(state: State, id: VolumeId): VolumeBackup {
   return state.volumeBackup.get(id) ?? { id };
 }
 
@@ -240,7 +245,7 @@ export function repositoryOf(
  * Returns the volume with the settings needed to read its backups. If the Compose file no longer has backup settings,
  * this falls back to the settings of the last backup.
  */
-export function withReadSettings(volume: Volume, { usedSettings: lastUsedSettings }: VolumeBackup): Volume {
+export function withLastUsedBackupSettings(volume: Volume, { usedSettings: lastUsedSettings }: VolumeBackup): Volume {
   return volume.backup !== undefined || lastUsedSettings === undefined
     ? volume
     : { ...volume, backup: lastUsedSettings };
@@ -264,7 +269,7 @@ export type CompletedBackup = FinishedRun & {
   readonly warnings?: readonly string[];
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
-  readonly beforeShrinking?: SnapshotSize | undefined;
+  readonly lastBackupBeforeDataLoss?: SnapshotSize | undefined;
   readonly files?: number;
   /** The number of files that have not changed since the previous backup. */
   readonly unchangedFiles?: number;
@@ -282,21 +287,21 @@ export function recordBackup(backup: CompletedBackup): Update {
     description,
     untaggedSnapshotIds = [],
     warnings = [],
-    beforeShrinking,
+    lastBackupBeforeDataLoss,
     files,
     unchangedFiles = Infinity,
   } = backup;
   return (state) => {
     const {
-      failedSpan: _span,
+      failurePeriod: _span,
       untaggedSnapshotIds: _untagged,
       inheritedSnapshot: _inherited,
-      beforeShrinking: _beforeShrinking,
+      lastBackupBeforeDataLoss: _beforeShrinking,
       repositoryCheck,
-      isKeepUnconfirmed,
+      isRetentionUnconfirmed,
       ...rest
-    } = withoutRun(backupOf(state, id), runId, "backup");
-    const { run } = backupOf(state, id);
+    } = withoutRun(backupRecordOf(state, id), runId, "backup");
+    const { run } = backupRecordOf(state, id);
     const isForced = run?.id === runId && run.isForced === true;
     const before =
       rest.usedSettings?.repository === usedSettings.repository ? rest : withoutRepositoryDamageFailures(rest);
@@ -304,17 +309,22 @@ export function recordBackup(backup: CompletedBackup): Update {
     const counts = { ...(files === undefined ? {} : { files }), ...(isRewritten && { isRewritten }) };
     const record = {
       ...before,
-      ...(repositoryCheck && { repositoryCheck: { key: repositoryCheck.key, atMs: nowMs } }),
-      ...(beforeShrinking && { beforeShrinking: { snapshot: beforeShrinking.snapshot, bytes: beforeShrinking.bytes } }),
-      ...(isKeepUnconfirmed && !isForced && { isKeepUnconfirmed }),
+      ...(repositoryCheck && { repositoryCheck: { settingsKey: repositoryCheck.settingsKey, atMs: nowMs } }),
+      ...(lastBackupBeforeDataLoss && {
+        lastBackupBeforeDataLoss: {
+          snapshot: lastBackupBeforeDataLoss.snapshot,
+          bytes: lastBackupBeforeDataLoss.bytes,
+        },
+      }),
+      ...(isRetentionUnconfirmed && !isForced && { isRetentionUnconfirmed }),
       usedSettings,
       lastBackup: { atMs: nowMs, snapshot, bytes, ...counts, ...(warnings.length === 0 ? {} : { warnings }) },
       ...(untaggedSnapshotIds.length === 0 ? {} : { untaggedSnapshotIds }),
     };
-    const isDamaged = Object.values(before.lastFailures ?? {}).some(
-      ({ atMs, message }) => isRepositoryDamage(message) && atMs >= (before.lastVerification?.atMs ?? 0),
+    const isRepositoryDamaged = Object.values(before.lastFailures ?? {}).some(
+      ({ atMs, message }) => indicatesRepositoryDamage(message) && atMs >= (before.lastVerification?.atMs ?? 0),
     );
-    const warning = [...warnings, ...(isDamaged ? [`the repository is damaged, and ${DAMAGE_ADVICE}`] : [])]
+    const warning = [...warnings, ...(isRepositoryDamaged ? [`the repository is damaged, and ${DAMAGE_ADVICE}`] : [])]
       .map((text) => `; warning: ${text}`)
       .join("");
     return saveWithEvent(
@@ -328,7 +338,7 @@ export function recordBackup(backup: CompletedBackup): Update {
 
 /** Returns the record without the failures that a damaged repository caused. */
 function withoutRepositoryDamageFailures({ lastFailures = {}, ...rest }: VolumeBackup): VolumeBackup {
-  const others = Object.entries(lastFailures).filter(([, { message }]) => !isRepositoryDamage(message));
+  const others = Object.entries(lastFailures).filter(([, { message }]) => !indicatesRepositoryDamage(message));
   return others.length === 0 ? rest : { ...rest, lastFailures: Object.fromEntries(others) };
 }
 
@@ -336,7 +346,7 @@ export type CompletedVerification = FinishedRun & { readonly files: number; read
 
 export function recordVerification({ id, runId, nowMs, files, bytes }: CompletedVerification): Update {
   return (state) => {
-    const before = withoutRun(backupOf(state, id), runId, "verify");
+    const before = withoutRun(backupRecordOf(state, id), runId, "verify");
     const record = { ...before, lastVerification: { atMs: nowMs, files, bytes } };
     const message = (name: string): string => `the newest backup of volume ${name} can be restored: ${files} files`;
     return saveWithEvent(state, record, "volume.backup_verified", message);
@@ -359,18 +369,18 @@ export function recordRestoreStaged(
   context: CommandContext,
 ): Update {
   return (state) => {
-    const before = backupOf(state, id);
+    const before = backupRecordOf(state, id);
     const volume = state.volume.get(id);
     const { run } = before;
     if (run?.id !== runId || run.nodeId === undefined || volume === undefined) return unchanged(undefined);
     const { worldOf } = input;
-    const abandonOutcome = abandonOtherData(state, volume, run.nodeId, input, context);
+    const abandonOutcome = abandonDataOnOtherNodes(state, volume, run.nodeId, input, context);
     const importOutcome = importVolume({ ref: id, node: run.nodeId, worldOf })(abandonOutcome.state, context);
     const staged = copyState(abandonOutcome.state);
     applyChanges(staged, importOutcome.changes);
     const transferId = transferOf(staged, id)?.id;
     const record = {
-      ...withoutRun(backupOf(staged, id), runId, "restore"),
+      ...withoutRun(backupRecordOf(staged, id), runId, "restore"),
       ...(repository === undefined || transferId === undefined ? {} : { stagedRestore: { transferId, repository } }),
     };
     const finishOutcome = saveWithEvent(state, record, "volume.restoring", (name) => {
@@ -392,12 +402,12 @@ export function recordRestoreStaged(
 export function recordEmptiedVolume(volume: Volume): Update {
   return (state) => {
     const changeSet = new ChangeSet();
-    for (const change of disownRepositories(state, volume.id)) changeSet.change(change);
+    for (const change of releaseBackupRepositories(state, volume.id)) changeSet.addChange(change);
     // The node's next inventory would show this too, but the user's next command may come earlier.
     const pin = state.volumePin.get(volume.id);
-    if (pin?.createdOnNodeIds?.length === 1) changeSet.change(putPin({ ...pin, isMissing: true }));
+    if (pin?.createdOnNodeIds?.length === 1) changeSet.addChange(putPin({ ...pin, isMissing: true }));
     const message = `volume ${volume.name} is empty: an import with --delete-previous deleted its data, and then failed`;
-    changeSet.event(volumeEvent(volume, "volume.emptied", message));
+    changeSet.addEvent(volumeEvent(volume, "volume.emptied", message));
     return changeSet.finish(undefined);
   };
 }
@@ -408,13 +418,13 @@ export function recordWaitReason(id: VolumeId, runId: BackupRun["id"], message: 
     const record = state.volumeBackup.get(id);
     if (record?.run?.id !== runId || record.run.message === message) return unchanged(undefined);
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "volumeBackup", record: { ...record, run: { ...record.run, message } } });
+    changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, run: { ...record.run, message } } });
     return changeSet.finish(undefined);
   };
 }
 
 /**
- * Records a failed attempt. `isPermanent` means that a retry would fail in the same way. `failedSpan` is the period in
+ * Records a failed attempt. `isPermanent` means that a retry would fail in the same way. `failurePeriod` is the period in
  * which backups have failed, and is used to find their incomplete snapshots.
  */
 export function recordRunFailure(
@@ -424,31 +434,38 @@ export function recordRunFailure(
   isRefusal = false,
 ): Update {
   return (state) => {
-    const stored = backupOf(state, id);
+    const stored = backupRecordOf(state, id);
     const { run } = stored;
     if (run?.id !== runId) return unchanged(undefined);
     const volume = state.volume.get(id);
-    const earlierSpan = failedSpanOf(stored, volume?.createdAtMs ?? run.sinceMs);
+    const earlierFailurePeriod = failurePeriodOf(stored, volume?.createdAtMs ?? run.requestedAtMs);
     // A backup writes only to a repository that this volume owns. Snapshots in any other repository must not be
     // attributed to this failure.
     const madeNoSnapshot = run.kind === "backup" && !ownsRepository(stored, repositoryOf(volume ?? {}, stored) ?? "");
-    const failedSpan = madeNoSnapshot ? earlierSpan : { fromMs: earlierSpan?.fromMs ?? run.sinceMs, untilMs: nowMs };
-    const before = run.kind === "backup" && failedSpan !== undefined ? { ...stored, failedSpan } : stored;
+    const failurePeriod = madeNoSnapshot
+      ? earlierFailurePeriod
+      : { fromMs: earlierFailurePeriod?.fromMs ?? run.requestedAtMs, untilMs: nowMs };
+    const before = run.kind === "backup" && failurePeriod !== undefined ? { ...stored, failurePeriod } : stored;
     const failures = (run.failures ?? 0) + 1;
     if (!isPermanent && failures < MAX_FAILURES) {
       const changeSet = new ChangeSet();
-      changeSet.change({ op: "put", kind: "volumeBackup", record: { ...before, run: { ...run, failures, message } } });
+      changeSet.addChange({
+        op: "put",
+        kind: "volumeBackup",
+        record: { ...before, run: { ...run, failures, message } },
+      });
       return changeSet.finish(undefined);
     }
     const rest = withoutRun(before, runId, run.kind);
     // A restore that is refused at its first attempt has deleted nothing. The exception is a snapshot that davit did
     // not make, because that is detected only after the snapshot has been restored.
-    const mayBeEmpty = run.mayDeletePrevious === true && (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
-    const finalMessage = mayBeEmpty ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
-    const cause = mayBeEmpty ? "data_deleted" : isRefusal && "refused";
+    const mayHaveDeletedData =
+      run.mayDeletePrevious === true && (failures > 1 || message.includes(FOREIGN_SNAPSHOT_MESSAGE));
+    const finalMessage = mayHaveDeletedData ? `${message}. ${PREVIOUS_DATA_WARNING}` : message;
+    const cause = mayHaveDeletedData ? "data_deleted" : isRefusal && "refused";
     const record = {
       ...rest,
-      ...(mayBeEmpty ? { ownRepositories: [] } : {}),
+      ...(mayHaveDeletedData ? { ownedRepositories: [] } : {}),
       lastFailures: {
         ...rest.lastFailures,
         [run.kind]: {
@@ -490,8 +507,8 @@ function saveWithEvent(
   const volume = state.volume.get(record.id);
   if (volume === undefined) return unchanged(undefined);
   const changeSet = new ChangeSet();
-  changeSet.change({ op: "put", kind: "volumeBackup", record });
-  changeSet.event(volumeEvent(volume, type, messageOf(volume.name)));
+  changeSet.addChange({ op: "put", kind: "volumeBackup", record });
+  changeSet.addEvent(volumeEvent(volume, type, messageOf(volume.name)));
   return changeSet.finish(undefined);
 }
 

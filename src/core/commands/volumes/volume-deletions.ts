@@ -13,7 +13,7 @@ import { ChangeSet } from "../change-set.ts";
 /**
  * The first protocol version in which agents can run commands on their host. These commands are needed to delete data.
  */
-export const FIRST_PROTOCOL_WITH_COMMANDS = 2;
+export const FIRST_PROTOCOL_WITH_HOST_COMMANDS = 2;
 
 export type DeletionPlan = {
   readonly changes: readonly Change[];
@@ -32,7 +32,7 @@ export function planDataDeletion(state: State, volume: Volume, nowMs: number): D
   const nodesWithData = new Set([
     ...createdOnNodeIds,
     ...staleNodeIds,
-    ...nodeIds.filter((id) => isRemoved(state, id)),
+    ...nodeIds.filter((id) => isNodeRemoved(state, id)),
   ]);
   return planDeletionOn(
     state,
@@ -43,12 +43,12 @@ export function planDataDeletion(state: State, volume: Volume, nowMs: number): D
   );
 }
 
-function isRemoved(state: State, id: NodeId): boolean {
+function isNodeRemoved(state: State, id: NodeId): boolean {
   return !state.node.has(id) && state.removedNode.has(id);
 }
 
 /**
- * Marks the volume's data for deletion on `nodesWithData`. These nodes get the flag `wasUsed`, which means that they
+ * Marks the volume's data for deletion on `nodesWithData`. These nodes get the flag `isKnownToHaveData`, which means that they
  * are known to have data. On `otherNodeIds`, the volume is deleted only if davit created it.
  */
 export function planDeletionOn(
@@ -63,16 +63,17 @@ export function planDeletionOn(
   const targets: PendingDataDeletion[] = [];
   const outdatedNodeNames: string[] = [];
   for (const nodeId of [...ids].sort()) {
-    const wasUsed =
+    const isKnownToHaveData =
       nodesWithData.has(nodeId) ||
-      existingTargets.some((target) => target.nodeId === nodeId && target.wasUsed === true);
+      existingTargets.some((target) => target.nodeId === nodeId && target.isKnownToHaveData === true);
     const canDelete =
-      isRemoved(state, nodeId) || (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
-    if (canDelete) targets.push({ nodeId, ...(wasUsed ? { wasUsed } : {}) });
-    else if (wasUsed) outdatedNodeNames.push(nodeName(state, nodeId));
+      isNodeRemoved(state, nodeId) ||
+      (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
+    if (canDelete) targets.push({ nodeId, ...(isKnownToHaveData ? { isKnownToHaveData } : {}) });
+    else if (isKnownToHaveData) outdatedNodeNames.push(nodeName(state, nodeId));
   }
   const deletingNodeNames = targets
-    .filter(({ wasUsed }) => wasUsed === true)
+    .filter(({ isKnownToHaveData }) => isKnownToHaveData === true)
     .map(({ nodeId }) => nodeName(state, nodeId));
   const { name, stack } = volume;
   const record: VolumeDeletion = {
@@ -117,9 +118,9 @@ export function recordDataDeleted(
     const deletion = state.volumeDeletion.get(volume);
     if (deletion === undefined) return unchanged(undefined);
     const changeSet = new ChangeSet();
-    for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.change(change);
+    for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
     if (hadData)
-      changeSet.event({
+      changeSet.addEvent({
         type: "volume.data_deleted",
         subject: { kind: "volume", id: volume, name: volume },
         message: `${describeData(state, volume)} deleted on ${nodeName(state, nodeId)}`,
@@ -140,8 +141,8 @@ export function recordDeletionFailure(
     if (deletion === undefined || target === undefined || target.failure === failure) return unchanged(undefined);
     const targets = deletion.targets.map((entry) => (entry === target ? { ...target, failure } : entry));
     const changeSet = new ChangeSet();
-    for (const change of putDeletion({ ...deletion, targets })) changeSet.change(change);
-    changeSet.event({
+    for (const change of putDeletion({ ...deletion, targets })) changeSet.addChange(change);
+    changeSet.addEvent({
       type: "volume.data_kept",
       subject: { kind: "volume", id: volume, name: volume },
       message: `${describeData(state, volume)} cannot be deleted on ${nodeName(state, nodeId)}: ${failure}`,
@@ -170,48 +171,48 @@ export function deletionBlocker(
 ): "removed" | "down" | "last copy" | "used" | undefined {
   if (!state.node.has(nodeId)) return "removed";
   if (presence.get(nodeId) !== "ready") return "down";
-  if (pinWithoutCurrentData(state, volume, nodeId, (id) => presence.get(id) !== "ready") !== undefined)
+  if (pinIfDeletingLastCopy(state, volume, nodeId, (id) => presence.get(id) !== "ready") !== undefined)
     return "last copy";
   return isUsedByTask(state, volume, nodeId) ? "used" : undefined;
 }
 
 /**
  * Returns the volume's pin if an old copy on the node is to be deleted, and the current data is gone or only on nodes
- * that are away. A volume that was created after the request does not count: the data belongs to an earlier one.
+ * that are unavailable. Ignores a volume created after the deletion request: the copy is of an earlier volume.
  */
-function pinWithoutCurrentData(
+function pinIfDeletingLastCopy(
   state: State,
   name: string,
   nodeId: NodeId,
-  isAway: (id: NodeId) => boolean,
+  isNodeUnavailable: (id: NodeId) => boolean,
 ): VolumePin | undefined {
   const deletion = state.volumeDeletion.get(name);
-  if (deletion?.targets.some((target) => target.nodeId === nodeId && target.wasUsed === true) !== true)
+  if (deletion?.targets.some((target) => target.nodeId === nodeId && target.isKnownToHaveData === true) !== true)
     return undefined;
   const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
   const pin = volume && volume.createdAtMs < deletion.requestedAtMs ? state.volumePin.get(volume.id) : undefined;
   if (pin === undefined || pin.nodeIds.length === 0 || pin.nodeIds.includes(nodeId)) return undefined;
-  return pin.isMissing === true || pin.nodeIds.every(isAway) ? pin : undefined;
+  return pin.isMissing === true || pin.nodeIds.every(isNodeUnavailable) ? pin : undefined;
 }
 
 /**
  * Cancels the deletion of an old copy if the volume's current data has been lost since the request. That happens when
  * a deletion waits for a node that is down. The data is then listed as an old copy again.
  */
-export function keepLastCopy(
+export function cancelDeletionOfLastCopy(
   { state, presence }: Pick<World, "state" | "presence">,
   volume: string,
   nodeId: NodeId,
 ): CommandOutcome<void> {
   const isLost = (id: NodeId): boolean => !state.node.has(id) || presence.get(id) === "lost";
-  const pin = pinWithoutCurrentData(state, volume, nodeId, isLost);
+  const pin = pinIfDeletingLastCopy(state, volume, nodeId, isLost);
   const deletion = state.volumeDeletion.get(volume);
   if (pin === undefined || deletion === undefined) return unchanged(undefined);
   const changeSet = new ChangeSet();
-  for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.change(change);
+  for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
   const staleNodeIds = [...new Set([...(pin.staleNodeIds ?? []), nodeId])];
-  changeSet.change({ op: "put", kind: "volumePin", record: { ...pin, staleNodeIds } });
-  changeSet.event({
+  changeSet.addChange({ op: "put", kind: "volumePin", record: { ...pin, staleNodeIds } });
+  changeSet.addEvent({
     type: "volume.data_kept",
     subject: { kind: "volume", id: pin.id, name: volume },
     message: `the old copy of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because the current data has been lost since the request`,

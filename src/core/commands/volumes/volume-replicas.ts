@@ -4,7 +4,7 @@
 // Pure.
 
 import { isLost } from "../../facts/nodes.ts";
-import { volumeHold } from "../../facts/volume-holds.ts";
+import { volumeBlockReason } from "../../facts/blocked-volumes.ts";
 import { OLD_COPY_REASON, volumeReplicaOf, primaryNodeOf, staleDataNodesOf } from "../../facts/volume-replicas.ts";
 import { NO_SPACE_REASON, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
@@ -18,13 +18,12 @@ import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { mountsVolume } from "./volume-users.ts";
 import { putPin } from "./node-data.ts";
-import { FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
+import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "./volume-deletions.ts";
 import { MAX_FAILED_TRIES, volumeGroupOf } from "./volume-transfers.ts";
 
 /**
- * Returns the changes that make the replica records match the volumes' replica settings (`copy`). The flag `perReplica`
- * refers to a service's replicas, not to standby copies. It marks a template volume, which has no data. A volume's pin
- * is the record of which nodes hold its data.
+ * Returns the changes that make the replica records match the volumes' replica settings (`copy`). Template volumes are
+ * skipped, because they have no data.
  */
 export function planVolumeReplicas(world: World, nowMs: number): readonly Change[] {
   const { state } = world;
@@ -83,7 +82,7 @@ function replicaGroupOf(state: State, volume: Volume, primaryNodeId: NodeId): re
 function canSyncFrom(state: State, volume: Volume | undefined): boolean {
   return (
     volume !== undefined &&
-    volumeHold(state, volume) === undefined &&
+    volumeBlockReason(state, volume) === undefined &&
     state.volumePin.get(volume.id)?.isMissing !== true
   );
 }
@@ -118,7 +117,7 @@ function planReplica(
   );
   const existing = volumeIds.flatMap((volumeId) => volumeReplicaOf(state, volumeId) ?? [])[0];
   if (id === undefined) return [];
-  const node = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
+  const replicaNode = existing?.nodeId === primaryNodeId ? undefined : state.node.get(existing?.nodeId ?? "");
   const fullNodeIds = existing?.fullNodeIds;
   const isDiskFull = (nodeId: NodeId): boolean => fullNodeIds?.includes(nodeId) === true;
   const assignReplicaTo = (nodeId: NodeId): readonly Change[] =>
@@ -129,23 +128,25 @@ function planReplica(
           { op: "put", kind: "volumeReplica", record: { id, volumeIds, nodeId, ...(fullNodeIds && { fullNodeIds }) } },
         ];
   const deletions = records.map((record) => ({ op: "delete", kind: "volumeReplica", id: record.id }) as const);
-  if (existing?.isAbandoned === true) return deletions;
+  if (existing?.isSourceAbandoned === true) return deletions;
   // No task can start on a draining or dead node, so a replica there could not be promoted.
-  const isDrainingOrDead = node?.availability === "drain" || node?.confirmedDeadAtMs !== undefined;
+  const isDrainingOrDead = replicaNode?.availability === "drain" || replicaNode?.confirmedDeadAtMs !== undefined;
   // A lost node keeps a complete replica for its return, but a first copy must not wait for it.
   const isStuck =
-    node !== undefined && isLost(world, node.id) && (existing?.snapshotAtMs ?? existing?.stagedAtMs) === undefined;
-  if (node !== undefined && !isDrainingOrDead && !isStuck && !isDiskFull(node.id))
-    return [...assignReplicaTo(node.id), ...setNoReplicaReason(state, volumeIds, undefined)];
+    replicaNode !== undefined &&
+    isLost(world, replicaNode.id) &&
+    (existing?.snapshotAtMs ?? existing?.stagedAtMs) === undefined;
+  if (replicaNode !== undefined && !isDrainingOrDead && !isStuck && !isDiskFull(replicaNode.id))
+    return [...assignReplicaTo(replicaNode.id), ...setNoReplicaReason(state, volumeIds, undefined)];
   // Drop an existing replica only while the primary node is connected, so that a new replica can be made.
-  if (node !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
+  if (replicaNode !== undefined && world.presence.get(primaryNodeId) !== "ready") return [];
   const placement = bestNodeFor(world, nowMs, volumeIds, primaryNodeId, (nodeId) =>
-    isDiskFull(nodeId) ? NO_SPACE_REASON : oldDataConflict(state, volumes, nodeId),
+    isDiskFull(nodeId) ? NO_SPACE_REASON : staleDataReason(state, volumes, nodeId),
   );
   if ("nodeId" in placement)
     return [...assignReplicaTo(placement.nodeId), ...setNoReplicaReason(state, volumeIds, undefined)];
   return [
-    ...(node === undefined ? deletions : assignReplicaTo(node.id)),
+    ...(replicaNode === undefined ? deletions : assignReplicaTo(replicaNode.id)),
     ...setNoReplicaReason(state, volumeIds, placement.reason),
   ];
 }
@@ -154,7 +155,7 @@ function planReplica(
  * A node cannot hold the replica while it still has old data of these volumes. Returns the reason in that case, and
  * otherwise undefined.
  */
-function oldDataConflict(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
+function staleDataReason(state: State, volumes: readonly Volume[], nodeId: NodeId): string | undefined {
   if (volumes.some((volume) => staleDataNodesOf(state, volume).includes(nodeId))) return OLD_COPY_REASON;
   const deletions = volumes.flatMap(({ name }) => state.volumeDeletion.get(name)?.targets ?? []);
   return deletions.some((deletion) => deletion.nodeId === nodeId) ? "its old copy is being deleted" : undefined;
@@ -168,20 +169,20 @@ export type ReplicaAction =
   | { readonly kind: "copy"; readonly from: NodeId };
 
 /**
- * Returns the next action for a replica. `isAbandoned` means that a user has abandoned the primary data, so the replica
- * is no longer synced. `hasEmptyVolumes` means that the last sync also covered any empty volumes. davit 0.2.0 skipped
+ * Returns the next action for a replica. `isSourceAbandoned` means that a user has abandoned the primary data, so the replica
+ * is no longer synced. `syncsEmptyVolumes` means that the last sync also covered any empty volumes. davit 0.2.0 skipped
  * those, so a replica without this flag is synced immediately.
  */
 export function nextReplicaAction({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
   const canRunCommands = (id: NodeId): boolean =>
-    presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_COMMANDS;
+    presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
   if (!canRunCommands(replica.nodeId)) return { kind: "wait" };
   if (replica.stagedAtMs !== undefined) return { kind: "activate", atMs: replica.stagedAtMs };
-  const from = primaryNodeOf(state, replica);
+  const primaryNodeId = primaryNodeOf(state, replica);
   if (
-    from === undefined ||
-    replica.isAbandoned === true ||
-    !canRunCommands(from) ||
+    primaryNodeId === undefined ||
+    replica.isSourceAbandoned === true ||
+    !canRunCommands(primaryNodeId) ||
     replica.volumeIds.some((id) => transferOf(state, id) !== undefined || !canSyncFrom(state, state.volume.get(id)))
   )
     return { kind: "wait" };
@@ -193,18 +194,18 @@ export function nextReplicaAction({ state, presence }: World, replica: VolumeRep
     return { kind: "wait" };
   const isDue =
     replica.syncEndedAtMs === undefined ||
-    replica.hasEmptyVolumes !== true ||
+    replica.syncsEmptyVolumes !== true ||
     nowMs - replica.syncEndedAtMs >= Math.min(...intervalsMs);
-  return isDue ? { kind: "copy", from } : { kind: "wait" };
+  return isDue ? { kind: "copy", from: primaryNodeId } : { kind: "wait" };
 }
 
-type Update = (state: State) => CommandOutcome<void>;
+type ReplicaCommand = (state: State) => CommandOutcome<void>;
 
 /** Updates the record, but only if it still refers to the same volumes on the same node. */
 function updateReplica(
   replica: VolumeReplica,
   change: (existing: VolumeReplica, changeSet: ChangeSet, state: State) => VolumeReplica,
-): Update {
+): ReplicaCommand {
   return (state) => {
     const existing = state.volumeReplica.get(replica.id);
     const isDifferent = existing?.nodeId !== replica.nodeId || !deepEqual(existing.volumeIds, replica.volumeIds);
@@ -212,7 +213,7 @@ function updateReplica(
     const changeSet = new ChangeSet();
     const record = change(existing, changeSet, state);
     if (deepEqual(record, existing)) return unchanged(undefined);
-    changeSet.change({ op: "put", kind: "volumeReplica", record });
+    changeSet.addChange({ op: "put", kind: "volumeReplica", record });
     return changeSet.finish(undefined);
   };
 }
@@ -221,7 +222,11 @@ function updateReplica(
  * Records that all changes up to `atMs` are staged on the replica's node. `histories` are the records that identify
  * each source volume's data at that time.
  */
-export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histories?: readonly DataHistory[]): Update {
+export function recordReplicaStaged(
+  replica: VolumeReplica,
+  atMs: number,
+  histories?: readonly DataHistory[],
+): ReplicaCommand {
   const historiesField = histories === undefined ? {} : { stagedHistories: histories };
   return updateReplica(replica, ({ stagedHistories: _previous, ...existing }) => ({
     ...existing,
@@ -231,18 +236,18 @@ export function recordReplicaStaged(replica: VolumeReplica, atMs: number, histor
 }
 
 /**
- * Records that the staged data has replaced the previous replica. The replica's node is added to the pin's
+ * Records that the staged data has replaced the previous replica. The replica's node is added to the location's
  * `staleNodeIds` list, which holds the nodes with data other than the primary data.
  */
-export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Update {
+export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): ReplicaCommand {
   return updateReplica(
     replica,
     (
       {
-        failure,
+        lastError,
         stagedAtMs,
         stagedHistories: _histories,
-        failedTries: _tries,
+        failedAttempts: _tries,
         gaveUpAtMs: _gaveUp,
         fullNodeIds: _full,
         ...existing
@@ -254,39 +259,42 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Upda
         const pin = state.volumePin.get(id);
         const { staleNodeIds = [] } = pin ?? {};
         if (pin !== undefined && !staleNodeIds.includes(existing.nodeId))
-          changeSet.change(putPin({ ...pin, staleNodeIds: [...staleNodeIds, existing.nodeId] }));
+          changeSet.addChange(putPin({ ...pin, staleNodeIds: [...staleNodeIds, existing.nodeId] }));
       }
-      if (existing.snapshotAtMs === undefined || failure !== undefined)
+      if (existing.snapshotAtMs === undefined || lastError !== undefined)
         addReplicaEvents(state, changeSet, existing, "volume.copied", "is complete");
       return {
         ...existing,
         syncEndedAtMs: nowMs,
-        hasEmptyVolumes: true,
+        syncsEmptyVolumes: true,
         ...(stagedAtMs === undefined ? {} : { snapshotAtMs: stagedAtMs }),
       };
     },
   );
 }
 
-export type SyncFailure = { readonly reason: string; readonly isNodeFull: boolean; readonly nowMs: number };
+export type SyncFailure = { readonly reason: string; readonly isDiskFull: boolean; readonly nowMs: number };
 
 /**
  * Records a failed attempt. The sync is given up after `MAX_FAILED_TRIES` failures, or immediately if the node has no
  * space. A new sync starts later. If the data is already completely staged, it is kept, and `recordActivationFailure`
  * limits the attempts to activate it.
  */
-export function recordReplicaFailure(replica: VolumeReplica, { reason, isNodeFull, nowMs }: SyncFailure): Update {
-  return updateReplica(replica, ({ failedTries: earlierTries = 0, ...existing }, changeSet, state) => {
+export function recordReplicaFailure(
+  replica: VolumeReplica,
+  { reason, isDiskFull, nowMs }: SyncFailure,
+): ReplicaCommand {
+  return updateReplica(replica, ({ failedAttempts: earlierTries = 0, ...existing }, changeSet, state) => {
     const report = (text: string): void => addReplicaEvents(state, changeSet, existing, "volume.copy_failed", text);
-    const failedTries = earlierTries + 1;
-    if (existing.stagedAtMs !== undefined || (failedTries < MAX_FAILED_TRIES && !isNodeFull)) {
-      if (existing.failure === undefined) report(`could not be synced: ${reason}`);
-      return { ...existing, failure: reason, failedTries: Math.min(failedTries, MAX_FAILED_TRIES) };
+    const failedAttempts = earlierTries + 1;
+    if (existing.stagedAtMs !== undefined || (failedAttempts < MAX_FAILED_TRIES && !isDiskFull)) {
+      if (existing.lastError === undefined) report(`could not be synced: ${reason}`);
+      return { ...existing, lastError: reason, failedAttempts: Math.min(failedAttempts, MAX_FAILED_TRIES) };
     }
     if (existing.gaveUpAtMs === undefined) report(`could not be synced, and its partial data is deleted: ${reason}`);
-    const record = { ...existing, failure: reason, gaveUpAtMs: nowMs };
+    const record = { ...existing, lastError: reason, gaveUpAtMs: nowMs };
     // Do not look for another node if this one has a complete replica: old data is better than none.
-    if (!isNodeFull || existing.snapshotAtMs !== undefined) return record;
+    if (!isDiskFull || existing.snapshotAtMs !== undefined) return record;
     // If this node is already in the list of full nodes, it was tried again because all other nodes were full too.
     // Remove the others from the list then, because they may have space by now.
     const { nodeId, fullNodeIds = [] } = existing;
@@ -305,18 +313,27 @@ export type ActivationFailure = {
  * starts from the staged data. The attempts continue, however, while the primary data is unavailable, because the
  * staged data is then the newest copy.
  */
-export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs, worldOf }: ActivationFailure): Update {
+export function recordActivationFailure(
+  replica: VolumeReplica,
+  { reason, nowMs, worldOf }: ActivationFailure,
+): ReplicaCommand {
   return (state) => {
-    const from = primaryNodeOf(state, replica);
-    const hasSource =
-      from !== undefined &&
-      worldOf(state).presence.get(from) === "ready" &&
+    const primaryNodeId = primaryNodeOf(state, replica);
+    const isPrimaryDataAvailable =
+      primaryNodeId !== undefined &&
+      worldOf(state).presence.get(primaryNodeId) === "ready" &&
       replica.volumeIds.every((id) => canSyncFrom(state, state.volume.get(id)));
-    const { failedTries = 0, isAbandoned } = state.volumeReplica.get(replica.id) ?? {};
-    if (failedTries + 1 < MAX_FAILED_TRIES || !hasSource || isAbandoned === true)
-      return recordReplicaFailure(replica, { reason, isNodeFull: false, nowMs })(state);
+    const { failedAttempts = 0, isSourceAbandoned } = state.volumeReplica.get(replica.id) ?? {};
+    if (failedAttempts + 1 < MAX_FAILED_TRIES || !isPrimaryDataAvailable || isSourceAbandoned === true)
+      return recordReplicaFailure(replica, { reason, isDiskFull: false, nowMs })(state);
     return updateReplica(replica, (existing, changeSet) => {
-      const { stagedAtMs: _staged, stagedHistories: _histories, failedTries: _tries, snapshotAtMs, ...rest } = existing;
+      const {
+        stagedAtMs: _staged,
+        stagedHistories: _histories,
+        failedAttempts: _tries,
+        snapshotAtMs,
+        ...rest
+      } = existing;
       if (existing.gaveUpAtMs === undefined)
         addReplicaEvents(
           state,
@@ -328,7 +345,7 @@ export function recordActivationFailure(replica: VolumeReplica, { reason, nowMs,
       // If the replica has several volumes, some may already have the new data. Drop `snapshotAtMs` in that case, so
       // that the replica cannot be promoted with data from different times.
       const snapshot = existing.volumeIds.length > 1 || snapshotAtMs === undefined ? {} : { snapshotAtMs };
-      return { ...rest, ...snapshot, failure: reason, gaveUpAtMs: nowMs };
+      return { ...rest, ...snapshot, lastError: reason, gaveUpAtMs: nowMs };
     })(state);
   };
 }
@@ -343,7 +360,7 @@ function addReplicaEvents(
   const node = state.node.get(nodeId)?.name ?? "a removed node";
   for (const id of volumeIds) {
     const name = state.volume.get(id)?.name ?? id;
-    changeSet.event({
+    changeSet.addEvent({
       type,
       subject: { kind: "volume", id, name },
       message: `copy of volume ${name} on ${node} ${text}`,

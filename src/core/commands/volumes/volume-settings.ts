@@ -21,7 +21,7 @@ export function hasBackupOrReplica({ backup, copy }: Settings): boolean {
 }
 
 /** True if two volumes have the same backup and replica settings. */
-export function hasSameSettings(a: Settings, b: Settings): boolean {
+export function hasSameBackupAndReplica(a: Settings, b: Settings): boolean {
   return deepEqual(a.backup, b.backup) && deepEqual(a.copy, b.copy);
 }
 
@@ -29,7 +29,7 @@ export function hasSameSettings(a: Settings, b: Settings): boolean {
  * Returns the stack that created the volume. An external volume has no owner: its `stack` is only the first stack that
  * referred to it.
  */
-export function ownerOf({ external, stack }: VolumeSpec): string | undefined {
+export function owningStackOf({ external, stack }: VolumeSpec): string | undefined {
   return external ? undefined : stack;
 }
 
@@ -38,9 +38,9 @@ export function ownerOf({ external, stack }: VolumeSpec): string | undefined {
  * them, for example because the owner was removed.
  */
 export function settingsOwnerOf(state: State, volume: Volume): string | undefined {
-  const owner = ownerOf(volume);
+  const owner = owningStackOf(volume);
   if (owner !== undefined && [...state.service.values()].some(({ stack }) => stack === owner)) return owner;
-  const configuringStack = volume.settingsStack ?? volume.stack;
+  const configuringStack = volume.configuredByStack ?? volume.stack;
   return configuringStack !== undefined &&
     hasBackupOrReplica(volume) &&
     stacksMounting(state, volume).has(configuringStack)
@@ -53,34 +53,34 @@ export function settingsOwnerOf(state: State, volume: Volume): string | undefine
  * starts with the files of an uploaded folder), only the backup and replica settings change.
  */
 export function desiredVolume(state: State, stack: string, existing: Volume, spec: VolumeSpec): Unindexed<"volume"> {
-  const { id, index: _index, createdAtMs, settingsStack, expiresAtMs, ...existingSpec } = existing;
+  const { id, index: _index, createdAtMs, configuredByStack, expiresAtMs, ...existingSpec } = existing;
   // Keep an existing folder volume's specification: its initial files matter only when it is created.
   const isFolder = existing.folder !== undefined && spec.folder !== undefined;
   const expiry = expiresAtMs === undefined ? {} : { expiresAtMs };
   const base = { ...(spec.external || isFolder ? existingSpec : spec), ...expiry, id, createdAtMs };
-  const isOwner = ownerOf(base) === stack;
+  const isOwner = owningStackOf(base) === stack;
   if (!isOwner && !canReplaceSettings(state, stack, existing, spec)) {
     const withExistingSettings = withSettings(base, { ...existing, labels: base.labels });
-    return settingsStack === undefined ? withExistingSettings : { ...withExistingSettings, settingsStack };
+    return configuredByStack === undefined ? withExistingSettings : { ...withExistingSettings, configuredByStack };
   }
   const next = withSettings(base, { ...spec, labels: base.labels });
-  return isOwner || !hasBackupOrReplica(next) ? next : { ...next, settingsStack: stack };
+  return isOwner || !hasBackupOrReplica(next) ? next : { ...next, configuredByStack: stack };
 }
 
 /**
- * True if a stack that does not own the volume may replace its settings with those in `spec`. `settingsStack` is the
+ * True if a stack that does not own the volume may replace its settings with those in `spec`. `configuredByStack` is the
  * stack that set the current settings, if that stack is not the owner.
  */
 function canReplaceSettings(state: State, stack: string, existing: Volume, spec: VolumeSpec): boolean {
   // davit 0.2.0 did not record which stack configured the backups and the replica.
-  const isConfiguringStackUnknown = existing.settingsStack === undefined && ownerOf(existing) === undefined;
+  const isConfiguringStackUnknown = existing.configuredByStack === undefined && owningStackOf(existing) === undefined;
   if (!hasBackupOrReplica(spec))
     return isConfiguringStackUnknown
       ? (existing.stack ?? stack) === stack && [...stacksMounting(state, existing)].every((other) => other === stack)
-      : existing.settingsStack === stack;
+      : existing.configuredByStack === stack;
   return (
     (settingsOwnerOf(state, existing) ?? stack) === stack ||
-    (isConfiguringStackUnknown && hasSameSettings(existing, spec))
+    (isConfiguringStackUnknown && hasSameBackupAndReplica(existing, spec))
   );
 }
 

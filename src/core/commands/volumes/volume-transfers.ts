@@ -4,12 +4,12 @@
 // record of which nodes hold its data. Pure.
 
 import { dataNodesOf, isGlobalService } from "../../facts/tied-nodes.ts";
-import { checkNotOnHold } from "../../facts/volume-holds.ts";
+import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import {
   checkNoRestore,
-  isInUse,
+  areVolumesInUse,
   transferInProgressError,
   transferOf,
   uncopyableReason,
@@ -26,14 +26,24 @@ import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-feat
 import { bestNodeFor, targetNodeProblem } from "../../place/volume-move.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { recordReplacedData } from "./replaced-data.ts";
-import { isMountedGlobally, isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
+import {
+  isMountedByGlobalService,
+  isMountedOnlyGlobally,
+  isSharedWithGlobalService,
+  mountsVolume,
+} from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { backupChangesAfter } from "./backup-ownership.ts";
+import { backupChangesAfterTransfer } from "./backup-ownership.ts";
 import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
 import { removeStaleData, switchData } from "./volumes.ts";
-import { checkNoPendingDeletion, nodeName, volumeExists, FIRST_PROTOCOL_WITH_COMMANDS } from "./volume-deletions.ts";
+import {
+  checkNoPendingDeletion,
+  nodeName,
+  volumeExists,
+  FIRST_PROTOCOL_WITH_HOST_COMMANDS,
+} from "./volume-deletions.ts";
 
 type WorldOf = (state: State) => World;
 
@@ -57,45 +67,56 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
     const existing = transferOf(state, volume.id);
     if (node === undefined && existing?.from !== undefined) return unchanged(volume);
     const prefix = `cannot move volume ${volume.name}${node === undefined ? "" : ` to ${node}`}`;
-    const from = dataNodeOf(state, volume, prefix);
+    const sourceNode = dataNodeOf(state, volume, prefix);
     const world = worldOf(state);
-    const volumes = volumeGroupOf(state, volume, from.id);
-    if (existing === undefined) for (const item of volumes) checkOnOneNode(state, item, from, prefix);
-    const to =
+    const volumes = volumeGroupOf(state, volume, sourceNode.id);
+    if (existing === undefined) for (const item of volumes) checkOnOneNode(state, item, sourceNode, prefix);
+    const targetNode =
       node === undefined
-        ? chooseTargetNode(world, nowMs, volumes, from, prefix, unsuitableNodes)
+        ? chooseTargetNode(world, nowMs, volumes, sourceNode, prefix, unsuitableNodes)
         : findByNameOrId("node", state.node.values(), node);
-    if (existing !== undefined && from.id === to.id && existing.from !== undefined)
-      return endTransfer(existing.id, `stays on ${from.name}, as you asked`, volume)(state);
-    if (existing?.to === to.id || (existing === undefined && from.id === to.id)) return unchanged(volume);
+    if (existing !== undefined && sourceNode.id === targetNode.id && existing.from !== undefined)
+      return cancelTransfer(existing.id, `stays on ${sourceNode.name}, as you asked`, volume)(state);
+    if (existing?.to === targetNode.id || (existing === undefined && sourceNode.id === targetNode.id))
+      return unchanged(volume);
     if (existing !== undefined)
       throw new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
-        hint: `see davit volume ls; to cancel a move, run davit volume move ${volume.name} ${from.name}`,
+        hint: `see davit volume ls; to cancel a move, run davit volume move ${volume.name} ${sourceNode.name}`,
       });
     for (const item of volumes)
       checkCopyable(item, item === volume ? prefix : `${prefix}: ${item.name} must move with it`);
     for (const item of volumes) checkMovable(state, item, prefix);
-    for (const item of volumes) checkNoRestore(state, item, to.id, prefix);
-    for (const item of [from, to]) checkNodeCanCopy(world, item, prefix);
+    for (const item of volumes) checkNoRestore(state, item, targetNode.id, prefix);
+    for (const item of [sourceNode, targetNode]) checkNodeCanCopy(world, item, prefix);
     const volumeIds = volumes.map(({ id }) => id);
-    const reason = targetNodeProblem(world, nowMs, volumeIds, to.id);
+    const reason = targetNodeProblem(world, nowMs, volumeIds, targetNode.id);
     if (reason !== undefined)
       throw new DavitError("conflict", `${prefix}: ${reason}`, {
         hint: "davit service explain SERVICE shows what its tasks need",
       });
-    const record: VolumeTransfer = { id: newId(), volumeIds, from: from.id, to: to.id, startedAtMs: nowMs };
+    const record: VolumeTransfer = {
+      id: newId(),
+      volumeIds,
+      from: sourceNode.id,
+      to: targetNode.id,
+      startedAtMs: nowMs,
+    };
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "put", kind: "volumeTransfer", record });
+    changeSet.addChange({ op: "put", kind: "volumeTransfer", record });
     const names = volumes.map(({ name }) => name).join(", ");
-    changeSet.event(
-      transferEvent(volume, "volume.moving", `${names}: the data is copied from ${from.name} to ${to.name}`),
+    changeSet.addEvent(
+      transferEvent(
+        volume,
+        "volume.moving",
+        `${names}: the data is copied from ${sourceNode.name} to ${targetNode.name}`,
+      ),
     );
     return changeSet.finish(volume);
   };
 }
 
 /** Wraps a move command, so that it first deletes the volumes' stale data ("old copies") on the target node. */
-export function deletingOldCopies(move: Command<Volume>): Command<Volume> {
+export function withOldCopiesDeleted(move: Command<Volume>): Command<Volume> {
   return (state, context) => {
     const outcome = move(state, context);
     const deletions = startedTransfers(outcome.changes).flatMap(({ volumeIds, to }) =>
@@ -157,12 +178,12 @@ function checkOnOneNode(state: State, volume: Volume, from: Node, prefix: string
   if (nodeCount < 2) return;
   const command = `run davit volume use ${name} --node ${from.name}, which turns the data on the other nodes into old copies`;
   throw new DavitError("conflict", `${prefix}: ${name} has separate data on each of ${nodeCount} nodes`, {
-    hint: `first ${isMountedGlobally(state, volume) ? "remove the global service's mount, and " : ""}${command}`,
+    hint: `first ${isMountedByGlobalService(state, volume) ? "remove the global service's mount, and " : ""}${command}`,
   });
 }
 
 function checkMovable(state: State, volume: Volume, prefix: string): void {
-  checkNotOnHold(state, volume, prefix);
+  checkNotBlocked(state, volume, prefix);
   if (state.volumePin.get(volume.id)?.isMissing === true)
     throw new DavitError("conflict", `${prefix}: ${volume.name} is gone from its node`, {
       hint: "davit status shows how to get the data back",
@@ -185,10 +206,15 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
 }
 
 /**
- * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. They are those
- * whose data is on the node `from`, and those that have an old or disputed copy on the node `staleOn`.
+ * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. Considers
+ * only volumes whose data is on `dataNodeId`, or that have a stale or conflicting copy on `staleCopyNodeId`.
  */
-export function volumeGroupOf(state: State, volume: Volume, from: NodeId, staleOn?: NodeId): readonly Volume[] {
+export function volumeGroupOf(
+  state: State,
+  volume: Volume,
+  dataNodeId: NodeId,
+  staleCopyNodeId?: NodeId,
+): readonly Volume[] {
   const group = new Set([volume]);
   const volumesOnNode = [...state.volume.values()].filter(({ id }) => {
     const pin = state.volumePin.get(id);
@@ -196,7 +222,7 @@ export function volumeGroupOf(state: State, volume: Volume, from: NodeId, staleO
     const nodeIds = dataNodesOf(pin);
     const otherCopies = [...((conflict ?? tiedNodeIds) === undefined ? [] : (pin?.nodeIds ?? [])), ...staleNodeIds];
     const hasData = nodeIds.length === 1 || conflict !== undefined;
-    return nodeIds.includes(from) || (hasData && otherCopies.some((nodeId) => nodeId === staleOn));
+    return nodeIds.includes(dataNodeId) || (hasData && otherCopies.some((nodeId) => nodeId === staleCopyNodeId));
   });
   const services = [...state.service.values()].filter(
     (service) => !isGlobalService(service) || isMountedOnlyGlobally(state, volume),
@@ -250,7 +276,7 @@ export type ImportTarget = {
   readonly volume: Volume;
   readonly node: Node;
   /** True if the node already has data of the volume, which the import replaces. */
-  readonly replaces: boolean;
+  readonly replacesData: boolean;
 };
 
 /**
@@ -261,14 +287,14 @@ export function resolveDataSource(
   state: State,
   { ref, node: nodeRef, worldOf }: ImportInput,
   verb = "export",
-): Omit<ImportTarget, "replaces"> {
+): Omit<ImportTarget, "replacesData"> {
   const volume = resolveDataVolume(state, ref, verb);
   const prefix = `cannot ${verb} ${volume.name}`;
   checkCopyable(volume, prefix);
   const node =
     nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
   // Only an export needs an agent that supports volume operations. Backups also work with older agents.
-  checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : FIRST_PROTOCOL_WITH_COMMANDS);
+  checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : FIRST_PROTOCOL_WITH_HOST_COMMANDS);
   return { volume, node };
 }
 
@@ -284,7 +310,7 @@ export function resolveImportTarget(
   const node =
     nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
   checkNodeCanCopy(worldOf(state), node, prefix);
-  checkNotOnHold(state, volume, prefix);
+  checkNotBlocked(state, volume, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
   if (transferOf(state, volume.id) !== undefined) throw transferInProgressError(prefix);
   const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
@@ -295,11 +321,14 @@ export function resolveImportTarget(
     throw new DavitError("conflict", `${prefix}: its data is on ${dataNodeOf(state, volume, prefix).name}`, {
       hint: `import it there, then run davit volume move ${volume.name} ${node.name}`,
     });
-  return { volume, node, replaces: [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id) };
+  return { volume, node, replacesData: [...nodeIds, ...createdOnNodeIds, ...staleNodeIds].includes(node.id) };
 }
 
 /** Records that the upload is complete. The volume's services then stop until the data is in place. */
-export function importVolume(input: ImportInput, fields: Pick<VolumeTransfer, "isEmpty"> = {}): Command<Volume> {
+export function importVolume(
+  input: ImportInput,
+  fields: Pick<VolumeTransfer, "replacesWithEmptyVolume"> = {},
+): Command<Volume> {
   return (state, { nowMs, newId }) => {
     const { volume, node } = resolveImportTarget(state, input);
     const changeSet = new ChangeSet();
@@ -311,8 +340,8 @@ export function importVolume(input: ImportInput, fields: Pick<VolumeTransfer, "i
       isLocked: true,
       ...fields,
     };
-    changeSet.change({ op: "put", kind: "volumeTransfer", record });
-    changeSet.event(
+    changeSet.addChange({ op: "put", kind: "volumeTransfer", record });
+    changeSet.addEvent(
       transferEvent(volume, "volume.importing", `new data of volume ${volume.name} has arrived on ${node.name}`),
     );
     return changeSet.finish(volume);
@@ -323,7 +352,7 @@ export function importVolume(input: ImportInput, fields: Pick<VolumeTransfer, "i
 export type TransferAction =
   | { readonly kind: "copy" | "activate" | "wait" }
   /** The transfer can no longer complete. */
-  | { readonly kind: "end"; readonly reason: string }
+  | { readonly kind: "cancel"; readonly reason: string }
   /** The stopped services must restart on their old node. */
   | { readonly kind: "unlock"; readonly reason: string };
 
@@ -331,11 +360,12 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   const { volumeIds, from, to, isLocked } = transfer;
   const isStillOnSource = (id: VolumeId): boolean =>
     from === undefined || state.volumePin.get(id)?.nodeIds.includes(from) === true;
-  if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "end", reason: "ended: the volume was removed" };
-  if (!state.node.has(to) || !state.node.has(from ?? to)) return { kind: "end", reason: "ended: the node was removed" };
-  if (!volumeIds.every(isStillOnSource)) return { kind: "end", reason: "ended: the data was given up" };
-  if (from === undefined && volumeIds.some((id) => isUsedElsewhere(state, id, transfer)))
-    return { kind: "end", reason: "ended: the volume has changed to another node" };
+  if (volumeIds.some((id) => !state.volume.has(id))) return { kind: "cancel", reason: "ended: the volume was removed" };
+  if (!state.node.has(to) || !state.node.has(from ?? to))
+    return { kind: "cancel", reason: "ended: the node was removed" };
+  if (!volumeIds.every(isStillOnSource)) return { kind: "cancel", reason: "ended: the data was given up" };
+  if (from === undefined && volumeIds.some((id) => isPinnedToOtherNode(state, id, transfer)))
+    return { kind: "cancel", reason: "ended: the volume has changed to another node" };
   const disconnectedId = [to, ...(from === undefined ? [] : [from])].find((id) => presence.get(id) !== "ready");
   const reason =
     disconnectedId === undefined
@@ -348,33 +378,33 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   );
   // Wait while an old copy on the target node is being deleted, because the new data may need its disk space.
   if (isLocked !== true) return { kind: deletions.some(({ nodeId }) => nodeId === to) ? "wait" : "copy" };
-  return { kind: isInUse(state, transfer) ? "wait" : "activate" };
+  return { kind: areVolumesInUse(state, transfer) ? "wait" : "activate" };
 }
 
 /**
- * Whether the volume has changed to another node while an import waited for its node, as in a promotion. Completing the
- * import would then leave two nodes with current data, or set aside all that was written since.
+ * Whether the volume was pinned to another node while an import was waiting, for example by `volume promote`.
+ * Completing the import would then leave two nodes with current data, or replace the writes made on the other node.
  */
-function isUsedElsewhere(state: State, id: VolumeId, { to, replacedNodeId }: VolumeTransfer): boolean {
+function isPinnedToOtherNode(state: State, id: VolumeId, { to, replacedNodeId }: VolumeTransfer): boolean {
   const volume = state.volume.get(id);
   const { nodeIds = [] } = state.volumePin.get(id) ?? {};
-  if (volume === undefined || nodeIds.length === 0 || isMountedGlobally(state, volume)) return false;
+  if (volume === undefined || nodeIds.length === 0 || isMountedByGlobalService(state, volume)) return false;
   return !nodeIds.some((nodeId) => nodeId === to || nodeId === replacedNodeId);
 }
 
-type Update = (state: State) => CommandOutcome<void>;
+type TransferCommand = (state: State) => CommandOutcome<void>;
 
 /**
  * Stops the volumes' services for the final copy pass, after most of the data has been copied. Throws `conflict` if the
  * services would not be able to start on the new node.
  */
-export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): Update {
+export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): TransferCommand {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined || transfer.isLocked === true) return unchanged(undefined);
     const reason = targetNodeProblem(worldOf(state), nowMs, transfer.volumeIds, transfer.to);
     if (reason !== undefined) throw new DavitError("conflict", reason);
-    const { failure: _failure, ...rest } = transfer;
+    const { lastError: _failure, ...rest } = transfer;
     return saveTransfer({ ...rest, isLocked: true });
   };
 }
@@ -386,30 +416,30 @@ export const MAX_FAILED_TRIES = 3;
  * Records a failed attempt. After a failed move, the services restart on the old node. After a failed import, they wait
  * for the next attempt.
  */
-export function recordTransferFailure(id: VolumeTransfer["id"], failure: string): Update {
+export function recordTransferFailure(id: VolumeTransfer["id"], lastError: string): TransferCommand {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
     const { isLocked, ...rest } = transfer;
-    const failedTries = (transfer.failedTries ?? 0) + 1;
-    if (failedTries >= MAX_FAILED_TRIES)
-      return endTransfer(id, `given up after ${failedTries} failures: ${failure}`)(state);
+    const failedAttempts = (transfer.failedAttempts ?? 0) + 1;
+    if (failedAttempts >= MAX_FAILED_TRIES)
+      return cancelTransfer(id, `given up after ${failedAttempts} failures: ${lastError}`)(state);
     const staysLocked = isLocked === true && transfer.from === undefined;
     const changeSet = new ChangeSet();
     const record = {
       ...rest,
-      failure,
-      failedTries,
+      lastError,
+      failedAttempts,
       ...(staysLocked ? { isLocked: true as const } : {}),
     };
-    changeSet.change({ op: "put", kind: "volumeTransfer", record });
-    if (transfer.failure === undefined || isLocked === true)
+    changeSet.addChange({ op: "put", kind: "volumeTransfer", record });
+    if (transfer.lastError === undefined || isLocked === true)
       addEvents(
         changeSet,
         state,
         transfer,
         "volume.transfer_failed",
-        `an attempt failed and will be retried: ${failure}`,
+        `an attempt failed and will be retried: ${lastError}`,
       );
     return changeSet.finish(undefined);
   };
@@ -417,43 +447,47 @@ export function recordTransferFailure(id: VolumeTransfer["id"], failure: string)
 
 function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
   const changeSet = new ChangeSet();
-  changeSet.change({ op: "put", kind: "volumeTransfer", record });
+  changeSet.addChange({ op: "put", kind: "volumeTransfer", record });
   return changeSet.finish(undefined);
 }
 
 /**
  * Completes a transfer whose data is in place, so that services use the new data. After a move, the data on the source
- * node becomes stale data. If the target node already had data, it was saved as a separate volume; `keptNames` maps
- * each volume ID to the name of that volume.
+ * node becomes stale data. If the target node already had data, it was saved as a separate volume.
+ * `previousDataNames` maps each volume ID to the name of that volume.
  */
-export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMap<string, string> = new Map()): Update {
+export function completeTransfer(
+  id: VolumeTransfer["id"],
+  previousDataNames: ReadonlyMap<string, string> = new Map(),
+): TransferCommand {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
     if (transfer === undefined) return unchanged(undefined);
     const { volumeIds, from, to, startedAtMs } = transfer;
     const changeSet = new ChangeSet();
-    changeSet.change({ op: "delete", kind: "volumeTransfer", id });
+    changeSet.addChange({ op: "delete", kind: "volumeTransfer", id });
     const replica = volumeIds.flatMap((memberId) => volumeReplicaOf(state, memberId) ?? [])[0];
     // If the volume moved to its replica's node, the two swap roles, because the source node has identical data.
     if (replica?.nodeId === to && from !== undefined)
-      changeSet.change({
+      changeSet.addChange({
         op: "put",
         kind: "volumeReplica",
         record: { id: replica.id, volumeIds: replica.volumeIds, nodeId: from },
       });
-    for (const change of backupChangesAfter(state, transfer)) changeSet.change(change);
+    for (const change of backupChangesAfterTransfer(state, transfer)) changeSet.addChange(change);
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
     const newId = idSourceFrom(id);
     for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {
       const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-      changeSet.change(from === undefined ? importedPin(pin, transfer) : movedPin(pin, from, transfer));
-      if (transfer.sourceVolume !== undefined) finishUndoingReplacement(state, changeSet, volume, transfer);
-      const name = keptNames.get(volume.id);
+      changeSet.addChange(from === undefined ? putPinAfterImport(pin, transfer) : putPinAfterMove(pin, from, transfer));
+      if (transfer.undoFromVolume !== undefined) finishUndoingReplacement(state, changeSet, volume, transfer);
+      const name = previousDataNames.get(volume.id);
       if (name !== undefined && !volumeExists(state, name))
         recordReplacedData(changeSet, volume, { id: newId(), name, nodeId: to, atMs: startedAtMs });
-      const kept = from === undefined ? "its previous data" : `the old copy on ${toName}`;
-      const note = name === undefined ? "" : `; ${kept} stays as volume ${name} until you run davit volume prune`;
-      changeSet.event(
+      const previousDataLabel = from === undefined ? "its previous data" : `the old copy on ${toName}`;
+      const note =
+        name === undefined ? "" : `; ${previousDataLabel} stays as volume ${name} until you run davit volume prune`;
+      changeSet.addEvent(
         from === undefined
           ? transferEvent(volume, "volume.imported", `volume ${volume.name} has its new data on ${toName}${note}`)
           : transferEvent(volume, "volume.moved", `volume ${volume.name} moved from ${fromName} to ${toName}${note}`),
@@ -465,30 +499,34 @@ export function completeTransfer(id: VolumeTransfer["id"], keptNames: ReadonlyMa
 
 /**
  * Completes a transfer that brought back previously replaced data. Deletes the record of the volume that had preserved
- * that data (`sourceVolume`), and reassigns the volume to the target node if needed.
+ * that data (`undoFromVolume`), and reassigns the volume to the target node if needed.
  */
 function finishUndoingReplacement(state: State, changeSet: ChangeSet, volume: Volume, transfer: VolumeTransfer): void {
-  const { id, to, sourceVolume, startedAtMs } = transfer;
+  const { id, to: targetNodeId, undoFromVolume, startedAtMs } = transfer;
   for (const source of state.volume.values()) {
-    if (source.name !== sourceVolume) continue;
+    if (source.name !== undoFromVolume) continue;
     changeSet.remove("volume", source);
-    changeSet.change({ op: "delete", kind: "volumePin", id: source.id });
+    changeSet.addChange({ op: "delete", kind: "volumePin", id: source.id });
   }
-  for (const member of volumesToSwitch(state, volume, to)) {
-    switchData(state, changeSet, member, { to, generation: id, nowMs: startedAtMs, exists: true });
+  for (const member of volumesToSwitch(state, volume, targetNodeId)) {
+    switchData(state, changeSet, member, { targetNodeId, generation: id, nowMs: startedAtMs, isKnownToHaveData: true });
     if (member.id === volume.id) continue;
-    const message = `volume ${member.name} uses its old copy on ${nodeName(state, to)} from now on, because its services also mount ${volume.name}`;
-    changeSet.event({ type: "volume.located", subject: { kind: "volume", id: member.id, name: member.name }, message });
+    const message = `volume ${member.name} uses its old copy on ${nodeName(state, targetNodeId)} from now on, because its services also mount ${volume.name}`;
+    changeSet.addEvent({
+      type: "volume.located",
+      subject: { kind: "volume", id: member.id, name: member.name },
+      message,
+    });
   }
 }
 
-function importedPin(
-  { nodeIds, createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, isForgotten, ...pin }: VolumePin,
-  { id, to, isEmpty }: VolumeTransfer,
+function putPinAfterImport(
+  { nodeIds, createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, wasResetToEmpty, ...pin }: VolumePin,
+  { id, to, replacesWithEmptyVolume }: VolumeTransfer,
 ): Change {
   return putPin({
     ...pin,
-    ...(isEmpty && isForgotten && { isForgotten }),
+    ...(replacesWithEmptyVolume && wasResetToEmpty && { wasResetToEmpty }),
     nodeIds: [...new Set([...nodeIds, to])],
     createdOnNodeIds: [...new Set([...createdOnNodeIds, to])],
     staleNodeIds: staleNodeIds.filter((nodeId) => nodeId !== to),
@@ -500,17 +538,17 @@ function importedPin(
  * Assigns the volume to its new node. The transfer's ID becomes the generation ID that marks the data there as the
  * newest.
  */
-function movedPin(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfer): Change {
-  const { isForgotten } = pin;
+function putPinAfterMove(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfer): Change {
+  const { wasResetToEmpty } = pin;
   return putPin({
     ...repin({ ...pin, createdOnNodeIds: [from] }, to, id),
     createdOnNodeIds: [to],
-    ...(isForgotten && { isForgotten }),
+    ...(wasResetToEmpty && { wasResetToEmpty }),
   });
 }
 
 /** Cancels a transfer. `reason` is a phrase like "stays on n1, as you asked". */
-export function endTransfer<Result = void>(
+export function cancelTransfer<Result = void>(
   id: VolumeTransfer["id"],
   reason: string,
   result?: Result,
@@ -519,7 +557,7 @@ export function endTransfer<Result = void>(
     const changeSet = new ChangeSet();
     const transfer = state.volumeTransfer.get(id);
     if (transfer !== undefined) {
-      changeSet.change({ op: "delete", kind: "volumeTransfer", id });
+      changeSet.addChange({ op: "delete", kind: "volumeTransfer", id });
       addEvents(changeSet, state, transfer, "volume.transfer_ended", reason);
     }
     return changeSet.finish(result as Result);
@@ -536,7 +574,7 @@ function addEvents(
 ): void {
   const operation = from === undefined ? "import of" : "move of";
   for (const volume of volumeIds.flatMap((id) => state.volume.get(id) ?? []))
-    changeSet.event(transferEvent(volume, type, `${operation} volume ${volume.name}: ${text}`));
+    changeSet.addEvent(transferEvent(volume, type, `${operation} volume ${volume.name}: ${text}`));
 }
 
 function transferEvent({ id, name }: Volume, type: string, message: string): EventDraft {

@@ -2,22 +2,22 @@
 
 import { isGlobalService, tiesVolumes } from "../../facts/tied-nodes.ts";
 import type { Service, Volume } from "../../model/records.ts";
-import { declaredName } from "../../facts/per-replica-volumes.ts";
+import { declaredVolumeName } from "../../facts/per-replica-volumes.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
 
 /**
  * True if the service's current version mounts the volume. A per-replica volume is normally mounted by the name of its
- * template (`declaredName`). Another stack can also mount it by its own full name.
+ * template (`declaredVolumeName`). Another stack can also mount it by its own full name.
  */
 export function mountsVolume(state: State, service: Service, volume: Volume): boolean {
   return specOf(state, service).template.container.mounts.some(
-    (mount) => mount.kind === "volume" && (mount.volume === declaredName(volume) || mount.volume === volume.name),
+    (mount) => mount.kind === "volume" && (mount.volume === declaredVolumeName(volume) || mount.volume === volume.name),
   );
 }
 
 /** Whether a global service mounts the volume, so that each node has separate data. */
-export function isMountedGlobally(state: State, volume: Volume): boolean {
+export function isMountedByGlobalService(state: State, volume: Volume): boolean {
   return [...state.service.values()].some(
     (service) => isGlobalService(service) && mountsVolume(state, service, volume),
   );
@@ -26,13 +26,13 @@ export function isMountedGlobally(state: State, volume: Volume): boolean {
 /** Whether a global service mounts the volume, and also a service that is tied to one node's data. */
 export function isSharedWithGlobalService(state: State, volume: Volume): boolean {
   return (
-    isMountedGlobally(state, volume) &&
+    isMountedByGlobalService(state, volume) &&
     [...state.service.values()].some((service) => tiesVolumes(service) && mountsVolume(state, service, volume))
   );
 }
 
 export function isMountedOnlyGlobally(state: State, volume: Volume): boolean {
-  return isMountedGlobally(state, volume) && !isSharedWithGlobalService(state, volume);
+  return isMountedByGlobalService(state, volume) && !isSharedWithGlobalService(state, volume);
 }
 
 /** Returns the stacks with a service that mounts the volume. Undefined represents services without a stack. */

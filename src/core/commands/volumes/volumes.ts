@@ -5,21 +5,21 @@ import { dataNodesOf, tiedNodesOf } from "../../facts/tied-nodes.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
-import { checkNotOnHold, unknownHostsWithData } from "../../facts/volume-holds.ts";
+import { checkNotBlocked, unknownHostsThatMayHaveData } from "../../facts/blocked-volumes.ts";
 import { staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Service, Task, Volume } from "../../model/records.ts";
-import { isPinnedVolume } from "../../model/service-spec.ts";
+import { isNodeLocalVolume } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { stepToChanges } from "../../plan/step.ts";
 import { type Command, unchanged } from "../command.ts";
 import { isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
-import { clearBackupRefusal, disownRepositories } from "./backup-ownership.ts";
-import { recordKeptVolumes } from "./kept-volumes.ts";
+import { clearBackupRefusal, releaseBackupRepositories } from "./backup-ownership.ts";
+import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
 import { putPin, repin, retie } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
@@ -32,17 +32,17 @@ import { cancelDeletionOn, planDeletionOn, planDataDeletion } from "./volume-del
 export function removeVolume(ref: string, withData = false): Command<Volume> {
   return (state, { nowMs }) => {
     const volume = findByNameOrId("volume", state.volume.values(), ref);
-    const users = [...state.service.values()]
+    const mountingServices = [...state.service.values()]
       .filter((service) => mountsVolume(state, service, volume) && isNeededAtCurrentScale(service, volume))
       .map((service) => service.name);
-    if (users.length > 0) {
+    if (mountingServices.length > 0) {
       throw new DavitError(
         "in_use",
-        `cannot remove volume ${volume.name}: ${users.join(", ")} ${users.length === 1 ? "mounts" : "mount"} it`,
+        `cannot remove volume ${volume.name}: ${mountingServices.join(", ")} ${mountingServices.length === 1 ? "mounts" : "mount"} it`,
         { hint: "remove the services first" },
       );
     }
-    if ([...state.volumeTransfer.values()].some(({ sourceVolume }) => sourceVolume === volume.name))
+    if ([...state.volumeTransfer.values()].some(({ undoFromVolume }) => undoFromVolume === volume.name))
       throw transferInProgressError(`cannot remove volume ${volume.name}`);
     const volumes = volumesToRemove(state, volume);
     const isUsedByTask = [...state.task.values()].some(
@@ -53,8 +53,9 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
         hint: "try again when it has stopped",
       });
     const changeSet = new ChangeSet();
-    for (const member of volumes) removeSingleVolume(state, changeSet, member, withData, nowMs);
-    if (!withData || volume.external) for (const change of recordKeptVolumes(state, volumes)) changeSet.change(change);
+    for (const volumeToRemove of volumes) removeSingleVolume(state, changeSet, volumeToRemove, withData, nowMs);
+    if (!withData || volume.external)
+      for (const change of recordRemovedVolumesWithData(state, volumes)) changeSet.addChange(change);
     return changeSet.finish(volume);
   };
 }
@@ -85,16 +86,16 @@ function removeSingleVolume(
   nowMs: number,
 ): void {
   changeSet.remove("volume", volume);
-  changeSet.change({ op: "delete", kind: "volumePin", id: volume.id });
+  changeSet.addChange({ op: "delete", kind: "volumePin", id: volume.id });
   let consequence = "forgotten; its data stays on the node";
   if (withData && !volume.external) {
     const { changes, deletingNodeNames, outdatedNodeNames } = planDataDeletion(state, volume, nowMs);
     throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, outdatedNodeNames);
-    for (const change of changes) changeSet.change(change);
+    for (const change of changes) changeSet.addChange(change);
     consequence =
       deletingNodeNames.length === 0 ? "it had no data" : `its data on ${deletingNodeNames.join(", ")} is deleted`;
   }
-  changeSet.event({
+  changeSet.addEvent({
     type: "volume.removed",
     subject: { kind: "volume", id: volume.id, name: volume.name },
     message: `volume ${volume.name} removed: ${consequence}`,
@@ -110,10 +111,11 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     const volume = findByNameOrId("volume", state.volume.values(), ref);
     const stored = state.volumePin.get(volume.id);
     if (stored === undefined) return unchanged(volume);
-    const { isForgotten, ...withoutFlag } = stored;
+    const { wasResetToEmpty, ...withoutFlag } = stored;
     const pin = onlyNodeId === undefined ? withoutFlag : stored;
     const staleNodeIds = staleDataNodesOf(state, volume).filter((nodeId) => nodeId === (onlyNodeId ?? nodeId));
-    if (staleNodeIds.length === 0) return { ...unchanged(volume), changes: isForgotten === true ? [putPin(pin)] : [] };
+    if (staleNodeIds.length === 0)
+      return { ...unchanged(volume), changes: wasResetToEmpty === true ? [putPin(pin)] : [] };
     checkStaleDataIsSafeToDelete(state, volume);
     checkNoRunningTask(state, volume, staleNodeIds);
     const { changes, deletingNodeNames, outdatedNodeNames } = planDeletionOn(
@@ -130,10 +132,10 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
     const { id, nodeIds } = pin;
     const remainingStaleNodeIds = (pin.staleNodeIds ?? []).filter((nodeId) => !staleNodeIds.includes(nodeId));
     if (nodeIds.length + remainingStaleNodeIds.length > 0)
-      changeSet.change(putPin({ ...pin, staleNodeIds: remainingStaleNodeIds }));
-    else changeSet.change({ op: "put", kind: "volumePin", record: { id, nodeIds, hasReplacedData: true } });
-    for (const change of changes) changeSet.change(change);
-    changeSet.event({
+      changeSet.addChange(putPin({ ...pin, staleNodeIds: remainingStaleNodeIds }));
+    else changeSet.addChange({ op: "put", kind: "volumePin", record: { id, nodeIds, hasReplacedData: true } });
+    for (const change of changes) changeSet.addChange(change);
+    changeSet.addEvent({
       type: "volume.old_copies_removed",
       subject: { kind: "volume", id: volume.id, name: volume.name },
       message: `old copies of volume ${volume.name} on ${deletingNodeNames.join(", ")} are deleted`,
@@ -145,8 +147,8 @@ export function removeStaleData(ref: string, onlyNodeId?: NodeId): Command<Volum
 /** Throws `conflict` if the volume's stale data may be its newest data, or all that is left of it. */
 function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
   const prefix = `cannot delete the old copies of ${volume.name}`;
-  checkNotOnHold(state, volume, prefix);
-  // A deletion goes by name, so a late one would hit the data that the transfer has put in the old copy's place.
+  checkNotBlocked(state, volume, prefix);
+  // Data is deleted by volume name, so a delayed deletion would destroy the data that the transfer has written.
   if (transferOf(state, volume.id) !== undefined) throw transferInProgressError(prefix);
   if (state.volumePin.get(volume.id)?.isMissing === true)
     throw new DavitError("conflict", `${prefix}: its current data is gone, so they may be all that is left`, {
@@ -154,7 +156,7 @@ function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
     });
 }
 
-/** The deletion would wait for the task's end, and then destroy all that the task has written in the meantime. */
+/** Throws if a task uses the stale data. A deletion would wait for that task to end, then destroy its writes. */
 function checkNoRunningTask(state: State, { name }: Volume, nodeIds: readonly NodeId[]): void {
   const task = [...state.task.values()].find(
     ({ nodeId, desired, volumes }) =>
@@ -174,7 +176,7 @@ function throwIfAgentsTooOld(prefix: string, nodes: readonly string[]): void {
   });
 }
 
-export type ForgetInput = {
+export type AbandonDataInput = {
   readonly ref: string;
   /**
    * The node on which to use the volume from now on. The volume keeps any data that it has there. If absent, the volume
@@ -183,7 +185,7 @@ export type ForgetInput = {
   readonly node?: string | undefined;
   readonly isConnected: (id: NodeId) => boolean;
   /** Other volumes of the same services. Those that have stale data on the chosen node also switch to that data. */
-  readonly companions?: readonly Volume[];
+  readonly relatedVolumes?: readonly Volume[];
 };
 
 /**
@@ -191,11 +193,16 @@ export type ForgetInput = {
  * data. The stale data stays on its host and is reused only if a user names that node. Throws `in_use` while a task on
  * another connected node uses the volume.
  */
-export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }: ForgetInput): Command<Volume> {
+export function abandonVolumeData({
+  ref,
+  node: nodeRef,
+  isConnected,
+  relatedVolumes = [],
+}: AbandonDataInput): Command<Volume> {
   return (state, { nowMs, newId }) => {
     const volume = resolveDataVolume(state, ref, "forget the data of");
     const prefix = `cannot forget the data of ${volume.name}`;
-    if (!isPinnedVolume(volume))
+    if (!isNodeLocalVolume(volume))
       throw new DavitError("conflict", `${prefix}: it is not on one node's disk, so every node can use it`, {
         hint: `see why its service waits: davit service explain SERVICE`,
       });
@@ -203,9 +210,9 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
     const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
     // A volume on hold may not be used, because davit cannot tell where its newest data is. This command may override
     // the hold, except in two cases: some nodes have not reported their volumes since the coordinator was restored
-    // (`awaitedNodes`), or an unknown host may have the data and the user has named no node.
-    const needsNode = node === undefined && unknownHostsWithData(state, volume).length > 0;
-    if (clusterOf(state).awaitedNodes !== undefined || needsNode) checkNotOnHold(state, volume, prefix);
+    // (`nodesUnreportedSinceRestore`), or an unknown host may have the data and the user has named no node.
+    const needsNode = node === undefined && unknownHostsThatMayHaveData(state, volume).length > 0;
+    if (clusterOf(state).nodesUnreportedSinceRestore !== undefined || needsNode) checkNotBlocked(state, volume, prefix);
     const isShared = isSharedWithGlobalService(state, volume);
     if (isShared && node === undefined && tiedNodesOf(pin).some(isConnected))
       throw new DavitError(
@@ -235,12 +242,17 @@ export function forgetData({ ref, node: nodeRef, isConnected, companions = [] }:
     const changeSet = new ChangeSet();
     const hasStaleDataOnNode = ({ id }: Volume): boolean =>
       node !== undefined && state.volumePin.get(id)?.staleNodeIds?.includes(node.id) === true;
-    for (const member of new Set([volume, ...companions.filter(hasStaleDataOnNode)]))
-      switchData(state, changeSet, member, { to: node?.id, generation: newId(), nowMs, exists: false });
-    for (const change of cancellations) changeSet.change(change);
+    for (const volumeToSwitch of new Set([volume, ...relatedVolumes.filter(hasStaleDataOnNode)]))
+      switchData(state, changeSet, volumeToSwitch, {
+        targetNodeId: node?.id,
+        generation: newId(),
+        nowMs,
+        isKnownToHaveData: false,
+      });
+    for (const change of cancellations) changeSet.addChange(change);
     const consequence =
       node === undefined ? "its services start with an empty volume" : `it is used on ${node.name} from now on`;
-    changeSet.event({
+    changeSet.addEvent({
       type: "volume.forgotten",
       subject: { kind: "volume", id: volume.id, name: volume.name },
       message: `data of volume ${volume.name} given up: ${consequence}${cancellations.length === 0 ? "" : "; the deletion there is cancelled"}`,
@@ -254,10 +266,10 @@ export function stopTasksOnOtherNodes(
   state: State,
   changeSet: ChangeSet,
   volume: Volume,
-  to: NodeId | undefined,
+  targetNodeId: NodeId | undefined,
   nowMs: number,
 ): void {
-  stopTasksOnNodes(state, changeSet, volume, (nodeId) => nodeId !== to, nowMs);
+  stopTasksOnNodes(state, changeSet, volume, (nodeId) => nodeId !== targetNodeId, nowMs);
 }
 
 /** Stops the volume's tasks on the nodes whose data is stale. */
@@ -271,29 +283,30 @@ export function stopTasksOnNodes(
   for (const { id: taskId, nodeId, desired } of tasksThatFollow(state, volume)) {
     if (nodeId === undefined || !isStale(nodeId) || desired !== "running") continue;
     const reason = `the data of ${volume.name} there was given up`;
-    for (const change of stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state)) changeSet.change(change);
+    for (const change of stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state))
+      changeSet.addChange(change);
   }
 }
 
 /** Returns the tasks that must go where the volume's data is. A global service that shares it stays on every node. */
 function tasksThatFollow(state: State, volume: Volume): readonly Task[] {
   const tasks = [...state.task.values()].filter(({ volumes }) => volumes.includes(volume.name));
-  const ofOtherServices = tasks.filter(({ onlyNode }) => onlyNode === undefined);
+  const ofOtherServices = tasks.filter(({ boundNodeId }) => boundNodeId === undefined);
   return ofOtherServices.length < tasks.length && isSharedWithGlobalService(state, volume) ? ofOtherServices : tasks;
 }
 
 export type DataSwitch = {
   /** Undefined lets the scheduler choose a node without data of the volume. */
-  readonly to: NodeId | undefined;
+  readonly targetNodeId: NodeId | undefined;
   /** A new ID that marks the chosen data as the volume's newest. */
   readonly generation: string;
   readonly nowMs: number;
   /** True if the node is known to have the data. Otherwise a task creates an empty volume if there is none. */
-  readonly exists: boolean;
+  readonly isKnownToHaveData: boolean;
 };
 
 /**
- * Switches the volume to the data on the node `to`, and marks all other data as stale. If this abandons the current
+ * Switches the volume to the data on the target node, and marks all other data as stale. If this abandons the current
  * data, the volume's replica (its standby copy on a second node) becomes stale too. The replica is then a copy of the
  * abandoned data, so a later sync must not overwrite it.
  */
@@ -301,43 +314,59 @@ export function switchData(
   state: State,
   changeSet: ChangeSet,
   volume: Volume,
-  { to, generation, nowMs, exists }: DataSwitch,
+  { targetNodeId, generation, nowMs, isKnownToHaveData }: DataSwitch,
 ): void {
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
   // An external volume has data on its nodes even if no task has used it yet.
-  const next = repin(volume.external ? { ...pin, createdOnNodeIds: pin.nodeIds } : pin, to, generation);
-  const hasData = exists || (to !== undefined && pin.staleNodeIds?.includes(to) === true);
-  const forgotten = hasData ? {} : ({ isForgotten: true } as const);
-  const alone = exists && to !== undefined ? { ...next, createdOnNodeIds: [to] } : { ...next, ...forgotten };
-  changeSet.change(
-    putPin(isSharedWithGlobalService(state, volume) ? retie(state, pin, { to, generation, exists }) : alone),
+  const next = repin(volume.external ? { ...pin, createdOnNodeIds: pin.nodeIds } : pin, targetNodeId, generation);
+  const hasData =
+    isKnownToHaveData || (targetNodeId !== undefined && pin.staleNodeIds?.includes(targetNodeId) === true);
+  const startsEmptyFlag = hasData ? {} : ({ wasResetToEmpty: true } as const);
+  const alone =
+    isKnownToHaveData && targetNodeId !== undefined
+      ? { ...next, createdOnNodeIds: [targetNodeId] }
+      : { ...next, ...startsEmptyFlag };
+  changeSet.addChange(
+    putPin(
+      isSharedWithGlobalService(state, volume)
+        ? retie(state, pin, { to: targetNodeId, generation, exists: isKnownToHaveData })
+        : alone,
+    ),
   );
   const replica = volumeReplicaOf(state, volume.id);
-  const keepsData =
-    to !== undefined && dataNodesOf(pin).includes(to) && pin.isMissing !== true && pin.conflict === undefined;
-  if (replica !== undefined && !keepsData)
-    changeSet.change(
-      to === undefined
-        ? { op: "put", kind: "volumeReplica", record: { ...replica, isAbandoned: true } }
+  const keepsCurrentData =
+    targetNodeId !== undefined &&
+    dataNodesOf(pin).includes(targetNodeId) &&
+    pin.isMissing !== true &&
+    pin.conflict === undefined;
+  if (replica !== undefined && !keepsCurrentData)
+    changeSet.addChange(
+      targetNodeId === undefined
+        ? { op: "put", kind: "volumeReplica", record: { ...replica, isSourceAbandoned: true } }
         : { op: "delete", kind: "volumeReplica", id: replica.id },
     );
   // Unless the data is known to exist, the volume stops owning its backup repositories, so that new backups cannot
   // displace the existing ones. This applies even if the volume stays on the same node. Its data may have been deleted
   // there, and davit notices that only when it next lists the node's volumes.
-  const backupChanges = exists ? clearBackupRefusal(state, volume.id) : disownRepositories(state, volume.id);
-  for (const change of backupChanges) changeSet.change(change);
-  stopTasksOnOtherNodes(state, changeSet, volume, to, nowMs);
+  const backupChanges = isKnownToHaveData
+    ? clearBackupRefusal(state, volume.id)
+    : releaseBackupRepositories(state, volume.id);
+  for (const change of backupChanges) changeSet.addChange(change);
+  stopTasksOnOtherNodes(state, changeSet, volume, targetNodeId, nowMs);
 }
 
 /** Finds a task on another connected node that may still write to the data being abandoned. */
 function findTaskOnOtherNode(
   state: State,
   volume: Volume,
-  to: NodeId | undefined,
+  targetNodeId: NodeId | undefined,
   isConnected: (id: NodeId) => boolean,
 ): Task | undefined {
   return tasksThatFollow(state, volume).find(
     (task) =>
-      task.nodeId !== undefined && task.nodeId !== to && isConnected(task.nodeId) && !hasReleasedResources(state, task),
+      task.nodeId !== undefined &&
+      task.nodeId !== targetNodeId &&
+      isConnected(task.nodeId) &&
+      !hasReleasedResources(state, task),
   );
 }

@@ -7,7 +7,7 @@ import { pruneTask, pruneOrphans } from "../prune.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
 import { finishRun, stopRunTasks, type JobContext, planRun } from "./run.ts";
-import { planStarts } from "./starts.ts";
+import { planNextRun } from "./starts.ts";
 
 /** Plans the next steps of a job. */
 export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTime: NextRunTime): void {
@@ -25,7 +25,7 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
     else planRun(context, run);
   }
   if (builder.steps.length > stepCountBefore) return;
-  planStarts(context);
+  planNextRun(context);
   planRunHistory(context);
 }
 
@@ -35,12 +35,12 @@ export function planJob(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRun
  * started a run.
  */
 function initialJobState({ view }: PlanBuilder, { service }: ServiceSnapshot, spec: JobSpec): JobState {
-  const handledSuccesses = view.successesOf(spec.after);
+  const handledSuccesses = view.lastSuccessfulRunsOf(spec.after);
   return {
     id: service.id,
     lastRunNumber: 0,
     lastSucceededRun: 0,
-    requested: 0,
+    requestedRunCount: 0,
     deploymentKey: "",
     scheduleKey: "",
     triggeringRuns: handledSuccesses,

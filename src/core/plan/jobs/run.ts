@@ -49,7 +49,7 @@ type SlotState =
   | { readonly kind: "active" }
   | { readonly kind: "open"; readonly replaces?: EvaluatedTask };
 
-type RunSlot = { readonly slot: number; readonly onlyNode?: NodeId; readonly state: SlotState };
+type RunSlot = { readonly slot: number; readonly boundNodeId?: NodeId; readonly state: SlotState };
 
 /** Plans the next steps of a run. */
 export function planRun(context: JobContext, run: JobRun): void {
@@ -71,7 +71,7 @@ export function planRun(context: JobContext, run: JobRun): void {
   if (failIfStartDeadlineMissed(context, run, tasks)) return;
   for (const task of tasks)
     if (task.record.desired === "running" && task.record.nodeId === undefined)
-      builder.placeWaiting(snapshot, task, nodesToAvoid(tasks));
+      builder.placeWaitingTask(snapshot, task, nodesToAvoid(tasks));
   fillOpenSlots(context, run, version, slots);
   pruneHistory(
     builder,
@@ -114,12 +114,12 @@ function slotsOf(
       state: slotStateOf(bySlot.get(index + 1) ?? []),
     }));
   }
-  const byNode = Map.groupBy(tasks, ({ record }) => record.onlyNode);
+  const byNode = Map.groupBy(tasks, ({ record }) => record.boundNodeId);
   const nodes = (run.nodeIds ?? []).filter((id) => {
     const node = view.node(id);
     return node !== undefined && node.confirmedDeadAtMs === undefined;
   });
-  return nodes.map((id) => ({ slot: 0, onlyNode: id, state: slotStateOf(byNode.get(id) ?? []) }));
+  return nodes.map((id) => ({ slot: 0, boundNodeId: id, state: slotStateOf(byNode.get(id) ?? []) }));
 }
 
 function slotStateOf(tasks: readonly EvaluatedTask[]): SlotState {
@@ -131,9 +131,9 @@ function slotStateOf(tasks: readonly EvaluatedTask[]): SlotState {
   if (current === undefined) return { kind: "open", replaces: last };
   if (hasFailedPermanently(current)) return { kind: "failed", task: current };
   // If the task's node is lost, the slot needs a new task, with two exceptions. A task that is bound to one node waits
-  // for that node. A stranded task (its node's engine is down) is replaced only after `stopIfNodeUnavailable` has
+  // for that node. A task whose node's engine is down is replaced only after `stopIfNodeUnavailable` has
   // stopped it.
-  return current.isOnLostNode && !current.isStranded && current.record.onlyNode === undefined
+  return current.isOnLostNode && !current.isDownDuringEngineOutage && current.record.boundNodeId === undefined
     ? { kind: "open", replaces: current }
     : { kind: "active" };
 }
@@ -158,13 +158,13 @@ function describeFailure(view: ClusterView, { record, status }: EvaluatedTask): 
 /** Stops a task on a lost or draining node, so that it is replaced. */
 function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void {
   const { view } = builder;
-  const { desired, nodeId, onlyNode, deregistration } = task.record;
+  const { desired, nodeId, boundNodeId, deregistration } = task.record;
   if (desired !== "running" || nodeId === undefined) return;
   // A task that is bound to this node stays until the drain deadline.
-  if (onlyNode !== undefined && (task.isOnLostNode || !isDrainDeadlinePassed(view, task))) return;
+  if (boundNodeId !== undefined && (task.isOnLostNode || !isDrainDeadlinePassed(view, task))) return;
   // A task that failed on a dead node does not fail the run. It must be stopped, or every plan would replace it again.
   if (task.status?.exhausted === true && (hasSucceeded(task) || hasFailedPermanently(task))) return;
-  if (task.isStranded && !view.isEngineDownFor(nodeId)) return;
+  if (task.isDownDuringEngineOutage && !view.hasEngineBeenDownTooLong(nodeId)) return;
   if (task.isOnLostNode) builder.stopGracefully(task, view.lostReason(task));
   else if (mustLeaveDrainingNode(view, task) && deregistration === undefined)
     builder.stopGracefully(task, `${view.nodeName(nodeId)} is draining`);
@@ -193,10 +193,10 @@ function fillOpenSlots(
   const activeCount = slots.filter(({ state }) => state.kind === "active").length;
   const limit = mode.kind === "replicated-job" && mode.concurrency > 0 ? mode.concurrency : slots.length;
   let budget = limit - activeCount;
-  for (const { slot, onlyNode, state } of slots) {
+  for (const { slot, boundNodeId, state } of slots) {
     if (state.kind !== "open" || budget-- <= 0) continue;
     const replacedTask = state.replaces?.record;
-    builder.create(snapshot, {
+    builder.createTask(snapshot, {
       slot,
       run: run.number,
       version: run.specVersion,
@@ -205,20 +205,20 @@ function fillOpenSlots(
           ? `run ${run.number}`
           : `replacement task for run ${run.number}: ${replacedTask.desiredReason}`,
       replaces: replacedTask?.id,
-      onlyNode,
+      boundNodeId,
     });
   }
 }
 
 /**
  * Fails a scheduled run that no node could start within the starting deadline, measured from the scheduled time
- * (`tickAtMs`). Returns true if the run was failed.
+ * (`scheduledAtMs`). Returns true if the run was failed.
  */
 function failIfStartDeadlineMissed(context: JobContext, run: JobRun, tasks: readonly EvaluatedTask[]): boolean {
   const { builder, spec } = context;
-  if (run.tickAtMs === undefined || tasks.length === 0) return false;
+  if (run.scheduledAtMs === undefined || tasks.length === 0) return false;
   if (tasks.some(({ record }) => record.nodeId !== undefined || record.desired !== "running")) return false;
-  if (!builder.view.isDue(run.tickAtMs + spec.startingDeadlineMs)) return false;
+  if (!builder.view.isDue(run.scheduledAtMs + spec.startingDeadlineMs)) return false;
   const reason =
     tasks.find(({ record }) => record.waitReason !== undefined)?.record.waitReason ?? "no node was eligible";
   finishRun(context, run, "failed", `it could not start within ${spec.startingDeadlineMs / 1_000} s: ${reason}`);

@@ -22,14 +22,15 @@ const MAX_ACTIVE_RUNS = 50;
 
 /**
  * Starts at most one run, which becomes visible in the next planner pass. In the job state, `deploymentKey` identifies
- * the last deployment that started a run, and `nextTickAtMs` is the next scheduled time. `triggeringRuns` records, for
+ * the last deployment that started a run, and `nextScheduledAtMs` is the next scheduled time. `triggeringRuns` records, for
  * each job in the `after` list, the last successful run that was already handled.
  */
-export function planStarts(context: JobContext): void {
+export function planNextRun(context: JobContext): void {
   const { builder, snapshot, spec, job } = context;
   const { service, version } = snapshot;
-  const jobControl = service.job ?? { suspended: false, requested: 0 };
-  if (jobControl.requested > job.requested) return startRun(context, "requested", { requested: jobControl.requested });
+  const jobControl = service.job ?? { suspended: false, requestedRunCount: 0 };
+  if (jobControl.requestedRunCount > job.requestedRunCount)
+    return startRun(context, "requested", { requestedRunCount: jobControl.requestedRunCount });
   const isSuspended = jobControl.suspended || service.stopped === true;
   const scheduleKey = scheduleKeyOf(context, isSuspended);
   if (scheduleKey !== job.scheduleKey)
@@ -61,14 +62,14 @@ const MAX_CLOCK_SETBACK_MS = 86_400_000;
 function rescheduledState(context: JobContext, scheduleKey: string): JobState {
   const { job, builder, runs, spec, nextRunTime } = context;
   const { nowMs } = builder.view;
-  const { nextTickAtMs: _, ...rest } = job;
+  const { nextScheduledAtMs: _, ...rest } = job;
   if (scheduleKey === "suspended") return { ...rest, scheduleKey };
   if (spec.schedule === undefined) return { ...rest, scheduleKey, triggeringRuns: handledSuccesses(context) };
   const handledTimes = runs
-    .map(({ tickAtMs = 0 }) => tickAtMs)
-    .filter((tickAtMs) => tickAtMs <= nowMs + MAX_CLOCK_SETBACK_MS);
+    .map(({ scheduledAtMs = 0 }) => scheduledAtMs)
+    .filter((scheduledAtMs) => scheduledAtMs <= nowMs + MAX_CLOCK_SETBACK_MS);
   const next = nextRunTime(spec.schedule, Math.max(nowMs, ...handledTimes));
-  return { ...rest, scheduleKey, ...(next === undefined ? {} : { nextTickAtMs: next }) };
+  return { ...rest, scheduleKey, ...(next === undefined ? {} : { nextScheduledAtMs: next }) };
 }
 
 /**
@@ -77,23 +78,24 @@ function rescheduledState(context: JobContext, scheduleKey: string): JobState {
  */
 function handledSuccesses({ builder, spec, job }: JobContext): JobState["triggeringRuns"] {
   const previouslyHandled = job.scheduleKey === "suspended" ? {} : job.triggeringRuns;
-  return { ...builder.view.successesOf(spec.after), ...previouslyHandled };
+  return { ...builder.view.lastSuccessfulRunsOf(spec.after), ...previouslyHandled };
 }
 
 function planScheduledRun(context: JobContext): void {
   const { builder, spec, job, runs, nextRunTime } = context;
   const { nowMs } = builder.view;
   const { schedule } = spec;
-  if (schedule === undefined || job.nextTickAtMs === undefined || !builder.view.isDue(job.nextTickAtMs)) return;
-  const { tickAtMs, missedCount } = latestDueTime(nextRunTime, schedule, job.nextTickAtMs, nowMs);
+  if (schedule === undefined || job.nextScheduledAtMs === undefined || !builder.view.isDue(job.nextScheduledAtMs))
+    return;
+  const { scheduledAtMs, missedCount } = latestDueTime(nextRunTime, schedule, job.nextScheduledAtMs, nowMs);
   const next = nextRunTime(schedule, nowMs);
-  const { nextTickAtMs: _, ...rest } = job;
+  const { nextScheduledAtMs: _, ...rest } = job;
   const updatedContext: JobContext = {
     ...context,
-    job: { ...rest, ...(next === undefined ? {} : { nextTickAtMs: next }) },
+    job: { ...rest, ...(next === undefined ? {} : { nextScheduledAtMs: next }) },
   };
-  const scheduleFields = { tickAtMs, ...(missedCount === 0 ? {} : { missed: missedCount }) };
-  const lateMs = nowMs - tickAtMs;
+  const scheduleFields = { scheduledAtMs, ...(missedCount === 0 ? {} : { missedRunCount: missedCount }) };
+  const lateMs = nowMs - scheduledAtMs;
   if (lateMs > spec.startingDeadlineMs)
     return skipRun(
       updatedContext,
@@ -114,22 +116,22 @@ function latestDueTime(
   schedule: JobSchedule,
   firstDueMs: number,
   nowMs: number,
-): { readonly tickAtMs: number; readonly missedCount: number } {
-  let tickAtMs = firstDueMs;
+): { readonly scheduledAtMs: number; readonly missedCount: number } {
+  let scheduledAtMs = firstDueMs;
   for (let missedCount = 0; missedCount < MAX_MISSED_COUNT; missedCount++) {
-    const next = nextRunTime(schedule, tickAtMs);
-    if (next === undefined || next > nowMs) return { tickAtMs, missedCount };
-    tickAtMs = next;
+    const next = nextRunTime(schedule, scheduledAtMs);
+    if (next === undefined || next > nowMs) return { scheduledAtMs, missedCount };
+    scheduledAtMs = next;
   }
   // Binary search for the latest scheduled time up to now.
-  let [from, to] = [tickAtMs, nowMs];
+  let [from, to] = [scheduledAtMs, nowMs];
   while (to - from > SCHEDULE_RESOLUTION_MS) {
     const middle = Math.floor((from + to) / 2);
     const next = nextRunTime(schedule, middle);
     if (next === undefined || next > nowMs) to = middle;
-    else [from, tickAtMs] = [middle, next];
+    else [from, scheduledAtMs] = [middle, next];
   }
-  return { tickAtMs, missedCount: MAX_MISSED_COUNT };
+  return { scheduledAtMs, missedCount: MAX_MISSED_COUNT };
 }
 
 function skipRun(context: JobContext, scheduleFields: Partial<JobRun>, reason: string): void {
@@ -143,9 +145,13 @@ function skipRun(context: JobContext, scheduleFields: Partial<JobRun>, reason: s
 /** Starts a run when all jobs in the `after` list have succeeded again. Removed jobs do not count. */
 function planRunAfterJobs(context: JobContext): void {
   const { builder, spec, job, runs } = context;
-  const successes = builder.view.successesOf(spec.after);
+  const successes = builder.view.lastSuccessfulRunsOf(spec.after);
   const entries = Object.entries(successes);
-  if (entries.length === 0 || !entries.every(([id, succeeded]) => succeeded > (job.triggeringRuns[id] ?? 0))) return;
+  if (
+    entries.length === 0 ||
+    !entries.every(([id, lastSucceededRun]) => lastSucceededRun > (job.triggeringRuns[id] ?? 0))
+  )
+    return;
   // While a run is active, leave the successes unhandled, so that they trigger a run later.
   if (spec.overlap === "forbid" && runs.some(({ state }) => state === "running")) return;
   startRun(context, "after", { triggeringRuns: successes });

@@ -7,7 +7,7 @@ import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { Allocation } from "../../place/place.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
-import { isPrepared, mayBePrepared, mustStop } from "../prepared.ts";
+import { isReadyToStart, mayBePrepared, mayBeRunning } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 import { reasonToWait } from "../slots.ts";
 import { needsStopFirst } from "../stop-first.ts";
@@ -26,26 +26,26 @@ export type SlotProgress = {
   /** Slots whose old task runs while its replacement is prepared. */
   readonly preparing: readonly Slot[];
   /** Slots that are being updated. */
-  readonly changing: readonly Slot[];
+  readonly updating: readonly Slot[];
 };
 
 /**
- * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. If `isDue` is false,
- * the next batch may not start yet, so its tasks are only prepared. Returns true if any update started.
+ * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. Without
+ * `mayStartBatch`, tasks are only prepared. Returns true if any update started.
  */
 export function planBatch(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   policy: UpdatePolicy,
   progress: SlotProgress,
-  isDue = true,
+  mayStartBatch = true,
 ): boolean {
   const { outdated, preparing, failed } = progress;
   const pendingCount = outdated.length + preparing.length + failed.length;
-  const allowedUpdates = policy.parallelism === 0 ? pendingCount : policy.parallelism - progress.changing.length;
-  const budget = new BatchBudget(isDue ? allowedUpdates : 0, stoppableCount(policy, progress));
+  const allowedUpdates = policy.parallelism === 0 ? pendingCount : policy.parallelism - progress.updating.length;
+  const budget = new BatchBudget(mayStartBatch ? allowedUpdates : 0, stoppableCount(policy, progress));
   for (const slot of unhealthyFirst([...preparing, ...failed]))
-    if (slot.active.some(isPrepared) && budget.tryConsume(hasHealthyTask(slot)))
+    if (slot.active.some(isReadyToStart) && budget.tryConsume(hasHealthyTask(slot)))
       stopOutdatedTasks(builder, snapshot, slot);
   let remainingPreparations = policy.parallelism === 0 ? pendingCount : policy.parallelism - preparing.length;
   for (const slot of unhealthyFirst(outdated)) {
@@ -59,14 +59,14 @@ export function planBatch(
     else if (action.kind === "resize") resizeInPlace(builder, snapshot, action.task);
     else replaceTask(builder, snapshot, slot, action.kind);
   }
-  return budget.isUsed;
+  return budget.hasStartedUpdate;
 }
 
 /** Counts how many slots may be updated now, and how many healthy tasks may be stopped for that. */
 class BatchBudget {
   #remainingUpdates: number;
   #remainingStops: number;
-  isUsed = false;
+  hasStartedUpdate = false;
 
   constructor(updates: number, stops: number) {
     this.#remainingUpdates = updates;
@@ -82,7 +82,7 @@ class BatchBudget {
     if (this.isExhausted || (stopsHealthy && this.#remainingStops <= 0)) return false;
     this.#remainingUpdates -= 1;
     if (stopsHealthy) this.#remainingStops -= 1;
-    this.isUsed = true;
+    this.hasStartedUpdate = true;
     return true;
   }
 }
@@ -92,7 +92,7 @@ class BatchBudget {
  * would fit once the old one is gone. The new task is then prepared if possible; otherwise the old task is stopped.
  * Returns true if any step was added.
  */
-export function planHandovers(
+export function makeRoomForNewTasks(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   policy: UpdatePolicy,
@@ -101,18 +101,22 @@ export function planHandovers(
   const { view } = builder;
   const stepCountBefore = builder.steps.length;
   let remainingStops = stoppableCount(policy, progress);
-  for (const slot of progress.changing) {
-    const { active, onlyNode } = slot;
+  for (const slot of progress.updating) {
+    const { active, boundNodeId } = slot;
     const replacement = active.find(({ record, isCurrent }) => record.nodeId === undefined && isCurrent);
     const oldTask = active.find(({ record, isOnLostNode }) => record.nodeId !== undefined && !isOnLostNode);
     if (replacement === undefined || oldTask === undefined || oldTask.isCurrent) continue;
     const { specVersion } = replacement.record;
-    const placed = view.placeFor(snapshot.service, specVersion, { slot: slot.slot, onlyNode, insteadOf: oldTask });
-    if (placed === undefined) continue;
-    if (mayBePrepared(view, replacement.template, placed, oldTask))
-      builder.prepareWaiting(snapshot, replacement, placed, oldTask.record);
+    const allocation = view.simulatePlacement(snapshot.service, specVersion, {
+      slot: slot.slot,
+      boundNodeId,
+      replacedTask: oldTask,
+    });
+    if (allocation === undefined) continue;
+    if (mayBePrepared(view, replacement.template, allocation, oldTask))
+      builder.prepareWaitingTask(snapshot, replacement, allocation, oldTask.record);
     else if (!hasHealthyTask({ active }) || remainingStops-- > 0)
-      builder.handOver(snapshot, oldTask, `updated to version ${specVersion}`);
+      builder.stopForReplacement(snapshot, oldTask, `updated to version ${specVersion}`);
   }
   return builder.steps.length > stepCountBefore;
 }
@@ -122,10 +126,10 @@ export function planHandovers(
  * because otherwise the rollout would stall.
  */
 function stoppableCount(policy: UpdatePolicy, progress: SlotProgress): number {
-  const { done, failed, toleratedFailures: tolerated, outdated, preparing, changing } = progress;
-  const slotCount = done.length + failed.length + outdated.length + preparing.length + changing.length;
+  const { done, failed, toleratedFailures: tolerated, outdated, preparing, updating } = progress;
+  const slotCount = done.length + failed.length + outdated.length + preparing.length + updating.length;
   if (policy.parallelism === 0) return slotCount;
-  const healthyCount = [...outdated, ...preparing, ...changing].filter(hasHealthyTask).length;
+  const healthyCount = [...outdated, ...preparing, ...updating].filter(hasHealthyTask).length;
   return healthyCount + done.length + tolerated - (slotCount - policy.parallelism);
 }
 
@@ -140,7 +144,7 @@ function unhealthyFirst(slots: readonly Slot[]): readonly Slot[] {
 /** The next action for a slot with an outdated task. */
 type SlotAction =
   | { readonly kind: "start-first" | "stop-first" | "wait" }
-  | { readonly kind: "prepare"; readonly placed: Allocation; readonly oldTask: EvaluatedTask }
+  | { readonly kind: "prepare"; readonly allocation: Allocation; readonly oldTask: EvaluatedTask }
   | { readonly kind: "resize"; readonly task: EvaluatedTask };
 
 function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, policy: UpdatePolicy): SlotAction {
@@ -150,29 +154,31 @@ function nextAction(view: ClusterView, snapshot: ServiceSnapshot, slot: Slot, po
   const oldTask = taskToReplace(slot);
   if (oldTask?.record.nodeId === undefined) return { kind: "stop-first" };
   const { template } = version.spec;
-  const target = { slot: slot.slot, onlyNode: slot.onlyNode };
+  const target = { slot: slot.slot, boundNodeId: slot.boundNodeId };
   const mayOverlap = policy.order === "start-first" && !needsStopFirst(template);
   if (mayOverlap && view.wouldFit(service, version.version, target)) return { kind: "start-first" };
-  const placed = view.placeFor(service, version.version, { ...target, insteadOf: oldTask });
-  if (placed === undefined) return { kind: "wait" };
-  return mayBePrepared(view, template, placed, oldTask) ? { kind: "prepare", placed, oldTask } : { kind: "stop-first" };
+  const allocation = view.simulatePlacement(service, version.version, { ...target, replacedTask: oldTask });
+  if (allocation === undefined) return { kind: "wait" };
+  return mayBePrepared(view, template, allocation, oldTask)
+    ? { kind: "prepare", allocation, oldTask }
+    : { kind: "stop-first" };
 }
 
 function prepareReplacement(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
-  { slot, onlyNode }: Slot,
-  { placed, oldTask }: Extract<SlotAction, { kind: "prepare" }>,
+  { slot, boundNodeId }: Slot,
+  { allocation, oldTask }: Extract<SlotAction, { kind: "prepare" }>,
 ): void {
   const { version } = snapshot.service;
-  const input = { slot, onlyNode, version, reason: updateReason(version, oldTask), replaces: oldTask.record.id };
-  builder.prepare(snapshot, input, placed, oldTask.record);
+  const input = { slot, boundNodeId, version, reason: updateReason(version, oldTask), replaces: oldTask.record.id };
+  builder.prepareReplacement(snapshot, input, allocation, oldTask.record);
 }
 
 /** Stops the outdated tasks of a slot whose replacement is prepared. */
 function stopOutdatedTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, { active }: Slot): void {
   for (const task of active)
-    if (!task.isCurrent) builder.handOver(snapshot, task, `updated to version ${snapshot.service.version}`);
+    if (!task.isCurrent) builder.stopForReplacement(snapshot, task, `updated to version ${snapshot.service.version}`);
 }
 
 function replaceTask(
@@ -185,21 +191,21 @@ function replaceTask(
   const { view } = builder;
   const oldTask = taskToReplace(slot) ?? slot.ended.at(-1);
   if (oldTask === undefined) return;
-  builder.create(snapshot, {
+  builder.createTask(snapshot, {
     slot: slot.slot,
     version: service.version,
     reason: updateReason(service.version, oldTask),
     replaces: oldTask.record.id,
-    onlyNode: slot.onlyNode,
+    boundNodeId: slot.boundNodeId,
     // An unplaced task does not need to stop, but its predecessor may still be terminating.
     waitReason:
-      order === "stop-first" && mustStop(oldTask)
-        ? view.waitForStop(oldTask.record)
+      order === "stop-first" && mayBeRunning(oldTask)
+        ? view.stopWaitReason(oldTask.record)
         : reasonToWait(view, slot.terminating, version.spec.template),
   });
   for (const task of slot.active)
     if (order === "stop-first" || task.record.nodeId === undefined)
-      builder.handOver(snapshot, task, `updated to version ${service.version}`);
+      builder.stopForReplacement(snapshot, task, `updated to version ${service.version}`);
 }
 
 /**
@@ -221,29 +227,31 @@ export function slotProgress(rollout: Rollout, slots: readonly Slot[]): SlotProg
   const failed: Slot[] = [];
   const outdated: Slot[] = [];
   const preparing: Slot[] = [];
-  const changing: Slot[] = [];
+  const updating: Slot[] = [];
   for (const slot of slots) {
     const currentTasks = slot.active.filter(({ isCurrent }) => isCurrent);
-    const hasWorkingTask = currentTasks.some((task) => (task.isHealthy && !task.isResizing) || task.isCompleted);
+    const hasHealthyOrCompletedTask = currentTasks.some(
+      (task) => (task.isHealthy && !task.isResizing) || task.isCompleted,
+    );
     const isStoppingOutdated = slot.terminating.some(({ isCurrent }) => !isCurrent);
     // The slot's last task has an older template, and there is no new task yet.
-    const isLastOutdated = lastTasks(slot).at(-1)?.isCurrent === false;
-    if (hasWorkingTask && currentTasks.length === slot.active.length) done.push(slot);
+    const isLastOutdated = activeOrLastEndedTasks(slot).at(-1)?.isCurrent === false;
+    if (hasHealthyOrCompletedTask && currentTasks.length === slot.active.length) done.push(slot);
     else if (currentTasks.length === 0 && !isStoppingOutdated && isLastOutdated) outdated.push(slot);
-    else if (lastTasks(slot).some(isFailedCurrentTask)) failed.push(slot);
+    else if (activeOrLastEndedTasks(slot).some(isFailedCurrentTask)) failed.push(slot);
     else if (isBeingPrepared(slot)) preparing.push(slot);
-    else changing.push(slot);
+    else updating.push(slot);
   }
   const failedInThisRollout = (slot: Slot): boolean =>
-    lastTasks(slot).some(({ record }) => rollout.failedTaskIds.includes(record.id));
-  return { done, failed, toleratedFailures: failed.filter(failedInThisRollout).length, outdated, preparing, changing };
+    activeOrLastEndedTasks(slot).some(({ record }) => rollout.failedTaskIds.includes(record.id));
+  return { done, failed, toleratedFailures: failed.filter(failedInThisRollout).length, outdated, preparing, updating };
 }
 
 /**
  * Whether a replacement is being prepared in the slot. A prepared task from an earlier update counts as an old task.
  */
 function isBeingPrepared({ active }: Slot): boolean {
-  const hasPreparedTask = active.some(({ record, isCurrent }) => isCurrent && record.onlyPrepare === true);
+  const hasPreparedTask = active.some(({ record, isCurrent }) => isCurrent && record.isPrepareOnly === true);
   return hasPreparedTask && active.some(({ isCurrent }) => !isCurrent);
 }
 
@@ -253,6 +261,6 @@ function isFailedCurrentTask({ isCurrent, isResizing, hasFailed }: EvaluatedTask
 }
 
 /** Returns the active tasks of a slot or, if there are none, the last one that ended. */
-function lastTasks(slot: Slot): readonly EvaluatedTask[] {
+function activeOrLastEndedTasks(slot: Slot): readonly EvaluatedTask[] {
   return slot.active.length > 0 ? slot.active : slot.ended.slice(-1);
 }

@@ -2,14 +2,14 @@
 // pauses or rolls back. A failed version gets no new tasks, and a rollback is never rolled back. Pauses and the delay
 // between batches do not count towards the progress deadline. Pure.
 
-import { lastGoodVersion, progressDeadlineMs, formatSpan } from "../../facts/rollouts.ts";
+import { lastGoodVersion, progressDeadlineMs, formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";
 import type { TaskId } from "../../model/ids.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
-import { isPrepared } from "../prepared.ts";
+import { isReadyToStart } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 
 /**
@@ -27,7 +27,7 @@ const FAILABLE_STATES: ReadonlySet<RolloutState> = new Set([
 /**
  * Records new task failures, and fails the rollout if there are too many. Returns true if it added a step to the plan.
  */
-export function planFailures(
+export function handleTaskFailures(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   rollout: Rollout,
@@ -58,7 +58,7 @@ function failedTasks(view: ClusterView, { tasks }: ServiceSnapshot, rollout: Rol
   return tasks.filter(
     (task) =>
       task.record.specVersion === rollout.toVersion &&
-      task.record.force === rollout.force &&
+      task.record.forceUpdateCount === rollout.forceUpdateCount &&
       !task.isOnLostNode &&
       // A drain also stops tasks, which is not the version's fault.
       view.node(task.record.nodeId)?.availability !== "drain" &&
@@ -78,8 +78,8 @@ function hasFailedDuring(rollout: Rollout, { record, status, hasFailed }: Evalua
 function failureReason(view: ClusterView, task: EvaluatedTask | undefined): string {
   if (task?.status === undefined) return "too many of its tasks failed";
   const { record, status } = task;
-  const exit = status.exitCode === undefined ? "" : ` with exit code ${status.exitCode}`;
-  const reason = status.reason === "" ? `an attempt ended${exit}` : status.reason;
+  const exitCodeSuffix = status.exitCode === undefined ? "" : ` with exit code ${status.exitCode}`;
+  const reason = status.reason === "" ? `an attempt ended${exitCodeSuffix}` : status.reason;
   return `${view.taskName(record)} on ${view.nodeName(record.nodeId)}: ${reason}`;
 }
 
@@ -96,10 +96,10 @@ function failRollout(
   const { service, versionOf } = snapshot;
   const { nowMs } = builder.view;
   const shouldRollBack = policy.failureAction === "rollback" && !service.isRollback;
-  const target = shouldRollBack ? lastGoodVersion(versionOf, rollout) : undefined;
-  if (target === undefined) {
+  const rollbackVersion = shouldRollBack ? lastGoodVersion(versionOf, rollout) : undefined;
+  if (rollbackVersion === undefined) {
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
-    const pauseInfo = { from: rollout.state, atMs: nowMs, isManual: false };
+    const pauseInfo = { previousState: rollout.state, atMs: nowMs, isManual: false };
     // Mark all earlier resume requests as handled, so that they do not end this pause.
     const handledRequests = {
       promotions: rollout.handledRequests?.promotions ?? 0,
@@ -111,7 +111,13 @@ function failRollout(
     );
   } else {
     const rollbackReason = `version ${rollout.toVersion} failed: ${reason}`;
-    builder.steps.push({ kind: "rollback", service, toVersion: target.version, atMs: nowMs, reason: rollbackReason });
+    builder.steps.push({
+      kind: "rollback",
+      service,
+      toVersion: rollbackVersion.version,
+      atMs: nowMs,
+      reason: rollbackReason,
+    });
   }
   if (!service.isRollback) removeUnplacedTasks(builder, snapshot, rollout);
 }
@@ -137,9 +143,9 @@ export function recordProgress(builder: PlanBuilder, rollout: Rollout, doneCount
 /** Whether the progress deadline has passed. A first deployment has no deadline and keeps trying. */
 export function isProgressDeadlineExceeded(view: ClusterView, rollout: Rollout, policy: UpdatePolicy): boolean {
   if (rollout.fromVersion === undefined) return false;
-  const sinceMs = rollout.progress?.atMs ?? rollout.promotedAtMs ?? rollout.startedAtMs;
+  const lastProgressAtMs = rollout.progress?.atMs ?? rollout.promotedAtMs ?? rollout.startedAtMs;
   const batchDueAtMs = rollout.batchDoneAtMs === undefined ? 0 : rollout.batchDoneAtMs + policy.delayMs;
-  return view.isDue(Math.max(sinceMs, batchDueAtMs) + progressDeadlineMs(policy));
+  return view.isDue(Math.max(lastProgressAtMs, batchDueAtMs) + progressDeadlineMs(policy));
 }
 
 /** Fails a rollout that made no progress, and reports what it was waiting for in `slots`. */
@@ -150,7 +156,7 @@ export function failOnProgressDeadline(
   policy: UpdatePolicy,
   slots: readonly Slot[],
 ): void {
-  const deadline = formatSpan(progressDeadlineMs(policy));
+  const deadline = formatRoundedDuration(progressDeadlineMs(policy));
   const reason = `no progress for ${deadline}: it waited for ${describeWait(builder.view, slots)}`;
   failRollout(builder, snapshot, rollout, policy, reason);
 }
@@ -160,7 +166,7 @@ function describeWait(view: ClusterView, slots: readonly Slot[]): string {
   const [task] = slots
     .flatMap((slot) => [...slot.active, ...slot.terminating])
     // Skip prepared tasks (created but not started): they only wait for their predecessor to stop.
-    .filter((candidate) => !candidate.isHealthy && !isPrepared(candidate))
+    .filter((candidate) => !candidate.isHealthy && !isReadyToStart(candidate))
     .sort(({ record: a }, { record: b }) => b.createdAtMs - a.createdAtMs || (a.id < b.id ? -1 : 1));
   if (task === undefined) return slots.length === 1 ? "one slot" : `${slots.length} slots`;
   const { record, status, isActive } = task;

@@ -19,20 +19,19 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
   const [from, to] = [before.resources, after.resources];
   const { cpuPeriodUs, cpuQuotaUs } = after.container.runtime;
   const hasNoCpuQuota = cpuPeriodUs === undefined && cpuQuotaUs === undefined;
-  const isNotRemoved = (oldValue: number, newValue: number): boolean => oldValue === 0 || newValue > 0;
+  const keepsLimit = (oldValue: number, newValue: number): boolean => oldValue === 0 || newValue > 0;
   return (
     (hasNoCpuQuota || from.limits.cpus === to.limits.cpus) &&
-    isNotRemoved(from.limits.cpus, to.limits.cpus) &&
-    isNotRemoved(from.limits.memoryBytes, to.limits.memoryBytes) &&
-    isNotRemoved(from.reservations.memoryBytes, to.reservations.memoryBytes) &&
+    keepsLimit(from.limits.cpus, to.limits.cpus) &&
+    keepsLimit(from.limits.memoryBytes, to.limits.memoryBytes) &&
+    keepsLimit(from.reservations.memoryBytes, to.reservations.memoryBytes) &&
     canonicalJson(from.reservations.generic) === canonicalJson(to.reservations.generic)
   );
 }
 
 /**
- * Returns the slot's task if it can be resized in place and its node has room for the new size. `unresizedTo` is a
- * version whose limits the engine already refused. `force` counts the forced restarts of the service. A task that was
- * created before the latest forced restart is not resized.
+ * Returns the slot's task if it can be resized in place and its node has room for the new size. A task is not resized
+ * if the engine has already rejected this version's limits, or if it predates the service's latest forced restart.
  */
 export function resizableTask(
   view: ClusterView,
@@ -42,15 +41,15 @@ export function resizableTask(
   const [task] = slot.active;
   if (task?.record.nodeId === undefined || slot.active.length !== 1 || slot.terminating.length > 0) return undefined;
   const { record, status, template: before } = task;
-  if (record.force < service.force) return undefined;
+  if (record.forceUpdateCount < service.forceUpdateCount) return undefined;
   if (versionOf(record.specVersion)?.imageDigest !== version.imageDigest) return undefined;
   const after = version.spec.template;
   if (before === undefined || !canResize(before, after)) return undefined;
   const usage = view.usage.usageOf(task.record.nodeId);
   if (usage === undefined || !task.isHealthy || status?.unresizedTo === version.version) return undefined;
-  if (!view.isReady(task.record.nodeId) || reasonToMove(view, task) !== undefined) return undefined;
+  if (!view.isNodeReady(task.record.nodeId) || reasonToMove(view, task) !== undefined) return undefined;
   const hasRoom =
-    view.usage.without(record, () => describeMissingResources(usage, after.resources.reservations)) === "";
+    view.usage.withoutTask(record, () => describeMissingResources(usage, after.resources.reservations)) === "";
   return hasRoom ? task : undefined;
 }
 

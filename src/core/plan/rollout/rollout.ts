@@ -5,12 +5,12 @@ import { resolvedPolicyOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
-import { isWorking, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
-import { planBatch, planHandovers, type SlotProgress, slotProgress } from "./batch.ts";
-import { applyRequests, startRollout } from "./start-and-pause.ts";
-import { isProgressDeadlineExceeded, planFailures, failOnProgressDeadline, recordProgress } from "./failures.ts";
+import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
+import { planBatch, makeRoomForNewTasks, type SlotProgress, slotProgress } from "./batch.ts";
+import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
+import { isProgressDeadlineExceeded, handleTaskFailures, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
-import { planSwitched, planTrial } from "./trial.ts";
+import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 
 /**
  * Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. In the
@@ -28,14 +28,14 @@ export function planRollout(
     builder.saveRollout(startRollout(snapshot, builder.view.nowMs), service.changeReason);
     return;
   }
-  if (applyRequests(builder, snapshot, rollout)) return;
+  if (applyPauseOrResume(builder, snapshot, rollout)) return;
   const configuredPolicy = resolvedPolicyOf(version.spec, rollout, slots.length);
   const slotCount = rollout.state === "trial" && taskSets !== undefined ? taskSets.newSlots.length : slots.length;
-  if (planFailures(builder, snapshot, rollout, configuredPolicy, slotCount)) return;
+  if (handleTaskFailures(builder, snapshot, rollout, configuredPolicy, slotCount)) return;
   if (taskSets !== undefined) {
     if (rollout.state === "trial" && waitsForDependency(builder, snapshot, rollout)) return;
     if (rollout.state === "trial") planTrial(builder, snapshot, rollout, configuredPolicy, taskSets);
-    else if (rollout.state === "switched") planSwitched(builder, snapshot, rollout, configuredPolicy);
+    else if (rollout.state === "switched") planAfterBlueGreenSwitch(builder, snapshot, rollout, configuredPolicy);
     return;
   }
   const progress = slotProgress(rollout, slots);
@@ -44,7 +44,7 @@ export function planRollout(
     case "updating":
     case "rolling_back":
       if (waitsForDependency(builder, snapshot, rollout)) return;
-      advance(builder, snapshot, rollout, policy, progress);
+      advanceRollout(builder, snapshot, rollout, policy, progress);
       return;
     case "watching":
       if (!updateRemainingSlots(builder, snapshot, policy, progress))
@@ -89,28 +89,28 @@ function updateRemainingSlots(
   progress: SlotProgress,
 ): boolean {
   const stepCountBefore = builder.steps.length;
-  if (!planHandovers(builder, snapshot, policy, progress)) planBatch(builder, snapshot, policy, progress);
+  if (!makeRoomForNewTasks(builder, snapshot, policy, progress)) planBatch(builder, snapshot, policy, progress);
   return builder.steps.length > stepCountBefore;
 }
 
-function advance(
+function advanceRollout(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   rollout: Rollout,
   policy: UpdatePolicy,
   progress: SlotProgress,
 ): void {
-  const { done, failed, outdated, preparing, changing } = progress;
-  const remainingSlots = [...changing, ...preparing, ...outdated];
+  const { done, failed, outdated, preparing, updating } = progress;
+  const remainingSlots = [...updating, ...preparing, ...outdated];
   if (remainingSlots.length === 0) {
     // A first deployment finishes only when all tasks are healthy, however long that takes.
     if (failed.length === 0 || rollout.fromVersion !== undefined)
-      converge(builder, snapshot, rollout, policy, progress);
+      completeOrStartMonitoring(builder, snapshot, rollout, policy, progress);
     return;
   }
   const total = done.length + failed.length + remainingSlots.length;
   if (rollout.fromVersion !== undefined && recordProgress(builder, rollout, done.length + failed.length, total)) return;
-  if (planHandovers(builder, snapshot, policy, progress)) return;
+  if (makeRoomForNewTasks(builder, snapshot, policy, progress)) return;
   const stepCountBefore = builder.steps.length;
   if (outdated.length + preparing.length > 0) {
     const isDue = isBatchDue(builder, rollout, policy, progress);
@@ -127,11 +127,11 @@ function advance(
  * Whether all old tasks are broken and none of them belongs to a stable version. All tasks are then replaced at once.
  */
 function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProgress): boolean {
-  const slots = [...progress.outdated, ...progress.preparing, ...progress.changing];
+  const slots = [...progress.outdated, ...progress.preparing, ...progress.updating];
   const oldTasks = slots.flatMap(({ active }) => active.filter(({ isCurrent }) => !isCurrent));
   return (
     oldTasks.length > 0 &&
-    oldTasks.every((task) => !isWorking(task) && versionOf(task.record.specVersion)?.stable !== true)
+    oldTasks.every((task) => !isHealthyOrCompleted(task) && versionOf(task.record.specVersion)?.stable !== true)
   );
 }
 
@@ -142,7 +142,7 @@ function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProg
 function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy, progress: SlotProgress): boolean {
   const { view } = builder;
   if (policy.delayMs === 0) return true;
-  if (progress.changing.length > 0) return false;
+  if (progress.updating.length > 0) return false;
   if (rollout.batchDoneAtMs !== undefined) return view.isDue(rollout.batchDoneAtMs + policy.delayMs);
   if (progress.done.length + progress.failed.length === 0) return true;
   view.planAgainAt(view.nowMs + policy.delayMs);
@@ -157,7 +157,7 @@ function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy
  * Completes a rollout whose slots are all updated, or starts its monitor period and schedules the planner to run when
  * that period ends.
  */
-function converge(
+function completeOrStartMonitoring(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   rollout: Rollout,
@@ -167,7 +167,7 @@ function converge(
   const { service, version } = snapshot;
   const { nowMs } = builder.view;
   const failureText = failed.length === 0 ? "" : describeUnhealthy(failed.length, failed.length + done.length);
-  const finishedRollout = failureText === "" ? rollout : { ...rollout, unhealthy: failed.length };
+  const finishedRollout = failureText === "" ? rollout : { ...rollout, unhealthyCount: failed.length };
   if (rollout.state === "rolling_back") {
     const isManual = service.isRollback && service.isAutoRollback !== true;
     const cause = isManual ? " by request" : `: ${service.changeReason}`;
@@ -223,10 +223,10 @@ function complete(
   const { nowMs } = builder.view;
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
   builder.saveRollout({ ...rollout, state, message, convergedAtMs, completedAtMs: nowMs }, message);
-  // A task that was failing before this rollout began is counted only in `unhealthy`.
-  const failureCount = Math.max(rollout.failedTaskIds.length, rollout.unhealthy ?? 0);
-  const isClean = failureCount <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
-  if (isClean && versionOf(rollout.toVersion)?.stable === false)
+  // A task that was failing before this rollout began is counted only in `unhealthyCount`.
+  const failureCount = Math.max(rollout.failedTaskIds.length, rollout.unhealthyCount ?? 0);
+  const shouldMarkStable = failureCount <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
+  if (shouldMarkStable && versionOf(rollout.toVersion)?.stable === false)
     builder.steps.push({ kind: "markStable", service, version: rollout.toVersion });
 }
 

@@ -6,12 +6,12 @@ import { runsBothVersions, isPaused, phaseOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
-import { isCarriedOver, isCurrentRollout } from "./task-sets.ts";
+import { continuesUnderNewerChange, isCurrentRollout } from "./task-sets.ts";
 
 /** Creates the record of a new rollout to the current version. */
 export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout {
   const { service, rollout } = snapshot;
-  if (runsBothVersions(rollout) && !isCurrentRollout(snapshot) && isCarriedOver(snapshot, rollout)) {
+  if (runsBothVersions(rollout) && !isCurrentRollout(snapshot) && continuesUnderNewerChange(snapshot, rollout)) {
     // The new change needs the same tasks, so the current rollout continues. A trial restarts its timers, because the
     // new change may configure other durations.
     const { handledRequests: _handledRequests, healthySinceMs: _since, ...rest } = rollout;
@@ -22,7 +22,7 @@ export function startRollout(snapshot: ServiceSnapshot, nowMs: number): Rollout 
   return {
     id: service.id,
     toVersion: service.version,
-    force: service.force,
+    forceUpdateCount: service.forceUpdateCount,
     state: initialStateOf(snapshot, fromVersion),
     startedAtMs: nowMs,
     message: service.changeReason,
@@ -46,11 +46,11 @@ function initialStateOf(snapshot: ServiceSnapshot, fromVersion: number | undefin
   const hasTrial = version.spec.update.strategy !== undefined && previousVersion !== undefined;
   if (!hasTrial || previousVersion.templateHash === version.templateHash) return "updating";
   const isAlreadyRunning = tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
-  return isAlreadyRunning && !wasOnTrial(snapshot) ? "updating" : "trial";
+  return isAlreadyRunning && !runsFromEarlierTrial(snapshot) ? "updating" : "trial";
 }
 
 /** Whether tasks of this version run only because of an earlier trial. */
-function wasOnTrial({ version, versionOf, rollout }: ServiceSnapshot): boolean {
+function runsFromEarlierTrial({ version, versionOf, rollout }: ServiceSnapshot): boolean {
   if (rollout === undefined || phaseOf(rollout) !== "trial") return false;
   return versionOf(rollout.toVersion)?.templateHash === version.templateHash;
 }
@@ -72,7 +72,7 @@ export function isPausable({ state, fromVersion }: Rollout): boolean {
  * Pauses or resumes the rollout as a user requested. Returns true if it did, which ends this planner pass for the
  * service.
  */
-export function applyRequests(builder: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): boolean {
+export function applyPauseOrResume(builder: PlanBuilder, { service }: ServiceSnapshot, rollout: Rollout): boolean {
   const { rolloutRequest: requests } = service;
   if (!isPaused(rollout)) {
     if (requests?.paused !== true || !isPausable(rollout)) return false;
@@ -93,7 +93,7 @@ function pause(builder: PlanBuilder, rollout: Rollout): void {
     {
       ...rollout,
       state: rollout.state === "rolling_back" ? "rollback_paused" : "paused",
-      paused: { from: rollout.state, atMs: builder.view.nowMs, isManual: true },
+      paused: { previousState: rollout.state, atMs: builder.view.nowMs, isManual: true },
       message: reason,
     },
     reason,
@@ -109,16 +109,16 @@ const STATE_LABELS: Partial<Readonly<Record<RolloutState, string>>> = {
  * Resumes a rollout. The paused time does not count towards its timers. If a failure rather than a user paused the
  * rollout, the failures so far are ignored from now on. `ignoredFailures` stores their number.
  */
-function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
+function resume(builder: PlanBuilder, rollout: Rollout, resumeCount: number): void {
   const { nowMs } = builder.view;
   const { paused, healthySinceMs: _since, progress, ...rest } = rollout;
   const pausedMs = nowMs - (paused?.atMs ?? nowMs);
   const isManualPause = paused?.isManual === true;
   // A rollout that exceeded its progress deadline gets the full time again.
-  const countedSinceMs = progress?.atMs ?? rest.promotedAtMs ?? rest.startedAtMs;
-  const atMs = isManualPause ? countedSinceMs + pausedMs : nowMs;
+  const lastProgressMs = progress?.atMs ?? rest.promotedAtMs ?? rest.startedAtMs;
+  const atMs = isManualPause ? lastProgressMs + pausedMs : nowMs;
   const promotionTime =
-    rest.promotedAtMs === undefined || paused?.from !== "switched"
+    rest.promotedAtMs === undefined || paused?.previousState !== "switched"
       ? {}
       : shiftPromotionTime(rest.promotedAtMs, pausedMs);
   const message = "resumed by a user";
@@ -129,7 +129,7 @@ function resume(builder: PlanBuilder, rollout: Rollout, resumes: number): void {
       state: phaseOf(rollout),
       progress: { done: 0, total: 0, ...progress, atMs },
       ...(isManualPause ? {} : { ignoredFailures: rollout.failedTaskIds.length }),
-      handledRequests: { promotions: rollout.handledRequests?.promotions ?? 0, resumes },
+      handledRequests: { promotions: rollout.handledRequests?.promotions ?? 0, resumes: resumeCount },
       message,
     },
     message,

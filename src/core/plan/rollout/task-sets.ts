@@ -3,12 +3,12 @@
 // "trial" phase the new tasks are tested; in the "switched" phase they get all traffic and the old tasks are kept for a
 // rollback. Pure.
 
-import { runsBothVersions, isPausedByFailure, phaseOf, trialCount } from "../../facts/rollouts.ts";
+import { runsBothVersions, isPausedByFailure, phaseOf, trialSlotCount } from "../../facts/rollouts.ts";
 import type { Rollout } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
 import { MoveBudget, reasonToMove } from "../moves.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
-import { type EvaluatedTask, isWorking, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
 import { planSlot } from "../slots.ts";
 
 export type TaskSets = {
@@ -20,19 +20,19 @@ export type TaskSets = {
   readonly surplus: readonly EvaluatedTask[];
 };
 
-/** Whether the rollout is for the current version, and not for an earlier change. `force` counts forced updates. */
+/** Whether the rollout is for the current version, and not for an earlier change. `forceUpdateCount` counts forced updates. */
 export function isCurrentRollout({ service, rollout }: ServiceSnapshot): boolean {
-  return rollout?.toVersion === service.version && rollout.force === service.force;
+  return rollout?.toVersion === service.version && rollout.forceUpdateCount === service.forceUpdateCount;
 }
 
 /**
  * Splits the slots into old and new tasks. Returns undefined unless two versions run side by side. `oldSlots` are the
- * slots of the old version, and `countedSlots` are those that the rollout waits for.
+ * slots of the old version, and `awaitedSlots` are those that the rollout waits for.
  */
 export function taskSetsOf(
   snapshot: ServiceSnapshot,
   oldSlots: readonly Slot[],
-  countedSlots: readonly Slot[],
+  awaitedSlots: readonly Slot[],
 ): TaskSets | undefined {
   const { rollout, version } = snapshot;
   if (!runsBothVersions(rollout) || !isCurrentRollout(snapshot)) return undefined;
@@ -40,15 +40,15 @@ export function taskSetsOf(
   const hasNewTask = (slot: Slot): boolean => slot.active.some(isNewTask);
   const { strategy } = version.spec.update;
   const newTaskCount =
-    phaseOf(rollout) === "switched" ? countedSlots.length : trialCount(strategy, countedSlots.length);
+    phaseOf(rollout) === "switched" ? awaitedSlots.length : trialSlotCount(strategy, awaitedSlots.length);
   // Slots that already have a new task keep it.
   const chosenSlots = new Set(
-    [...countedSlots.filter(hasNewTask), ...countedSlots.filter((slot) => !hasNewTask(slot))].slice(0, newTaskCount),
+    [...awaitedSlots.filter(hasNewTask), ...awaitedSlots.filter((slot) => !hasNewTask(slot))].slice(0, newTaskCount),
   );
   return {
     oldSlots: oldSlots.map((slot) => filterSlot(slot, (task) => !isNewTask(task))),
-    newSlots: countedSlots.filter((slot) => chosenSlots.has(slot)).map((slot) => filterSlot(slot, isNewTask)),
-    surplus: countedSlots.filter((slot) => !chosenSlots.has(slot)).flatMap((slot) => slot.active.filter(isNewTask)),
+    newSlots: awaitedSlots.filter((slot) => chosenSlots.has(slot)).map((slot) => filterSlot(slot, isNewTask)),
+    surplus: awaitedSlots.filter((slot) => !chosenSlots.has(slot)).flatMap((slot) => slot.active.filter(isNewTask)),
   };
 }
 
@@ -71,7 +71,7 @@ export function planTaskSets(
 ): void {
   const isSwitched = phaseOf(rollout) === "switched";
   const hasPreviousVersion = rollout.fromVersion !== undefined && snapshot.versionOf(rollout.fromVersion) !== undefined;
-  const taskSet = { isNew: true, weight: isSwitched ? FULL_WEIGHT : trialWeight(snapshot.version.spec.update) };
+  const taskSet = { isNewVersion: true, weight: isSwitched ? FULL_WEIGHT : trialWeight(snapshot.version.spec.update) };
   const budgets = {
     oldTasks: new MoveBudget(builder.view, snapshot, taskSets.oldSlots),
     newTasks: new MoveBudget(builder.view, snapshot, taskSets.newSlots),
@@ -80,7 +80,8 @@ export function planTaskSets(
   for (const slot of taskSets.oldSlots) {
     // Old tasks are not replaced if they are kept only for a rollback, or if their version was deleted.
     if (isSwitched || !hasPreviousVersion) stopWithoutReplacement(builder, slot);
-    else planSlot(builder, { ...snapshot, taskSet: { isNew: false, weight: FULL_WEIGHT } }, slot, budgets.oldTasks);
+    else
+      planSlot(builder, { ...snapshot, taskSet: { isNewVersion: false, weight: FULL_WEIGHT } }, slot, budgets.oldTasks);
   }
   for (const slot of taskSets.newSlots) {
     if (isPausedByFailure(rollout)) stopWithoutReplacement(builder, slot);
@@ -98,9 +99,9 @@ function stopWithoutReplacement(builder: PlanBuilder, slot: Slot): void {
   }
 }
 
-/** Returns the slots that have a working task. */
-export function workingSlots(slots: readonly Slot[]): readonly Slot[] {
-  return slots.filter((slot) => slot.active.some(isWorking));
+/** Returns the slots that have a healthy or completed task. */
+export function healthyOrCompletedSlots(slots: readonly Slot[]): readonly Slot[] {
+  return slots.filter((slot) => slot.active.some(isHealthyOrCompleted));
 }
 
 /** Corrects the load-balancing weights of tasks. */
@@ -129,12 +130,13 @@ const FULL_WEIGHT = 100;
  * Stops tasks when a newer change supersedes the rollout: the new tasks during a trial, or the old tasks after the
  * blue-green switch. Tasks that the newer change needs are kept.
  */
-export function planSuperseded(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
-  if (isCarriedOver(snapshot, rollout)) return;
+export function stopSupersededTasks(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): void {
+  if (continuesUnderNewerChange(snapshot, rollout)) return;
   const { tasks, versionOf } = snapshot;
   const rolloutTemplateHash = versionOf(rollout.toVersion)?.templateHash;
   const isNewTask = ({ record }: EvaluatedTask): boolean =>
-    record.force >= rollout.force && versionOf(record.specVersion)?.templateHash === rolloutTemplateHash;
+    record.forceUpdateCount >= rollout.forceUpdateCount &&
+    versionOf(record.specVersion)?.templateHash === rolloutTemplateHash;
   const activeTasks = tasks.filter(({ isActive }) => isActive);
   if (phaseOf(rollout) === "trial") {
     for (const task of activeTasks)
@@ -149,9 +151,9 @@ export function planSuperseded(builder: PlanBuilder, snapshot: ServiceSnapshot, 
 }
 
 /** Whether the newer change needs the same tasks, so that the rollout continues in its "trial" or "switched" phase. */
-export function isCarriedOver({ service, version, versionOf }: ServiceSnapshot, rollout: Rollout): boolean {
+export function continuesUnderNewerChange({ service, version, versionOf }: ServiceSnapshot, rollout: Rollout): boolean {
   const hasSameTemplate = versionOf(rollout.toVersion)?.templateHash === version.templateHash;
-  if (!hasSameTemplate || service.force !== rollout.force || service.isRollback) return false;
+  if (!hasSameTemplate || service.forceUpdateCount !== rollout.forceUpdateCount || service.isRollback) return false;
   // A failed trial starts again.
   return phaseOf(rollout) === "switched" || (phaseOf(rollout) === "trial" && !isPausedByFailure(rollout));
 }

@@ -2,13 +2,13 @@
 // healthy for the configured time or a user promotes them. A canary update then continues in batches. A blue-green
 // update switches all traffic and keeps the old tasks for a while. Pure.
 
-import { formatSpan } from "../../facts/rollouts.ts";
+import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import type { Rollout } from "../../model/rollout.ts";
 import type { UpdatePolicy, UpdateStrategy } from "../../model/update-policy.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { ServiceSnapshot } from "../service-snapshot.ts";
 import { isProgressDeadlineExceeded, failOnProgressDeadline, recordProgress } from "./failures.ts";
-import { type TaskSets, workingSlots } from "./task-sets.ts";
+import { type TaskSets, healthyOrCompletedSlots } from "./task-sets.ts";
 
 /** Promotes the new tasks once they have been healthy for `strategy.holdMs`, or on request. */
 export function planTrial(
@@ -28,8 +28,8 @@ export function planTrial(
     );
     return;
   }
-  const workingCount = workingSlots(newSlots).length;
-  // A slot is the place of one of the service's tasks. While all nodes are lost, `newSlots` is empty although the
+  const workingCount = healthyOrCompletedSlots(newSlots).length;
+  // A slot is one replica of the service. While all nodes are lost, `newSlots` is empty although the
   // service should have tasks. The trial must then wait instead of promoting.
   const expectsTasks =
     oldSlots.length > 0 || snapshot.tasks.some(({ record, isCurrent }) => record.desired === "running" && isCurrent);
@@ -49,7 +49,7 @@ export function planTrial(
   } else if (isPromotionRequested(snapshot, rollout)) {
     promote(builder, markPromotionHandled(snapshot, rollout), "promoted by a user", strategy);
   } else if (strategy.holdMs !== undefined && builder.view.isDue(rollout.healthySinceMs + strategy.holdMs)) {
-    const durationText = strategy.holdMs === 0 ? "" : ` for ${formatSpan(strategy.holdMs)}`;
+    const durationText = strategy.holdMs === 0 ? "" : ` for ${formatRoundedDuration(strategy.holdMs)}`;
     promote(builder, rollout, `all new tasks have been healthy${durationText}`, strategy);
   }
 }
@@ -74,7 +74,7 @@ function startHealthyTimer(builder: PlanBuilder, rollout: Rollout, { strategy }:
 }
 
 function describeDelay(holdMs: number): string {
-  return holdMs === 0 ? "at once" : `after ${formatSpan(holdMs)} of good health`;
+  return holdMs === 0 ? "at once" : `after ${formatRoundedDuration(holdMs)} of good health`;
 }
 
 /**
@@ -83,10 +83,12 @@ function describeDelay(holdMs: number): string {
  */
 function promote(builder: PlanBuilder, rollout: Rollout, reason: string, strategy: UpdateStrategy | undefined): void {
   const { progress: _progress, ...rest } = rollout;
-  const isSwitch = strategy?.kind === "blue-green";
-  const message = isSwitch ? `${reason}; the old tasks are kept for ${formatSpan(strategy.keepMs)}` : reason;
+  const isBlueGreen = strategy?.kind === "blue-green";
+  const message = isBlueGreen
+    ? `${reason}; the old tasks are kept for ${formatRoundedDuration(strategy.keepMs)}`
+    : reason;
   builder.saveRollout(
-    { ...rest, state: isSwitch ? "switched" : "updating", message, promotedAtMs: builder.view.nowMs },
+    { ...rest, state: isBlueGreen ? "switched" : "updating", message, promotedAtMs: builder.view.nowMs },
     message,
   );
 }
@@ -95,7 +97,7 @@ function promote(builder: PlanBuilder, rollout: Rollout, reason: string, strateg
  * After the blue-green switch, lets the rollout stop the old tasks once their retention time (`keepMs`) is over, or on
  * request.
  */
-export function planSwitched(
+export function planAfterBlueGreenSwitch(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,
   rollout: Rollout,

@@ -4,7 +4,7 @@
 import { once } from "node:events";
 import { expect, test } from "vitest";
 import type { HostStream } from "../../../../src/coordinator/agent-client/host-stream.ts";
-import { AVOID_DIRECT_MS, createNodePipe } from "../../../../src/coordinator/volumes/legacy/node-pipes.ts";
+import { RELAY_AFTER_FAILURE_MS, createNodePipe } from "../../../../src/coordinator/volumes/legacy/node-pipes.ts";
 import type { Node } from "../../../../src/core/model/records.ts";
 import { createKeyPair } from "../../../../src/ssh/key-pair.ts";
 import { Shop } from "../../../core/commands/shop-with-data.ts";
@@ -29,7 +29,7 @@ class Hosts {
   });
 
   async copy(server = "echo"): Promise<void> {
-    const from = { node: first, argv: ["ask"], head: Buffer.from("head ") };
+    const from = { node: first, argv: ["ask"], stdinPrefix: Buffer.from("head ") };
     try {
       await this.#pipe(from, { node: second, argv: [server] });
     } finally {
@@ -77,7 +77,7 @@ test("when two nodes cannot reach each other, a volume transfer goes through the
   hosts.way = "open";
   await hosts.copy();
   expect(hosts).toMatchObject({ logins: 1, running: 0, heard: ["head data", "head data"] });
-  await hosts.clock.advance(AVOID_DIRECT_MS);
+  await hosts.clock.advance(RELAY_AFTER_FAILURE_MS);
   await hosts.copy();
   expect([hosts.logins, hosts.heard.length]).toEqual([2, 2]);
 });

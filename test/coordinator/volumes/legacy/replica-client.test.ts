@@ -8,7 +8,7 @@ import { localHosts, LocalNode, VOLUME } from "../local-hosts.ts";
 const [from, to] = [new LocalNode("n1"), new LocalNode("n2")];
 const copies = createVolumeReplicaClient(localHosts(from, to));
 const DATA = "volumes/data/_data";
-const PLACING = { transferId: "t1", replaces: true };
+const PLACING = { transferId: "t1", mayOverwrite: true };
 
 beforeEach(() => {
   for (const host of [from, to]) host.reset();

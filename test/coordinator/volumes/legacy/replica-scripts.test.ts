@@ -16,7 +16,7 @@ import {
 } from "../../../../src/coordinator/volumes/legacy/replica-scripts.ts";
 import {
   swapInArgv,
-  removeArgv,
+  removeFilesArgv,
   sendArgv,
   unpackArgv,
 } from "../../../../src/coordinator/volumes/legacy/volume-scripts.ts";
@@ -36,23 +36,30 @@ const work = join(host.root, "work");
 const copy = { staging: "growing", volume: "copy" };
 
 /** Runs one sync pass and returns the number of files that differed. */
-async function pass(nodeId = "n1", isPaused = false): Promise<number> {
+async function pass(sourceNodeId = "n1", isPaused = false): Promise<number> {
   const { run } = { run: host.run.bind(host) };
   const compared = await run(
-    compareReplicaArgv({ volume: "data", workDir: work, nodeId, isPaused }),
+    compareReplicaArgv({ volume: "data", workDir: work, sourceNodeId, isPaused }),
     await run(listReplicaArgv(copy)),
   );
   const count = Number(compared.toString());
   if (count === 0) return 0;
   await run(createStagingArgv(copy, "c"));
-  await run(removeArgv(copy.staging, "c"), await run(deletedFilesArgv(work)));
-  await run(unpackArgv(copy.staging), await run(sendArgv({ volume: "data", workDir: work, isLast: isPaused })));
-  await run(saveSyncTimeArgv(copy.staging), await run(syncTimeArgv(work, nodeId)));
+  await run(removeFilesArgv(copy.staging, "c"), await run(deletedFilesArgv(work)));
+  await run(unpackArgv(copy.staging), await run(sendArgv({ volume: "data", workDir: work, isFinalPass: isPaused })));
+  await run(saveSyncTimeArgv(copy.staging), await run(syncTimeArgv(work, sourceNodeId)));
   return count;
 }
 
-function place(transferId: string, replaces = true): Promise<Buffer> {
-  const placing = { incoming: copy.staging, volume: copy.volume, transferId, replaces, labels: {}, isOptional: true };
+function place(transferId: string, mayOverwrite = true): Promise<Buffer> {
+  const placing = {
+    incoming: copy.staging,
+    volume: copy.volume,
+    transferId,
+    mayOverwrite,
+    labels: {},
+    skipIfIncomingMissing: true,
+  };
   return host.run(swapInArgv(placing));
 }
 

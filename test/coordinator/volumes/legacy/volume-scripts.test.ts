@@ -14,7 +14,7 @@ afterAll(() => host.remove());
 const FIRST_CHANGE = 16;
 
 test("the script that swaps new data into a volume can be killed at any command and run again without losing data", async () => {
-  const placing = { incoming: "incoming", volume: "data", transferId: "t1", replaces: true, labels: {} };
+  const placing = { incoming: "incoming", volume: "data", transferId: "t1", mayOverwrite: true, labels: {} };
   const found: string[] = [];
   for (let at = FIRST_CHANGE; ; at++) {
     sh(
@@ -44,17 +44,19 @@ test("swapping new data into a volume fails if the volume contains unrelated dat
   sh(
     "mkdir -p volumes/{data,incoming}/_data; echo theirs > volumes/data/_data/file; echo new > volumes/incoming/_data/file",
   );
-  const placing = { incoming: "incoming", volume: "data", transferId: "t1", replaces: false, labels: {} };
+  const placing = { incoming: "incoming", volume: "data", transferId: "t1", mayOverwrite: false, labels: {} };
   await expect(run(swapInArgv(placing))).rejects.toThrow("there is data in a volume data already");
   sh("rm -r volumes/incoming");
-  await expect(run(swapInArgv({ ...placing, replaces: true }))).rejects.toThrow("the new data is not there any more");
+  await expect(run(swapInArgv({ ...placing, mayOverwrite: true }))).rejects.toThrow(
+    "the new data is not there any more",
+  );
   expect(sh("cat volumes/data/_data/file")).toBe("theirs");
 });
 
 test("a retried replica sync may overwrite the data from its own first attempt, but a different sync may not", async () => {
   const place = (transferId: string, content: string): Promise<Buffer> => {
     sh(`mkdir -p volumes/incoming/_data; echo ${content} > volumes/incoming/_data/file`);
-    return run(swapInArgv({ incoming: "incoming", volume: "data", transferId, replaces: false, labels: {} }));
+    return run(swapInArgv({ incoming: "incoming", volume: "data", transferId, mayOverwrite: false, labels: {} }));
   };
   await place("t1", "first");
   await place("t1", "second");

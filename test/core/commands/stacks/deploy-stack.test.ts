@@ -13,7 +13,7 @@ import { idSourceFrom } from "../../../../src/core/model/ids.ts";
 import { type ConfigFile, type ConfigMount, MAX_CONFIG_BYTES } from "../../../../src/core/model/mounts.ts";
 import type { ServiceSpec, StackSpec } from "../../../../src/core/model/service-spec.ts";
 import { applyChanges, type MutableState } from "../../../../src/core/model/world.ts";
-import { createCalendar } from "../../../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../../../src/system/calendar.ts";
 import { plan } from "../../../../src/core/plan/plan.ts";
 import { commandContext } from "../../../fakes/command-context.ts";
 import { networkOf, serviceOf, stackOf } from "../../../fakes/stacks.ts";
@@ -346,7 +346,12 @@ describe("configs", () => {
     run(state, deployStack(mounting(contents("a"))));
     run(state, deployStack(mounting(contents("b"))));
     const planned = (): readonly string[] => {
-      const { steps } = plan({ ...new WorldModel().world(), state }, 2_000, idSourceFrom("x"), createCalendar());
+      const { steps } = plan(
+        { ...new WorldModel().world(), state },
+        2_000,
+        idSourceFrom("x"),
+        createNextRunCalculator(),
+      );
       return steps.flatMap((step) => (step.kind === "removeConfigs" ? step.ids : []));
     };
     expect(planned(), "a rollback would need it").toEqual([]);

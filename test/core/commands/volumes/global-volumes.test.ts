@@ -4,10 +4,10 @@ import { expect, test } from "vitest";
 import { scaleService } from "../../../../src/core/commands/services.ts";
 import { deployPartOfStack, deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { backupReadiness } from "../../../../src/core/commands/volumes/due-backups.ts";
-import { recoverData } from "../../../../src/core/commands/volumes/node-data.ts";
+import { reassignVolumeData } from "../../../../src/core/commands/volumes/node-data.ts";
 import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-data.ts";
 import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
-import { forgetData } from "../../../../src/core/commands/volumes/volumes.ts";
+import { abandonVolumeData } from "../../../../src/core/commands/volumes/volumes.ts";
 import { asId, type NodeId } from "../../../../src/core/model/ids.ts";
 import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
 import { applyChanges, type State } from "../../../../src/core/model/world.ts";
@@ -108,7 +108,7 @@ test("replicas that davit 0.2.0 has spread over the nodes each stay with their o
 test("`volume forget` and `volume use` change the database's node, and the global service keeps running", () => {
   const cluster = new SharedVolume([database(), shipper()]);
   const { shop, dataNode, worldOf } = cluster;
-  const forget = forgetData({ ref: "logs", isConnected: (id) => shop.world.presence.get(id) === "ready" });
+  const forget = abandonVolumeData({ ref: "logs", isConnected: (id) => shop.world.presence.get(id) === "ready" });
   expect(() => shop.run(forget)).toThrow("a global service keeps it in use");
   const shippers = shop.world.running("shop_shipper").filter(({ nodeId }) => nodeId !== dataNode);
   shop.world.lose(dataNode);
@@ -117,7 +117,7 @@ test("`volume forget` and `volume use` change the database's node, and the globa
   expect(cluster.pin.tiedNodeIds).toEqual([cluster.dataNode]);
   expect(cluster.dataNode).not.toBe(dataNode);
   shop.world.reconnect(dataNode);
-  shop.run(useVolumeData({ ref: "logs", node: dataNode, worldOf, namesOnNode: new Set(["logs"]) }));
+  shop.run(useVolumeData({ ref: "logs", node: dataNode, worldOf, volumeNamesOnNode: new Set(["logs"]) }));
   cluster.settle();
   expect([cluster.placesOf("shop_db"), cluster.pin.staleNodeIds]).toEqual([[dataNode], undefined]);
   expect(cluster.placesOf("shop_shipper")).toHaveLength(3);
@@ -131,7 +131,7 @@ test("a database waits for its removed node, and runs there again when the host 
   cluster.settle();
   expect(cluster.placesOf("shop_db")).toEqual([expect.stringContaining("which was removed")]);
   const removed = shop.world.state.removedNode.get(dataNode) ?? expect.fail("no removed node");
-  const { changes } = recoverData(shop.world.state, removed, shop.join("n9"), new Map([["logs", true]]));
+  const { changes } = reassignVolumeData(shop.world.state, removed, shop.join("n9"), new Map([["logs", true]]));
   applyChanges(shop.world.state, changes);
   cluster.settle();
   expect(cluster.placesOf("shop_db")).toEqual(["n9"]);
@@ -140,7 +140,7 @@ test("a database waits for its removed node, and runs there again when the host 
 test("a backup reads the database's data, and a move is refused", () => {
   const cluster = new SharedVolume([shipper("agent"), database()]);
   const { shop, dataNode, worldOf } = cluster;
-  const run = { id: asId<"backupRun">("run"), kind: "backup", sinceMs: 0 } as const;
+  const run = { id: asId<"backupRun">("run"), kind: "backup", requestedAtMs: 0 } as const;
   const readiness = backupReadiness(shop.world.world(), { id: cluster.pin.id, repository: "/mnt/nas" }, run);
   expect(readiness).toMatchObject({ kind: "proceed", node: { id: dataNode } });
   expect(() => shop.run(moveVolume({ ref: "logs", worldOf }))).toThrow("separate data on each of 3 nodes");

@@ -5,8 +5,8 @@ import { describe, expect, test } from "vitest";
 import {
   volumesOnRemovedNodes,
   volumesOnlyOn,
-  formerNode,
-  recoverData,
+  findFormerNode,
+  reassignVolumeData,
 } from "../../../../src/core/commands/volumes/node-data.ts";
 import type { VolumePin } from "../../../../src/core/model/volume-pin.ts";
 import { applyChanges } from "../../../../src/core/model/world.ts";
@@ -49,11 +49,11 @@ describe("rejoin of a removed host", () => {
   const joinedAgain = (shop: Shop, hasVolume: boolean, formerId?: string): readonly string[] => {
     const { state } = shop.world;
     const former = formerId === undefined ? {} : { formerId };
-    const removed = formerNode(state, { hostKey: `key of ${shop.dataNode}`, address: ADDRESS, ...former });
+    const removed = findFormerNode(state, { hostKey: `key of ${shop.dataNode}`, address: ADDRESS, ...former });
     if (removed === undefined) expect.fail("the host is not known again");
     expect(volumesOnRemovedNodes(state)).toEqual(["data"]);
     const id = shop.join("back", `key of ${shop.dataNode}`);
-    const { changes, found } = recoverData(state, removed, id, new Map([["data", hasVolume]]));
+    const { changes, found } = reassignVolumeData(state, removed, id, new Map([["data", hasVolume]]));
     applyChanges(state, changes);
     shop.settle();
     return found;
@@ -86,10 +86,12 @@ describe("rejoin of a removed host", () => {
     const hostKey = `key of ${shop.dataNode}`;
     const address = state.removedNode.get(shop.dataNode)?.address ?? ADDRESS;
     shop.join("clone", hostKey);
-    expect(formerNode(state, { hostKey, address: ADDRESS })).toBeUndefined();
-    expect(formerNode(state, { hostKey, address })?.id).toBe(shop.dataNode);
-    expect(formerNode(state, { hostKey: "new", address: ADDRESS, formerId: shop.dataNode })?.id).toBe(shop.dataNode);
-    expect(formerNode(state, { hostKey: "installed anew", address })?.id).toBe(shop.dataNode);
+    expect(findFormerNode(state, { hostKey, address: ADDRESS })).toBeUndefined();
+    expect(findFormerNode(state, { hostKey, address })?.id).toBe(shop.dataNode);
+    expect(findFormerNode(state, { hostKey: "new", address: ADDRESS, formerId: shop.dataNode })?.id).toBe(
+      shop.dataNode,
+    );
+    expect(findFormerNode(state, { hostKey: "installed anew", address })?.id).toBe(shop.dataNode);
   });
 });
 

@@ -120,7 +120,7 @@ test("a volume backup waits while its node is lost, and a single event reports i
   expect(shop.stage).toMatch(/^wait: .*, which has its backups, does not answer$/);
   shop.startDue(HOUR_MS);
   shop.startDue(HOUR_MS);
-  expect([shop.record.run?.isOverdue, shop.events]).toEqual([true, ["volume.backup_overdue"]]);
+  expect([shop.record.run?.wasReportedOverdue, shop.events]).toEqual([true, ["volume.backup_overdue"]]);
 });
 
 test("a failing volume backup is attempted three times in total, but a permanent failure is not retried", () => {
@@ -212,9 +212,9 @@ test("a volume records when a backup attempt failed, even while retries remain, 
   );
   const fromMs = shop.world.nowMs;
   shop.run(recordRunFailure({ ...shop.currentRun, nowMs: fromMs + 5 }, "unreadable", false));
-  expect(shop.record.failedSpan).toEqual({ fromMs, untilMs: fromMs + 5 });
+  expect(shop.record.failurePeriod).toEqual({ fromMs, untilMs: fromMs + 5 });
   shop.completeBackup("aa");
-  expect(shop.record.failedSpan).toBeUndefined();
+  expect(shop.record.failurePeriod).toBeUndefined();
 });
 
 test("a backup to a repository that is known to be damaged gives a warning, and a backup to another repository clears the warning", () => {
@@ -339,5 +339,5 @@ test("after a node was removed with a volume's data, the volume owns no backup r
   shop.run(() => claimRepository(shop.record.id, "/mnt", undefined)(shop.world.state));
   copyToOtherNode(shop);
   shop.remove(shop.dataNode, ["data"]);
-  expect([shop.record.ownRepositories, shop.pin?.isForgotten]).toEqual([[], true]);
+  expect([shop.record.ownedRepositories, shop.pin?.wasResetToEmpty]).toEqual([[], true]);
 });

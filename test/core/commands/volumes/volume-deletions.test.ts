@@ -8,10 +8,10 @@ import {
   recordDataDeleted,
   recordDeletionFailure,
   deletionBlocker,
-  keepLastCopy,
+  cancelDeletionOfLastCopy,
 } from "../../../../src/core/commands/volumes/volume-deletions.ts";
 import type { PendingDataDeletion } from "../../../../src/core/model/host-leftovers.ts";
-import { recoverData } from "../../../../src/core/commands/volumes/node-data.ts";
+import { reassignVolumeData } from "../../../../src/core/commands/volumes/node-data.ts";
 import { applyChanges } from "../../../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { removeStaleData, removeVolume } from "../../../../src/core/commands/volumes/volumes.ts";
@@ -33,7 +33,7 @@ describe("stack removal with volumes", () => {
       description: `its data on ${shop.dataNode} is deleted`,
     });
     expect(warnings).toEqual([]);
-    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }, { nodeId: shop.other }]);
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, isKnownToHaveData: true }, { nodeId: shop.other }]);
   });
 
   test("when a removed stack is deployed again, it does not start on a node until its old volume data there is deleted", () => {
@@ -69,8 +69,8 @@ describe("stack removal with volumes", () => {
     expect(deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode })).toBe("removed");
     const removed = state.removedNode.get(shop.dataNode) ?? expect.fail("the node is forgotten");
     const id = shop.join("back");
-    applyChanges(state, recoverData(state, removed, id, new Map([["data", true]])).changes);
-    expect(copiesOf(shop)).toContainEqual({ nodeId: id, wasUsed: true });
+    applyChanges(state, reassignVolumeData(state, removed, id, new Map([["data", true]])).changes);
+    expect(copiesOf(shop)).toContainEqual({ nodeId: id, isKnownToHaveData: true });
     expect(state.removedNode.size).toBe(0);
   });
 
@@ -79,8 +79,8 @@ describe("stack removal with volumes", () => {
     shop.run(REMOVE);
     shop.settle();
     shop.run(removeNode(shop.other));
-    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }]);
-    shop.run(removeNode(shop.dataNode, { isCleaned: true, deleted: new Set(["data"]) }));
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, isKnownToHaveData: true }]);
+    shop.run(removeNode(shop.dataNode, { isHostCleaned: true, deletedVolumeNames: new Set(["data"]) }));
     expect([shop.world.state.volumeDeletion.size, shop.world.state.removedNode.size]).toEqual([0, 0]);
   });
 
@@ -124,7 +124,7 @@ describe("stale volume data", () => {
     shop.forget();
     expect(shop.pin).toMatchObject({ nodeIds: [], staleNodeIds: [shop.dataNode] });
     shop.run(removeStaleData("data"));
-    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, wasUsed: true }]);
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, isKnownToHaveData: true }]);
     shop.run(recordDataDeleted("data", shop.dataNode, true));
     shop.world.reconnect(shop.dataNode);
     shop.settle();
@@ -169,7 +169,9 @@ test("an unused volume can be removed with or without its data", () => {
     shop.settle();
     shop.run(removeVolume("data", withData));
     expect(shop.world.state.volume.size).toBe(0);
-    expect(copiesOf(shop)).toEqual(withData ? [{ nodeId: shop.dataNode, wasUsed: true }, { nodeId: shop.other }] : []);
+    expect(copiesOf(shop)).toEqual(
+      withData ? [{ nodeId: shop.dataNode, isKnownToHaveData: true }, { nodeId: shop.other }] : [],
+    );
   }
 });
 
@@ -213,7 +215,7 @@ describe("an old copy that was pruned while its node was down", () => {
     shop.settle();
     shop.settle();
     const blocker = () => deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode });
-    const keep = () => shop.run(() => keepLastCopy(shop.world.world(), "data", shop.dataNode));
+    const keep = () => shop.run(() => cancelDeletionOfLastCopy(shop.world.world(), "data", shop.dataNode));
     return { shop, blocker, keep };
   }
 

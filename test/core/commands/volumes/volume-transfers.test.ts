@@ -3,7 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import {
-  endTransfer,
+  cancelTransfer,
   beginCutover,
   importVolume,
   moveVolume,
@@ -75,7 +75,7 @@ describe("volume move", () => {
     expect(stage(shop)).toBe("unlock");
     shop.run(recordTransferFailure(transfer.id, "too old"));
     expect(stage(shop)).toBe("wait");
-    shop.run(endTransfer(transfer.id, "cancelled"));
+    shop.run(cancelTransfer(transfer.id, "cancelled"));
     expect(() => startMove(shop)).toThrow("too old to copy data");
     expect(() => shop.run(importVolume({ ref: "data", worldOf: worldOf(shop) }))).toThrow("too old to copy data");
   });
@@ -87,7 +87,7 @@ describe("volume move", () => {
     shop.run(recordTransferFailure(transfer.id, "no answer"));
     shop.settle();
     expect([stage(shop), shop.place]).toEqual(["copy", shop.dataNode]);
-    expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ failure: "no answer" });
+    expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ lastError: "no answer" });
   });
 
   test("when a volume move's target node is lost, the service resumes and the move waits; the move ends if the volume is no longer pinned to a node", () => {
@@ -100,7 +100,7 @@ describe("volume move", () => {
     expect(stage(shop)).toBe("wait");
     shop.forget(shop.dataNode);
     shop.world.state.volumePin.clear();
-    expect(stage(shop)).toBe("end");
+    expect(stage(shop)).toBe("cancel");
   });
 
   test("requesting the same volume move again continues it, and requesting a move back to the source node cancels it", () => {
@@ -140,7 +140,7 @@ test("imported data replaces the data of a volume while its service is stopped",
   expect(() => shop.run(importVolume({ ref: "data", node: shop.other, worldOf: worldOf(shop) }))).toThrow(
     `its data is on ${shop.dataNode}`,
   );
-  shop.run(endTransfer(transfer.id, "twice"));
+  shop.run(cancelTransfer(transfer.id, "twice"));
   expect(shop.place).toBe(shop.dataNode);
 });
 
@@ -148,5 +148,5 @@ test("a volume move ends when its source node is removed", () => {
   const shop = new Shop();
   startMove(shop);
   shop.remove(shop.dataNode);
-  expect(stage(shop)).toBe("end");
+  expect(stage(shop)).toBe("cancel");
 });

@@ -52,7 +52,10 @@ export class Jobs extends WorldModel {
   requestRun(name: string): void {
     const service = this.state.service.get(name);
     if (service?.job === undefined) return expect.fail("no such job");
-    this.state.service.set(name, { ...service, job: { ...service.job, requested: service.job.requested + 1 } });
+    this.state.service.set(name, {
+      ...service,
+      job: { ...service.job, requestedRunCount: service.job.requestedRunCount + 1 },
+    });
     this.planUntilIdle();
   }
 

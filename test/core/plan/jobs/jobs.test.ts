@@ -143,7 +143,7 @@ describe("a global job", () => {
   test("a global job runs on the nodes that existed when the run started, and does not wait for a removed node", () => {
     const jobs = new Jobs(2);
     jobs.job("tidy", {}, { kind: "global-job" });
-    expect(jobs.live("tidy").map((task) => task.onlyNode)).toEqual(["n1", "n2"]);
+    expect(jobs.live("tidy").map((task) => task.boundNodeId)).toEqual(["n1", "n2"]);
     jobs.node("n3");
     jobs.planUntilIdle();
     expect(jobs.live("tidy")).toHaveLength(2);

@@ -4,10 +4,10 @@ import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { idSourceFrom } from "../../../../src/core/model/ids.ts";
 import { plan } from "../../../../src/core/plan/plan.ts";
-import { createCalendar } from "../../../../src/system/calendar.ts";
+import { createNextRunCalculator } from "../../../../src/system/calendar.ts";
 import { EACH_MINUTE, Jobs, MINUTE_MS } from "./jobs-model.ts";
 
-const calendar = createCalendar();
+const calendar = createNextRunCalculator();
 
 describe("job schedules", () => {
   test("a scheduled job runs at each scheduled time but not when it is deployed, and the planner reports the next run time", () => {
@@ -16,7 +16,9 @@ describe("job schedules", () => {
     expect(jobs.runs("tick")).toEqual([]);
     expect(jobs.wakeAtMs).toBe(Date.UTC(2026, 0, 5, 10, 1));
     jobs.advance(30_000);
-    expect(jobs.runs("tick")).toMatchObject([{ number: 1, cause: "scheduled", tickAtMs: Date.UTC(2026, 0, 5, 10, 1) }]);
+    expect(jobs.runs("tick")).toMatchObject([
+      { number: 1, cause: "scheduled", scheduledAtMs: Date.UTC(2026, 0, 5, 10, 1) },
+    ]);
     jobs.endAll("tick");
     jobs.advance(MINUTE_MS);
     expect(jobs.states("tick")).toEqual(["1 succeeded", "2 running"]);
@@ -26,7 +28,9 @@ describe("job schedules", () => {
     const jobs = new Jobs();
     jobs.job("tick", EACH_MINUTE);
     jobs.advance(30 * MINUTE_MS);
-    expect(jobs.runs("tick")).toMatchObject([{ state: "running", missed: 29, tickAtMs: Date.UTC(2026, 0, 5, 10, 30) }]);
+    expect(jobs.runs("tick")).toMatchObject([
+      { state: "running", missedRunCount: 29, scheduledAtMs: Date.UTC(2026, 0, 5, 10, 30) },
+    ]);
   });
 
   test("after a day of downtime, a job scheduled every second runs once for the most recent scheduled time, without enumerating all missed times", () => {
@@ -39,7 +43,7 @@ describe("job schedules", () => {
       return calendar(schedule, afterMs);
     });
     expect(steps.flatMap((step) => (step.kind === "run" ? [step.run] : []))).toMatchObject([
-      { state: "running", missed: 1_000, tickAtMs: Date.UTC(2026, 0, 6, 10, 0, 30) },
+      { state: "running", missedRunCount: 1_000, scheduledAtMs: Date.UTC(2026, 0, 6, 10, 0, 30) },
     ]);
     // Only 1,000 of the 86,400 missed times are counted.
     expect(asked).toBeLessThan(1_050);
@@ -151,7 +155,7 @@ describe("job schedules", () => {
           for (let passes = wait % 3; passes > 0; passes--) jobs.plan();
         }
         jobs.planUntilIdle();
-        const covered = jobs.runs("tick").map((run) => [run.tickAtMs ?? 0, run.missed ?? 0] as const);
+        const covered = jobs.runs("tick").map((run) => [run.scheduledAtMs ?? 0, run.missedRunCount ?? 0] as const);
         const ticks = covered.map(([tick]) => tick);
         expect(new Set(ticks).size, "a tick twice").toBe(ticks.length);
         const due = Math.floor(jobs.nowMs / MINUTE_MS) - Math.floor(startMs / MINUTE_MS);

@@ -13,7 +13,7 @@ import { one, running, three, versions } from "./rollout-fixtures.ts";
 const STOP_FIRST: Partial<UpdatePolicy> = { order: "stop-first" };
 
 function prepared(world: WorldModel): readonly Task[] {
-  return world.live("web").filter(({ onlyPrepare }) => onlyPrepare === true);
+  return world.live("web").filter(({ isPrepareOnly }) => isPrepareOnly === true);
 }
 
 function oneOnOneNode(from = template()): WorldModel {
@@ -168,7 +168,7 @@ describe("stop-first updates", () => {
     expect(versions(world)).toEqual([2]);
     world.run(12_000);
     const [now] = world.live("web");
-    expect([now?.onlyPrepare, now?.startsAfter, now?.waitReason]).toEqual([undefined, undefined, undefined]);
+    expect([now?.isPrepareOnly, now?.startsAfter, now?.waitReason]).toEqual([undefined, undefined, undefined]);
   });
 
   test("update parallelism is respected even when a newer update replaces a task that was created in advance and is about to start", () => {

@@ -95,7 +95,7 @@ describe("a failed version", () => {
     world.run(30_000);
     world.rollBack("web", 2);
     world.run(30_000);
-    expect(world.state.rollout.get("web")).toMatchObject({ state: "rolled_back", unhealthy: 1 });
+    expect(world.state.rollout.get("web")).toMatchObject({ state: "rolled_back", unhealthyCount: 1 });
     expect(world.state.serviceVersion.get("web/2")?.stable).toBe(false);
     expect(world.plan()).toEqual([]);
   });
@@ -123,7 +123,7 @@ describe("a failed version", () => {
     world.run(30_000);
     const updated = world.state.service.get("web") ?? service;
     world.broken.add("web:v2");
-    world.state.service.set("web", { ...updated, force: updated.force + 1 });
+    world.state.service.set("web", { ...updated, forceUpdateCount: updated.forceUpdateCount + 1 });
     world.run(20_000);
     expect(stateOf(world)).toBe("paused");
     expect(world.state.service.get("web")?.version).toBe(2);

@@ -186,7 +186,7 @@ describe("canaries", () => {
     world.run(12_000);
     expect(rollout(world).state).toBe("completed");
     const service = world.state.service.get("web") ?? expect.fail("no service");
-    world.state.service.set("web", { ...service, force: 1 });
+    world.state.service.set("web", { ...service, forceUpdateCount: 1 });
     world.run(20_000, () => expect(rollout(world).state).not.toBe("trial"));
     expect(rollout(world).state).toBe("completed");
     expectSteadyState(world);

@@ -7,7 +7,7 @@ import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
-import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
+import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
 import { activeEndpoints } from "../firewall/balance.ts";
 import { gatewayOf } from "../firewall/rule-inputs.ts";
 
@@ -57,7 +57,7 @@ export class Activator {
    * Only scale-to-zero services have the field `waking`. It lists the ports on which a new connection scales the
    * service up.
    */
-  update(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
+  update(view: NetworkView): ReadonlyMap<ServiceId, WakeListener> {
     const address = gatewayOf(view.node.subnet);
     const scaleToZeroServices = new Map(
       view.services.filter(({ waking }) => waking !== undefined).map((service) => [service.serviceId, service]),
@@ -98,7 +98,7 @@ export class Activator {
   }
 
   #reportWaiting(): void {
-    const waiting = [...this.#services].filter(([, activator]) => activator.isWaiting).map(([id]) => id);
+    const waiting = [...this.#services].filter(([, activator]) => activator.isWaitingForEndpoint).map(([id]) => id);
     this.#timer?.cancel();
     this.#timer = undefined;
     if (waiting.length === 0) return;
@@ -122,13 +122,13 @@ type HeldConnection = {
 class ServiceActivator {
   readonly address: string;
   readonly #context: ActivatorContext;
-  readonly #name: string;
+  readonly #serviceName: string;
   readonly #events: { readonly onListening: () => void; readonly onWaiting: () => void };
   readonly #listeners = new Map<number, Listener>();
   readonly #heldConnections = new Set<HeldConnection>();
   readonly #openSockets = new Set<Socket>();
   #endpoints: readonly string[] = [];
-  #awaitingResponse = 0;
+  #awaitingResponseCount = 0;
   #roundRobinIndex = 0;
 
   constructor(
@@ -138,7 +138,7 @@ class ServiceActivator {
     events: { readonly onListening: () => void; readonly onWaiting: () => void },
   ) {
     this.#context = context;
-    this.#name = name;
+    this.#serviceName = name;
     this.address = address;
     this.#events = events;
   }
@@ -153,7 +153,7 @@ class ServiceActivator {
   }
 
   /** Whether connections are held because the service has no endpoint. */
-  get isWaiting(): boolean {
+  get isWaitingForEndpoint(): boolean {
     return this.#heldConnections.size > 0 && this.#endpoints.length === 0;
   }
 
@@ -169,7 +169,7 @@ class ServiceActivator {
       this.#listeners.delete(port);
     }
     for (const port of ports) if (!this.#listeners.has(port)) this.#listen(port);
-    this.#release();
+    this.#proxyHeldConnections();
   }
 
   close(): void {
@@ -185,7 +185,7 @@ class ServiceActivator {
     const listener: Listener = { server, localPort: undefined };
     this.#listeners.set(port, listener);
     server.on("error", (error) => {
-      this.#context.log.warn("cannot hold connections", { service: this.#name, port, reason: reasonOf(error) });
+      this.#context.log.warn("cannot hold connections", { service: this.#serviceName, port, reason: reasonOf(error) });
       // The next update retries. After a boot, the bridge may not exist yet.
       if (this.#listeners.get(port) === listener) this.#listeners.delete(port);
     });
@@ -218,8 +218,8 @@ class ServiceActivator {
       const connection: HeldConnection = { socket, port, firstChunk, timer };
       this.#heldConnections.add(connection);
       socket.once("close", () => this.#removeHeld(connection));
-      this.#release();
-      if (this.isWaiting) this.#events.onWaiting();
+      this.#proxyHeldConnections();
+      if (this.isWaitingForEndpoint) this.#events.onWaiting();
     };
     socket.once("data", hold);
     socket.once("end", () => {
@@ -239,15 +239,15 @@ class ServiceActivator {
   }
 
   #timeOut(connection: HeldConnection): void {
-    this.#context.log.warn("no task was ready in time", { service: this.#name, afterMs: HOLD_TIMEOUT_MS });
+    this.#context.log.warn("no task was ready in time", { service: this.#serviceName, afterMs: HOLD_TIMEOUT_MS });
     this.#removeHeld(connection);
     connection.socket.resetAndDestroy();
   }
 
   /** Proxies held connections to endpoints, until `MAX_AWAITING_RESPONSE` connections are waiting for a response. */
-  #release(): void {
+  #proxyHeldConnections(): void {
     for (const connection of this.#heldConnections) {
-      if (this.#endpoints.length === 0 || this.#awaitingResponse >= MAX_AWAITING_RESPONSE) return;
+      if (this.#endpoints.length === 0 || this.#awaitingResponseCount >= MAX_AWAITING_RESPONSE) return;
       this.#removeHeld(connection);
       this.#proxy(connection, 1);
     }
@@ -256,15 +256,15 @@ class ServiceActivator {
   #proxy({ socket, port, firstChunk, timer: _timer }: HeldConnection, attempt: number): void {
     const host = this.#endpoints[this.#roundRobinIndex++ % this.#endpoints.length];
     if (host === undefined || socket.destroyed) return void socket.destroy();
-    this.#awaitingResponse += 1;
+    this.#awaitingResponseCount += 1;
     const upstream = connect({ host, port, allowHalfOpen: true, noDelay: true });
     let hasStoppedAwaiting = false;
     const stopAwaiting = (): void => {
       if (hasStoppedAwaiting) return;
       hasStoppedAwaiting = true;
       responseTimer.cancel();
-      this.#awaitingResponse -= 1;
-      this.#release();
+      this.#awaitingResponseCount -= 1;
+      this.#proxyHeldConnections();
     };
     const responseTimer = this.#context.clock.after(RESPONSE_TIMEOUT_MS, stopAwaiting);
     let isConnected = false;

@@ -9,7 +9,7 @@ import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { Loop } from "../../../../src/ports/loop.ts";
-import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
+import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
 import type { Activator } from "./activator.ts";
 
 const POLL_INTERVAL_MS = 3_000;
@@ -25,7 +25,7 @@ export type ServiceActivityContext = {
   readonly trafficSources: readonly ((services: readonly ServiceRoutes[]) => Promise<readonly ServiceId[]>)[];
 };
 
-export class ServiceActivity {
+export class ServiceActivityReporter {
   readonly #context: ServiceActivityContext;
   #services: readonly ServiceRoutes[] = [];
   #report: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void = () => undefined;
@@ -54,7 +54,7 @@ export class ServiceActivity {
     this.#context.activator.start({ onListenersChanged, onWaiting: (waiting) => report(waiting, []) });
   }
 
-  update(view: NetworkView): ReadonlyMap<ServiceId, Activation> {
+  update(view: NetworkView): ReadonlyMap<ServiceId, WakeListener> {
     this.#services = view.services.filter(({ waking }) => waking !== undefined);
     if (this.#services.length > 0 && !this.#isPolling) this.#loop.wakeIn(POLL_INTERVAL_MS);
     this.#isPolling ||= this.#services.length > 0;

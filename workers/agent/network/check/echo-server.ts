@@ -14,7 +14,7 @@ type StreamState = { bytes: number };
 
 export class EchoServer {
   #address: string | undefined;
-  #close: () => void = () => {};
+  #closeSockets: () => void = () => {};
   #peers: ReadonlySet<string> = new Set();
   #streamCount = 0;
 
@@ -37,15 +37,15 @@ export class EchoServer {
     });
     const tcp = this.#listenForStreams(address);
     this.#address = address;
-    this.#close = () => {
+    this.#closeSockets = () => {
       udp.close();
       tcp.stop(true);
     };
   }
 
   close(): void {
-    this.#close();
-    this.#close = () => {};
+    this.#closeSockets();
+    this.#closeSockets = () => {};
     this.#address = undefined;
   }
 

@@ -5,14 +5,14 @@
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
-import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
+import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
 import { parseWireguard } from "../mesh/read-state.ts";
-import type { HostCommand } from "../run-command.ts";
+import type { RunHostCommand } from "../run-command.ts";
 import { ECHO_PORT } from "./echo-server.ts";
 
 const SMALL_PACKET_BYTES = 64;
 const SMALL_PACKET_COUNT = 10;
-const FULL_PACKET_COUNT = 5;
+const LARGE_PACKET_COUNT = 5;
 const PACKET_INTERVAL_MS = 20;
 /** How long to wait for the last echoes. A first handshake adds one round trip. */
 const ECHO_TIMEOUT_MS = 1_500;
@@ -25,16 +25,16 @@ const HEADER_BYTES = 28;
 
 /**
  * Measures the connection to a peer. `withThroughput` also measures throughput, which takes a second and saturates the
- * link. In the result, `back` counts the echoed packets, and `hostAnswers` means that the host is reachable.
+ * link.
  */
 export async function measurePeer(
-  run: HostCommand,
+  run: RunHostCommand,
   mesh: MeshRoutes,
   self: MeshNode,
   peer: MeshNode,
   withThroughput: boolean,
 ): Promise<PeerMeasurement> {
-  const link = mesh.encryption === "wireguard" ? MESH_LINK : TUNNEL_LINK;
+  const link = mesh.encryption === "wireguard" ? WIREGUARD_LINK : VXLAN_LINK;
   const mtuBytes = Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
   const smallEchoes = await measureRoundTrips(
     self.meshAddress,
@@ -42,15 +42,15 @@ export async function measurePeer(
     SMALL_PACKET_BYTES,
     SMALL_PACKET_COUNT,
   );
-  const fullEchoes =
-    smallEchoes.times.length === 0
-      ? { times: [] }
-      : await measureRoundTrips(self.meshAddress, peer.meshAddress, mtuBytes - HEADER_BYTES, FULL_PACKET_COUNT);
+  const largeEchoes =
+    smallEchoes.roundTripsMs.length === 0
+      ? { roundTripsMs: [] }
+      : await measureRoundTrips(self.meshAddress, peer.meshAddress, mtuBytes - HEADER_BYTES, LARGE_PACKET_COUNT);
   const bitsPerSecond =
-    withThroughput && fullEchoes.times.length > 0 ? await measureThroughput(peer.meshAddress) : undefined;
+    withThroughput && largeEchoes.roundTripsMs.length > 0 ? await measureThroughput(peer.meshAddress) : undefined;
   const handshakeAgoS = await secondsSinceHandshake(run, peer);
-  const isHostReachable = smallEchoes.times.length > 0 ? true : await respondsToPing(run, peer.endpoint.host);
-  const sortedTimes = smallEchoes.times.toSorted((a, b) => a - b);
+  const isHostReachable = smallEchoes.roundTripsMs.length > 0 ? true : await respondsToPing(run, peer.endpoint.host);
+  const sortedTimes = smallEchoes.roundTripsMs.toSorted((a, b) => a - b);
   const medianMs = sortedTimes[Math.floor(sortedTimes.length / 2)];
   return {
     nodeId: peer.nodeId,
@@ -61,7 +61,7 @@ export async function measurePeer(
     ...(handshakeAgoS === undefined ? {} : { handshakeAgoS }),
     ...(isHostReachable === undefined ? {} : { hostAnswers: isHostReachable }),
     small: { sent: SMALL_PACKET_COUNT, back: sortedTimes.length, ...(medianMs === undefined ? {} : { medianMs }) },
-    full: { sent: FULL_PACKET_COUNT, back: fullEchoes.times.length, bytes: mtuBytes },
+    full: { sent: LARGE_PACKET_COUNT, back: largeEchoes.roundTripsMs.length, bytes: mtuBytes },
     ...(bitsPerSecond === undefined ? {} : { bitsPerSecond }),
   };
 }
@@ -72,9 +72,9 @@ async function measureRoundTrips(
   to: string,
   bytes: number,
   count: number,
-): Promise<{ readonly times: readonly number[] }> {
+): Promise<{ readonly roundTripsMs: readonly number[] }> {
   const sentAt = new Map<number, number>();
-  const times: number[] = [];
+  const roundTripsMs: number[] = [];
   const { promise: allEchoed, resolve } = Promise.withResolvers<void>();
   const socket = await Bun.udpSocket({
     hostname: from,
@@ -84,8 +84,8 @@ async function measureRoundTrips(
         const timestamp = sentAt.get(sequence);
         if (timestamp === undefined || port !== ECHO_PORT || address !== to || packet.length !== bytes) return;
         sentAt.delete(sequence);
-        times.push(performance.now() - timestamp);
-        if (times.length === count) resolve();
+        roundTripsMs.push(performance.now() - timestamp);
+        if (roundTripsMs.length === count) resolve();
       },
       // A rejected or oversized packet counts as lost.
       error() {},
@@ -100,7 +100,7 @@ async function measureRoundTrips(
       await Bun.sleep(PACKET_INTERVAL_MS);
     }
     await Promise.race([allEchoed, Bun.sleep(ECHO_TIMEOUT_MS)]);
-    return { times };
+    return { roundTripsMs };
   } finally {
     socket.close();
   }
@@ -156,14 +156,14 @@ async function measureThroughput(to: string): Promise<number | undefined> {
   }
 }
 
-async function secondsSinceHandshake(run: HostCommand, peer: MeshNode): Promise<number | undefined> {
-  const result = await run(["wg", "show", MESH_LINK, "dump"]);
+async function secondsSinceHandshake(run: RunHostCommand, peer: MeshNode): Promise<number | undefined> {
+  const result = await run(["wg", "show", WIREGUARD_LINK, "dump"]);
   const timestamp = parseWireguard(result.stdout)?.peers.get(peer.meshKey ?? "")?.handshakeAt ?? 0;
   return timestamp === 0 ? undefined : Math.max(0, Date.now() / 1_000 - timestamp);
 }
 
 /** Whether the host responds to ping. Returns undefined if `ping` is not installed. */
-async function respondsToPing(run: HostCommand, host: string): Promise<boolean | undefined> {
+async function respondsToPing(run: RunHostCommand, host: string): Promise<boolean | undefined> {
   const result = await run(["ping", "-n", "-q", "-c", "2", "-i", "0.3", "-W", "1", host]);
   return result.exitCode === 127 ? undefined : result.exitCode === 0;
 }

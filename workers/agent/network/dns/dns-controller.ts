@@ -10,7 +10,7 @@ import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
 import { readIfExists } from "../../state/disk.ts";
-import { type HostCommand, mustRun } from "../run-command.ts";
+import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { Forwarder } from "./forwarder.ts";
 import { type ResolverState, listen, type NameServer } from "./name-server.ts";
 import { Responder } from "./respond.ts";
@@ -28,7 +28,7 @@ const DNS_REDIRECT_TABLE = "davit_names";
 const ADDRESS_RETRY_MS = 100;
 
 export type DnsControllerDeps = {
-  readonly run: HostCommand;
+  readonly run: RunHostCommand;
   readonly clock: Clock;
   readonly log: Log;
   /** The directory for the tasks' resolv.conf files, inside the agent's state directory. */
@@ -57,7 +57,7 @@ export class DnsController implements NetworkController {
     const servers = new Map(view.tasks.flatMap(customDnsEntries));
     this.#gateways = new Set(view.mesh.nodes.map(({ subnet }) => gatewayOf(subnet)));
     const zone = new Zone(view, (items) => this.#rotate(items));
-    this.#state = { zone, responder: new Responder(zone), serversOf: (address) => servers.get(address) };
+    this.#state = { zone, responder: new Responder(zone), customDnsServersOf: (address) => servers.get(address) };
     this.#hasTasks = view.tasks.length > 0;
     await this.#writeFiles(view.tasks, view.mesh, view.node.nodeId);
     await this.#ensureListening(gatewayOf(view.node.subnet));
@@ -136,7 +136,7 @@ export class DnsController implements NetworkController {
   async #ensureRedirect(address: string): Promise<void> {
     const { run } = this.#deps;
     if ((await run(["nft", "list", "chain", "ip", DNS_REDIRECT_TABLE, "lead_names"])).exitCode === 0) return;
-    await mustRun(run, "redirect DNS queries to another port", ["nft", "-f", "-"], {
+    await runOrThrow(run, "redirect DNS queries to another port", ["nft", "-f", "-"], {
       stdin: renderDnsRedirect(address),
     });
   }

@@ -11,11 +11,11 @@ const TABLE = "ip davit_names";
 
 /**
  * Returns input for `nft -f` in a container's network namespace. The chain `ask_node` redirects queries to the node's
- * resolver (`resolver`) before Docker's own rules run at priority -100. The chain `leave` masquerades the loopback
+ * resolver before Docker's own rules run at priority -100. The chain `leave` masquerades the loopback
  * source address of those queries. The chain `keep_loopback` drops packets that arrive from outside and have a loopback
  * destination.
  */
-export function renderResolverRules(resolver: string): string {
+export function renderResolverRules(nodeResolverAddress: string): string {
   return `table ${TABLE}
 delete table ${TABLE}
 table ${TABLE} {
@@ -25,11 +25,11 @@ table ${TABLE} {
   }
   chain ask_node {
     type nat hook output priority -110; policy accept;
-    ip daddr ${DOCKER_RESOLVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${resolver}:53
+    ip daddr ${DOCKER_RESOLVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${nodeResolverAddress}:53
   }
   chain leave {
     type nat hook postrouting priority 90; policy accept;
-    ip saddr 127.0.0.0/8 ip daddr ${resolver} masquerade
+    ip saddr 127.0.0.0/8 ip daddr ${nodeResolverAddress} masquerade
   }
 }
 `;

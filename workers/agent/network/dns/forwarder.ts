@@ -22,7 +22,7 @@ const DNS_PORT = 53;
 
 export class Forwarder {
   readonly #clock: Clock;
-  readonly #path: string;
+  readonly #resolvConfPath: string;
   readonly #ownAddresses: () => ReadonlySet<string>;
   readonly #port: number;
   readonly #pendingByClient = new Map<string, number>();
@@ -31,13 +31,10 @@ export class Forwarder {
   #checkedAtMs = -Infinity;
   #mtimeMs = -1;
 
-  /**
-   * `path` is the host's resolv.conf. `ownAddresses` returns the addresses of davit's resolvers, which are never used
-   * as upstream servers.
-   */
-  constructor(clock: Clock, path: string, ownAddresses: () => ReadonlySet<string>, port = DNS_PORT) {
+  /** `ownAddresses` returns the addresses of davit's resolvers, which are never used as upstream servers. */
+  constructor(clock: Clock, resolvConfPath: string, ownAddresses: () => ReadonlySet<string>, port = DNS_PORT) {
     this.#clock = clock;
-    this.#path = path;
+    this.#resolvConfPath = resolvConfPath;
     this.#ownAddresses = ownAddresses;
     this.#port = port;
   }
@@ -77,9 +74,9 @@ export class Forwarder {
     if (nowMs < this.#checkedAtMs + RELOAD_INTERVAL_MS) return this.#servers;
     this.#checkedAtMs = nowMs;
     try {
-      const { mtimeMs } = await stat(this.#path);
+      const { mtimeMs } = await stat(this.#resolvConfPath);
       if (mtimeMs !== this.#mtimeMs) {
-        this.#servers = parseNameservers(await readFile(this.#path, "utf8"), this.#ownAddresses());
+        this.#servers = parseNameservers(await readFile(this.#resolvConfPath, "utf8"), this.#ownAddresses());
         this.#mtimeMs = mtimeMs;
       }
     } catch {

@@ -21,7 +21,7 @@ export type ResolverState = {
   readonly zone: Zone;
   readonly responder: Responder;
   /** Returns the custom DNS servers of the task at an address, if it has any. */
-  readonly serversOf: (address: string) => readonly string[] | undefined;
+  readonly customDnsServersOf: (address: string) => readonly string[] | undefined;
 };
 
 export type NameServer = { readonly close: () => void };
@@ -105,15 +105,15 @@ class QueryHandler {
   }
 
   handle(query: Uint8Array, from: string, transport: "udp" | "tcp", send: (answer: Uint8Array) => void): void {
-    const { zone, responder, serversOf } = this.#getState();
-    const client = zone.clientAt(from);
+    const { zone, responder, customDnsServersOf } = this.#getState();
+    const client = zone.identifyClient(from);
     const response = responder.respond(client, query, transport);
     if (response.kind === "reply")
-      this.#send(response.bytes, response.isNegative && isTaskOnOtherNode(client), query, send);
+      this.#send(response.bytes, response.isNxdomain && isTaskOnOtherNode(client), query, send);
     else if (response.kind === "forward") {
       // The socket reuses its buffer after this call, so the query is copied.
       const queryCopy = Uint8Array.from(query);
-      void this.#forwarder.forward(queryCopy, from, transport, serversOf(from)).then(send);
+      void this.#forwarder.forward(queryCopy, from, transport, customDnsServersOf(from)).then(send);
     }
   }
 

@@ -22,7 +22,7 @@ const OPCODE_BITS = 0x78;
 /**
  * Maximum UDP response sizes without and with EDNS. Larger packets get fragmented, and some networks drop fragments.
  */
-const MAX_PLAIN_BYTES = 512;
+const MAX_NON_EDNS_BYTES = 512;
 const MAX_EDNS_BYTES = 1_232;
 const RESPONSE_CODES = {
   noError: 0,
@@ -35,16 +35,16 @@ const RESPONSE_CODES = {
 type ResponseCode = (typeof RESPONSE_CODES)[keyof typeof RESPONSE_CODES];
 
 /**
- * The outcome of a query. `isNegative` marks an NXDOMAIN reply. If the client is on another node, the server delays
- * such a reply, so that the resolver on the client's own node answers first.
+ * The outcome of a query. If the client is on another node, the server delays
+ * an NXDOMAIN reply, so that the resolver on the client's own node answers first.
  */
-export type Response =
-  | { readonly kind: "reply"; readonly bytes: Uint8Array; readonly isNegative: boolean }
+export type QueryOutcome =
+  | { readonly kind: "reply"; readonly bytes: Uint8Array; readonly isNxdomain: boolean }
   | { readonly kind: "forward" }
   | { readonly kind: "drop" };
 
 /**
- * Size limit of the response cache. Clients with the same `scope` get the same answers and share entries. The cache is
+ * Size limit of the response cache. Clients with the same `cacheScope` get the same answers and share entries. The cache is
  * cleared when it is full.
  */
 const MAX_CACHED_RESPONSES = 8_192;
@@ -54,36 +54,39 @@ const MAX_CACHED_QUERY_BYTES = 128;
 /** Answers queries from one zone. Repeated UDP queries are answered from a cache, which ignores the query ID. */
 export class Responder {
   readonly #zone: Zone;
-  readonly #cache = new Map<string, { readonly bytes: Buffer; readonly isNegative: boolean }>();
+  readonly #cache = new Map<string, { readonly bytes: Buffer; readonly isNxdomain: boolean }>();
 
   constructor(zone: Zone) {
     this.#zone = zone;
   }
 
-  respond(client: DnsClient, query: Uint8Array, transport: "udp" | "tcp"): Response {
+  respond(client: DnsClient, query: Uint8Array, transport: "udp" | "tcp"): QueryOutcome {
     const isCacheable =
-      transport === "udp" && "scope" in client && query.length <= MAX_CACHED_QUERY_BYTES && query.length > HEADER_BYTES;
+      transport === "udp" &&
+      "cacheScope" in client &&
+      query.length <= MAX_CACHED_QUERY_BYTES &&
+      query.length > HEADER_BYTES;
     if (!isCacheable) return respond(this.#zone, client, query, transport);
     const queryBuffer = Buffer.from(query.buffer, query.byteOffset, query.length);
-    const key = client.scope + queryBuffer.toString("latin1", 2);
+    const key = client.cacheScope + queryBuffer.toString("latin1", 2);
     const cached = this.#cache.get(key);
     if (cached !== undefined) {
       const bytes = Buffer.from(cached.bytes);
       queryBuffer.copy(bytes, 0, 0, 2);
-      return { kind: "reply", bytes, isNegative: cached.isNegative };
+      return { kind: "reply", bytes, isNxdomain: cached.isNxdomain };
     }
     const response = respond(this.#zone, client, query, transport);
     // Responses with several records are not cached, because their order rotates. Byte 7 is the low byte of the number
     // of answer records.
     if (response.kind !== "reply" || (response.bytes[7] ?? 2) > 1) return response;
     if (this.#cache.size >= MAX_CACHED_RESPONSES) this.#cache.clear();
-    this.#cache.set(key, { bytes: Buffer.from(response.bytes), isNegative: response.isNegative });
+    this.#cache.set(key, { bytes: Buffer.from(response.bytes), isNxdomain: response.isNxdomain });
     return response;
   }
 }
 
 /** Builds the response to one query. Responses over TCP are never truncated. */
-export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transport: "udp" | "tcp"): Response {
+export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transport: "udp" | "tcp"): QueryOutcome {
   // Drop a packet that is too short, or that is itself a response (bit 0x80).
   if (query.length < HEADER_BYTES || ((query[2] ?? 0) & 0x80) !== 0) return { kind: "drop" };
   let packet: DecodedPacket;
@@ -95,13 +98,13 @@ export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transp
   const [question, secondQuestion] = packet.questions ?? [];
   if (((query[2] ?? 0) & OPCODE_BITS) !== 0) return reply(packet, RESPONSE_CODES.notImplemented);
   if (question === undefined || secondQuestion !== undefined) return reply(packet, RESPONSE_CODES.formatError);
-  if (client.kind === "outside" || (question.class ?? "IN") !== "IN") return reply(packet, RESPONSE_CODES.refused);
+  if (client.kind === "outsidePool" || (question.class ?? "IN") !== "IN") return reply(packet, RESPONSE_CODES.refused);
   const answer = zone.answer(client, question.name.toLowerCase(), question.type);
-  if (answer.kind === "unknown") return { kind: "forward" };
-  // A "stranger" is a client with a cluster address that this node does not know yet. SERVFAIL makes the client retry
+  if (answer.kind === "forward") return { kind: "forward" };
+  // A "unknownInPool" is a client with a cluster address that this node does not know yet. SERVFAIL makes the client retry
   // and also ask its other resolver.
-  if (client.kind === "stranger") return reply(packet, RESPONSE_CODES.serverFailure);
-  if (answer.kind === "absent") return reply(packet, RESPONSE_CODES.noSuchName);
+  if (client.kind === "unknownInPool") return reply(packet, RESPONSE_CODES.serverFailure);
+  if (answer.kind === "nxdomain") return reply(packet, RESPONSE_CODES.noSuchName);
   return reply(
     packet,
     RESPONSE_CODES.noError,
@@ -126,19 +129,19 @@ function reply(
   answers: readonly Answer[] = [],
   additionals: readonly Answer[] = [],
   transport: "udp" | "tcp" = "tcp",
-): Response {
+): QueryOutcome {
   const fullResponse = encodeResponse(packet, code, answers, additionals, false);
-  const isNegative = code === RESPONSE_CODES.noSuchName;
+  const isNxdomain = code === RESPONSE_CODES.noSuchName;
   if (transport === "tcp" || fullResponse.length <= maxUdpResponseBytes(packet))
-    return { kind: "reply", bytes: fullResponse, isNegative };
-  return { kind: "reply", bytes: encodeResponse(packet, code, [], [], true), isNegative };
+    return { kind: "reply", bytes: fullResponse, isNxdomain };
+  return { kind: "reply", bytes: encodeResponse(packet, code, [], [], true), isNxdomain };
 }
 
 function maxUdpResponseBytes({ additionals = [] }: Pick<DecodedPacket, "additionals">): number {
   const options = additionals.find((record) => record.type === "OPT");
   return options === undefined
-    ? MAX_PLAIN_BYTES
-    : Math.min(MAX_EDNS_BYTES, Math.max(MAX_PLAIN_BYTES, options.udpPayloadSize));
+    ? MAX_NON_EDNS_BYTES
+    : Math.min(MAX_EDNS_BYTES, Math.max(MAX_NON_EDNS_BYTES, options.udpPayloadSize));
 }
 
 function encodeResponse(

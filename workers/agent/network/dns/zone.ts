@@ -7,15 +7,15 @@ import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts"
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 
 /**
- * The sender of a query. Clients with the same `scope` get the same answers. A `stranger` is an unknown client: its
+ * The sender of a query. Clients with the same `cacheScope` get the same answers. A `stranger` is an unknown client: its
  * address is in the cluster's pool, but the routes do not list it (yet). An `outside` client has an address outside the
  * pool.
  */
 export type DnsClient =
-  | { readonly kind: "task"; readonly service: ServiceRoutes; readonly isLocal: boolean; readonly scope: string }
-  | { readonly kind: "host"; readonly scope: string }
-  | { readonly kind: "stranger" }
-  | { readonly kind: "outside" };
+  | { readonly kind: "task"; readonly service: ServiceRoutes; readonly isLocal: boolean; readonly cacheScope: string }
+  | { readonly kind: "host"; readonly cacheScope: string }
+  | { readonly kind: "unknownInPool" }
+  | { readonly kind: "outsidePool" };
 
 export type ZoneRecord =
   | { readonly type: "A"; readonly name: string; readonly address: string }
@@ -29,16 +29,16 @@ export type ZoneRecord =
  */
 export type ZoneAnswer =
   | { readonly kind: "found"; readonly records: readonly ZoneRecord[]; readonly additional: readonly ZoneRecord[] }
-  | { readonly kind: "absent" }
-  | { readonly kind: "unknown" };
+  | { readonly kind: "nxdomain" }
+  | { readonly kind: "forward" };
 
 /**
- * One name of a service. If `network` is set, only members of that network can resolve the name. `isExtra` marks an
- * additional name, such as a container name. Regular names of other services take precedence over additional names.
+ * One name of a service. If `network` is set, only members of that network can resolve the name. Regular names of
+ * other services take precedence over additional names, such as container names.
  */
-type NameEntry = { readonly service: ServiceRoutes; readonly network?: string; readonly isExtra?: boolean };
+type NameEntry = { readonly service: ServiceRoutes; readonly network?: string; readonly isAdditionalName?: boolean };
 
-const ABSENT: ZoneAnswer = { kind: "absent" };
+const NXDOMAIN: ZoneAnswer = { kind: "nxdomain" };
 const TASKS_PREFIX = "tasks.";
 const REVERSE_SUFFIX = ".in-addr.arpa";
 
@@ -54,11 +54,11 @@ export class Zone {
     view: Pick<NetworkView, "mesh" | "services" | "node">,
     shuffle: <Item>(items: readonly Item[]) => readonly Item[],
   ) {
-    const { base, bits } = parseCidr(view.mesh.addressPool);
-    this.#pool = { base, size: 2 ** (32 - bits) };
+    const { base, prefixLength } = parseCidr(view.mesh.addressPool);
+    this.#pool = { base, size: 2 ** (32 - prefixLength) };
     this.#shuffle = shuffle;
     for (const service of view.services) this.#addService(service, view.node.nodeId);
-    for (const address of hostAddresses(view.mesh)) this.#clients.set(address, { kind: "host", scope: "host " });
+    for (const address of hostAddresses(view.mesh)) this.#clients.set(address, { kind: "host", cacheScope: "host " });
   }
 
   #addService(service: ServiceRoutes, ownNodeId: string): void {
@@ -67,14 +67,14 @@ export class Zone {
     if (service.stack !== undefined) this.#addName(`${service.shortName}.${service.stack}`, { service });
     for (const { network, aliases } of service.networks) {
       for (const alias of aliases) this.#addName(alias, { service, network });
-      for (const name of service.names ?? []) this.#addName(name, { service, network, isExtra: true });
+      for (const name of service.names ?? []) this.#addName(name, { service, network, isAdditionalName: true });
     }
     if (service.address !== undefined)
       this.#reverseRecords.set(service.address, { service, name: qualifiedName(service) });
     for (const endpoint of service.endpoints) {
       const isLocal = endpoint.nodeId === ownNodeId;
-      const scope = `${isLocal ? "own" : "foreign"} ${service.serviceId} `;
-      this.#clients.set(endpoint.address, { kind: "task", service, isLocal, scope });
+      const cacheScope = `${isLocal ? "own" : "foreign"} ${service.serviceId} `;
+      this.#clients.set(endpoint.address, { kind: "task", service, isLocal, cacheScope });
       if (endpoint.standing !== "out")
         this.#reverseRecords.set(endpoint.address, { service, name: taskName(service, endpoint) });
     }
@@ -89,25 +89,25 @@ export class Zone {
   }
 
   /** Identifies the client by the source address of its query. */
-  clientAt(address: string): DnsClient {
-    return this.#clients.get(address) ?? { kind: this.#isInPool(address) ? "stranger" : "outside" };
+  identifyClient(address: string): DnsClient {
+    return this.#clients.get(address) ?? { kind: this.#isInPool(address) ? "unknownInPool" : "outsidePool" };
   }
 
   /** Resolves a name. `name` is in lower case without a trailing dot. `type` is a record type such as "A" or "SRV". */
   answer(client: DnsClient, name: string, type: string): ZoneAnswer {
     if (name.endsWith(REVERSE_SUFFIX)) return this.#answerReverse(client, name, type);
     if (name.startsWith("_")) return this.#answerSrv(client, name, type);
-    const { label: baseName, wantsTasks, slot } = splitName(name);
+    const { baseName: baseName, wantsTasks, slot } = splitName(name);
     const services = this.#visibleServices(client, baseName);
     if (services !== undefined && services.length > 0) {
       const targets = services.flatMap((service) => this.#addresses(service, wantsTasks, slot));
-      if (slot !== undefined && targets.length === 0) return ABSENT;
+      if (slot !== undefined && targets.length === 0) return NXDOMAIN;
       const matchesType = type === "A" || type === "ANY";
       return { kind: "found", records: matchesType ? addressRecords(name, targets) : [], additional: [] };
     }
     // Cluster names are not forwarded, so they do not leak. Names without a dot are not forwarded either, because they
     // mean nothing outside the cluster.
-    return services !== undefined || !baseName.includes(".") ? ABSENT : { kind: "unknown" };
+    return services !== undefined || !baseName.includes(".") ? NXDOMAIN : { kind: "forward" };
   }
 
   /**
@@ -119,11 +119,12 @@ export class Zone {
     if (entries === undefined) return undefined;
     const visibleEntries = entries.filter((entry) => canResolve(client, entry));
     // A container name can also be a public domain name, which other clients must still be able to resolve.
-    if (visibleEntries.length === 0 && entries.every(({ isExtra }) => isExtra === true)) return undefined;
+    if (visibleEntries.length === 0 && entries.every(({ isAdditionalName }) => isAdditionalName === true))
+      return undefined;
     const stack = client.kind === "task" ? client.service.stack : undefined;
     const sameStack = stack === undefined ? [] : visibleEntries.filter(({ service }) => service.stack === stack);
     const preferredEntries = sameStack.length > 0 ? sameStack : visibleEntries;
-    const regularEntries = preferredEntries.filter(({ isExtra }) => isExtra !== true);
+    const regularEntries = preferredEntries.filter(({ isAdditionalName }) => isAdditionalName !== true);
     return [...new Set((regularEntries.length > 0 ? regularEntries : preferredEntries).map(({ service }) => service))];
   }
 
@@ -142,9 +143,9 @@ export class Zone {
   #answerSrv(client: DnsClient, name: string, type: string): ZoneAnswer {
     const [, portName = "", protocol = ""] = /^_([^._][^.]*)\._(tcp|udp)\./.exec(name) ?? [];
     const serviceName = name.replace(/^(_[^.]*\.)+/, "");
-    const { label: baseName, wantsTasks, slot } = splitName(serviceName);
+    const { baseName: baseName, wantsTasks, slot } = splitName(serviceName);
     const services = this.#visibleServices(client, baseName);
-    if (services === undefined && baseName.includes(".")) return { kind: "unknown" };
+    if (services === undefined && baseName.includes(".")) return { kind: "forward" };
     const records: ZoneRecord[] = [];
     const additional: ZoneRecord[] = [];
     for (const service of services ?? []) {
@@ -157,7 +158,7 @@ export class Zone {
         additional.push({ type: "A", name: target, address });
       }
     }
-    if (records.length === 0) return ABSENT;
+    if (records.length === 0) return NXDOMAIN;
     return type === "SRV" || type === "ANY"
       ? { kind: "found", records, additional }
       : { kind: "found", records: [], additional: [] };
@@ -177,9 +178,9 @@ export class Zone {
 
   #answerReverse(client: DnsClient, name: string, type: string): ZoneAnswer {
     const address = name.slice(0, -REVERSE_SUFFIX.length).split(".").toReversed().join(".");
-    if (!this.#isInPool(address)) return { kind: "unknown" };
+    if (!this.#isInPool(address)) return { kind: "forward" };
     const entry = this.#reverseRecords.get(address);
-    if (entry === undefined || !canResolve(client, { service: entry.service })) return ABSENT;
+    if (entry === undefined || !canResolve(client, { service: entry.service })) return NXDOMAIN;
     const matchesType = type === "PTR" || type === "ANY";
     return { kind: "found", records: matchesType ? [{ type: "PTR", name, target: entry.name }] : [], additional: [] };
   }
@@ -196,15 +197,15 @@ export class Zone {
  * Parses the task prefix of a name: "tasks.web" means all tasks of "web", and "2.tasks.web" means the task in slot 2.
  */
 function splitName(name: string): {
-  readonly label: string;
+  readonly baseName: string;
   readonly wantsTasks: boolean;
   readonly slot: number | undefined;
 } {
   if (name.startsWith(TASKS_PREFIX))
-    return { label: name.slice(TASKS_PREFIX.length), wantsTasks: true, slot: undefined };
+    return { baseName: name.slice(TASKS_PREFIX.length), wantsTasks: true, slot: undefined };
   const slotMatch = /^(\d{1,6})\.tasks\.(.+)$/.exec(name);
-  if (slotMatch === null) return { label: name, wantsTasks: false, slot: undefined };
-  return { label: slotMatch[2] ?? "", wantsTasks: true, slot: Number(slotMatch[1]) };
+  if (slotMatch === null) return { baseName: name, wantsTasks: false, slot: undefined };
+  return { baseName: slotMatch[2] ?? "", wantsTasks: true, slot: Number(slotMatch[1]) };
 }
 
 /** Hosts can resolve every name. A task can resolve its own service and the services that share a network with it. */

@@ -10,7 +10,7 @@ import type { Ruleset } from "./ruleset.ts";
  */
 export type BridgePort = {
   readonly containerId: string;
-  readonly port: string;
+  readonly interfaceName: string;
   /** The interface index. Names are reused, but indexes are not. */
   readonly index: number;
   readonly address: string;
@@ -30,11 +30,17 @@ export function planAntiSpoofing(bridgePorts: readonly BridgePort[]): Ruleset {
   return {
     table: ANTI_SPOOFING_TABLE,
     sets: new Map([
-      ["seats", { type: "ifname", elements: elements(({ port }) => `"${port}"`) }],
-      ["links", { type: "ifname . ether_addr", elements: elements(({ port, mac }) => `"${port}" . ${mac}`) }],
+      ["seats", { type: "ifname", elements: elements(({ interfaceName }) => `"${interfaceName}"`) }],
+      [
+        "links",
+        { type: "ifname . ether_addr", elements: elements(({ interfaceName, mac }) => `"${interfaceName}" . ${mac}`) },
+      ],
       [
         "addresses",
-        { type: "ifname . ipv4_addr", elements: elements(({ port, address }) => `"${port}" . ${address}`) },
+        {
+          type: "ifname . ipv4_addr",
+          elements: elements(({ interfaceName, address }) => `"${interfaceName}" . ${address}`),
+        },
       ],
     ]),
     chains: new Map([

@@ -12,13 +12,13 @@ export interface BridgePortHost {
   /** Returns the ports of the containers' bridge, as a map from interface name to index. */
   ports(): Promise<ReadonlyMap<string, number>>;
   /** Returns the containers that Docker lists on the bridge. */
-  members(): Promise<readonly NetworkMember[]>;
+  connectedContainers(): Promise<readonly NetworkMember[]>;
   /** Returns the index of the host interface that leads into a container. Undefined if it has none or is exiting. */
   hostInterfaceIndex(containerId: string): Promise<number | undefined>;
   /** Optional. Called once per container when its port is identified. Never rejects. */
   onPortIdentified?(containerId: string): Promise<void>;
   /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
-  load(rules: string): Promise<string | undefined>;
+  loadRules(rules: string): Promise<string | undefined>;
 }
 
 export class AntiSpoofing {
@@ -80,7 +80,7 @@ export class AntiSpoofing {
     const ports = await this.#host.ports();
     const portsKey = [...ports].map(([name, index]) => `${name} ${index}`).join();
     if (portsKey === this.#identifiedPortsKey && this.#appliedRules !== undefined) return;
-    const knownPorts = this.#bridgePorts.filter(({ port, index }) => ports.get(port) === index);
+    const knownPorts = this.#bridgePorts.filter(({ interfaceName, index }) => ports.get(interfaceName) === index);
     const newPorts = knownPorts.length === ports.size ? [] : await this.#identifyNewPorts(ports, knownPorts);
     this.#bridgePorts = [...knownPorts, ...newPorts];
     await this.#applyRules(planAntiSpoofing(this.#bridgePorts));
@@ -95,12 +95,12 @@ export class AntiSpoofing {
     for (const { index } of knownPorts) names.delete(index);
     const knownContainers = new Set(knownPorts.map(({ containerId }) => containerId));
     const newPorts: BridgePort[] = [];
-    for (const { containerId, address, mac } of await this.#host.members()) {
+    for (const { containerId, address, mac } of await this.#host.connectedContainers()) {
       if (knownContainers.has(containerId)) continue;
       const index = await this.#host.hostInterfaceIndex(containerId);
-      const port = index === undefined ? undefined : names.get(index);
-      if (index === undefined || port === undefined) continue;
-      newPorts.push({ containerId, port, index, address, mac });
+      const interfaceName = index === undefined ? undefined : names.get(index);
+      if (index === undefined || interfaceName === undefined) continue;
+      newPorts.push({ containerId, interfaceName, index, address, mac });
       await this.#host.onPortIdentified?.(containerId);
     }
     return newPorts;
@@ -114,8 +114,8 @@ export class AntiSpoofing {
     const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, nextRules);
     this.#appliedRules = undefined;
     const isApplied =
-      difference !== undefined && (difference === "" || (await this.#host.load(difference)) === undefined);
-    const loadError = isApplied ? undefined : await this.#host.load(renderRuleset(nextRules));
+      difference !== undefined && (difference === "" || (await this.#host.loadRules(difference)) === undefined);
+    const loadError = isApplied ? undefined : await this.#host.loadRules(renderRuleset(nextRules));
     if (loadError !== undefined) throw new Error(loadError);
     this.#appliedRules = nextRules;
   }

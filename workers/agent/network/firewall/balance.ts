@@ -38,10 +38,10 @@ export function balanceRules(
  * match. This needs no maps, so the kernel loads a thousand such rules in half the time.
  */
 function weightedRandomRules(endpoints: readonly Endpoint[], port: number | undefined): readonly BalanceRule[] {
-  const unit = greatestCommonDivisor(endpoints.map(({ weight }) => weight));
-  let remainingWeight = endpoints.reduce((sum, { weight }) => sum + weight / unit, 0);
+  const weightDivisor = greatestCommonDivisor(endpoints.map(({ weight }) => weight));
+  let remainingWeight = endpoints.reduce((sum, { weight }) => sum + weight / weightDivisor, 0);
   return endpoints.map((endpoint, index) => {
-    const share = endpoint.weight / unit;
+    const share = endpoint.weight / weightDivisor;
     const condition = index === endpoints.length - 1 ? "" : `numgen random mod ${remainingWeight} < ${share}`;
     remainingWeight -= share;
     return { condition, target: targetOf(endpoint, port, ":") };

@@ -3,21 +3,20 @@
 // new connections is a stale endpoint. Only its UDP flows and unanswered TCP attempts are deleted, so that the client's
 // next packet is load-balanced again. Otherwise a UDP flow would last as long as the client keeps sending.
 //
-// `conntrack` and Docker both read the table first and then delete entries by their ports. If an entry has become that
-// of an open connection in between, the connection is reset. So the agent leaves the entries of closed connections to
-// expire, and blocks the answer to an attempt while it deletes that attempt.
+// `conntrack` and Docker both read the table first and then delete entries by their ports. If an open connection has
+// taken over the entry in between, that connection is reset. So the agent lets the entries of closed connections
+// expire, and drops the SYN-ACK of a connection attempt while it deletes the attempt's entry.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { ConnectionCounter, NetworkView } from "../../../../src/ports/node-network.ts";
-import { type CommandResult, type HostCommand, mustRun } from "../run-command.ts";
+import { type CommandResult, type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { activeEndpoints } from "./balance.ts";
 import { ACTIVITY_MARK } from "./names.ts";
 
 /**
- * One entry of the table. `to` is the address that the client sent to, and `replySource` is the address that replies,
- * after NAT.
+ * One entry of the table. `replySource` is the address that replies, which is the destination after NAT.
  */
 export type Connection = {
   readonly protocol: string;
@@ -47,11 +46,11 @@ const CLOSED_STATES = new Set(["TIME_WAIT", "CLOSE"]);
 /** The TCP states in which an entry still forwards packets. */
 const FORWARDING_STATES = new Set(["SYN_SENT", "SYN_RECV", "ESTABLISHED", "FIN_WAIT", "CLOSE_WAIT", "LAST_ACK"]);
 /**
- * A client with more closed connections to one container counts as busy: it opens more than ten per second. The risk
- * that Docker deletes one of its new connections grows with the square of that rate. Below it, the risk is not worth a
- * wait of five seconds at each stop.
+ * A client is busy if it has more closed connections than this to one container, so it opens more than ten per second.
+ * The risk that Docker deletes one of its new connections grows with the square of that rate. For slower clients, the
+ * risk is not worth delaying each container stop by five seconds.
  */
-const BUSY_CLIENT_CONNECTIONS = 50;
+const BUSY_CLIENT_THRESHOLD = 50;
 
 /**
  * Returns whether an incomplete handshake is at most eight seconds old. The age follows from the entry's remaining
@@ -88,7 +87,7 @@ export function parseConnections(output: string): readonly Connection[] {
 export function staleEndpoints(connections: readonly Connection[], view: NetworkView): readonly string[] {
   const activeAddresses = new Set([
     ...view.services.flatMap((service) => activeEndpoints(service.endpoints).map(({ address }) => address)),
-    ...[...(view.activations?.values() ?? [])].map(({ address }) => address),
+    ...[...(view.wakeListeners?.values() ?? [])].map(({ address }) => address),
   ]);
   const inPool = poolMatcher(view.mesh.addressPool);
   const staleAddresses = connections
@@ -110,13 +109,13 @@ function addressToNumber(address: string): number {
 }
 
 export class Conntrack implements ConnectionCounter {
-  readonly #run: HostCommand;
+  readonly #run: RunHostCommand;
   /** Keys of the connections to scale-to-zero services at the previous poll. */
   #previousKeys: ReadonlySet<string> = new Set();
   /** The draining containers that had a busy client, and whose closed connections have not all expired yet. */
-  readonly #busyAddresses = new Set<string>();
+  readonly #addressesWithBusyClient = new Set<string>();
 
-  constructor(run: HostCommand) {
+  constructor(run: RunHostCommand) {
     this.#run = run;
   }
 
@@ -127,17 +126,17 @@ export class Conntrack implements ConnectionCounter {
    * If the container had a busy client, closed connections count too, until they have expired. Docker deletes them when
    * the container exits, and the client may be using some of their ports again by then.
    */
-  async countOpenTo(address: string): Promise<number> {
+  async countOpenConnectionsTo(address: string): Promise<number> {
     // List all states in one call. With two calls, a handshake that completes between them would be missed by both.
     const argv = ["conntrack", "-L", "-p", "tcp", "--reply-src", address];
-    const output = await mustRun(this.#run, `count connections to ${address}`, argv);
+    const output = await runOrThrow(this.#run, `count connections to ${address}`, argv);
     const connections = parseConnections(output).filter(({ from }) => from !== address);
     const open = connections.filter((connection) => connection.state === "ESTABLISHED" || connection.isConnecting);
     // Only connections that this node balanced matter. The client's next one may go to another container.
     const closed = connections.filter((connection) => isClosed(connection) && connection.to !== address);
-    if (hasBusyClient(closed)) this.#busyAddresses.add(address);
-    if (closed.length === 0) this.#busyAddresses.delete(address);
-    return open.length + (this.#busyAddresses.has(address) ? closed.length : 0);
+    if (hasBusyClient(closed)) this.#addressesWithBusyClient.add(address);
+    if (closed.length === 0) this.#addressesWithBusyClient.delete(address);
+    return open.length + (this.#addressesWithBusyClient.has(address) ? closed.length : 0);
   }
 
   /**
@@ -147,7 +146,7 @@ export class Conntrack implements ConnectionCounter {
    */
   async activeServices(services: readonly ServiceRoutes[]): Promise<readonly ServiceId[]> {
     const mark = `${ACTIVITY_MARK}/${ACTIVITY_MARK}`;
-    const output = await mustRun(this.#run, "list the connections to scale-to-zero services", [
+    const output = await runOrThrow(this.#run, "list the connections to scale-to-zero services", [
       "conntrack",
       "-L",
       "-m",
@@ -167,10 +166,10 @@ export class Conntrack implements ConnectionCounter {
 
   /** Deletes all entries to and from an address, except those of finished connections. */
   async deleteConnections(address: string): Promise<void> {
-    this.#busyAddresses.delete(address);
+    this.#addressesWithBusyClient.delete(address);
     const list = async (side: string): Promise<readonly Connection[]> => {
       const argv = ["conntrack", "-L", side, address];
-      return parseConnections(await mustRun(this.#run, `list the connections of ${address}`, argv));
+      return parseConnections(await runOrThrow(this.#run, `list the connections of ${address}`, argv));
     };
     await this.#deleteConnections(address, [...(await list("--reply-src")), ...(await list("--orig-src"))]);
   }
@@ -186,7 +185,7 @@ export class Conntrack implements ConnectionCounter {
 
   /** Returns the unanswered connection attempts to endpoints that no longer receive new connections. */
   async staleAttempts(view: NetworkView): Promise<readonly Connection[]> {
-    const output = await mustRun(this.#run, "list unanswered connection attempts", [
+    const output = await runOrThrow(this.#run, "list unanswered connection attempts", [
       "conntrack",
       "-L",
       ...SYN_SENT_FILTER,
@@ -212,16 +211,16 @@ export class Conntrack implements ConnectionCounter {
    * Deletes UDP flows to stale endpoints, and all connections of `removedAddresses`. Returns the affected addresses.
    * The table is listed only once, because most removed addresses have no connections left.
    */
-  async sweep(view: NetworkView, removedAddresses: ReadonlySet<string>): Promise<readonly string[]> {
+  async deleteStaleConnections(view: NetworkView, removedAddresses: ReadonlySet<string>): Promise<readonly string[]> {
     const argv = ["conntrack", "-L", ...(removedAddresses.size === 0 ? ["-p", "udp"] : [])];
-    const connections = parseConnections(await mustRun(this.#run, "list stale connections", argv));
+    const connections = parseConnections(await runOrThrow(this.#run, "list stale connections", argv));
     const udpFlows = connections.filter(({ protocol }) => protocol === "udp");
     const staleAddresses = staleEndpoints(udpFlows, view).filter((address) => !removedAddresses.has(address));
     for (const address of staleAddresses) await this.#delete(["-p", "udp", "--reply-src", address]);
-    const withConnections = new Set(
+    const addressesWithConnections = new Set(
       connections.filter(isForwarding).flatMap(({ from, replySource }) => [from, replySource]),
     );
-    const toDelete = [...removedAddresses].filter((address) => withConnections.has(address));
+    const toDelete = [...removedAddresses].filter((address) => addressesWithConnections.has(address));
     for (const address of toDelete) await this.#deleteConnections(address, connections);
     return [...staleAddresses, ...toDelete];
   }
@@ -250,7 +249,7 @@ function isClosed({ state = "" }: Connection): boolean {
 }
 
 function hasBusyClient(closed: readonly Connection[]): boolean {
-  return [...Map.groupBy(closed, ({ from }) => from).values()].some(({ length }) => length > BUSY_CLIENT_CONNECTIONS);
+  return [...Map.groupBy(closed, ({ from }) => from).values()].some(({ length }) => length > BUSY_CLIENT_THRESHOLD);
 }
 
 function isForwarding({ protocol, state = "" }: Connection): boolean {

@@ -4,8 +4,8 @@
 // mode lets the traffic through. This module has no side effects; linux-host.ts reads the host's rules for it.
 
 import { BRIDGE } from "../../plan/types.ts";
-import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
-import { PASSED_MARK } from "./names.ts";
+import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
+import { ACCEPTED_MARK } from "./names.ts";
 
 type OutputByProgram = Readonly<Partial<Record<IptablesProgram, string>>>;
 
@@ -36,9 +36,9 @@ export type DockerAcceptPlan =
   /** Commands that add the rules to every chain that lacks them. */
   | { readonly kind: "rules"; readonly commands: readonly (readonly string[])[] }
   /** No rule can help. The bridge must be recreated, which disconnects its containers. */
-  | { readonly kind: "newBridge" };
+  | { readonly kind: "recreateBridge" };
 
-const MARK = `0x${PASSED_MARK.toString(16)}/0x${PASSED_MARK.toString(16)}`;
+const MARK = `0x${ACCEPTED_MARK.toString(16)}/0x${ACCEPTED_MARK.toString(16)}`;
 const ACCEPT_MARK_RULE = ["-m", "mark", "--mark", MARK, "-m", "comment", "--comment", "davit", "-j", "ACCEPT"] as const;
 /** Waits for the xtables lock, which another program may hold for a while. */
 const LOCK_WAIT_ARGS = ["-w", "5"] as const;
@@ -49,7 +49,8 @@ const LOCK_WAIT_ARGS = ["-w", "5"] as const;
  */
 export function planDockerAcceptRules(firewall: DockerFirewall): DockerAcceptPlan {
   // If the bridge's mode accepts all packets, Docker's chain has a rule with the comment "UNPROTECTED".
-  if (firewall.bridgeChain !== undefined && !firewall.bridgeChain.includes("UNPROTECTED")) return { kind: "newBridge" };
+  if (firewall.bridgeChain !== undefined && !firewall.bridgeChain.includes("UNPROTECTED"))
+    return { kind: "recreateBridge" };
   const commands = programsOf(firewall.dockerUser)
     .filter((program) => !hasReachableRule(firewall.dockerUser[program] ?? ""))
     .flatMap((program) => [
@@ -99,7 +100,7 @@ export function planDockerRuleRemoval(firewall: DockerFirewall): readonly (reado
 }
 
 /** The interfaces through which other nodes reach this node's containers. */
-const PEER_LINKS = [MESH_LINK, TUNNEL_LINK] as const;
+const PEER_LINKS = [WIREGUARD_LINK, VXLAN_LINK] as const;
 
 function linkAcceptRule(link: string): readonly string[] {
   return ["-i", link, "-m", "comment", "--comment", "davit", "-j", "ACCEPT"];

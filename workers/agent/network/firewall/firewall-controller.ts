@@ -15,7 +15,7 @@ import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
 import { nodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
-import { findForwardingFault } from "./forward-filter.ts";
+import { describeDroppingChain } from "./forward-filter.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
 import { ANTI_SPOOFING_TABLE } from "./anti-spoofing-rules.ts";
@@ -49,11 +49,8 @@ export type FirewallDeps = {
   readonly log: Log;
   readonly conntrack: Conntrack;
   readonly antiSpoofing: AntiSpoofing;
-  /**
-   * Resolves each node's IPv4 address outside the mesh, by node id. These addresses are called the nodes' endpoints.
-   * They are unrelated to the endpoints of a service, which are its tasks.
-   */
-  readonly endpointsOf: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
+  /** Resolves each node's IPv4 address outside the mesh, by node id. */
+  readonly resolveUnderlayAddresses: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
 };
 
 export class FirewallController implements NetworkController {
@@ -62,7 +59,7 @@ export class FirewallController implements NetworkController {
   #watchers: { readonly rules: RuleWatcher; readonly bridge: { close(): void } } | undefined;
   #view: NetworkView | undefined;
   /** The last view for which stale connections were cleaned up. */
-  #lastSweptView: NetworkView | undefined;
+  #lastCleanedUpView: NetworkView | undefined;
   /** The rules that are loaded in the kernel, or undefined if unknown. */
   #appliedRules: Ruleset | undefined;
   #isDockerFirewallOpen = false;
@@ -85,12 +82,12 @@ export class FirewallController implements NetworkController {
   }
 
   /** A problem that is reported, but blocks nothing. */
-  get error(): string | undefined {
+  get reportedProblem(): string | undefined {
     return this.#forwardingFault ?? this.#deps.antiSpoofing.error;
   }
 
   /** A problem so serious that the controller does not work at all. */
-  get failure(): string | undefined {
+  get fatalError(): string | undefined {
     return this.#forwardingFault;
   }
 
@@ -103,8 +100,10 @@ export class FirewallController implements NetworkController {
       // stopped.
       if (changes.hasLostEndpoint) await this.#runCleanup(() => this.#deleteUnansweredAttempts(view));
       // The rules are in effect, so the remaining cleanup runs in the background.
-      if (changes.hasLostEndpoint || changes.removed.size > 0) {
-        void this.#queue.run(() => this.#runCleanup(() => this.#deps.conntrack.sweep(view, changes.removed)));
+      if (changes.hasLostEndpoint || changes.removedAddresses.size > 0) {
+        void this.#queue.run(() =>
+          this.#runCleanup(() => this.#deps.conntrack.deleteStaleConnections(view, changes.removedAddresses)),
+        );
       }
     });
   }
@@ -128,11 +127,11 @@ export class FirewallController implements NetworkController {
       this.#view = undefined;
       this.#appliedRules = undefined;
       const tables = [FIREWALL_TABLE, ANTI_SPOOFING_TABLE].map((table) => `table ${table}\ndelete table ${table}\n`);
-      const loadError = await host.load(tables.join(""));
+      const loadError = await host.loadRules(tables.join(""));
       if (loadError !== undefined)
         throw new DavitError("unavailable", `cannot remove the firewall rules: ${loadError}`);
       for (const argv of planDockerRuleRemoval(await host.readDockerFirewall())) {
-        await host.mustRun("remove davit's rule from Docker's firewall", argv);
+        await host.runOrThrow("remove davit's rule from Docker's firewall", argv);
       }
       await host.removeServiceRoute();
     });
@@ -149,9 +148,9 @@ export class FirewallController implements NetworkController {
 
   async #reconcile(view: NetworkView): Promise<void> {
     await this.#deps.host.requireBridgeFiltering();
-    const endpoints = await this.#deps.endpointsOf(view.mesh.nodes);
+    const underlayAddresses = await this.#deps.resolveUnderlayAddresses(view.mesh.nodes);
     this.#view = view;
-    const nextRules = planFirewall(view, { endpoints });
+    const nextRules = planFirewall(view, { underlayAddresses });
     await this.#applyRules(nextRules);
     await this.#shortenClosedTimeouts();
     await this.#openDockerFirewall(view.node.nodeName);
@@ -168,7 +167,7 @@ export class FirewallController implements NetworkController {
     const changeCount = this.#watchers?.rules.changeCount;
     if (!this.#forwardingChecks.isDue(clock.bootMs(), changeCount) && this.#forwardingFault === undefined) return;
     this.#forwardingChecks.record(clock.bootMs(), changeCount);
-    this.#forwardingFault = findForwardingFault(await host.readForwardChains());
+    this.#forwardingFault = describeDroppingChain(await host.readForwardChains());
   }
 
   /**
@@ -177,7 +176,7 @@ export class FirewallController implements NetworkController {
    */
   async #shortenClosedTimeouts(): Promise<void> {
     const { host, log } = this.#deps;
-    const failure = await host.shortenClosedTimeouts();
+    const failure = await host.shortenConntrackTimeouts();
     if (failure !== undefined && failure !== this.#loggedTimeoutError)
       log.warn("closed connections are kept for too long: change this kernel setting by hand", { reason: failure });
     this.#loggedTimeoutError = failure;
@@ -193,13 +192,13 @@ export class FirewallController implements NetworkController {
     if (difference === "" && (await this.#tableExists())) return;
     this.#appliedRules = undefined;
     // Undefined means that the difference was loaded. "" means that there was none to load, so a full reload follows.
-    const differenceError = difference === undefined || difference === "" ? "" : await host.load(difference);
+    const differenceError = difference === undefined || difference === "" ? "" : await host.loadRules(difference);
     if (differenceError !== undefined) {
       if (differenceError !== "")
         log.warn("the firewall rules were changed by another program: creating all of them again", {
           reason: differenceError,
         });
-      const loadError = await host.load(renderRuleset(nextRules));
+      const loadError = await host.loadRules(renderRuleset(nextRules));
       if (loadError !== undefined)
         throw new DavitError("unavailable", `cannot create the firewall rules: ${loadError}`);
       this.#reloadedAtMs = clock.bootMs();
@@ -211,13 +210,13 @@ export class FirewallController implements NetworkController {
     if (this.#isDockerFirewallOpen) return;
     const { host } = this.#deps;
     const plan = planDockerAcceptRules(await host.readDockerFirewall());
-    if (plan.kind === "newBridge") {
+    if (plan.kind === "recreateBridge") {
       const reason = `Docker's firewall drops packets from other nodes, because an older Docker created the network ${BRIDGE}`;
       throw new DavitError("unavailable", `cannot open Docker's firewall for packets from other nodes: ${reason}`, {
         hint: `run davit node drain ${nodeName}, then davit node activate ${nodeName}: this creates the network again`,
       });
     }
-    for (const argv of plan.commands) await host.mustRun("let packets through Docker's firewall", argv);
+    for (const argv of plan.commands) await host.runOrThrow("let packets through Docker's firewall", argv);
     this.#isDockerFirewallOpen = true;
   }
 
@@ -226,7 +225,7 @@ export class FirewallController implements NetworkController {
     if (await host.setBridgeUp()) log.warn(`another program set the bridge ${BRIDGE} down: it is up again`);
     const bridgeIndex = await host.bridgeIndex();
     if (bridgeIndex !== this.#bridgeIndex || !this.#areLinksPrepared) {
-      await host.prepareLinks(nodeAddresses(view, { endpoints: new Map() }), bridgeIndex !== undefined);
+      await host.configureInterfaces(nodeAddresses(view, { underlayAddresses: new Map() }), bridgeIndex !== undefined);
       this.#areLinksPrepared = true;
     }
     if (bridgeIndex !== undefined && bridgeIndex !== this.#bridgeIndex) {
@@ -235,21 +234,24 @@ export class FirewallController implements NetworkController {
       await this.#openDockerFirewall(view.node.nodeName);
     }
     this.#bridgeIndex = bridgeIndex;
-    await host.setHairpin();
+    await host.enableHairpinMode();
   }
 
   /**
    * Returns the addresses that were removed since the last view, and whether any endpoint was removed from load
    * balancing. After an agent start there is no last view, so `hasLostEndpoint` is true.
    */
-  #endpointChanges(view: NetworkView): { readonly removed: ReadonlySet<string>; readonly hasLostEndpoint: boolean } {
-    const previousView = this.#lastSweptView;
-    this.#lastSweptView = view;
-    if (previousView === undefined) return { removed: new Set(), hasLostEndpoint: true };
+  #endpointChanges(view: NetworkView): {
+    readonly removedAddresses: ReadonlySet<string>;
+    readonly hasLostEndpoint: boolean;
+  } {
+    const previousView = this.#lastCleanedUpView;
+    this.#lastCleanedUpView = view;
+    if (previousView === undefined) return { removedAddresses: new Set(), hasLostEndpoint: true };
     const currentAddresses = addressesOf(view);
     const activeAddresses = activeAddressesOf(view);
     return {
-      removed: new Set([...addressesOf(previousView)].filter((address) => !currentAddresses.has(address))),
+      removedAddresses: new Set([...addressesOf(previousView)].filter((address) => !currentAddresses.has(address))),
       hasLostEndpoint: [...activeAddressesOf(previousView)].some((address) => !activeAddresses.has(address)),
     };
   }
@@ -266,25 +268,27 @@ export class FirewallController implements NetworkController {
     await new Promise<void>((resolve) => void clock.after(CONNECT_GRACE_MS, resolve));
     const unanswered = (await conntrack.staleAttempts(view)).filter(({ key }) => initialAttemptKeys.has(key));
     if (unanswered.length > 0)
-      await this.#withAnswersBlocked(view, unanswered, () => conntrack.deleteAttempts(unanswered));
+      await this.#withRepliesBlocked(view, unanswered, () => conntrack.deleteAttempts(unanswered));
     return [...new Set(unanswered.map(({ replySource }) => replySource))];
   }
 
   /**
-   * Drops the answers to these attempts while `action` runs. An answer that arrived during the deletion would let the
+   * Drops the replies to these attempts while `action` runs. A reply that arrived during the deletion would let the
    * client connect, and the connection would then lose its entry and be reset.
    */
-  async #withAnswersBlocked(
+  async #withRepliesBlocked(
     view: NetworkView,
     attempts: readonly Connection[],
     action: () => Promise<void>,
   ): Promise<void> {
-    const endpoints = await this.#deps.endpointsOf(view.mesh.nodes);
-    await this.#applyRules(planFirewall(view, { endpoints, abandonedAttempts: attempts.map(replyTupleOf) }));
+    const underlayAddresses = await this.#deps.resolveUnderlayAddresses(view.mesh.nodes);
+    await this.#applyRules(
+      planFirewall(view, { underlayAddresses, connectionsBeingDeleted: attempts.map(replyTupleOf) }),
+    );
     try {
       await action();
     } finally {
-      await this.#applyRules(planFirewall(view, { endpoints }));
+      await this.#applyRules(planFirewall(view, { underlayAddresses }));
     }
   }
 
@@ -308,7 +312,7 @@ export class FirewallController implements NetworkController {
     const changeCount = this.#watchers?.rules.changeCount;
     if (!this.#tableChecks.isDue(clock.bootMs(), changeCount)) return true;
     this.#isDockerFirewallOpen = false;
-    const tables = await host.tables();
+    const tables = await host.listTables();
     this.#tableChecks.record(clock.bootMs(), changeCount);
     if (!tables.has(ANTI_SPOOFING_TABLE)) {
       this.#deps.antiSpoofing.invalidate();
@@ -325,9 +329,9 @@ export class FirewallController implements NetworkController {
    */
   async #checkRules(): Promise<void> {
     const { clock } = this.#deps;
-    const sinceMs = clock.bootMs() - this.#reloadedAtMs;
-    if (sinceMs < RELOAD_GRACE_MS) {
-      this.#deferredCheck ??= clock.after(RELOAD_GRACE_MS - sinceMs, () => {
+    const msSinceReload = clock.bootMs() - this.#reloadedAtMs;
+    if (msSinceReload < RELOAD_GRACE_MS) {
+      this.#deferredCheck ??= clock.after(RELOAD_GRACE_MS - msSinceReload, () => {
         this.#deferredCheck = undefined;
         void this.#checkRules();
       });

@@ -11,9 +11,9 @@ export type RuleWatcher = {
 
 export interface FirewallHost {
   /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
-  load(rules: string): Promise<string | undefined>;
+  loadRules(rules: string): Promise<string | undefined>;
   /** Lists the existing tables, such as `ip davit`. Rejects if the kernel cannot be queried. */
-  tables(): Promise<ReadonlySet<string>>;
+  listTables(): Promise<ReadonlySet<string>>;
   /**
    * Rejects with a clear message if bridged packets cannot be filtered. Containers on one host could then reach each
    * other regardless of their networks.
@@ -28,14 +28,14 @@ export interface FirewallHost {
    * Applies the network interface settings that the rules need. The bridge is configured too, if it exists. A bridge
    * loses these settings when it is removed.
    */
-  prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void>;
+  configureInterfaces(addresses: NodeAddresses, hasBridge: boolean): Promise<void>;
   removeServiceRoute(): Promise<void>;
   /** Brings the containers' bridge up if it is down although containers use it. Returns whether it was down. */
   setBridgeUp(): Promise<boolean>;
   /** Enables hairpin mode on every bridge port. */
-  setHairpin(): Promise<void>;
+  enableHairpinMode(): Promise<void>;
   /** Makes the kernel expire closed connections sooner. Returns the reason if that fails. */
-  shortenClosedTimeouts(): Promise<string | undefined>;
+  shortenConntrackTimeouts(): Promise<string | undefined>;
   /**
    * Lists the chains that other programs have attached to the `forward` hook. Maps each chain's name to the output of
    * `nft list chain`.
@@ -43,7 +43,7 @@ export interface FirewallHost {
   readForwardChains(): Promise<ReadonlyMap<string, string>>;
   readDockerFirewall(): Promise<DockerFirewall>;
   /** Runs a command. Rejects with its error output unless it exits with 0. */
-  mustRun(action: string, argv: readonly string[]): Promise<void>;
+  runOrThrow(action: string, argv: readonly string[]): Promise<void>;
   /** Calls `onChange` when another program may have removed rules, until the watcher is closed. */
   watchRules(onChange: () => void): RuleWatcher;
   /** Calls `onChange` when the containers' bridge or one of its ports may have changed, until the watcher is closed. */

@@ -16,7 +16,7 @@ export function parseForwardChains(listing: string): readonly string[] {
 const IPTABLES_CHAIN = "ip filter FORWARD";
 
 /** Describes the first chain that drops container traffic. `listings` maps chains to the output of `nft list chain`. */
-export function findForwardingFault(listings: ReadonlyMap<string, string>): string | undefined {
+export function describeDroppingChain(listings: ReadonlyMap<string, string>): string | undefined {
   const [name, droppingRules] = [...listings].find(([, listing]) => dropsContainerTraffic(listing)) ?? [];
   if (name === undefined) return undefined;
   if (name === IPTABLES_CHAIN && droppingRules?.includes("DOCKER") !== true)

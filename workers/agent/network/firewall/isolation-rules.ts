@@ -5,10 +5,10 @@
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { DNS_FALLBACK_PORT } from "../dns/dns-controller.ts";
-import { PEER_MARK } from "../mesh/names.ts";
+import { PEER_MARK_BASE } from "../mesh/names.ts";
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import { MATCH_PUBLISHED_PORT } from "./membership.ts";
-import { PASSED_MARK } from "./names.ts";
+import { ACCEPTED_MARK } from "./names.ts";
 import type { Chain } from "./ruleset.ts";
 
 const MATCH_REPLIES = "ct state established,related";
@@ -22,9 +22,9 @@ const MATCH_DNS = `meta l4proto { tcp, udp } th dport { 53, ${DNS_FALLBACK_PORT}
  * a reset would have the wrong source address, so an ICMP error is sent instead. Clients treat both as "connection
  * refused".
  */
-export function finalChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
+export function verdictChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   return [
-    ["passed", { rules: [`meta mark set meta mark | ${hex(PASSED_MARK)}`, "accept"] }],
+    ["passed", { rules: [`meta mark set meta mark | ${hex(ACCEPTED_MARK)}`, "accept"] }],
     [
       "refused",
       {
@@ -54,7 +54,7 @@ export function finalChains(addresses: NodeAddresses): readonly (readonly [strin
  */
 export function isolationChains(
   addresses: NodeAddresses,
-  activations: NetworkView["activations"],
+  activations: NetworkView["wakeListeners"],
 ): readonly (readonly [string, Chain])[] {
   const { pool, servicePool } = addresses;
   return [
@@ -71,7 +71,7 @@ export function isolationChains(
       {
         rules: [
           `${MATCH_REPLIES} goto passed`,
-          `ct mark & ${hex(PEER_MARK)} != 0 goto passed`,
+          `ct mark & ${hex(PEER_MARK_BASE)} != 0 goto passed`,
           "ip saddr @nodes goto passed",
           `ip daddr ${servicePool} goto refused`,
           `ip saddr != ${pool} ct status dnat goto passed`,
@@ -110,7 +110,8 @@ function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses)
       `iifname "${BRIDGE}" ip saddr ${gateway} drop`,
       `iifname != { "lo", "${BRIDGE}" } ip saddr ${subnet} drop`,
       ...(isEncrypted ? [`iifname != ${CLUSTER_LINKS} ip saddr ${pool} drop`] : []),
-      // This chain runs before connection tracking, so a dropped answer leaves its attempt's entry unchanged.
+      // Drops SYN-ACKs for connection attempts whose conntrack entries the agent is deleting. This chain runs before
+      // connection tracking, so the dropped packet does not change the entry.
       "tcp flags syn,ack / syn,ack ip saddr . tcp sport . ip daddr . tcp dport @abandoned drop",
     ],
   };
@@ -120,7 +121,7 @@ function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses)
  * Allows containers to reach only these services on the host: DNS, the activator (which holds connections for services
  * that are scaled to zero), host ports published through Docker, and the ingress.
  */
-function hostRules({ gateway, pool }: NodeAddresses, activations: NetworkView["activations"]): readonly string[] {
+function hostRules({ gateway, pool }: NodeAddresses, activations: NetworkView["wakeListeners"]): readonly string[] {
   const activatorPorts = [...(activations?.values() ?? [])]
     .flatMap(({ ports }) => [...ports.values()])
     .toSorted((a, b) => a - b);

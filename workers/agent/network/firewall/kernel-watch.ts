@@ -32,7 +32,7 @@ const RULE_CHANGE_PATTERN = new RegExp(
 const OWN_CHANGE_PATTERN = /^#|^\w+ (?!table )\w+ \w+ davit(_\w+)? /;
 
 /** Matches changes that may have removed davit's rules, and counts all changes to the rules of other programs. */
-export const RULE_CHANGES: Monitor = {
+export const RULE_MONITOR: Monitor = {
   argv: ["nft", "monitor"],
   isRelevant: (line) => RULE_CHANGE_PATTERN.test(line),
   isCounted: (line) => !OWN_CHANGE_PATTERN.test(line),
@@ -44,7 +44,7 @@ const BRIDGE_CHANGE_PATTERN = new RegExp(`^\\d+: ${BRIDGE}: |^\\d+: .* master ${
  * Matches when the containers' bridge or one of its ports is added or changed. Removals need no action, because an
  * interface's settings are removed with it.
  */
-export const BRIDGE_CHANGES: Monitor = {
+export const BRIDGE_MONITOR: Monitor = {
   argv: ["ip", "monitor", "link"],
   isRelevant: (line) => BRIDGE_CHANGE_PATTERN.test(line),
 };

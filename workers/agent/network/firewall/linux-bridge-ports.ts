@@ -6,7 +6,7 @@ import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ContainerEngine, NetworkMember } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import type { CommandResult, HostCommand } from "../run-command.ts";
+import type { CommandResult, RunHostCommand } from "../run-command.ts";
 import { loadRules } from "./linux-host.ts";
 import { gatewayOf } from "./rule-inputs.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
@@ -15,13 +15,13 @@ import { ROUTE_LOCALNET_PATH, renderResolverRules } from "../dns/engine-resolver
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 
 export class LinuxBridgePorts implements BridgePortHost {
-  readonly #run: HostCommand;
+  readonly #run: RunHostCommand;
   readonly #engine: ContainerEngine;
   readonly #log: Log;
   /** The bridge's own address. */
   #gateway = "";
 
-  constructor(run: HostCommand, engine: ContainerEngine, log: Log) {
+  constructor(run: RunHostCommand, engine: ContainerEngine, log: Log) {
     this.#run = run;
     this.#engine = engine;
     this.#log = log;
@@ -36,7 +36,7 @@ export class LinuxBridgePorts implements BridgePortHost {
     return new Map((await Promise.all(entries)).flat().toSorted(([, a], [, b]) => a - b));
   }
 
-  async members(): Promise<readonly NetworkMember[]> {
+  async connectedContainers(): Promise<readonly NetworkMember[]> {
     const network = await this.#engine.inspectNetwork(BRIDGE);
     if (network !== undefined) this.#gateway = gatewayOf(network.subnet);
     return network?.members ?? [];
@@ -71,12 +71,12 @@ export class LinuxBridgePorts implements BridgePortHost {
     argv: readonly string[],
     stdin?: string,
   ): Promise<CommandResult | undefined> {
-    const path = (await this.#engine.inspectContainer(containerId))?.networkPath;
+    const path = (await this.#engine.inspectContainer(containerId))?.networkNamespacePath;
     if (path === undefined) return undefined;
     return this.#run(["nsenter", `--net=${path}`, ...argv], stdin === undefined ? {} : { stdin });
   }
 
-  load(rules: string): Promise<string | undefined> {
+  loadRules(rules: string): Promise<string | undefined> {
     return loadRules(this.#run, rules);
   }
 }

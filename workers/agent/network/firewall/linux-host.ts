@@ -6,23 +6,23 @@ import { readdir, readFile, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
-import { type HostCommand, mustRun } from "../run-command.ts";
+import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
+import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./docker-firewall.ts";
 import type { NodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { parseForwardChains } from "./forward-filter.ts";
 import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
-import { BRIDGE_CHANGES, KernelWatch, type Monitor, RULE_CHANGES } from "./kernel-watch.ts";
+import { BRIDGE_MONITOR, KernelWatch, type Monitor, RULE_MONITOR } from "./kernel-watch.ts";
 
 const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 /** The settings for how long the kernel keeps the conntrack entry of a connection that was closed or reset. */
-const CLOSED_TIMEOUT_SETTINGS = ["nf_conntrack_tcp_timeout_time_wait", "nf_conntrack_tcp_timeout_close"] as const;
+const CLOSED_CONNTRACK_SYSCTLS = ["nf_conntrack_tcp_timeout_time_wait", "nf_conntrack_tcp_timeout_close"] as const;
 /**
- * A task with a busy client waits this long before it stops. The time must exceed the polling interval in
- * service-activity.ts, which would otherwise miss short connections to scale-to-zero services.
+ * A draining task waits for its conntrack entries to expire, so this can delay its stop. It must exceed the polling
+ * interval in service-activity.ts, which would otherwise miss short connections to scale-to-zero services.
  */
-const CLOSED_TIMEOUT_SECONDS = 5;
+const CLOSED_CONNTRACK_TIMEOUT_SECONDS = 5;
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 /** IFF_UP, the bit in an interface's flags that `ip link set up` sets. */
 const LINK_UP_FLAG = 0x1;
@@ -34,21 +34,21 @@ const LEGACY_TABLES_PATH = "/proc/net/ip_tables_names";
 /** Timeout for loading rules. It allows for thousands of services on a busy machine. */
 const LOAD_TIMEOUT_MS = 30_000;
 
-export class LinuxHost implements FirewallHost {
-  readonly #run: HostCommand;
+export class LinuxFirewallHost implements FirewallHost {
+  readonly #run: RunHostCommand;
   readonly #clock: Clock;
 
-  constructor(run: HostCommand, clock: Clock) {
+  constructor(run: RunHostCommand, clock: Clock) {
     this.#run = run;
     this.#clock = clock;
   }
 
-  load(rules: string): Promise<string | undefined> {
+  loadRules(rules: string): Promise<string | undefined> {
     return loadRules(this.#run, rules);
   }
 
-  async tables(): Promise<ReadonlySet<string>> {
-    const tables = await mustRun(this.#run, "list the nftables tables", ["nft", "list", "tables"]);
+  async listTables(): Promise<ReadonlySet<string>> {
+    const tables = await runOrThrow(this.#run, "list the nftables tables", ["nft", "list", "tables"]);
     return new Set(tables.split("\n").map((line) => line.replace("table ", "")));
   }
 
@@ -74,12 +74,12 @@ export class LinuxHost implements FirewallHost {
    * `lo`, because a route to the bridge would make the kernel send ICMP redirects to containers. A host without
    * containers has no bridge and uses its mesh address as the source.
    */
-  async prepareLinks(addresses: NodeAddresses, hasBridge: boolean): Promise<void> {
-    const links = [BRIDGE, MESH_LINK, TUNNEL_LINK];
+  async configureInterfaces(addresses: NodeAddresses, hasBridge: boolean): Promise<void> {
+    const links = [BRIDGE, WIREGUARD_LINK, VXLAN_LINK];
     await Promise.all(links.map((link) => writeKernelFile(`/proc/sys/net/ipv4/conf/${link}/route_localnet`, "1")));
     const sourceAddress = hasBridge ? addresses.gateway : addresses.self.meshAddress;
     const route = [addresses.servicePool, "dev", "lo", "src", sourceAddress, "proto", String(SERVICE_ROUTE_PROTOCOL)];
-    await this.mustRun("route service addresses on the host", ["ip", "-4", "route", "replace", ...route]);
+    await this.runOrThrow("route service addresses on the host", ["ip", "-4", "route", "replace", ...route]);
   }
 
   async removeServiceRoute(): Promise<void> {
@@ -94,7 +94,7 @@ export class LinuxHost implements FirewallHost {
     const flags = await readKernelFile(`/sys/class/net/${BRIDGE}/flags`);
     if (flags === undefined || (Number(flags) & LINK_UP_FLAG) !== 0) return false;
     if ((await bridgePorts()).length === 0) return false;
-    await this.mustRun(`set the bridge ${BRIDGE} up`, ["ip", "link", "set", "dev", BRIDGE, "up"]);
+    await this.runOrThrow(`set the bridge ${BRIDGE} up`, ["ip", "link", "set", "dev", BRIDGE, "up"]);
     return true;
   }
 
@@ -102,7 +102,7 @@ export class LinuxHost implements FirewallHost {
    * Enables hairpin mode on the bridge's ports. Without it, a container gets no reply when it is load-balanced to
    * itself. The kernel has no setting to enable it by default.
    */
-  async setHairpin(): Promise<void> {
+  async enableHairpinMode(): Promise<void> {
     const ports = await portsWithoutHairpin();
     if (ports.length === 0) return;
     const batch = ports.map((port) => `link set dev ${port} hairpin on\n`).join("");
@@ -121,13 +121,13 @@ export class LinuxHost implements FirewallHost {
    * reuse such a port between the two steps. Its new entry then has the same ports and ID, so Docker deletes that entry
    * and breaks the client's connection.
    */
-  async shortenClosedTimeouts(): Promise<string | undefined> {
-    for (const name of CLOSED_TIMEOUT_SETTINGS) {
+  async shortenConntrackTimeouts(): Promise<string | undefined> {
+    for (const name of CLOSED_CONNTRACK_SYSCTLS) {
       const path = `/proc/sys/net/netfilter/${name}`;
-      if (Number(await readKernelFile(path)) <= CLOSED_TIMEOUT_SECONDS) continue;
-      const writeError = await writeKernelFile(path, String(CLOSED_TIMEOUT_SECONDS));
+      if (Number(await readKernelFile(path)) <= CLOSED_CONNTRACK_TIMEOUT_SECONDS) continue;
+      const writeError = await writeKernelFile(path, String(CLOSED_CONNTRACK_TIMEOUT_SECONDS));
       if (writeError !== undefined)
-        return `cannot set net.netfilter.${name} to ${CLOSED_TIMEOUT_SECONDS}: ${writeError}`;
+        return `cannot set net.netfilter.${name} to ${CLOSED_CONNTRACK_TIMEOUT_SECONDS}: ${writeError}`;
     }
     return undefined;
   }
@@ -158,12 +158,12 @@ export class LinuxHost implements FirewallHost {
     return { dockerUser, prerouting, ...(bridge.exitCode === 0 ? { bridgeChain: bridge.stdout } : {}) };
   }
 
-  async mustRun(action: string, argv: readonly string[]): Promise<void> {
-    await mustRun(this.#run, action, argv);
+  async runOrThrow(action: string, argv: readonly string[]): Promise<void> {
+    await runOrThrow(this.#run, action, argv);
   }
 
   watchRules(onChange: () => void): RuleWatcher {
-    const watch = this.#watch(RULE_CHANGES, onChange);
+    const watch = this.#watch(RULE_MONITOR, onChange);
     return {
       // The kernel reports no changes to the tables of iptables-legacy.
       get changeCount() {
@@ -175,7 +175,7 @@ export class LinuxHost implements FirewallHost {
   }
 
   watchBridge(onChange: () => void): KernelWatch {
-    return this.#watch(BRIDGE_CHANGES, onChange);
+    return this.#watch(BRIDGE_MONITOR, onChange);
   }
 
   #watch(monitor: Monitor, onChange: () => void): KernelWatch {
@@ -186,7 +186,7 @@ export class LinuxHost implements FirewallHost {
 }
 
 /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
-export async function loadRules(run: HostCommand, rules: string): Promise<string | undefined> {
+export async function loadRules(run: RunHostCommand, rules: string): Promise<string | undefined> {
   const result = await run(["nft", "-f", "-"], { stdin: rules, timeoutMs: LOAD_TIMEOUT_MS });
   return result.exitCode === 0 ? undefined : result.stderr.trim().slice(0, 1_000) || `exit code ${result.exitCode}`;
 }

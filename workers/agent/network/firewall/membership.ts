@@ -9,7 +9,7 @@ import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { setElements, networkSetName, objectName } from "./rule-inputs.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";
 
-export type Membership = {
+export type NetworkAccessRules = {
   readonly sets: ReadonlyMap<string, NamedSet>;
   readonly chains: ReadonlyMap<string, Chain>;
 };
@@ -20,7 +20,7 @@ export type Membership = {
  */
 export const MATCH_PUBLISHED_PORT = "ct status dnat ct original ip daddr != ";
 
-export function planMembership(view: NetworkView, servicePool: string): Membership {
+export function planNetworkAccess(view: NetworkView, servicePool: string): NetworkAccessRules {
   const internalNetworks = new Set(view.networks.filter((network) => network.internal).map((network) => network.name));
   const egressJumps = new Map<string, string>();
   const policyJumps = new Map<string, string>();
@@ -49,8 +49,8 @@ export function planMembership(view: NetworkView, servicePool: string): Membersh
   ]);
   for (const [network, addresses] of members) sets.set(networkSetName(network), addressSet(addresses));
   for (const caller of callers) {
-    const addresses = view.services.find((service) => service.serviceId === caller)?.endpoints ?? [];
-    sets.set(callerSetName(caller), addressSet(addresses.map(({ address }) => address)));
+    const endpoints = view.services.find((service) => service.serviceId === caller)?.endpoints ?? [];
+    sets.set(callerSetName(caller), addressSet(endpoints.map(({ address }) => address)));
   }
   return { sets, chains };
 }

@@ -2,7 +2,7 @@
 
 export const FIREWALL_TABLE = "ip davit";
 /** Marks packets that the isolation chains accepted, so that a rule in Docker's firewall can accept them too. */
-export const PASSED_MARK = 0x20000;
+export const ACCEPTED_MARK = 0x20000;
 /** Marks connections to scale-to-zero services. This is a connection mark; the other marks are set on packets. */
 export const ACTIVITY_MARK = 0x40000;
 /**

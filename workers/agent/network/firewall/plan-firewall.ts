@@ -3,29 +3,29 @@
 
 import { bindablePorts, isAnyAddress } from "../../../../src/core/model/published-port.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
-import { PEER_MARK, tunnelMacAddress } from "../mesh/names.ts";
+import { PEER_MARK_BASE, tunnelMacAddress } from "../mesh/names.ts";
 import { planServiceChains } from "./service-chains.ts";
-import { setElements, hex, type HostFacts, type NodeAddresses, nodeAddresses } from "./rule-inputs.ts";
-import { finalChains, isolationChains } from "./isolation-rules.ts";
-import { planMembership } from "./membership.ts";
+import { setElements, hex, type HostNetworkInfo, type NodeAddresses, nodeAddresses } from "./rule-inputs.ts";
+import { verdictChains, isolationChains } from "./isolation-rules.ts";
+import { planNetworkAccess } from "./membership.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";
-import { translationChains } from "./translation.ts";
+import { natChains } from "./translation.ts";
 
 /** Throws `unavailable` if the mesh does not list this node yet. */
-export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
-  const addresses = nodeAddresses(view, facts);
+export function planFirewall(view: NetworkView, hostInfo: HostNetworkInfo): Ruleset {
+  const addresses = nodeAddresses(view, hostInfo);
   const serviceChains = planServiceChains(view);
-  const membership = planMembership(view, addresses.servicePool);
+  const membership = planNetworkAccess(view, addresses.servicePool);
   return {
     table: FIREWALL_TABLE,
-    sets: new Map([...fixedSets(view, addresses, facts), ...serviceChains.sets, ...membership.sets]),
+    sets: new Map([...fixedSets(view, addresses, hostInfo), ...serviceChains.sets, ...membership.sets]),
     chains: new Map([
-      ...finalChains(addresses),
+      ...verdictChains(addresses),
       ...serviceChains.chains,
       ...membership.chains,
-      ...translationChains(addresses),
-      ...isolationChains(addresses, view.activations),
+      ...natChains(addresses),
+      ...isolationChains(addresses, view.wakeListeners),
     ]),
   };
 }
@@ -39,10 +39,10 @@ export function planFirewall(view: NetworkView, facts: HostFacts): Ruleset {
 function fixedSets(
   view: NetworkView,
   addresses: NodeAddresses,
-  facts: HostFacts,
+  hostInfo: HostNetworkInfo,
 ): readonly (readonly [string, NamedSet])[] {
-  const peerMarks = addresses.peers.map(
-    (nodeNumber) => [tunnelMacAddress(nodeNumber), hex(PEER_MARK + nodeNumber)] as const,
+  const peerMarks = addresses.peerNumbers.map(
+    (nodeNumber) => [tunnelMacAddress(nodeNumber), hex(PEER_MARK_BASE + nodeNumber)] as const,
   );
   const hairpinPairs = view.tasks
     .filter((task) => task.container.networkMode === undefined)
@@ -51,7 +51,7 @@ function fixedSets(
   const onAllAddresses = hostPorts.filter((port) => isAnyAddress(port.hostIp));
   const onOneAddress = hostPorts.filter((port) => !onAllAddresses.includes(port));
   return [
-    ["nodes", { type: "ipv4_addr", elements: setElements(addresses.nodes) }],
+    ["nodes", { type: "ipv4_addr", elements: setElements(addresses.meshAndGatewayAddresses) }],
     ["gateways", { type: "ipv4_addr", elements: setElements(addresses.gateways) }],
     ["underlay", { type: "ipv4_addr", elements: setElements(addresses.underlay) }],
     ["entries", { type: "ether_addr : mark", elements: new Map(peerMarks) }],
@@ -60,7 +60,7 @@ function fixedSets(
       "abandoned",
       {
         type: "ipv4_addr . inet_service . ipv4_addr . inet_service",
-        elements: setElements((facts.abandonedAttempts ?? []).map((tuple) => tuple.join(" . "))),
+        elements: setElements((hostInfo.connectionsBeingDeleted ?? []).map((tuple) => tuple.join(" . "))),
       },
     ],
     [

@@ -5,21 +5,21 @@ import type { MeshNode } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
-import { MESH_LINK, TUNNEL_LINK } from "../mesh/names.ts";
+import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
 import { hashOf } from "./balance.ts";
 
 /** The interfaces that may carry addresses from the cluster's pool. */
-export const CLUSTER_LINKS = `{ "lo", "${BRIDGE}", "${MESH_LINK}", "${TUNNEL_LINK}" }`;
+export const CLUSTER_LINKS = `{ "lo", "${BRIDGE}", "${WIREGUARD_LINK}", "${VXLAN_LINK}" }`;
 
 /** Information from the host that the network view does not contain. */
-export type HostFacts = {
+export type HostNetworkInfo = {
   /**
    * Each node's IPv4 address on the hosts' own network (not its mesh address), by node ID. A node whose host name did
    * not resolve has no entry.
    */
-  readonly endpoints: ReadonlyMap<string, string>;
+  readonly underlayAddresses: ReadonlyMap<string, string>;
   /** The connection attempts that the agent is deleting right now, each as the result of `replyTupleOf`. */
-  readonly abandonedAttempts?: readonly (readonly string[])[];
+  readonly connectionsBeingDeleted?: readonly (readonly string[])[];
 };
 
 export type NodeAddresses = {
@@ -30,11 +30,11 @@ export type NodeAddresses = {
   /** The cluster's address pool. */
   readonly pool: string;
   readonly servicePool: string;
-  /** The addresses that the nodes themselves use inside the pool: mesh addresses and gateways. */
-  readonly nodes: readonly string[];
+  /** The addresses that the nodes themselves use inside the pool. */
+  readonly meshAndGatewayAddresses: readonly string[];
   readonly gateways: readonly string[];
   /** The node numbers of the other nodes. */
-  readonly peers: readonly number[];
+  readonly peerNumbers: readonly number[];
   /** The nodes' addresses on the hosts' own network. */
   readonly underlay: readonly string[];
   readonly isEncrypted: boolean;
@@ -49,7 +49,7 @@ export function gatewayOf(subnet: string): string {
  * Collects the addresses that the rules need. Throws `unavailable` if the mesh does not list this node yet, because
  * rules built without its addresses would admit the wrong senders.
  */
-export function nodeAddresses(view: NetworkView, facts: HostFacts): NodeAddresses {
+export function nodeAddresses(view: NetworkView, facts: HostNetworkInfo): NodeAddresses {
   const self = view.mesh.nodes.find((node) => node.nodeId === view.node.nodeId);
   if (self === undefined) {
     throw new DavitError(
@@ -68,10 +68,10 @@ export function nodeAddresses(view: NetworkView, facts: HostFacts): NodeAddresse
     subnet: view.node.subnet,
     pool: view.mesh.addressPool,
     servicePool: view.mesh.servicePool,
-    nodes: [...nodes.map((node) => node.meshAddress), ...gateways],
+    meshAndGatewayAddresses: [...nodes.map((node) => node.meshAddress), ...gateways],
     gateways,
-    peers: nodes.filter((node) => node !== self).map(({ number }) => number),
-    underlay: [...new Set(nodes.flatMap((node) => facts.endpoints.get(node.nodeId) ?? []))],
+    peerNumbers: nodes.filter((node) => node !== self).map(({ number }) => number),
+    underlay: [...new Set(nodes.flatMap((node) => facts.underlayAddresses.get(node.nodeId) ?? []))],
     isEncrypted: view.mesh.encryption === "wireguard",
   };
 }

@@ -6,7 +6,7 @@
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
 import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
-import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
+import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { PUBLISHED_MARK } from "../mesh/names.ts";
 import { type BalanceRule, balanceRules, activeEndpoints } from "./balance.ts";
@@ -32,12 +32,12 @@ export const PUBLISHED_PORT_RULES = [
 
 export function planServiceChains(view: NetworkView): ServiceChains {
   const addresses = new Map<string, string>();
-  const published = new Map<string, string>();
-  const publishedAt = new Map<string, string>();
+  const portsOnAnyAddress = new Map<string, string>();
+  const portsOnHostIp = new Map<string, string>();
   const chains = new Map<string, Chain>();
   for (const service of view.services) {
     const endpoints = activeEndpoints(service.endpoints);
-    const activation = endpoints.length === 0 ? view.activations?.get(service.serviceId) : undefined;
+    const activation = endpoints.length === 0 ? view.wakeListeners?.get(service.serviceId) : undefined;
     if (endpoints.length === 0 && activation === undefined) continue;
     if (service.address !== undefined) {
       const name = objectName("service", service.name, service.serviceId);
@@ -48,7 +48,7 @@ export function planServiceChains(view: NetworkView): ServiceChains {
               ...balanceRules(endpoints, service.balance).map((balanceRule) => renderNatRule(balanceRule, "dnat to")),
             ]
           : activatorRules(service, activation);
-      chains.set(name, { rules: [...skipNonMembers(service), ...rules] });
+      chains.set(name, { rules: [...skipOtherNetworksRules(service), ...rules] });
       addresses.set(service.address, `goto ${name}`);
     }
     for (const port of bindablePorts(service.ports)) {
@@ -59,14 +59,14 @@ export function planServiceChains(view: NetworkView): ServiceChains {
         chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activation.address}:${activatorPort}`] });
       else continue;
       const key = `${port.protocol} . ${port.published}`;
-      if (isAnyAddress(port.hostIp)) published.set(key, `goto ${name}`);
-      else publishedAt.set(`${port.hostIp} . ${key}`, `goto ${name}`);
+      if (isAnyAddress(port.hostIp)) portsOnAnyAddress.set(key, `goto ${name}`);
+      else portsOnHostIp.set(`${port.hostIp} . ${key}`, `goto ${name}`);
     }
   }
   const sets = new Map<string, NamedSet>([
     ["service_addresses", { type: "ipv4_addr : verdict", elements: addresses }],
-    ["published", { type: "inet_proto . inet_service : verdict", elements: published }],
-    ["published_at", { type: "ipv4_addr . inet_proto . inet_service : verdict", elements: publishedAt }],
+    ["published", { type: "inet_proto . inet_service : verdict", elements: portsOnAnyAddress }],
+    ["published_at", { type: "ipv4_addr . inet_proto . inet_service : verdict", elements: portsOnHostIp }],
   ]);
   return { sets, chains };
 }
@@ -75,7 +75,7 @@ export function planServiceChains(view: NetworkView): ServiceChains {
  * Skips NAT for a container that shares no network with the service. The connection then keeps the service address as
  * its destination, so it is rejected. That is cleaner than rejecting it after NAT.
  */
-function skipNonMembers(service: ServiceRoutes): readonly string[] {
+function skipOtherNetworksRules(service: ServiceRoutes): readonly string[] {
   const notInAnyNetwork = service.networks.map(({ network }) => `ip saddr != @${networkSetName(network)}`);
   return [[`iifname "${BRIDGE}"`, ...notInAnyNetwork, "return"].join(" ")];
 }
@@ -93,7 +93,7 @@ function activityMarkRules(service: ServiceRoutes): readonly string[] {
  * because the activator connects from the node's address, which every service accepts. Other ports and disallowed
  * clients are not redirected.
  */
-function activatorRules({ policy }: ServiceRoutes, activation: Activation): readonly string[] {
+function activatorRules({ policy }: ServiceRoutes, activation: WakeListener): readonly string[] {
   const redirectRules = (ports: readonly number[] | undefined): readonly string[] =>
     [...activation.ports]
       .filter(([port]) => ports === undefined || ports.includes(port))

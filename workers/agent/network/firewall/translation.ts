@@ -4,7 +4,7 @@
 // is changed to the node's address. Has no side effects.
 
 import { BRIDGE } from "../../plan/types.ts";
-import { MESH_LINK, PEER_MASK, PUBLISHED_MARK, TUNNEL_LINK, tunnelMacAddress } from "../mesh/names.ts";
+import { WIREGUARD_LINK, PEER_MASK, PUBLISHED_MARK, VXLAN_LINK, tunnelMacAddress } from "../mesh/names.ts";
 import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./service-chains.ts";
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";
@@ -18,7 +18,7 @@ const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
  * connections, and `enter_here` does it for connections that the host itself opens. `mark_published` marks the packets
  * that clients send to a published port of this node. `leave` does source NAT.
  */
-export function translationChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
+export function natChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
   const { pool } = addresses;
   const matchHostAddress = `ip daddr != ${pool} fib daddr type local`;
   const publishedRules = PUBLISHED_PORT_RULES.map((rule) => `${matchHostAddress} ${rule}`);
@@ -26,9 +26,9 @@ export function translationChains(addresses: NodeAddresses): readonly (readonly 
    * Matches packets that entered the cluster on another node. Without encryption the tunnel also carries traffic
    * between containers, which must not match.
    */
-  const matchFromTunnel = `iifname "${TUNNEL_LINK}"${addresses.isEncrypted ? "" : ` ip saddr != ${pool}`}`;
+  const matchFromTunnel = `iifname "${VXLAN_LINK}"${addresses.isEncrypted ? "" : ` ip saddr != ${pool}`}`;
   const peerMark = `ct mark & ${hex(PEER_MASK)}`;
-  const zones = addresses.peers.map((nodeNumber) => `${tunnelMacAddress(nodeNumber)} : ${nodeNumber}`);
+  const zones = addresses.peerNumbers.map((nodeNumber) => `${tunnelMacAddress(nodeNumber)} : ${nodeNumber}`);
   return [
     ...(zones.length === 0 ? [] : [["part_entries", entryZonesChain(matchFromTunnel, zones)] as const]),
     [
@@ -90,9 +90,9 @@ function sourceNatRules({ pool, subnet, self, isEncrypted }: NodeAddresses): rea
   return [
     "ip saddr . ip daddr @own masquerade",
     `oifname "${BRIDGE}" ip saddr 127.0.0.0/8 masquerade`,
-    ...(isEncrypted ? [] : [`oifname "${TUNNEL_LINK}" ${MATCH_ENTERED_HERE} ip saddr ${pool} ${snatToMeshAddress}`]),
-    `oifname "${TUNNEL_LINK}" ip saddr @underlay ${snatToMeshAddress}`,
-    `oifname { "${MESH_LINK}", "${TUNNEL_LINK}" } ip saddr != ${pool} fib saddr type local ${snatToMeshAddress}`,
+    ...(isEncrypted ? [] : [`oifname "${VXLAN_LINK}" ${MATCH_ENTERED_HERE} ip saddr ${pool} ${snatToMeshAddress}`]),
+    `oifname "${VXLAN_LINK}" ip saddr @underlay ${snatToMeshAddress}`,
+    `oifname { "${WIREGUARD_LINK}", "${VXLAN_LINK}" } ip saddr != ${pool} fib saddr type local ${snatToMeshAddress}`,
     `ip saddr ${subnet} ip daddr != ${pool} oifname != ${CLUSTER_LINKS} masquerade`,
   ];
 }

@@ -42,7 +42,7 @@ export const SPARE_BACKENDS = 32;
  */
 export const DEFAULT_SERVER_SLOTS = 16;
 
-export type BackendRequest = { readonly key: string; readonly input: BackendInput; readonly servers: number };
+export type BackendRequest = { readonly key: string; readonly input: BackendInput; readonly serverCount: number };
 
 /**
  * Plans the next pool. `settings` are the global settings that the routes need. `signatureOf` returns the digest of a
@@ -65,19 +65,19 @@ export function planBackendPool(
   let { next } = previousPool;
   let hasNewBackend = false;
   const assignedBackends: Backend[] = [];
-  for (const { key, input, servers } of requests) {
+  for (const { key, input, serverCount } of requests) {
     const signature = signatureOf(input);
     const currentBackend = previousPool.backends.find(
-      (backend) => backend.route === key && fits(backend, signature, servers),
+      (backend) => backend.route === key && fits(backend, signature, serverCount),
     );
     if (currentBackend !== undefined) {
       assignedBackends.push(currentBackend);
       continue;
     }
-    const index = freeBackends.findIndex((backend) => fits(backend, signature, servers));
+    const index = freeBackends.findIndex((backend) => fits(backend, signature, serverCount));
     const [spare] = index === -1 ? [] : freeBackends.splice(index, 1);
     if (spare === undefined) hasNewBackend = true;
-    assignedBackends.push({ ...(spare ?? newBackend(next, signature, slotsFor(servers))), route: key });
+    assignedBackends.push({ ...(spare ?? newBackend(next, signature, slotsFor(serverCount))), route: key });
     if (spare === undefined) next += 1;
   }
   const spares = freeBackends.slice(0, SPARE_BACKENDS).map(({ route: _route, ...backend }) => backend);
@@ -103,13 +103,13 @@ function newBackend(number: number, signature: string, slots: number): Backend {
   return { name: `b${number}-${signature}-${slots}`, signature, slots };
 }
 
-function fits(backend: Backend, signature: string, servers: number): boolean {
-  return backend.signature === signature && backend.slots >= servers;
+function fits(backend: Backend, signature: string, serverCount: number): boolean {
+  return backend.signature === signature && backend.slots >= serverCount;
 }
 
 /** Leaves 50% headroom, for updates that start new tasks before they stop old ones. */
-function slotsFor(servers: number): number {
-  const needed = Math.ceil(servers * 1.5);
+function slotsFor(serverCount: number): number {
+  const needed = Math.ceil(serverCount * 1.5);
   let slots = DEFAULT_SERVER_SLOTS;
   while (slots < needed) slots *= 2;
   return slots;

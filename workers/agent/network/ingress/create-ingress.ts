@@ -4,7 +4,7 @@ import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Hasher } from "../../../../src/ports/hasher.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { createPortOwnerLookup } from "../../host/listening.ts";
-import type { HostCommand } from "../run-command.ts";
+import type { RunHostCommand } from "../run-command.ts";
 import { createIngressFiles } from "./ingress-files.ts";
 import { IngressController } from "./ingress-controller.ts";
 import { createProxySocket } from "./proxy-socket.ts";
@@ -14,18 +14,18 @@ import type { IngressPaths } from "./render-config.ts";
 /** `stateDir` is the agent's state directory. */
 export function createIngress(deps: {
   readonly stateDir: string;
-  readonly run: HostCommand;
+  readonly runCommand: RunHostCommand;
   readonly clock: Clock;
   readonly log: Log;
   readonly hasher: Hasher;
 }): IngressController {
-  const { stateDir, run, clock, log, hasher } = deps;
+  const { stateDir, runCommand, clock, log, hasher } = deps;
   const paths: IngressPaths = { directory: `${stateDir}/ingress`, runtimeDirectory: "/run/davit-ingress" };
   return new IngressController({
     paths,
     files: createIngressFiles(paths.directory),
     stateFiles: createIngressFiles(stateDir),
-    unit: new ProxyUnit(run, paths, createIngressFiles(UNIT_DIRECTORY)),
+    unit: new ProxyUnit(runCommand, paths, createIngressFiles(UNIT_DIRECTORY)),
     socket: createProxySocket(`${paths.runtimeDirectory}/master.sock`),
     clock,
     log,

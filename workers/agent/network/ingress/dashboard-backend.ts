@@ -18,7 +18,7 @@ const UNAVAILABLE_PAGE =
 
 /**
  * The proxy waits for a request's whole body and keeps no idle connection to the agent. So clients that are not logged
- * in cannot occupy the tunnel.
+ * in cannot tie up the agent's tunnel to the coordinator.
  */
 export const DASHBOARD_BACKEND_SECTION = `backend ${DASHBOARD_BACKEND}
   option http-buffer-request
@@ -36,7 +36,7 @@ export function isDashboardRoute({ serviceId }: Partial<Pick<ProxyRoute, "servic
 }
 
 /** Returns the name of each route's backend, by the route's key. */
-export function plannedBackendsOf(
+export function backendNamesByRoute(
   pool: BackendPool,
   routes: readonly (Pick<ProxyRoute, "key"> & Partial<Pick<ProxyRoute, "serviceId">>)[],
 ): ReadonlyMap<string | undefined, string> {

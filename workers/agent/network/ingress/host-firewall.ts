@@ -2,7 +2,7 @@
 // Without a rule, clients would time out and the node would show no error. davit's rules are added last, so the user's
 // deny rules still apply.
 
-import type { HostCommand } from "../run-command.ts";
+import type { RunHostCommand } from "../run-command.ts";
 
 const UFW_COMMENT = "davit-ingress";
 const UFW_RULE = ["allow", "proto", "tcp", "to", "any", "port", "80,443"];
@@ -13,7 +13,7 @@ const UFW_RULE = ["allow", "proto", "tcp", "to", "any", "port", "80,443"];
 const RICH_RULES = [80, 443].map((port) => `rule priority="32000" port port="${port}" protocol="tcp" accept`);
 
 /** Opens the ports in each active firewall. On failure, returns a message with the problem and the command to run. */
-export async function openPorts(run: HostCommand): Promise<string | undefined> {
+export async function openPorts(run: RunHostCommand): Promise<string | undefined> {
   for (const { name, commands } of await planCommands(run, "open")) {
     for (const argv of commands) {
       const result = await run(argv);
@@ -26,7 +26,7 @@ export async function openPorts(run: HostCommand): Promise<string | undefined> {
 }
 
 /** Removes the rules. Rules that no longer exist are ignored. */
-export async function closePorts(run: HostCommand): Promise<void> {
+export async function closePorts(run: RunHostCommand): Promise<void> {
   for (const { commands } of await planCommands(run, "close")) for (const argv of commands) await run(argv);
 }
 
@@ -36,7 +36,7 @@ function shellQuote(argument: string): string {
 
 type FirewallCommands = { readonly name: string; readonly commands: readonly (readonly string[])[] };
 
-async function planCommands(run: HostCommand, action: "open" | "close"): Promise<readonly FirewallCommands[]> {
+async function planCommands(run: RunHostCommand, action: "open" | "close"): Promise<readonly FirewallCommands[]> {
   const [ufw, firewalld] = await Promise.all([run(["ufw", "status"]), run(["firewall-cmd", "--state"])]);
   const ufwArgv =
     action === "open" ? ["ufw", ...UFW_RULE, "comment", UFW_COMMENT] : ["ufw", "--force", "delete", ...UFW_RULE];

@@ -14,7 +14,7 @@ const INITIAL_DELAY_MS = 100;
  */
 const MAX_DELAY_MS = 2_000;
 
-export class IdleConnections {
+export class IdleConnectionCloser {
   readonly #proxy: RunningProxy;
   /** Prevents concurrent changes to the proxy's servers. */
   readonly #queue: SerialQueue;
@@ -34,7 +34,7 @@ export class IdleConnections {
     this.#timer?.cancel();
     this.#timer = this.#clock.after(delayMs, () => {
       this.#queue
-        .run(() => this.#check(delayMs))
+        .run(() => this.#closeOrRetry(delayMs))
         .catch((error: unknown) => this.#log.warn("cannot close idle connections", { reason: reasonOf(error) }));
     });
   }
@@ -43,7 +43,7 @@ export class IdleConnections {
     this.#timer?.cancel();
   }
 
-  async #check(lastDelayMs: number): Promise<void> {
+  async #closeOrRetry(lastDelayMs: number): Promise<void> {
     const workers = await this.#proxy.workers();
     if (workers === undefined || (await this.#proxy.closeIdleConnections(workers))) return;
     this.scheduleClose(Math.min(2 * lastDelayMs, MAX_DELAY_MS));

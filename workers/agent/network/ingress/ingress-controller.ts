@@ -12,8 +12,8 @@ import { reasonOf } from "../../../../src/core/model/errors.ts";
 import { needsReload, routeKey } from "../../../../src/core/model/ingress.ts";
 import type { NodeTrafficStats } from "../../../../src/core/model/traffic-stats.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
-import { DASHBOARD_BACKEND, isDashboardRoute, plannedBackendsOf } from "./dashboard-backend.ts";
-import { IdleConnections } from "./idle-connections.ts";
+import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./dashboard-backend.ts";
+import { IdleConnectionCloser } from "./idle-connections.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import { EMPTY_POOL, type BackendPool, planBackendPool } from "./backend-pool.ts";
 import { challengesMap, renderMap, routesMap } from "./maps.ts";
@@ -33,7 +33,7 @@ import {
 } from "./render-config.ts";
 import { TrafficCounters } from "./traffic-counters.ts";
 import type { BackendSample } from "./parse-runtime.ts";
-import { RejectedConfig } from "./rejected-config.ts";
+import { ProxyConfigValidator } from "./config-validator.ts";
 import { type AvailableCertificate, RunningProxy, type ServableConfig, type SyncTarget } from "./running-proxy.ts";
 import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
 
@@ -73,10 +73,10 @@ export type IngressContext = {
 
 export class IngressController implements NetworkController {
   readonly name = "ingress";
-  readonly isExternalOnly = true;
+  readonly servesOnlyExternalClients = true;
   readonly #context: IngressContext;
   readonly #proxy: RunningProxy;
-  readonly #rejectedConfig: RejectedConfig;
+  readonly #rejectedConfig: ProxyConfigValidator;
   #problems: readonly string[] = [];
   #startError: string | undefined;
   #pool: BackendPool | undefined;
@@ -87,31 +87,31 @@ export class IngressController implements NetworkController {
   #reloadTimer: Timer | undefined;
   #view: NetworkView | undefined;
   readonly #queue = new SerialQueue();
-  readonly #idleConnections: IdleConnections;
+  readonly #idleConnections: IdleConnectionCloser;
   readonly #counters: TrafficCounters;
   #sampleTimer: Timer | undefined;
   #pendingSample: Promise<void> = Promise.resolve();
   /** The network view from which the current backend pool was planned. */
-  #servedView: NetworkView | undefined;
+  #appliedView: NetworkView | undefined;
   /** The samples from the previous call of `activeServices`. */
   #previousSamples: ReadonlyMap<string, BackendSample> = new Map();
 
   constructor(context: IngressContext) {
     this.#context = context;
     this.#proxy = new RunningProxy(context.socket, context.paths);
-    this.#idleConnections = new IdleConnections(this.#proxy, this.#queue, context);
-    this.#rejectedConfig = new RejectedConfig(context);
+    this.#idleConnections = new IdleConnectionCloser(this.#proxy, this.#queue, context);
+    this.#rejectedConfig = new ProxyConfigValidator(context);
     this.#counters = new TrafficCounters({ files: context.stateFiles, bootMs: () => context.clock.bootMs() });
   }
 
   /** Describes the problems that remain after the last call to `apply`. Undefined if there are none. */
-  get error(): string | undefined {
+  get reportedProblem(): string | undefined {
     const problems = [...this.#problems, ...this.#rejectedConfig.messages];
     return problems.length === 0 ? undefined : problems.join("; ");
   }
 
   /** The reason why the last call to `apply` could not start the proxy. */
-  get failure(): string | undefined {
+  get fatalError(): string | undefined {
     return this.#startError;
   }
 
@@ -127,7 +127,7 @@ export class IngressController implements NetworkController {
     if (view?.ingress.some(({ serviceId }) => serviceIds.has(serviceId)) !== true || pool === undefined) return [];
     const workers = await this.#proxy.workers();
     if (workers === undefined) return [];
-    const samples = await this.#proxy.samples(workers);
+    const samples = await this.#proxy.readTrafficSamples(workers);
     const previousSamples = this.#previousSamples;
     this.#previousSamples = samples;
     const busySamples = [...samples].filter(
@@ -156,7 +156,7 @@ export class IngressController implements NetworkController {
   /** Whether the running proxy has the dashboard's route and certificate. Waits for a change that is being applied. */
   servesDashboard(host: string): Promise<boolean> {
     return this.#queue.run(async () => {
-      const certificates = this.#servedView === undefined ? [] : proxyConfig(this.#servedView).certificates;
+      const certificates = this.#appliedView === undefined ? [] : proxyConfig(this.#appliedView).certificates;
       const hasCertificate = certificates.some(({ hosts, pem }) => hosts.includes(host) && pem !== undefined);
       return hasCertificate && (await this.#proxy.backendOf(routeKey({ host, path: "/" }))) === DASHBOARD_BACKEND;
     });
@@ -176,7 +176,7 @@ export class IngressController implements NetworkController {
 
   /** Samples the proxy's counters. Never rejects, because statistics must not block anything. */
   async #sample(): Promise<void> {
-    const [view, pool] = [this.#servedView, this.#pool];
+    const [view, pool] = [this.#appliedView, this.#pool];
     this.#sampleTimer?.cancel();
     this.#sampleTimer = undefined;
     if (view === undefined || pool === undefined) return;
@@ -184,7 +184,7 @@ export class IngressController implements NetworkController {
     try {
       const workers = await this.#proxy.workers();
       if (workers === undefined) return;
-      const samples = await this.#proxy.samples(workers);
+      const samples = await this.#proxy.readTrafficSamples(workers);
       const serviceByRoute = new Map(
         view.ingress.flatMap(({ serviceId, routes }) => routes.map((spec) => [routeKey(spec), serviceId])),
       );
@@ -215,9 +215,9 @@ export class IngressController implements NetworkController {
     try {
       if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
-      await this.#serve(fullConfig);
+      await this.#applyConfig(fullConfig);
       await this.#openPorts();
-      this.#servedView = view;
+      this.#appliedView = view;
       this.#idleConnections.scheduleClose();
     } catch (error) {
       this.#addProblem(reasonOf(error));
@@ -242,7 +242,7 @@ export class IngressController implements NetworkController {
     if (this.#firewallProblem !== undefined) this.#addProblem(this.#firewallProblem);
   }
 
-  async #serve(fullConfig: ProxyConfig): Promise<void> {
+  async #applyConfig(fullConfig: ProxyConfig): Promise<void> {
     const target = await this.#writeFiles(fullConfig).catch(async (error: unknown) => {
       this.#addProblem(reasonOf(error));
       return await this.#targetWithoutFiles(fullConfig);
@@ -250,18 +250,18 @@ export class IngressController implements NetworkController {
     const workers = await this.#proxy.workers();
     if (workers === undefined) {
       if (target.certificateFiles !== undefined) return await this.#start();
-      this.#startError = `the configuration of the ingress proxy cannot be written: ${this.error}`;
+      this.#startError = `the configuration of the ingress proxy cannot be written: ${this.reportedProblem}`;
       return;
     }
-    const { pendingRoutes, isOutdated, errors } = await this.#proxy.sync(workers, target);
+    const { routesNeedingReload, hasOutdatedSettings, errors } = await this.#proxy.sync(workers, target);
     for (const problem of errors) this.#addProblem(problem);
-    if (target.certificateFiles !== undefined && (pendingRoutes.length > 0 || isOutdated))
-      await this.#reloadWhenDue(target, pendingRoutes);
+    if (target.certificateFiles !== undefined && (routesNeedingReload.length > 0 || hasOutdatedSettings))
+      await this.#reloadWhenDue(target, routesNeedingReload);
   }
 
   /**
    * Plans the changes that can be applied to a running proxy without writing files. Used when the files cannot be
-   * written or validated, for example because the disk is full. The pool's `frame` holds the global settings.
+   * written or validated, for example because the disk is full.
    */
   async #targetWithoutFiles(fullConfig: ProxyConfig): Promise<SyncTarget> {
     const config = this.#rejectedConfig.withoutRejected({ ...fullConfig, certificates: [] });
@@ -287,7 +287,7 @@ export class IngressController implements NetworkController {
       const pool = await this.#planPool(config);
       const certificateFiles = await this.#writeCertificates(config.certificates);
       const text = renderConfig({ paths, pool, routes: config.routes, hash });
-      const backendOf = plannedBackendsOf(pool, config.routes);
+      const backendOf = backendNamesByRoute(pool, config.routes);
       await files.write(ROUTES_MAP, renderMap(routesMap(config.routes, (key) => backendOf.get(key))));
       await files.write(CHALLENGES_MAP, renderMap(challengesMap(config)));
       const target = {
@@ -296,7 +296,7 @@ export class IngressController implements NetworkController {
         certificateFiles,
         settingsSignature: globalSettingsSignature(paths, pool.frame, hash),
       };
-      if (await this.#rejectedConfig.isAccepted(text, target)) {
+      if (await this.#rejectedConfig.validateConfig(text, target)) {
         await files.write(CONFIG_FILE, text);
         await files.write(BACKEND_POOL_FILE, JSON.stringify(pool));
         this.#pool = pool;
@@ -312,7 +312,7 @@ export class IngressController implements NetworkController {
       .map((route) => ({
         key: route.key,
         input: backendInput(route),
-        servers: route.servers.length,
+        serverCount: route.servers.length,
       }));
     const signatureOf = (input: typeof DEFAULT_BACKEND_INPUT): string => backendSignature(input, hash);
     return planBackendPool(
@@ -408,7 +408,7 @@ export class IngressController implements NetworkController {
     this.#reloadTimer?.cancel();
     this.#idleConnections.stop();
     this.#sampleTimer?.cancel();
-    this.#servedView = undefined;
+    this.#appliedView = undefined;
     await this.#context.unit.remove();
     this.#portsOpenedAtMs = Number.NEGATIVE_INFINITY;
     await this.#context.files.clear();
@@ -441,14 +441,14 @@ export class IngressController implements NetworkController {
 
   async #reload(target: SyncTarget): Promise<void> {
     const { unit, clock, log } = this.#context;
-    const previousWorker = (await this.#proxy.workers())?.currentPid;
+    const previousWorkerPid = (await this.#proxy.workers())?.currentPid;
     this.#reloadedAtMs = clock.bootMs();
     log.info("reloading the ingress proxy", { routes: target.config.routes.length });
     await unit.reload();
     const deadlineMs = clock.bootMs() + RELOAD_TIMEOUT_MS;
     for (;;) {
       const workers = await this.#proxy.workers();
-      if (workers?.currentPid !== undefined && workers.currentPid !== previousWorker) {
+      if (workers?.currentPid !== undefined && workers.currentPid !== previousWorkerPid) {
         for (const problem of (await this.#proxy.sync(workers, target)).errors) this.#addProblem(problem);
         return;
       }

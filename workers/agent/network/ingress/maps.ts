@@ -14,7 +14,7 @@ export function routesMap(routes: readonly ProxyRoute[], backendOf: (key: string
   return new Map(
     routes.flatMap((route) => {
       const backend = backendOf(route.key);
-      return backend === undefined ? [] : [[route.key, `${backend}|${flagsOf(route)}|${route.service}`] as const];
+      return backend === undefined ? [] : [[route.key, `${backend}|${flagsOf(route)}|${route.serviceName}`] as const];
     }),
   );
 }

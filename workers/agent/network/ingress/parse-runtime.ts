@@ -51,7 +51,7 @@ export function parseServers(text: string): RunningServers {
     columnOf("srv_addr"),
     columnOf("srv_port"),
   ];
-  const [admin, weight, since] = [
+  const [adminStateColumn, weight, lastChangeColumn] = [
     columnOf("srv_admin_state"),
     columnOf("srv_uweight"),
     columnOf("srv_time_since_last_change"),
@@ -65,8 +65,8 @@ export function parseServers(text: string): RunningServers {
       address: fields[address] ?? "",
       port: Number(fields[port]),
       weight: Number(fields[weight]),
-      isDisabled: (Number(fields[admin]) & MAINTENANCE_FLAGS) !== 0,
-      secondsSinceChange: Number(fields[since]),
+      isDisabled: (Number(fields[adminStateColumn]) & MAINTENANCE_FLAGS) !== 0,
+      secondsSinceChange: Number(fields[lastChangeColumn]),
     });
     servers.set(fields[backend] ?? "", slots);
   }
@@ -74,10 +74,9 @@ export function parseServers(text: string): RunningServers {
 }
 
 /**
- * A worker's connections to one server. `used` counts those that carry a request, and `idle` those that are kept for
- * reuse.
+ * A worker's connections to one server. Active ones carry a request, and idle ones are kept for reuse.
  */
-export type Connections = { readonly used: number; readonly idle: number };
+export type Connections = { readonly active: number; readonly idle: number };
 
 /** Parses the output of `show servers conn`. Keys are backend and server, such as `b7/s1`. */
 export function parseConnections(text: string): ReadonlyMap<string, Connections> {
@@ -87,7 +86,7 @@ export function parseConnections(text: string): ReadonlyMap<string, Connections>
   return new Map(
     lines.map((line) => {
       const fields = line.split(" ");
-      return [fields[0] ?? "", { used: Number(fields[used]), idle: Number(fields[idle]) }];
+      return [fields[0] ?? "", { active: Number(fields[used]), idle: Number(fields[idle]) }];
     }),
   );
 }

@@ -58,9 +58,13 @@ export function planIdleClose(
     .flatMap(([backend, slots]) =>
       slots
         .filter(({ isDisabled }) => isDisabled)
-        .map((slot) => ({ ...slot, ...(connections.get(`${backend}/${slot.name}`) ?? { used: 0, idle: 0 }), backend })),
+        .map((slot) => ({
+          ...slot,
+          ...(connections.get(`${backend}/${slot.name}`) ?? { active: 0, idle: 0 }),
+          backend,
+        })),
     )
-    .filter(({ used, idle }) => used + idle > 0);
+    .filter(({ active, idle }) => active + idle > 0);
   const commands = draining
     .filter(({ idle }) => idle > 0)
     .map(
@@ -77,13 +81,13 @@ function planBackend(
   const raiseWeightCommands: string[] = [];
   const enable: string[] = [];
   const lowerWeightCommands: string[] = [];
-  const isDesired = (slot: ServerSlot): boolean => desiredServers.some((server) => holdsServer(slot, server));
+  const isDesired = (slot: ServerSlot): boolean => desiredServers.some((server) => hasSameEndpoint(slot, server));
   const disable = slots
     .filter((slot) => !slot.isDisabled && !isDesired(slot))
     .map((slot) => `set server ${backend}/${slot.name} state maint`);
   const freeSlots = slots.filter((slot) => slot.isDisabled && !isDesired(slot)).toSorted(byLongestUnused);
   for (const server of desiredServers) {
-    const existingSlot = slots.find((slot) => holdsServer(slot, server));
+    const existingSlot = slots.find((slot) => hasSameEndpoint(slot, server));
     const slot = existingSlot ?? freeSlots.shift();
     // No slot is free. The other servers take this server's share until the pending reload adds slots.
     if (slot === undefined) continue;
@@ -101,7 +105,7 @@ function planBackend(
   return { backend, enable: [...raiseWeightCommands, ...enable], disable: [...disable, ...lowerWeightCommands] };
 }
 
-function holdsServer(slot: ServerSlot, server: ProxyServer): boolean {
+function hasSameEndpoint(slot: ServerSlot, server: ProxyServer): boolean {
   return slot.address === server.address && slot.port === server.port;
 }
 

@@ -1,11 +1,16 @@
 // Derives the ingress proxy's desired configuration from the node's network view: one route per host and path, with the
 // servers that accept new requests. Pure.
 
-import { certificateName, type IngressSpec, routeKey, withKnownPages } from "../../../../src/core/model/ingress.ts";
+import {
+  certificateName,
+  type IngressSpec,
+  routeKey,
+  withSupportedErrorPages,
+} from "../../../../src/core/model/ingress.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { CertificateRoutes, ChallengeRoutes } from "../../../../src/core/model/routes.ts";
 import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
-import type { Activation, NetworkView } from "../../../../src/ports/node-network.ts";
+import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
 import { activeEndpoints } from "../firewall/balance.ts";
 
 export type ProxyServer = {
@@ -23,7 +28,7 @@ export type ProxyRoute = {
   readonly key: string;
   readonly serviceId: ServiceId;
   /** The service's full name. */
-  readonly service: string;
+  readonly serviceName: string;
   readonly spec: IngressSpec;
   readonly isInMaintenance: boolean;
   /** Sorted by address. */
@@ -50,23 +55,23 @@ export type ProxyConfig = {
 
 /** Returns everything that this node's proxy must serve. */
 export function proxyConfig(
-  view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "activations">,
+  view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "wakeListeners">,
 ): ProxyConfig {
   const routes = new Map<string, ProxyRoute>();
   const services = new Map(view.services.map((service) => [service.serviceId, service]));
   for (const { serviceId, name, maintenance, routes: specs } of view.ingress.toSorted(byId)) {
     const endpoints = activeEndpoints(services.get(serviceId)?.endpoints ?? []);
-    for (const spec of specs.map(withKnownPages)) {
+    for (const spec of specs.map(withSupportedErrorPages)) {
       const key = routeKey(spec);
       if (routes.has(key)) continue;
       const servers = [
         ...endpoints.map(({ address, weight }) => ({ address, port: spec.port, weight })),
-        ...(endpoints.length === 0 ? activatorServers(view.activations?.get(serviceId), spec.port) : []),
+        ...(endpoints.length === 0 ? activatorServers(view.wakeListeners?.get(serviceId), spec.port) : []),
       ];
       routes.set(key, {
         key,
         serviceId,
-        service: name,
+        serviceName: name,
         spec,
         isInMaintenance: maintenance,
         servers: withReducedWeights(servers).sort((a, b) => (a.address < b.address ? -1 : 1)),
@@ -86,7 +91,7 @@ function withReducedWeights(servers: readonly ProxyServer[]): ProxyServer[] {
  * Returns the activator as the only server of a service that is scaled to zero. The activator holds requests until a
  * task is ready.
  */
-function activatorServers(activation: Activation | undefined, port: number): readonly ProxyServer[] {
+function activatorServers(activation: WakeListener | undefined, port: number): readonly ProxyServer[] {
   const activatorPort = activation?.ports.get(port);
   return activation === undefined || activatorPort === undefined
     ? []

@@ -3,7 +3,7 @@
 
 import { rm } from "node:fs/promises";
 import { DavitError } from "../../../../src/core/model/errors.ts";
-import { type HostCommand, mustRun } from "../run-command.ts";
+import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { closePorts, openPorts } from "./host-firewall.ts";
 import type { IngressFiles } from "./ingress-files.ts";
 import { CONFIG_FILE, type IngressPaths } from "./render-config.ts";
@@ -15,7 +15,7 @@ const HAPROXY_PATH = "/usr/sbin/haproxy";
 const START_TIMEOUT_MS = 60_000;
 
 /** Returns the command that validates a configuration file. It omits -q, which would hide the errors. */
-export function checkCommand(file: string): readonly [string, ...string[]] {
+export function validateConfigCommand(file: string): readonly [string, ...string[]] {
   return [HAPROXY_PATH, "-c", "-f", file];
 }
 
@@ -56,12 +56,12 @@ WantedBy=multi-user.target
 }
 
 export class ProxyUnit {
-  readonly #run: HostCommand;
+  readonly #run: RunHostCommand;
   readonly #paths: IngressPaths;
   readonly #unitFiles: IngressFiles;
 
   /** `unitFiles` is systemd's directory of unit files. */
-  constructor(run: HostCommand, paths: IngressPaths, unitFiles: IngressFiles) {
+  constructor(run: RunHostCommand, paths: IngressPaths, unitFiles: IngressFiles) {
     this.#run = run;
     this.#paths = paths;
     this.#unitFiles = unitFiles;
@@ -92,7 +92,7 @@ export class ProxyUnit {
   /** Reloads the configuration. The old worker keeps serving its open connections. */
   async reload(): Promise<void> {
     await this.#writeUnitFile();
-    await mustRun(this.#run, "reload the ingress proxy", ["systemctl", "reload", INGRESS_UNIT]);
+    await runOrThrow(this.#run, "reload the ingress proxy", ["systemctl", "reload", INGRESS_UNIT]);
   }
 
   /** Opens the proxy's ports in the host's firewall. Returns a message if that fails. */
@@ -103,18 +103,18 @@ export class ProxyUnit {
   /** Stops and removes the unit, which frees its ports. Does nothing if it was never installed. */
   async remove(): Promise<void> {
     if ((await this.#unitFiles.read(INGRESS_UNIT)) === undefined) return;
-    await mustRun(this.#run, "stop the ingress proxy", ["systemctl", "disable", "--now", "--quiet", INGRESS_UNIT], {
+    await runOrThrow(this.#run, "stop the ingress proxy", ["systemctl", "disable", "--now", "--quiet", INGRESS_UNIT], {
       timeoutMs: START_TIMEOUT_MS,
     });
     await closePorts(this.#run);
     await this.#unitFiles.remove(INGRESS_UNIT);
     await rm(`${UNIT_DIRECTORY}/multi-user.target.wants/${INGRESS_UNIT}`, { force: true });
-    await mustRun(this.#run, "remove the unit of the ingress proxy", ["systemctl", "daemon-reload"]);
+    await runOrThrow(this.#run, "remove the unit of the ingress proxy", ["systemctl", "daemon-reload"]);
   }
 
   /** Validates a configuration file. Returns HAProxy's error output, or undefined if the file is valid. */
-  async check(file: string): Promise<string | undefined> {
-    const result = await this.#run(checkCommand(file), { timeoutMs: START_TIMEOUT_MS });
+  async validateConfig(file: string): Promise<string | undefined> {
+    const result = await this.#run(validateConfigCommand(file), { timeoutMs: START_TIMEOUT_MS });
     if (result.exitCode === 0) return undefined;
     if (result.exitCode === 127)
       throw new DavitError("unavailable", "cannot start the ingress proxy: this host has no HAProxy", {
@@ -126,6 +126,6 @@ export class ProxyUnit {
 
   async #writeUnitFile(): Promise<void> {
     if (await this.#unitFiles.write(INGRESS_UNIT, renderUnit(this.#paths)))
-      await mustRun(this.#run, "start the ingress proxy", ["systemctl", "daemon-reload"]);
+      await runOrThrow(this.#run, "start the ingress proxy", ["systemctl", "daemon-reload"]);
   }
 }

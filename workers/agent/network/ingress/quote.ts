@@ -16,6 +16,6 @@ export function quoteWord(text: string): string {
  * Like `quoteWord`, for arguments that HAProxy reads as a log-format string. Percent signs are doubled so that they
  * stay literal.
  */
-export function quoteFormat(text: string): string {
+export function quoteLogFormat(text: string): string {
   return quoteWord(text.replaceAll("%", "%%"));
 }

@@ -7,7 +7,7 @@ import {
   type IngressOptions,
   needsReload,
 } from "../../../../src/core/model/ingress.ts";
-import { quoteFormat, quoteWord } from "./quote.ts";
+import { quoteLogFormat, quoteWord } from "./quote.ts";
 import type { ProxyRoute, ProxyServer } from "./proxy-config.ts";
 
 /**
@@ -22,7 +22,7 @@ export type BackendInput = {
   readonly path: string;
   readonly isTls: boolean;
   /** The route's key. The sticky cookie's name is derived from it, so it is the same on every node. */
-  readonly route: string;
+  readonly routeKey: string;
 };
 
 /** The page served during maintenance, unless the route has its own. */
@@ -38,12 +38,12 @@ const HEALTH_CHECK_OPTIONS =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";
 
 /** The input for routes without options, and for spare backends, which are kept ready for such routes. */
-export const DEFAULT_BACKEND_INPUT: BackendInput = { options: {}, path: "/", isTls: false, route: "" };
+export const DEFAULT_BACKEND_INPUT: BackendInput = { options: {}, path: "/", isTls: false, routeKey: "" };
 
-/** Returns the backend input for a route. `needsReload` is true if the route has options of its own. */
+/** Returns the backend input for a route. */
 export function backendInput({ spec, key }: Pick<ProxyRoute, "spec" | "key">): BackendInput {
   return needsReload(spec)
-    ? { options: spec, path: spec.path, isTls: spec.tls !== "off", route: key }
+    ? { options: spec, path: spec.path, isTls: spec.tls !== "off", routeKey: key }
     : DEFAULT_BACKEND_INPUT;
 }
 
@@ -147,7 +147,7 @@ function renderRewrites({ options, path }: BackendInput): readonly string[] {
   return [
     ...(options.stripPath === true && path !== "/"
       ? [
-          `http-request set-header X-Forwarded-Prefix ${quoteFormat(path)}`,
+          `http-request set-header X-Forwarded-Prefix ${quoteLogFormat(path)}`,
           `http-request replace-path ${quoteWord(`^${escaped}/?(.*)`)} ${quoteWord("/\\1")}`,
         ]
       : []),
@@ -160,7 +160,7 @@ function renderHeaderRules(directive: string, values: Readonly<Record<string, st
   return Object.entries(values ?? {})
     .toSorted(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, value]) =>
-      value === "" ? `${directive} del-header ${name}` : `${directive} set-header ${name} ${quoteFormat(value)}`,
+      value === "" ? `${directive} del-header ${name}` : `${directive} set-header ${name} ${quoteLogFormat(value)}`,
     );
 }
 
@@ -169,19 +169,19 @@ function renderHeaderRules(directive: string, values: Readonly<Record<string, st
  * which is the same on all nodes. Every node therefore sends a client to the same task.
  */
 function renderStickyCookie(
-  { options, isTls, route }: BackendInput,
+  { options, isTls, routeKey }: BackendInput,
   hash: (text: string) => string,
 ): readonly string[] {
   if (options.sticky !== true) return [];
-  const name = `davit-${hash(route).slice(0, 8)}`;
+  const name = `davit-${hash(routeKey).slice(0, 8)}`;
   return [
     `cookie ${name} insert indirect nocache httponly ${isTls ? "secure " : ""}attr SameSite=Lax dynamic`,
-    `dynamic-cookie-key ${hash(`cookie of ${route}`).slice(0, 16)}`,
+    `dynamic-cookie-key ${hash(`cookie of ${routeKey}`).slice(0, 16)}`,
   ];
 }
 
 /** Renders the user list of a backend with basic authentication. */
-export function renderUsers(name: string, { users }: IngressOptions): readonly string[] {
+export function renderUserList(name: string, { users }: IngressOptions): readonly string[] {
   if (users === undefined) return [];
   return [
     `userlist ${name}`,

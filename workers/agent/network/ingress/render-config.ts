@@ -8,7 +8,7 @@ import {
   DEFAULT_BACKEND_INPUT,
   renderBackendBody,
   renderServers,
-  renderUsers,
+  renderUserList,
   ROUTE_HAS_FLAG,
 } from "./render-backend.ts";
 import type { ProxyRoute } from "./proxy-config.ts";
@@ -31,8 +31,8 @@ export const CHALLENGE_PATH = "/.well-known/acme-challenge/";
 
 /**
  * The name of the backend for connections that match no TCP route. It forwards them to the HTTPS frontend through an
- * internal socket. That socket is always bound, because an old worker may still need it after a reload has removed the
- * TLS passthrough frontend.
+ * internal socket. That socket is always bound, because an old HAProxy worker may still need it after a reload has
+ * removed the TLS passthrough frontend.
  */
 export const HTTPS_BACKEND = "davit-https";
 /**
@@ -72,8 +72,8 @@ export function renderGlobalSections(
   { hasTcp, isLogged }: GlobalSettings,
   signature?: string,
 ): string {
-  const routes = `${directory}/${ROUTES_MAP}`;
-  const challenges = `${directory}/${CHALLENGES_MAP}`;
+  const routesMapPath = `${directory}/${ROUTES_MAP}`;
+  const challengesMapPath = `${directory}/${CHALLENGES_MAP}`;
   const internalSocket = httpsSocket(runtimeDirectory);
   const tls = `ssl crt-list ${directory}/${CERTIFICATE_LIST} alpn h2,http/1.1 strict-sni`;
   return `# Written by davit: changes are lost.
@@ -107,8 +107,8 @@ frontend davit
   bind :80
 ${hasTcp ? "" : `  bind :443 ${tls}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
 ${isLogged ? LOG_FORMAT : "  no log"}
-  http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challenges})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challenges}) -m found }
-${renderRouteLookup(routes, isLogged)}
+  http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challengesMapPath})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challengesMapPath}) -m found }
+${renderRouteLookup(routesMapPath, isLogged)}
 ${hasTcp ? `  http-request return status 404 content-type text/plain string "this host is served by TLS on port 443 alone" if { ${ROUTE_HAS_FLAG} +t }\n` : ""}${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l }\n` : ""}  http-request redirect scheme https code 308 if !{ ssl_fc } { ${ROUTE_HAS_FLAG} +r }
   http-request del-header Forwarded
   http-request set-header X-Forwarded-For %[src]
@@ -118,7 +118,7 @@ ${hasTcp ? `  http-request return status 404 content-type text/plain string "thi
   http-request set-header X-Forwarded-Proto http unless { ssl_fc }
   http-request disable-l7-retry unless { method GET HEAD OPTIONS }
   use_backend %[var(txn.route),field(1,|)]
-${hasTcp ? `\n${renderPassthroughFrontend(routes, internalSocket)}` : ""}`;
+${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket)}` : ""}`;
 }
 
 /**
@@ -126,29 +126,29 @@ ${hasTcp ? `\n${renderPassthroughFrontend(routes, internalSocket)}` : ""}`;
  * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
  * could bypass its password. With access logging, the host variable is always set.
  */
-function renderRouteLookup(routes: string, isLogged: boolean): string {
+function renderRouteLookup(routesMapPath: string, hasAccessLog: boolean): string {
   const unlessFound = "unless { var(txn.route) -m found }";
   return `  http-request deny deny_status 400 if { hdr(host) -m sub / }
   http-request deny deny_status 400 if { path_sub % } !{ path,url_dec -m found }
   http-request deny deny_status 400 if { path_sub /. %2 } { path,url_dec -m reg (^|/)[.][.]?(/|$) }
-  http-request set-var(txn.route) base,concat(/),map_beg(${routes}) unless { base_sub % // }
-  http-request set-var(txn.host) hdr(host),field(1,:),lower,rtrim(.)${isLogged ? "" : ` ${unlessFound}`}
+  http-request set-var(txn.route) base,concat(/),map_beg(${routesMapPath}) unless { base_sub % // }
+  http-request set-var(txn.host) hdr(host),field(1,:),lower,rtrim(.)${hasAccessLog ? "" : ` ${unlessFound}`}
   http-request set-var(txn.path) path,url_dec,regsub(//+,/,g) ${unlessFound}
-  http-request set-var(txn.route) var(txn.host),concat(,txn.path,/),map_beg(${routes}) ${unlessFound}
-  http-request set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(,txn.path,/),map_beg(${routes}) ${unlessFound}
+  http-request set-var(txn.route) var(txn.host),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}
+  http-request set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(,txn.path,/),map_beg(${routesMapPath}) ${unlessFound}
   http-request return status 404 content-type text/plain string "no route leads from this host and path" ${unlessFound}`;
 }
 
 /** Renders the TLS passthrough frontend. It routes by SNI and passes all other connections on to the HTTPS frontend. */
-function renderPassthroughFrontend(routes: string, internalSocket: string): string {
+function renderPassthroughFrontend(routesMapPath: string, internalSocket: string): string {
   return `frontend davit-tcp
   mode tcp
   no log
   bind :443
   tcp-request inspect-delay 5s
   tcp-request content set-var(txn.host) req.ssl_sni,lower
-  tcp-request content set-var(txn.route) var(txn.host),concat(/),map_str(${routes})
-  tcp-request content set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(/),map_str(${routes}) unless { var(txn.route) -m found }
+  tcp-request content set-var(txn.route) var(txn.host),concat(/),map_str(${routesMapPath})
+  tcp-request content set-var(txn.route) var(txn.host),regsub(^[^.]*,*),concat(/),map_str(${routesMapPath}) unless { var(txn.route) -m found }
   tcp-request content accept if { req.ssl_hello_type 1 }
   use_backend %[var(txn.route),field(1,|)] if { ${ROUTE_HAS_FLAG} +t }
   default_backend ${HTTPS_BACKEND}
@@ -172,19 +172,19 @@ export type RenderInput = {
 /** Renders the whole configuration file. The pool's `frame` field holds the global settings. */
 export function renderConfig({ paths, pool, routes, hash }: RenderInput): string {
   const byKey = new Map(routes.map((route) => [route.key, route]));
-  const parts = pool.backends.map(({ name, slots, route: key }) => {
+  const backendSections = pool.backends.map(({ name, slots, route: key }) => {
     const route = key === undefined ? undefined : byKey.get(key);
     const input = route === undefined ? DEFAULT_BACKEND_INPUT : backendInput(route);
-    const users = `users-${name}`;
+    const userlistName = `users-${name}`;
     const lines = [
-      ...renderBackendBody(input, hash).map((line) => line.replace("http_auth(@users)", `http_auth(${users})`)),
+      ...renderBackendBody(input, hash).map((line) => line.replace("http_auth(@users)", `http_auth(${userlistName})`)),
       ...renderServers(route?.servers ?? [], slots),
     ];
-    const header = route === undefined ? `backend ${name}` : `# ${route.key} of ${route.service}\nbackend ${name}`;
-    return [...renderUsers(users, input.options), header, ...lines.map((line) => `  ${line}`)].join("\n");
+    const header = route === undefined ? `backend ${name}` : `# ${route.key} of ${route.serviceName}\nbackend ${name}`;
+    return [...renderUserList(userlistName, input.options), header, ...lines.map((line) => `  ${line}`)].join("\n");
   });
   const { frame: settings } = pool;
-  return `${renderGlobalSections(paths, settings, globalSettingsSignature(paths, settings, hash))}\n${[DASHBOARD_BACKEND_SECTION, ...parts].join("\n\n")}\n`;
+  return `${renderGlobalSections(paths, settings, globalSettingsSignature(paths, settings, hash))}\n${[DASHBOARD_BACKEND_SECTION, ...backendSections].join("\n\n")}\n`;
 }
 
 /** Returns the digest that a running proxy reports as its description when it has these global settings. */
@@ -201,5 +201,5 @@ export function backendSignature(
   input: Parameters<typeof renderBackendBody>[0],
   hash: (text: string) => string,
 ): string {
-  return hash([...renderBackendBody(input, hash), ...renderUsers("users", input.options)].join("\n")).slice(0, 10);
+  return hash([...renderBackendBody(input, hash), ...renderUserList("users", input.options)].join("\n")).slice(0, 10);
 }

@@ -4,7 +4,7 @@
 import { X509Certificate } from "node:crypto";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { BackendPool } from "./backend-pool.ts";
-import { plannedBackendsOf } from "./dashboard-backend.ts";
+import { backendNamesByRoute } from "./dashboard-backend.ts";
 import { backendOfMapValue, challengesMap, type ProxyMap, routesMap } from "./maps.ts";
 import { planServers, planIdleClose, planDeregistration, type ServerCommands } from "./plan-servers.ts";
 import { MASTER, type ProxySocket } from "./proxy-socket.ts";
@@ -49,9 +49,9 @@ export type SyncTarget = {
 
 export type SyncResult = {
   /** Keys of the routes that need a reload. */
-  readonly pendingRoutes: readonly string[];
+  readonly routesNeedingReload: readonly string[];
   /** Whether the running proxy's global settings differ from the target's. */
-  readonly isOutdated: boolean;
+  readonly hasOutdatedSettings: boolean;
   /** Messages for the commands that HAProxy rejected. Everything else was applied. */
   readonly errors: readonly string[];
 };
@@ -86,7 +86,7 @@ export class RunningProxy {
   }
 
   /** Returns the traffic counters, keyed by worker and backend, such as `1234/b7`. */
-  async samples({ currentPid, oldPids }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
+  async readTrafficSamples({ currentPid, oldPids }: Workers): Promise<ReadonlyMap<string, BackendSample>> {
     const allSamples = new Map<string, BackendSample>();
     for (const worker of [...(currentPid === undefined ? [] : [currentPid]), ...oldPids]) {
       const samples = parseSamples(await this.#socket.send(worker, "show stat -1 2 -1"));
@@ -103,12 +103,16 @@ export class RunningProxy {
     if (currentPid === undefined) throw new DavitError("internal", "cannot query the ingress proxy: it has no worker");
     const info = await this.#socket.send(currentPid, "show info");
     const errors = await this.#syncCertificates(currentPid, target);
-    const pendingRoutes = await this.#syncCurrentWorker(currentPid, target, errors);
+    const routesNeedingReload = await this.#syncCurrentWorker(currentPid, target, errors);
     for (const worker of oldPids) await this.#syncOldWorker(worker, target, errors);
-    return { pendingRoutes, isOutdated: infoField(info, "description") !== target.settingsSignature, errors };
+    return {
+      routesNeedingReload,
+      hasOutdatedSettings: infoField(info, "description") !== target.settingsSignature,
+      errors,
+    };
   }
 
-  /** The minimal update: disables all servers in all workers except those in `serversToKeep` ("address:port"). */
+  /** Disables all servers in all workers except those in `serversToKeep` ("address:port"). */
   async disableAllExcept({ currentPid, oldPids }: Workers, serversToKeep: ReadonlySet<string>): Promise<void> {
     for (const worker of [...(currentPid === undefined ? [] : [currentPid]), ...oldPids]) {
       const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
@@ -137,7 +141,7 @@ export class RunningProxy {
     const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
     const loadedMap = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(ROUTES_MAP)}`));
     const backends = chooseBackends(config.routes, pool, runningServers, loadedMap);
-    const { before, after } = orderCommands(
+    const { disableFirst, after } = orderCommands(
       planServers(runningServers, serversByBackend(config.routes, backends)),
       loadedMap,
       backends,
@@ -145,7 +149,7 @@ export class RunningProxy {
     // No request may be routed to a backend while it is reassigned to another route.
     const interimMap = withoutReassigned(loadedMap, backends);
     if (interimMap.size < loadedMap.size) await this.#replaceMap(worker, ROUTES_MAP, loadedMap, interimMap);
-    await this.#runAllOrThrow(worker, before);
+    await this.#runAllOrThrow(worker, disableFirst);
     await this.#runCollectingErrors(worker, after.enable, errors);
     const targetMap = routesMap(config.routes, (key) => backends.get(key));
     await this.#collectError(errors, () => this.#replaceMap(worker, ROUTES_MAP, interimMap, targetMap));
@@ -154,7 +158,7 @@ export class RunningProxy {
       this.#replaceMap(worker, CHALLENGES_MAP, loadedChallenges, challengesMap(config)),
     );
     await this.#runAllOrThrow(worker, after.disable);
-    const plannedBackends = plannedBackendsOf(pool, config.routes);
+    const plannedBackends = backendNamesByRoute(pool, config.routes);
     return config.routes.map(({ key }) => key).filter((key) => backends.get(key) !== plannedBackends.get(key));
   }
 
@@ -272,12 +276,12 @@ export class RunningProxy {
  * retains its current backend until the next reload. A retained backend is not given to any other route until then.
  */
 export function chooseBackends(
-  routes: Parameters<typeof plannedBackendsOf>[1],
+  routes: Parameters<typeof backendNamesByRoute>[1],
   pool: BackendPool,
   runningServers: RunningServers,
   loadedMap: ProxyMap,
 ): ReadonlyMap<string, string> {
-  const plannedBackends = plannedBackendsOf(pool, routes);
+  const plannedBackends = backendNamesByRoute(pool, routes);
   const plannedIfRunning = (key: string): string | undefined => {
     const name = plannedBackends.get(key);
     return name !== undefined && runningServers.has(name) ? name : undefined;
@@ -312,7 +316,7 @@ function serversByBackend(
 }
 
 /**
- * Splits the commands into those that run first (`before`) and the rest (`after`). In a backend that is newly assigned
+ * Splits the commands into those that run first and the rest (`after`). In a backend that is newly assigned
  * to a route, the old servers are disabled first, because they belong to another route. Elsewhere, new servers are
  * enabled first.
  */
@@ -320,13 +324,13 @@ function orderCommands(
   plans: readonly ServerCommands[],
   loadedMap: ProxyMap,
   backends: ReadonlyMap<string, string>,
-): { readonly before: readonly string[]; readonly after: Omit<ServerCommands, "backend"> } {
+): { readonly disableFirst: readonly string[]; readonly after: Omit<ServerCommands, "backend"> } {
   const reassigned = new Set(
     [...backends].flatMap(([key, name]) => (backendOfMapValue(loadedMap.get(key) ?? "") === name ? [] : [name])),
   );
   const isReassigned = ({ backend }: ServerCommands): boolean => reassigned.has(backend);
   return {
-    before: plans.filter(isReassigned).flatMap(({ disable }) => disable),
+    disableFirst: plans.filter(isReassigned).flatMap(({ disable }) => disable),
     after: {
       enable: plans.flatMap(({ enable }) => enable),
       disable: plans.filter((plan) => !isReassigned(plan)).flatMap(({ disable }) => disable),

@@ -1,9 +1,16 @@
 // Computes the `ip -batch` and `bridge -batch` commands that turn the kernel's mesh state into the planned state. The
 // lists are empty if nothing differs. For an empty state, the commands create the whole mesh; the mesh's systemd unit
-// uses those to start without the agent. `state.mesh` is the WireGuard interface, and `state.tunnel` is the VXLAN
-// interface. Pure.
+// uses those to start without the agent. Pure.
 
-import { FIRST_RULE, LAST_RULE, MESH_LINK, ROUTE_PROTOCOL, TUNNEL_ID, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";
+import {
+  FIRST_RULE_PRIORITY,
+  LAST_RULE_PRIORITY,
+  WIREGUARD_LINK,
+  ROUTE_PROTOCOL,
+  VXLAN_ID,
+  VXLAN_LINK,
+  TUNNEL_PORT,
+} from "./names.ts";
 import type { MeshPlan } from "./plan-mesh.ts";
 import type { LinkState, MeshState, WireguardState } from "./read-state.ts";
 
@@ -15,15 +22,15 @@ export type MeshCommands = { readonly ip: readonly string[]; readonly bridge: re
  */
 export function planMeshCommands(plan: MeshPlan, state: MeshState): MeshCommands {
   // Changing an interface's MAC address makes the kernel drop its neighbours, including permanent ones.
-  const neighbours = state.tunnel?.address === plan.tunnel.address ? state.neighbours : new Set<string>();
+  const neighbours = state.vxlanLink?.address === plan.tunnel.macAddress ? state.neighbours : new Set<string>();
   const ip = [
-    ...tunnelChanges(plan, state.tunnel),
-    ...wireguardLinkChanges(plan, state.mesh),
+    ...vxlanLinkChanges(plan, state.vxlanLink),
+    ...wireguardLinkChanges(plan, state.wireguardLink),
     ...obsoleteEntries(plan.addresses, state.addresses).map((text) => `addr del ${addressArguments(text)}`),
     ...missingEntries(plan.addresses, state.addresses).map((text) => `addr replace ${addressArguments(text)}`),
-    ...obsoleteEntries(plan.neighbours, neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${TUNNEL_LINK}`),
+    ...obsoleteEntries(plan.neighbours, neighbours).map((text) => `neigh del ${text.split(" ")[0]} dev ${VXLAN_LINK}`),
     ...missingEntries(plan.neighbours, neighbours).map(
-      (text) => `neigh replace ${text} dev ${TUNNEL_LINK} nud permanent`,
+      (text) => `neigh replace ${text} dev ${VXLAN_LINK} nud permanent`,
     ),
     ...missingEntries(plan.routes, state.routes).map((text) => `route replace ${routeArguments(text)}`),
     ...obsoleteEntries(routesToKeep(plan.routes, state.routes), state.routes).map(
@@ -33,9 +40,9 @@ export function planMeshCommands(plan: MeshPlan, state: MeshState): MeshCommands
     ...obsoleteEntries(plan.rules, state.rules).map((text) => `rule del ${text}`),
   ];
   const bridge = [
-    ...obsoleteEntries(plan.forwarding, state.forwarding).map((text) => `fdb del ${text} dev ${TUNNEL_LINK} self`),
-    ...missingEntries(plan.forwarding, state.forwarding).map(
-      (text) => `fdb replace ${text} dev ${TUNNEL_LINK} self permanent`,
+    ...obsoleteEntries(plan.fdbEntries, state.fdbEntries).map((text) => `fdb del ${text} dev ${VXLAN_LINK} self`),
+    ...missingEntries(plan.fdbEntries, state.fdbEntries).map(
+      (text) => `fdb replace ${text} dev ${VXLAN_LINK} self permanent`,
     ),
   ];
   return { ip, bridge };
@@ -46,14 +53,14 @@ export function planMeshRemoval(state: MeshState): readonly string[] {
   return [
     ...[...state.rules].filter(isMeshRule).map((text) => `rule del ${text}`),
     ...[...state.routes].map((text) => `route del ${routeArguments(text)}`),
-    ...(state.tunnel === undefined ? [] : [`link del ${TUNNEL_LINK}`]),
-    ...(state.mesh === undefined ? [] : [`link del ${MESH_LINK}`]),
+    ...(state.vxlanLink === undefined ? [] : [`link del ${VXLAN_LINK}`]),
+    ...(state.wireguardLink === undefined ? [] : [`link del ${WIREGUARD_LINK}`]),
   ];
 }
 
 function isMeshRule(rule: string): boolean {
   const preference = Number(rule.split(" ")[1]);
-  return preference >= FIRST_RULE && preference <= LAST_RULE;
+  return preference >= FIRST_RULE_PRIORITY && preference <= LAST_RULE_PRIORITY;
 }
 
 function missingEntries(planned: readonly string[], existing: ReadonlySet<string>): readonly string[] {
@@ -87,17 +94,17 @@ function routeArguments(text: string): string {
   return `${text}${text.includes(" via ") ? " onlink" : ""} proto ${ROUTE_PROTOCOL}`;
 }
 
-function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): readonly string[] {
-  const setCommand = `link set ${TUNNEL_LINK} address ${tunnel.address} mtu ${tunnel.mtu} up`;
+function vxlanLinkChanges({ tunnel }: MeshPlan, state: LinkState | undefined): readonly string[] {
+  const setCommand = `link set ${VXLAN_LINK} address ${tunnel.macAddress} mtu ${tunnel.mtu} up`;
   if (state === undefined)
     return [
-      `link add ${TUNNEL_LINK} type vxlan id ${TUNNEL_ID} dstport ${TUNNEL_PORT} nolearning`,
+      `link add ${VXLAN_LINK} type vxlan id ${VXLAN_ID} dstport ${TUNNEL_PORT} nolearning`,
       // The tunnel gets no IPv6 address, because it has no IPv6 neighbours.
-      `link set ${TUNNEL_LINK} addrgenmode none`,
+      `link set ${VXLAN_LINK} addrgenmode none`,
       setCommand,
     ];
-  if (state.address !== tunnel.address) return [setCommand];
-  return state.isUp && state.mtu === tunnel.mtu ? [] : [`link set ${TUNNEL_LINK} mtu ${tunnel.mtu} up`];
+  if (state.address !== tunnel.macAddress) return [setCommand];
+  return state.isUp && state.mtu === tunnel.mtu ? [] : [`link set ${VXLAN_LINK} mtu ${tunnel.mtu} up`];
 }
 
 /**
@@ -106,14 +113,14 @@ function tunnelChanges({ tunnel }: MeshPlan, state: LinkState | undefined): read
  */
 function wireguardLinkChanges({ wireguard }: MeshPlan, state: LinkState | undefined): readonly string[] {
   if (wireguard === undefined || (state?.isUp === true && state.mtu === wireguard.mtu)) return [];
-  return [`link set ${MESH_LINK} mtu ${wireguard.mtu} up`];
+  return [`link set ${WIREGUARD_LINK} mtu ${wireguard.mtu} up`];
 }
 
 /**
  * Whether the interface's key, port or peers differ from the plan. Endpoints are not compared, because WireGuard may
  * have learned a newer one from a peer behind NAT.
  */
-export function differsFromPlan(
+export function wireguardDiffersFromPlan(
   wireguard: NonNullable<MeshPlan["wireguard"]>,
   publicKey: string,
   state: WireguardState | undefined,

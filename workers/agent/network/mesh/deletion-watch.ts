@@ -4,7 +4,7 @@
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
-import { FIRST_RULE, LAST_RULE, MESH_TABLE, ROUTE_PROTOCOL } from "./names.ts";
+import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, MESH_NFT_TABLE, ROUTE_PROTOCOL } from "./names.ts";
 
 const ROUTING_DELETIONS: Monitor = {
   argv: ["ip", "-4", "monitor", "rule", "route", "link", "address", "netconf"],
@@ -12,13 +12,13 @@ const ROUTING_DELETIONS: Monitor = {
     // A line about a rule has a tab after the number. A line about an interface has a space after its index.
     const priority = Number(/^Deleted (\d+):\t/.exec(line)?.[1]);
     const isMeshRoute = line.startsWith("Deleted ") && `${line} `.includes(` proto ${ROUTE_PROTOCOL} `);
-    return isMeshRoute || (priority >= FIRST_RULE && priority <= LAST_RULE);
+    return isMeshRoute || (priority >= FIRST_RULE_PRIORITY && priority <= LAST_RULE_PRIORITY);
   },
 };
 
 const TABLE_DELETIONS: Monitor = {
   argv: ["nft", "monitor", "destroy", "tables"],
-  isRelevant: (line) => line.startsWith(`delete table ip ${MESH_TABLE}`),
+  isRelevant: (line) => line.startsWith(`delete table ip ${MESH_NFT_TABLE}`),
 };
 
 export type MeshWatcher = Pick<KernelWatch, "changeCount" | "close">;

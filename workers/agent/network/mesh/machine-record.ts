@@ -9,13 +9,13 @@ import { readIfExists } from "../../state/disk.ts";
 import { writeIfChanged } from "./files.ts";
 
 /** A network interface. `address` is its MAC address, and `addresses` are its IPv4 addresses in CIDR notation. */
-export type HostLink = { readonly address: string; readonly addresses: readonly string[] };
+export type NetworkInterface = { readonly address: string; readonly addresses: readonly string[] };
 
 export type Machine = {
   /** The UUID in the firmware. A hypervisor gives each clone of a virtual machine a new one. */
   readonly firmwareId: string | undefined;
   /** All network interfaces by name, each with its MAC address and its IPv4 addresses in CIDR notation. */
-  readonly links: ReadonlyMap<string, HostLink>;
+  readonly links: ReadonlyMap<string, NetworkInterface>;
   /**
    * The interfaces that connect to other nodes. Other interfaces, such as Docker's bridges, are identical on a clone.
    */
@@ -38,7 +38,7 @@ export async function readFirmwareId(): Promise<string | undefined> {
 }
 
 /** Returns the reason if the host must stay out of the mesh. Keeps the record in `directory` up to date. */
-export async function checkMachine(
+export async function detectClone(
   directory: string,
   machine: Machine,
   isCoordinatorConnected: boolean,
@@ -62,11 +62,11 @@ export async function checkMachine(
   );
 }
 
-function macAddressesOf(links: readonly HostLink[]): readonly string[] {
+function macAddressesOf(links: readonly NetworkInterface[]): readonly string[] {
   return links.map(({ address }) => address).filter((address) => !NO_MAC_ADDRESS.test(address));
 }
 
-function ipAddressesOf(links: readonly HostLink[]): readonly string[] {
+function ipAddressesOf(links: readonly NetworkInterface[]): readonly string[] {
   return links.flatMap(({ addresses }) => addresses.map((cidr) => cidr.split("/")[0] ?? ""));
 }
 

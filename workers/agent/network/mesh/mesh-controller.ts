@@ -12,21 +12,21 @@ import type { NetworkController, NetworkView } from "../../../../src/ports/node-
 import { CheckSchedule } from "../check-schedule.ts";
 import { EchoServer } from "../check/echo-server.ts";
 import { ensureMeshKey } from "../mesh-key.ts";
-import { type HostCommand, mustRun } from "../run-command.ts";
-import { planMeshCommands, planMeshRemoval, type MeshCommands, differsFromPlan } from "./changes.ts";
+import { type RunHostCommand, runOrThrow } from "../run-command.ts";
+import { planMeshCommands, planMeshRemoval, type MeshCommands, wireguardDiffersFromPlan } from "./changes.ts";
 import { readIfExists } from "../../state/disk.ts";
 import type { MeshWatcher } from "./deletion-watch.ts";
 import { writeIfChanged } from "./files.ts";
-import { checkMachine, readFirmwareId } from "./machine-record.ts";
-import { MESH_LINK, MESH_TABLE } from "./names.ts";
+import { detectClone, readFirmwareId } from "./machine-record.ts";
+import { WIREGUARD_LINK, MESH_NFT_TABLE } from "./names.ts";
 import { renderPacketRules } from "./packet-rules.ts";
-import { type MeshPlan, planMesh, renderWireguard, type Underlay } from "./plan-mesh.ts";
+import { type MeshPlan, planMesh, renderWireguardConfig, type Underlay } from "./plan-mesh.ts";
 import { EMPTY_STATE, type HostState, type MeshState, readMeshState } from "./read-state.ts";
-import { EndpointResolver, findUplinks, type Lookup, linkMtu } from "./underlay.ts";
+import { EndpointResolver, findUplinks, type Lookup, smallestMtu } from "./underlay.ts";
 import { renderSetupFiles, renderUnit, WIREGUARD_UNIT_NAME } from "./wireguard-unit.ts";
 
 export type MeshControllerDeps = {
-  readonly run: HostCommand;
+  readonly run: RunHostCommand;
   readonly clock: Clock;
   readonly lookup: Lookup;
   readonly log: Log;
@@ -42,7 +42,7 @@ export type MeshControllerDeps = {
   /** An unchanged mesh is checked again after this time at the earliest, because a check runs a dozen commands. */
   readonly recheckIntervalMs: number;
   /** Watches for deletions of the mesh's rules and routes. */
-  readonly watchKernel?: (onDeletion: () => void) => MeshWatcher;
+  readonly watchDeletions?: (onDeletion: () => void) => MeshWatcher;
 };
 
 type MeshView = Pick<NetworkView, "mesh" | "node">;
@@ -54,7 +54,7 @@ const UNIT_TIMEOUT_MS = 30_000;
  */
 const LINK_POLL_ATTEMPTS = 100;
 const LINK_POLL_MS = 50;
-const ACTION = "set up the mesh";
+const ERROR_PREFIX = "set up the mesh";
 
 export class MeshController implements NetworkController {
   readonly name = "mesh";
@@ -97,7 +97,7 @@ export class MeshController implements NetworkController {
   }
 
   watch(onOutsideChange: () => void): () => void {
-    this.#watcher = this.#deps.watchKernel?.(() => {
+    this.#watcher = this.#deps.watchDeletions?.(() => {
       this.#hasDeletion = true;
       onOutsideChange();
     });
@@ -110,7 +110,7 @@ export class MeshController implements NetworkController {
     const { underlay, uplinks } = await this.#readUnderlay(mesh, state);
     const plan = planMesh(mesh, node.nodeId, underlay);
     if (plan === undefined) return;
-    await this.#refuseClone(state, uplinks);
+    await this.#throwIfClone(state, uplinks);
     await this.#applySysctls(plan, "before");
     const isStateStale =
       plan.wireguard === undefined
@@ -119,7 +119,7 @@ export class MeshController implements NetworkController {
     if (isStateStale) state = await readMeshState(run);
     await this.#runCommands(planMeshCommands(plan, state));
     await this.#applySysctls(plan, "after");
-    await this.#applyRules(renderPacketRules(mesh, node.nodeId, underlay));
+    await this.#applyNftRules(renderPacketRules(mesh, node.nodeId, underlay));
     await this.#startEchoServer(mesh, node.nodeId);
   }
 
@@ -127,13 +127,13 @@ export class MeshController implements NetworkController {
    * Throws if this host may be a clone of the node's machine, such as a copied VM. Before throwing, it removes the
    * WireGuard interface, so that the clone leaves the mesh.
    */
-  async #refuseClone(state: HostState, uplinks: readonly string[]): Promise<void> {
+  async #throwIfClone(state: HostState, uplinks: readonly string[]): Promise<void> {
     const { directory, isCoordinatorConnected } = this.#deps;
     const machine = { firmwareId: await readFirmwareId(), links: state.links, uplinks };
-    const refusal = await checkMachine(directory, machine, isCoordinatorConnected());
-    if (refusal === undefined) return;
+    const cloneReason = await detectClone(directory, machine, isCoordinatorConnected());
+    if (cloneReason === undefined) return;
     await this.#removeWireguard(state);
-    throw new DavitError("conflict", refusal);
+    throw new DavitError("conflict", cloneReason);
   }
 
   async remove(): Promise<void> {
@@ -145,7 +145,7 @@ export class MeshController implements NetworkController {
     await run(["systemctl", "daemon-reload"]);
     const lines = planMeshRemoval(await readMeshState(run));
     if (lines.length > 0) await run(["ip", "-4", "-force", "-batch", "-"], { stdin: `${lines.join("\n")}\n` });
-    await run(["nft", "delete", "table", "ip", MESH_TABLE]);
+    await run(["nft", "delete", "table", "ip", MESH_NFT_TABLE]);
     for (const path of [directory, this.#deps.wireguardDirectory]) await rm(path, { recursive: true, force: true });
   }
 
@@ -175,7 +175,7 @@ export class MeshController implements NetworkController {
     const addresses = [...endpoints.values()].filter((address) => !state.hostAddresses.has(address));
     const rpFilter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
     const uplinks = await findUplinks(this.#deps.run, addresses);
-    const underlay = { endpoints, linkMtu: linkMtu(uplinks, state.mtuOf), reversePathFilter: Number(rpFilter) };
+    const underlay = { endpoints, smallestMtu: smallestMtu(uplinks, state.mtuOf), reversePathFilter: Number(rpFilter) };
     return { underlay, uplinks };
   }
 
@@ -190,7 +190,7 @@ export class MeshController implements NetworkController {
     const configPath = `${wireguardDirectory}/wireguard.conf`;
     const isNewConfig = await writeIfChanged(
       configPath,
-      renderWireguard(wireguard, (await readFile(keyPath, "utf8")).trim()),
+      renderWireguardConfig(wireguard, (await readFile(keyPath, "utf8")).trim()),
     );
     for (const [name, text] of Object.entries(renderSetupFiles(planMeshCommands(plan, EMPTY_STATE))))
       await writeIfChanged(`${directory}/${name}`, text);
@@ -200,30 +200,30 @@ export class MeshController implements NetworkController {
       0o644,
     );
     if (isNewUnit) {
-      await mustRun(run, ACTION, ["systemctl", "daemon-reload"], { timeoutMs: UNIT_TIMEOUT_MS });
-      await mustRun(run, ACTION, ["systemctl", "enable", "--quiet", WIREGUARD_UNIT_NAME], {
+      await runOrThrow(run, ERROR_PREFIX, ["systemctl", "daemon-reload"], { timeoutMs: UNIT_TIMEOUT_MS });
+      await runOrThrow(run, ERROR_PREFIX, ["systemctl", "enable", "--quiet", WIREGUARD_UNIT_NAME], {
         timeoutMs: UNIT_TIMEOUT_MS,
       });
     }
     // Agents up to 0.2.0 wrote these files.
     for (const name of ["setup", "wireguard.conf"]) await rm(`${directory}/${name}`, { force: true });
-    const linkExists = state.mesh !== undefined;
+    const linkExists = state.wireguardLink !== undefined;
     if (!linkExists) await this.#startLink();
-    if (!linkExists || isNewConfig || differsFromPlan(wireguard, publicKey, state.wireguard))
-      await mustRun(run, ACTION, ["wg", "syncconf", MESH_LINK, configPath]);
+    if (!linkExists || isNewConfig || wireguardDiffersFromPlan(wireguard, publicKey, state.wireguard))
+      await runOrThrow(run, ERROR_PREFIX, ["wg", "syncconf", WIREGUARD_LINK, configPath]);
     return !linkExists;
   }
 
   async #startLink(): Promise<void> {
     const { run } = this.#deps;
-    await mustRun(run, ACTION, ["systemctl", "restart", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
+    await runOrThrow(run, ERROR_PREFIX, ["systemctl", "restart", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
     for (let attemptsLeft = LINK_POLL_ATTEMPTS; attemptsLeft > 0; attemptsLeft--) {
-      if ((await run(["wg", "show", MESH_LINK, "listen-port"])).exitCode === 0) return;
+      if ((await run(["wg", "show", WIREGUARD_LINK, "listen-port"])).exitCode === 0) return;
       await new Promise((resolve) => setTimeout(resolve, LINK_POLL_MS));
     }
     throw new DavitError(
       "unavailable",
-      `${ACTION}: ${MESH_LINK} did not appear: this kernel has no WireGuard, and wireguard-go does not run`,
+      `${ERROR_PREFIX}: ${WIREGUARD_LINK} did not appear: this kernel has no WireGuard, and wireguard-go does not run`,
       {
         hint: `install wireguard-go by joining the host to the cluster again, then look at \`journalctl -u ${WIREGUARD_UNIT_NAME}\``,
       },
@@ -232,32 +232,32 @@ export class MeshController implements NetworkController {
 
   /** Removes the WireGuard interface and its unit. Returns true if the interface existed. */
   async #removeWireguard(state: MeshState): Promise<boolean> {
-    if (state.mesh === undefined) return false;
+    if (state.wireguardLink === undefined) return false;
     const { run, unitDirectory } = this.#deps;
     await run(["systemctl", "disable", "--now", WIREGUARD_UNIT_NAME], { timeoutMs: UNIT_TIMEOUT_MS });
     await rm(`${unitDirectory}/${WIREGUARD_UNIT_NAME}`, { force: true });
-    await run(["ip", "link", "del", MESH_LINK]);
+    await run(["ip", "link", "del", WIREGUARD_LINK]);
     return true;
   }
 
   async #runCommands(changes: MeshCommands): Promise<void> {
     const { run, log } = this.#deps;
     if (changes.ip.length > 0)
-      await mustRun(run, ACTION, ["ip", "-4", "-batch", "-"], { stdin: `${changes.ip.join("\n")}\n` });
+      await runOrThrow(run, ERROR_PREFIX, ["ip", "-4", "-batch", "-"], { stdin: `${changes.ip.join("\n")}\n` });
     if (changes.bridge.length > 0)
-      await mustRun(run, ACTION, ["bridge", "-batch", "-"], { stdin: `${changes.bridge.join("\n")}\n` });
+      await runOrThrow(run, ERROR_PREFIX, ["bridge", "-batch", "-"], { stdin: `${changes.bridge.join("\n")}\n` });
     if (changes.ip.length + changes.bridge.length > 0)
       log.info("mesh changed", { lines: changes.ip.length + changes.bridge.length });
   }
 
-  async #applyRules(text: string): Promise<void> {
+  async #applyNftRules(text: string): Promise<void> {
     const { run } = this.#deps;
     if (
       this.#appliedRules === text &&
-      (await run(["nft", "list", "chain", "ip", MESH_TABLE, "tunnel_guard"])).exitCode === 0
+      (await run(["nft", "list", "chain", "ip", MESH_NFT_TABLE, "tunnel_guard"])).exitCode === 0
     )
       return;
-    await mustRun(run, ACTION, ["nft", "-f", "-"], { stdin: text });
+    await runOrThrow(run, ERROR_PREFIX, ["nft", "-f", "-"], { stdin: text });
     this.#appliedRules = text;
   }
 
@@ -277,7 +277,7 @@ export class MeshController implements NetworkController {
     try {
       await writeFile(path, value);
     } catch (cause) {
-      throw new DavitError("unavailable", `${ACTION}: ${name.replaceAll("/", ".")} cannot be set to ${value}`, {
+      throw new DavitError("unavailable", `${ERROR_PREFIX}: ${name.replaceAll("/", ".")} cannot be set to ${value}`, {
         hint: name.startsWith("net/bridge/")
           ? "load br_netfilter (modprobe br_netfilter) and list it in /etc/modules-load.d"
           : `set it on the host: sysctl -w ${name.replaceAll("/", ".")}=${value}`,

@@ -2,34 +2,34 @@
 // are chosen to avoid conflicts with other software.
 
 /** The WireGuard interface, shared by all peers. */
-export const MESH_LINK = "davit-wg";
+export const WIREGUARD_LINK = "davit-wg";
 /**
  * The VXLAN interface to all peers. It runs inside WireGuard, or directly on the hosts' network if encryption is off.
  */
-export const TUNNEL_LINK = "davit-vx";
-export const TUNNEL_ID = 7373;
+export const VXLAN_LINK = "davit-vx";
+export const VXLAN_ID = 7373;
 /** UDP port of the tunnel's outer packets. */
 export const TUNNEL_PORT = 7373;
 /**
  * The routing table for connections that entered this node through a published port. Each peer has a table too. If a
- * connection entered the cluster at the peer with node number J, its replies use table `FIRST_TABLE + J`.
+ * connection entered the cluster at the peer with node number J, its replies use table `FIRST_ROUTING_TABLE + J`.
  */
-export const FIRST_TABLE = 7300;
+export const FIRST_ROUTING_TABLE = 7300;
 /**
  * davit uses the routing rule priorities 7300 to 7559: first for the tunnel's outer packets, then for published ports,
  * then one per peer.
  */
-export const FIRST_RULE = 7300;
-export const LAST_RULE = 7559;
+export const FIRST_RULE_PRIORITY = 7300;
+export const LAST_RULE_PRIORITY = 7559;
 /** Marks packets that entered this node through a published port. */
 export const PUBLISHED_MARK = 0x10000;
-/** Packets of a connection that entered at node number J have the mark PEER_MARK + J, within PEER_MASK. */
-export const PEER_MARK = 0x100;
+/** Packets of a connection that entered at node number J have the mark PEER_MARK_BASE + J, within PEER_MASK. */
+export const PEER_MARK_BASE = 0x100;
 export const PEER_MASK = 0x1ff;
 /** The protocol number that identifies the mesh's routes. */
 export const ROUTE_PROTOCOL = 73;
 /** The mesh's own nftables table. */
-export const MESH_TABLE = "davit_mesh";
+export const MESH_NFT_TABLE = "davit_mesh";
 
 /** Returns the MAC address of a node's tunnel interface. */
 export function tunnelMacAddress(nodeNumber: number): string {

@@ -2,7 +2,7 @@
 // accepts tunnel packets only from peers, and clamps the TCP segment size to the mesh's MTU. Pure.
 
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
-import { MESH_LINK, MESH_TABLE, TUNNEL_LINK, TUNNEL_PORT } from "./names.ts";
+import { WIREGUARD_LINK, MESH_NFT_TABLE, VXLAN_LINK, TUNNEL_PORT } from "./names.ts";
 import type { Underlay } from "./plan-mesh.ts";
 
 /**
@@ -10,26 +10,26 @@ import type { Underlay } from "./plan-mesh.ts";
  * the host network that carries the mesh.
  */
 export function renderPacketRules(mesh: MeshRoutes, nodeId: string, underlay: Underlay): string {
-  const peers = mesh.nodes.flatMap((node) =>
+  const peerAddresses = mesh.nodes.flatMap((node) =>
     node.nodeId === nodeId ? [] : [underlay.endpoints.get(node.nodeId) ?? []].flat(),
   );
   const matchNonPeers =
     mesh.encryption === "wireguard"
-      ? `iifname != "${MESH_LINK}"`
-      : peers.length === 0
+      ? `iifname != "${WIREGUARD_LINK}"`
+      : peerAddresses.length === 0
         ? ""
-        : `ip saddr != { ${[...new Set(peers)].toSorted().join(", ")} }`;
-  return `table ip ${MESH_TABLE}
-delete table ip ${MESH_TABLE}
-table ip ${MESH_TABLE} {
+        : `ip saddr != { ${[...new Set(peerAddresses)].toSorted().join(", ")} }`;
+  return `table ip ${MESH_NFT_TABLE}
+delete table ip ${MESH_NFT_TABLE}
+table ip ${MESH_NFT_TABLE} {
   chain tunnel_guard {
     type filter hook prerouting priority -310; policy accept;
     udp dport ${TUNNEL_PORT} fib daddr type local ${matchNonPeers}${matchNonPeers === "" ? "" : " "}drop
   }
   chain segment_size {
     type filter hook forward priority mangle; policy accept;
-    oifname { "${MESH_LINK}", "${TUNNEL_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
-    iifname { "${MESH_LINK}", "${TUNNEL_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
+    oifname { "${WIREGUARD_LINK}", "${VXLAN_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
+    iifname { "${WIREGUARD_LINK}", "${VXLAN_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
   }
 }
 `;

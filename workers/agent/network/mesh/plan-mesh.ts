@@ -6,13 +6,13 @@
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
 import {
-  FIRST_RULE,
-  FIRST_TABLE,
-  MESH_LINK,
-  PEER_MARK,
+  FIRST_RULE_PRIORITY,
+  FIRST_ROUTING_TABLE,
+  WIREGUARD_LINK,
+  PEER_MARK_BASE,
   PEER_MASK,
   PUBLISHED_MARK,
-  TUNNEL_LINK,
+  VXLAN_LINK,
   TUNNEL_PORT,
   tunnelMacAddress,
 } from "./names.ts";
@@ -20,7 +20,7 @@ import {
 /** Facts about the hosts' own network, on which the mesh runs. */
 export type Underlay = {
   /** The smallest MTU of the interfaces that route to the peers. */
-  readonly linkMtu: number;
+  readonly smallestMtu: number;
   /** The IPv4 address of each peer's endpoint, by node id. A peer whose name did not resolve has no entry. */
   readonly endpoints: ReadonlyMap<string, string>;
   /** The value of net.ipv4.conf.all.rp_filter. The kernel uses the larger of this and the interface's own value. */
@@ -44,7 +44,7 @@ export type MeshPlan = {
     readonly mtu: number;
     readonly peers: readonly WireguardPeer[];
   };
-  readonly tunnel: { readonly address: string; readonly mtu: number };
+  readonly tunnel: { readonly macAddress: string; readonly mtu: number };
   /** Such as "davit-wg 10.210.0.1/32". */
   readonly addresses: readonly string[];
   /** Arguments for `ip route`, with the table last: "10.210.2.0/24 dev davit-wg src 10.210.0.1 table 254". */
@@ -54,7 +54,7 @@ export type MeshPlan = {
   /** Such as "10.210.0.2 lladdr 02:64:76:00:00:02". */
   readonly neighbours: readonly string[];
   /** The tunnel's forwarding database entries, such as "02:64:76:00:00:02 dst 10.210.0.2". */
-  readonly forwarding: readonly string[];
+  readonly fdbEntries: readonly string[];
   readonly sysctls: Readonly<Record<string, string>>;
 };
 
@@ -78,8 +78,8 @@ const KEEP_ALIVE_SECONDS = 25;
  * Returns the MTU of the bridge and its containers. It always allows for WireGuard's overhead, so switching encryption
  * on or off needs no new bridge.
  */
-export function bridgeMtu(linkMtu: number): number {
-  return Math.max(MIN_MTU, linkMtu - WIREGUARD_OVERHEAD_BYTES);
+export function bridgeMtu(smallestMtu: number): number {
+  return Math.max(MIN_MTU, smallestMtu - WIREGUARD_OVERHEAD_BYTES);
 }
 
 /** Plans the mesh for a node. Returns undefined if the mesh does not list the node yet. */
@@ -88,23 +88,23 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
   if (self === undefined) return undefined;
   const peers = mesh.nodes.filter((node) => node.nodeId !== nodeId).toSorted((a, b) => a.number - b.number);
   const isEncrypted = mesh.encryption === "wireguard";
-  const mtu = bridgeMtu(underlay.linkMtu);
+  const mtu = bridgeMtu(underlay.smallestMtu);
   const reachablePeers = isEncrypted ? peers : peers.filter((peer) => underlay.endpoints.has(peer.nodeId));
   const tunnelDestination = (peer: MeshNode): string =>
     isEncrypted ? peer.meshAddress : (underlay.endpoints.get(peer.nodeId) ?? "");
   return {
     ...(isEncrypted ? { wireguard: planWireguard(mesh, peers, underlay) } : {}),
     tunnel: {
-      address: tunnelMacAddress(self.number),
-      mtu: isEncrypted ? mtu - VXLAN_OVERHEAD_BYTES : underlay.linkMtu - VXLAN_OVERHEAD_BYTES,
+      macAddress: tunnelMacAddress(self.number),
+      mtu: isEncrypted ? mtu - VXLAN_OVERHEAD_BYTES : underlay.smallestMtu - VXLAN_OVERHEAD_BYTES,
     },
     // The address is set on both interfaces, because the kernel deletes the routes of an interface that loses its last
     // address.
-    addresses: [...(isEncrypted ? [MESH_LINK] : []), TUNNEL_LINK].map((link) => `${link} ${self.meshAddress}/32`),
+    addresses: [...(isEncrypted ? [WIREGUARD_LINK] : []), VXLAN_LINK].map((link) => `${link} ${self.meshAddress}/32`),
     routes: reachablePeers.flatMap((peer) => routesTo(peer, self, isEncrypted)),
     rules: planRules(mesh, reachablePeers, tunnelDestination),
     neighbours: reachablePeers.map((peer) => `${peer.meshAddress} lladdr ${tunnelMacAddress(peer.number)}`),
-    forwarding: reachablePeers.map((peer) => `${tunnelMacAddress(peer.number)} dst ${tunnelDestination(peer)}`),
+    fdbEntries: reachablePeers.map((peer) => `${tunnelMacAddress(peer.number)} dst ${tunnelDestination(peer)}`),
     sysctls: planSysctls(underlay, isEncrypted),
   };
 }
@@ -116,7 +116,7 @@ function planWireguard(
 ): NonNullable<MeshPlan["wireguard"]> {
   return {
     port: mesh.port,
-    mtu: bridgeMtu(underlay.linkMtu),
+    mtu: bridgeMtu(underlay.smallestMtu),
     peers: peers.flatMap((peer) => {
       if (peer.meshKey === undefined) return [];
       const address = underlay.endpoints.get(peer.nodeId);
@@ -128,13 +128,13 @@ function planWireguard(
 }
 
 function routesTo(peer: MeshNode, self: MeshNode, isEncrypted: boolean): readonly string[] {
-  const viaTunnel = `via ${peer.meshAddress} dev ${TUNNEL_LINK}`;
+  const viaTunnel = `via ${peer.meshAddress} dev ${VXLAN_LINK}`;
   const source = `src ${self.meshAddress}`;
   return [
-    `${peer.meshAddress} dev ${isEncrypted ? MESH_LINK : TUNNEL_LINK} ${source} table ${MAIN_ROUTING_TABLE}`,
-    `${peer.subnet} ${isEncrypted ? `dev ${MESH_LINK}` : viaTunnel} ${source} table ${MAIN_ROUTING_TABLE}`,
-    `${peer.subnet} ${viaTunnel} table ${FIRST_TABLE}`,
-    `default ${viaTunnel} table ${FIRST_TABLE + peer.number}`,
+    `${peer.meshAddress} dev ${isEncrypted ? WIREGUARD_LINK : VXLAN_LINK} ${source} table ${MAIN_ROUTING_TABLE}`,
+    `${peer.subnet} ${isEncrypted ? `dev ${WIREGUARD_LINK}` : viaTunnel} ${source} table ${MAIN_ROUTING_TABLE}`,
+    `${peer.subnet} ${viaTunnel} table ${FIRST_ROUTING_TABLE}`,
+    `default ${viaTunnel} table ${FIRST_ROUTING_TABLE + peer.number}`,
   ];
 }
 
@@ -152,11 +152,13 @@ function planRules(
       ? [`${renderAddress(parseCidr(mesh.addressPool).base)}/24`]
       : peers.map((peer) => tunnelDestination(peer));
   return [
-    ...outerDestinations.map((to) => `pref ${FIRST_RULE} to ${to} ipproto udp dport ${TUNNEL_PORT} lookup main`),
-    `pref ${FIRST_RULE + 1} fwmark ${hex(PUBLISHED_MARK)}/${hex(PUBLISHED_MARK)} lookup ${FIRST_TABLE}`,
+    ...outerDestinations.map(
+      (to) => `pref ${FIRST_RULE_PRIORITY} to ${to} ipproto udp dport ${TUNNEL_PORT} lookup main`,
+    ),
+    `pref ${FIRST_RULE_PRIORITY + 1} fwmark ${hex(PUBLISHED_MARK)}/${hex(PUBLISHED_MARK)} lookup ${FIRST_ROUTING_TABLE}`,
     ...peers.map(
       ({ number }) =>
-        `pref ${FIRST_RULE + 1 + number} fwmark ${hex(PEER_MARK + number)}/${hex(PEER_MASK)} lookup ${FIRST_TABLE + number}`,
+        `pref ${FIRST_RULE_PRIORITY + 1 + number} fwmark ${hex(PEER_MARK_BASE + number)}/${hex(PEER_MASK)} lookup ${FIRST_ROUTING_TABLE + number}`,
     ),
   ];
 }
@@ -171,17 +173,17 @@ function hex(number: number): string {
  * host would bypass all rules.
  */
 function planSysctls(underlay: Underlay, isEncrypted: boolean): Readonly<Record<string, string>> {
-  const filter = underlay.reversePathFilter === 1 ? "2" : "0";
+  const rpFilter = underlay.reversePathFilter === 1 ? "2" : "0";
   return {
     "net/ipv4/ip_forward": "1",
     "net/bridge/bridge-nf-call-iptables": "1",
-    [`net/ipv4/conf/${TUNNEL_LINK}/rp_filter`]: filter,
-    ...(isEncrypted ? { [`net/ipv4/conf/${MESH_LINK}/rp_filter`]: filter } : {}),
+    [`net/ipv4/conf/${VXLAN_LINK}/rp_filter`]: rpFilter,
+    ...(isEncrypted ? { [`net/ipv4/conf/${WIREGUARD_LINK}/rp_filter`]: rpFilter } : {}),
   };
 }
 
 /** Renders the configuration file for `wg syncconf`. */
-export function renderWireguard(wireguard: NonNullable<MeshPlan["wireguard"]>, privateKey: string): string {
+export function renderWireguardConfig(wireguard: NonNullable<MeshPlan["wireguard"]>, privateKey: string): string {
   const head = `[Interface]\nPrivateKey = ${privateKey}\nListenPort = ${wireguard.port}\n`;
   const peers = wireguard.peers.map(({ publicKey, allowedIps, endpoint }) => {
     const lines = [

@@ -1,8 +1,8 @@
 // Reads the mesh's current state from the kernel with `ip -j`, `bridge -j` and `wg show … dump`, and converts it to the
 // string format of plan-mesh.ts. The commands run in parallel, and the parsers are pure.
 
-import { type HostCommand, mustRun } from "../run-command.ts";
-import { FIRST_RULE, LAST_RULE, MESH_LINK, ROUTE_PROTOCOL, TUNNEL_LINK } from "./names.ts";
+import { type RunHostCommand, runOrThrow } from "../run-command.ts";
+import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, WIREGUARD_LINK, ROUTE_PROTOCOL, VXLAN_LINK } from "./names.ts";
 
 export type LinkState = { readonly mtu: number; readonly address: string; readonly isUp: boolean };
 
@@ -20,14 +20,14 @@ export type WireguardPeerState = {
 };
 
 export type MeshState = {
-  readonly mesh: LinkState | undefined;
-  readonly tunnel: LinkState | undefined;
+  readonly wireguardLink: LinkState | undefined;
+  readonly vxlanLink: LinkState | undefined;
   readonly wireguard: WireguardState | undefined;
   readonly addresses: ReadonlySet<string>;
   readonly routes: ReadonlySet<string>;
   readonly rules: ReadonlySet<string>;
   readonly neighbours: ReadonlySet<string>;
-  readonly forwarding: ReadonlySet<string>;
+  readonly fdbEntries: ReadonlySet<string>;
 };
 
 /** The mesh's state, plus the facts about other interfaces that planning needs. */
@@ -40,14 +40,14 @@ export type HostState = MeshState & {
 
 /** The state of a host on which the mesh is not set up. */
 export const EMPTY_STATE: MeshState = {
-  mesh: undefined,
-  tunnel: undefined,
+  wireguardLink: undefined,
+  vxlanLink: undefined,
   wireguard: undefined,
   addresses: new Set(),
   routes: new Set(),
   rules: new Set(),
   neighbours: new Set(),
-  forwarding: new Set(),
+  fdbEntries: new Set(),
 };
 
 type Scalar = string | number | undefined;
@@ -90,7 +90,7 @@ export function parseRoutes(output: string): ReadonlySet<string> {
 /** Parses `ip -j rule show` and keeps the rules in davit's priority range. */
 export function parseRules(output: string): ReadonlySet<string> {
   const meshRules = parseJsonList(output).filter(
-    ({ priority }) => Number(priority) >= FIRST_RULE && Number(priority) <= LAST_RULE,
+    ({ priority }) => Number(priority) >= FIRST_RULE_PRIORITY && Number(priority) <= LAST_RULE_PRIORITY,
   );
   const texts = meshRules.map((rule) => {
     const to =
@@ -135,20 +135,20 @@ export function parseWireguard(output: string): WireguardState | undefined {
 }
 
 /** Reads the current state. A missing interface is `undefined`. */
-export async function readMeshState(run: HostCommand): Promise<HostState> {
+export async function readMeshState(run: RunHostCommand): Promise<HostState> {
   const action = "read the mesh's state";
   const [links, routes, rules, neighbours, forwarding, wireguard] = await Promise.all([
-    mustRun(run, action, ["ip", "-j", "addr", "show"]).then(parseLinks),
-    mustRun(run, action, ["ip", "-j", "-4", "route", "show", "table", "all", "proto", String(ROUTE_PROTOCOL)]),
-    mustRun(run, action, ["ip", "-j", "-4", "rule", "show"]),
-    run(["ip", "-j", "-4", "neigh", "show", "dev", TUNNEL_LINK, "nud", "permanent"]),
-    run(["bridge", "-j", "fdb", "show", "dev", TUNNEL_LINK]),
-    run(["wg", "show", MESH_LINK, "dump"]),
+    runOrThrow(run, action, ["ip", "-j", "addr", "show"]).then(parseLinks),
+    runOrThrow(run, action, ["ip", "-j", "-4", "route", "show", "table", "all", "proto", String(ROUTE_PROTOCOL)]),
+    runOrThrow(run, action, ["ip", "-j", "-4", "rule", "show"]),
+    run(["ip", "-j", "-4", "neigh", "show", "dev", VXLAN_LINK, "nud", "permanent"]),
+    run(["bridge", "-j", "fdb", "show", "dev", VXLAN_LINK]),
+    run(["wg", "show", WIREGUARD_LINK, "dump"]),
   ]);
-  const meshLinks = [MESH_LINK, TUNNEL_LINK];
+  const meshLinks = [WIREGUARD_LINK, VXLAN_LINK];
   return {
-    mesh: links.get(MESH_LINK),
-    tunnel: links.get(TUNNEL_LINK),
+    wireguardLink: links.get(WIREGUARD_LINK),
+    vxlanLink: links.get(VXLAN_LINK),
     wireguard: parseWireguard(wireguard.stdout),
     addresses: new Set(
       meshLinks.flatMap((link) => (links.get(link)?.addresses ?? []).map((address) => `${link} ${address}`)),
@@ -156,7 +156,7 @@ export async function readMeshState(run: HostCommand): Promise<HostState> {
     routes: parseRoutes(routes),
     rules: parseRules(rules),
     neighbours: parseNeighbours(neighbours.exitCode === 0 ? neighbours.stdout : ""),
-    forwarding: parseForwarding(forwarding.exitCode === 0 ? forwarding.stdout : ""),
+    fdbEntries: parseForwarding(forwarding.exitCode === 0 ? forwarding.stdout : ""),
     links,
     mtuOf: (link) => links.get(link)?.mtu,
     hostAddresses: new Set(

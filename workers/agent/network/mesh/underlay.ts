@@ -5,7 +5,7 @@ import { lookup } from "node:dns/promises";
 import { isIPv4 } from "node:net";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { Log } from "../../../../src/ports/log.ts";
-import type { HostCommand } from "../run-command.ts";
+import type { RunHostCommand } from "../run-command.ts";
 
 const LOOKUP_TIMEOUT_MS = 2_000;
 /** The Ethernet MTU, used if no route gives one. */
@@ -67,7 +67,7 @@ export class EndpointResolver {
 }
 
 /** Returns the interfaces that route to these addresses. Without addresses, it uses the default route. */
-export async function findUplinks(run: HostCommand, addresses: readonly string[]): Promise<readonly string[]> {
+export async function findUplinks(run: RunHostCommand, addresses: readonly string[]): Promise<readonly string[]> {
   const targets = addresses.length === 0 ? ["192.0.2.1"] : addresses;
   const links = await Promise.all(
     targets.map(async (address) => parseRouteDevice(await run(["ip", "-j", "route", "get", address]))),
@@ -76,7 +76,7 @@ export async function findUplinks(run: HostCommand, addresses: readonly string[]
 }
 
 /** Returns the smallest MTU of these interfaces. */
-export function linkMtu(links: readonly string[], mtuOf: (link: string) => number | undefined): number {
+export function smallestMtu(links: readonly string[], mtuOf: (link: string) => number | undefined): number {
   const mtus = links.map((link) => mtuOf(link)).filter((mtu) => mtu !== undefined);
   return mtus.length === 0 ? DEFAULT_MTU : Math.min(...mtus);
 }

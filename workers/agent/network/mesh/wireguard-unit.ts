@@ -2,7 +2,7 @@
 // wireguard-go crashes, and be ready at boot before containers start, without the agent's help. Pure.
 
 import type { MeshCommands } from "./changes.ts";
-import { MESH_LINK } from "./names.ts";
+import { WIREGUARD_LINK } from "./names.ts";
 import restoreMeshScript from "./restore-mesh.sh" with { type: "text" };
 
 export const WIREGUARD_UNIT_NAME = "davit-wireguard.service";
@@ -25,10 +25,10 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=exec
-ExecCondition=/bin/sh -c '! ip link add ${MESH_LINK} type wireguard 2>/dev/null'
+ExecCondition=/bin/sh -c '! ip link add ${WIREGUARD_LINK} type wireguard 2>/dev/null'
 ExecStartPre=-/bin/sh -c '[ "$(cat /proc/sys/net/core/rmem_default)" -ge ${RECEIVE_BUFFER_BYTES} ] || echo ${RECEIVE_BUFFER_BYTES} >/proc/sys/net/core/rmem_default'
-ExecStart=/bin/sh -c 'exec wireguard-go -f ${MESH_LINK}'
-ExecStartPost=-/bin/sh ${directory}/restore-mesh.sh ${MESH_LINK} ${configPath} ${directory}
+ExecStart=/bin/sh -c 'exec wireguard-go -f ${WIREGUARD_LINK}'
+ExecStartPost=-/bin/sh ${directory}/restore-mesh.sh ${WIREGUARD_LINK} ${configPath} ${directory}
 Environment=LOG_LEVEL=error
 Restart=always
 RestartSec=1

@@ -4,19 +4,19 @@
 
 import { lstat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
-import { emptyVolumeRefusal } from "../../../../src/core/facts/volume-backups.ts";
+import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { SnapshotRequest, SnapshotResult } from "../../../../src/core/protocol/backup-calls.ts";
 import { describeFileError, type FileError, parseFileError } from "../../../../src/core/protocol/restic-errors.ts";
 import {
   describeResticFailure,
-  listFirstItems,
+  formatTruncatedList,
   parseBackupSummary,
 } from "../../../../src/core/protocol/restic-output.ts";
 import { withHooks } from "./hooks.ts";
 import { type Restic, resticError } from "./restic.ts";
-import { rememberSize } from "./snapshots.ts";
-import { unlessVanished, walk } from "./walk.ts";
+import { cacheSnapshotSize } from "./snapshots.ts";
+import { ignoreMissingFile, walk } from "./walk.ts";
 
 const EXIT_INCOMPLETE = 3;
 /** Limits how many errors are kept in memory. Any further errors count as unreadable files. */
@@ -28,16 +28,17 @@ export async function backUp(
 ): Promise<SnapshotResult> {
   const { host, access, signal } = restic;
   const path = await dataPathOf(restic, volume);
-  const { result, ...remarks } = await withHooks(
+  const { result, ...hookMessages } = await withHooks(
     host,
     { volumeId: access.volumeId, volume, hooks, signal },
     async () => {
-      if (refuseIfEmpty && (await isEmpty(path))) throw new DavitError("conflict", emptyVolumeRefusal(volume));
+      if (refuseIfEmpty && (await isVolumeEmpty(path)))
+        throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
       return await createSnapshot(restic, path);
     },
   );
-  await rememberSize(restic, result.snapshot, result.bytes);
-  return { ...result, ...remarks, ...(await countFiles(path, previousAtMs)) };
+  await cacheSnapshotSize(restic, result.snapshot, result.bytes);
+  return { ...result, ...hookMessages, ...(await countFiles(path, previousAtMs)) };
 }
 
 /** Returns no counts if a folder cannot be read, because the snapshot's `readFailure` reports that. */
@@ -65,7 +66,7 @@ export async function dataPathOf({ host }: Restic, volume: string): Promise<stri
 }
 
 /** A volume counts as empty if it has no file with content. */
-async function isEmpty(path: string): Promise<boolean> {
+async function isVolumeEmpty(path: string): Promise<boolean> {
   for await (const { stats } of walk(path)) if (stats.isFile() && stats.size > 0) return false;
   return true;
 }
@@ -76,7 +77,7 @@ async function createSnapshot(
 ): Promise<ReturnType<typeof parseBackupSummary> & { readonly readFailure?: string }> {
   const startedMs = restic.host.clock.nowMs();
   const errors: FileError[] = [];
-  let [hasFileError, droppedCount] = [false, 0];
+  let [hasFileError, droppedErrorCount] = [false, 0];
   // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
   const result = await restic.run(["backup", "--json", "--host", restic.access.label, basename(path)], {
     cwd: dirname(path),
@@ -85,7 +86,7 @@ async function createSnapshot(
       hasFileError ||= error !== undefined;
       if (error === undefined || error.kind === "vanished") return;
       if (errors.length < MAX_FILE_ERRORS) errors.push(error);
-      else droppedCount++;
+      else droppedErrorCount++;
     },
   });
   if (result.exitCode !== 0 && result.exitCode !== EXIT_INCOMPLETE) throw resticError(result);
@@ -93,20 +94,20 @@ async function createSnapshot(
   if (result.exitCode !== 0 && !hasFileError)
     return {
       ...summary,
-      readFailure: `restic did not name the unreadable files: ${describeResticFailure(result.errorTail)}`,
+      readFailure: `restic did not name the unreadable files: ${describeResticFailure(result.stderrTail)}`,
     };
-  const missed: string[] = [];
+  const missingFileMessages: string[] = [];
   for (const error of errors)
     if (error.kind === "unreadable" || !(await hasVanished(resolve(dirname(path), error.path), startedMs)))
-      missed.push(describeFileError(error));
-  const total = missed.length + droppedCount;
-  return total === 0 ? summary : { ...summary, readFailure: listFirstItems(missed, total) };
+      missingFileMessages.push(describeFileError(error));
+  const total = missingFileMessages.length + droppedErrorCount;
+  return total === 0 ? summary : { ...summary, readFailure: formatTruncatedList(missingFileMessages, total) };
 }
 
 /** True if the file was deleted or replaced since `startedMs`. */
 async function hasVanished(path: string, startedMs: number): Promise<boolean> {
   try {
-    const stats = await unlessVanished(lstat(path));
+    const stats = await ignoreMissingFile(lstat(path));
     // A birth time of 0 means that the file system does not record it.
     return stats === undefined || (stats.birthtimeMs || stats.ctimeMs) >= startedMs;
   } catch {

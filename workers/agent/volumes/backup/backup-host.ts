@@ -1,6 +1,6 @@
 // Defines what backup operations need from their node, so that tests can run them in a temporary folder.
 
-import type { VolumeHost } from "../operation.ts";
+import type { VolumeOperationDeps } from "../operation.ts";
 import { runProgram } from "../program.ts";
 
 export type RunOptions = {
@@ -13,10 +13,9 @@ export type RunOptions = {
   readonly onErrorLine?: (line: string) => void;
 };
 
-/** `errorTail` is the last part of the standard error. */
-export type RunResult = { readonly exitCode: number; readonly stdout: string; readonly errorTail: string };
+export type RunResult = { readonly exitCode: number; readonly stdout: string; readonly stderrTail: string };
 
-export type BackupHost = VolumeHost & { readonly run: typeof runCaptured };
+export type BackupOperationDeps = VolumeOperationDeps & { readonly run: typeof runCaptured };
 
 /**
  * Limits the memory used for a program's output. The end of the output is kept, because programs print their result
@@ -29,7 +28,7 @@ export async function runCaptured(argv: readonly string[], options: RunOptions =
   const { onErrorLine, maxOutputChars = MAX_OUTPUT_CHARS, ...rest } = options;
   const decoder = new TextDecoder();
   let stdout = "";
-  const { exitCode, errors } = await runProgram(argv, {
+  const { exitCode, stderrLines } = await runProgram(argv, {
     ...rest,
     output: (bytes) => void (stdout = (stdout + decoder.decode(bytes, { stream: true })).slice(-maxOutputChars)),
     // This callback only forwards each line of standard error. It returns false, so that no line is ignored.
@@ -38,5 +37,5 @@ export async function runCaptured(argv: readonly string[], options: RunOptions =
       return false;
     },
   });
-  return { exitCode, stdout, errorTail: errors.join("\n") };
+  return { exitCode, stdout, stderrTail: stderrLines.join("\n") };
 }

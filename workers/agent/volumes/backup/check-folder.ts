@@ -5,7 +5,7 @@ import { realpath, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { BackupFolderRequest, BackupFolderResponse } from "../../../../src/core/protocol/backup-calls.ts";
 import type { EngineVolumes } from "../../../../src/ports/engine-volumes.ts";
-import { unlessVanished } from "./walk.ts";
+import { ignoreMissingFile } from "./walk.ts";
 
 /** The magic numbers of tmpfs and ramfs. */
 const MEMORY_FILE_SYSTEMS: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
@@ -24,5 +24,5 @@ export async function checkBackupFolder(
 }
 
 async function nearestExistingFolder(path: string): Promise<string> {
-  return (await unlessVanished(realpath(path))) ?? (await nearestExistingFolder(dirname(path)));
+  return (await ignoreMissingFile(realpath(path))) ?? (await nearestExistingFolder(dirname(path)));
 }

@@ -5,11 +5,11 @@ import { createHash } from "node:crypto";
 import { constants, type Stats } from "node:fs";
 import { lstat, open, readlink } from "node:fs/promises";
 import { posix } from "node:path";
-import { fullPath, unlessVanished, walk, type WalkedEntry } from "./walk.ts";
+import { fullPath, ignoreMissingFile, walk, type WalkedEntry } from "./walk.ts";
 
 const READ_BYTES = 256 * 1024;
 
-export type Comparison = {
+export type ComparisonOptions = {
   readonly volumePath: string;
   readonly restoredPath: string;
   /** Files that changed after this time are not compared. */
@@ -20,27 +20,27 @@ export type Comparison = {
 type Mismatch = { readonly entry: WalkedEntry; readonly fingerprint: string; readonly isMissing: boolean };
 
 /** Returns one text for each difference, such as "a/b is missing". */
-export async function findDifferences(comparison: Comparison): Promise<readonly string[]> {
+export async function findDifferences(comparison: ComparisonOptions): Promise<readonly string[]> {
   const { volumePath, restoredPath, unchangedSinceMs, signal } = comparison;
   const mismatches: Mismatch[] = [];
   for await (const entry of walk(volumePath)) {
     signal.throwIfAborted();
     if (entry.stats.ctimeMs > unchangedSinceMs || entry.stats.isSocket()) continue;
-    const [fingerprint, restored] = await Promise.all(
-      [volumePath, restoredPath].map((root) => unlessVanished(fingerprintOf(fullPath(root, entry.path), signal))),
+    const [fingerprint, restoredFingerprint] = await Promise.all(
+      [volumePath, restoredPath].map((root) => ignoreMissingFile(fingerprintOf(fullPath(root, entry.path), signal))),
     );
-    if (fingerprint === undefined || fingerprint === restored) continue;
-    const currentStats = await unlessVanished(lstat(fullPath(volumePath, entry.path)));
+    if (fingerprint === undefined || fingerprint === restoredFingerprint) continue;
+    const currentStats = await ignoreMissingFile(lstat(fullPath(volumePath, entry.path)));
     if (currentStats?.ctimeMs === entry.stats.ctimeMs && currentStats.ino === entry.stats.ino)
-      mismatches.push({ entry, fingerprint, isMissing: restored === undefined });
+      mismatches.push({ entry, fingerprint, isMissing: restoredFingerprint === undefined });
   }
   // Files in a renamed folder keep their ctime, so they look unchanged, but the backup has them under their old paths.
-  const mayBeRenamed = ({ entry }: Mismatch): boolean => entry.parentsChangedMs > unchangedSinceMs;
-  const restoredIdentities = await identitiesIn(comparison, mismatches.filter(mayBeRenamed));
+  const mayBeRenamed = ({ entry }: Mismatch): boolean => entry.latestParentCtimeMs > unchangedSinceMs;
+  const restoredKeys = await findRestoredKeys(comparison, mismatches.filter(mayBeRenamed));
   return mismatches
     .filter(
       (mismatch) =>
-        !mayBeRenamed(mismatch) || !restoredIdentities.has(identityOf(mismatch.entry, mismatch.fingerprint)),
+        !mayBeRenamed(mismatch) || !restoredKeys.has(contentAndNameKey(mismatch.entry, mismatch.fingerprint)),
     )
     .map(
       ({ entry, isMissing }) =>
@@ -49,22 +49,22 @@ export async function findDifferences(comparison: Comparison): Promise<readonly 
 }
 
 /**
- * Returns the identity (fingerprint and file name) of each restored file that has the same name as a mismatched file.
+ * Returns the `contentAndNameKey` of each restored file that has the same name as a mismatched file.
  */
-async function identitiesIn(
-  { restoredPath, signal }: Comparison,
+async function findRestoredKeys(
+  { restoredPath, signal }: ComparisonOptions,
   mismatches: readonly Mismatch[],
 ): Promise<Set<string>> {
   const names = new Set(mismatches.map(({ entry }) => posix.basename(entry.path)));
-  const identities = new Set<string>();
-  if (names.size === 0) return identities;
+  const keys = new Set<string>();
+  if (names.size === 0) return keys;
   for await (const entry of walk(restoredPath))
     if (names.has(posix.basename(entry.path)))
-      identities.add(identityOf(entry, await fingerprintOf(fullPath(restoredPath, entry.path), signal)));
-  return identities;
+      keys.add(contentAndNameKey(entry, await fingerprintOf(fullPath(restoredPath, entry.path), signal)));
+  return keys;
 }
 
-function identityOf({ path }: WalkedEntry, fingerprint: string): string {
+function contentAndNameKey({ path }: WalkedEntry, fingerprint: string): string {
   return `${fingerprint}/${posix.basename(path)}`;
 }
 

@@ -5,7 +5,7 @@ import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { BackupHooks } from "../../../../src/core/protocol/backup-calls.ts";
-import type { BackupHost, RunResult } from "./backup-host.ts";
+import type { BackupOperationDeps, RunResult } from "./backup-host.ts";
 
 /** How long a command may go on after its backup was cancelled. Docker cannot kill it, so davit only stops waiting. */
 const CANCEL_GRACE_MS = 60_000;
@@ -28,11 +28,15 @@ export type HookInput = {
 };
 
 type HookMessages = { readonly warnings: string[]; readonly notes: string[] };
-type Container = HookMessages & { readonly host: BackupHost; readonly id: string; readonly signal: AbortSignal };
+type HookContext = HookMessages & {
+  readonly host: BackupOperationDeps;
+  readonly id: string;
+  readonly signal: AbortSignal;
+};
 
 /** Runs `before`, `action` and `after`. Rejects if one of them fails. */
 export async function withHooks<Result>(
-  host: BackupHost,
+  host: BackupOperationDeps,
   { volumeId, volume, hooks, signal }: HookInput,
   action: () => Promise<Result>,
 ): Promise<HookMessages & { readonly result: Result }> {
@@ -44,16 +48,16 @@ export async function withHooks<Result>(
     const commands = `the '${names.join("' and '")}' command${names.length > 1 ? "s" : ""}`;
     return { result: await action(), warnings: [`${commands} did not run, because ${reason}`], notes: [] };
   }
-  const container: Container = { host, id, signal, warnings: [], notes: [] };
+  const container: HookContext = { host, id, signal, warnings: [], notes: [] };
   const before = hooks.before && (await withPipefail(container, "before", hooks.before));
   const after = hooks.after && (await withPipefail(container, "after", hooks.after));
-  const cancelScheduled = after && (await scheduleOnAgentDeath(host, volumeId, [id, ...after]));
+  const cancelFallbackUnit = after && (await scheduleOnAgentDeath(host, volumeId, [id, ...after]));
   const [outcome] = await Promise.allSettled([runHook(container, "before", before).then(action)]);
   const runAfter = async (): Promise<void> => {
     try {
       await runHook(container, "after", after);
     } finally {
-      await cancelScheduled?.();
+      await cancelFallbackUnit?.();
     }
   };
   const [afterOutcome] = await Promise.allSettled([runAfter()]);
@@ -65,11 +69,11 @@ export async function withHooks<Result>(
 }
 
 async function findContainer(
-  host: BackupHost,
+  host: BackupOperationDeps,
   volume: string,
   services: readonly string[],
 ): Promise<string | undefined> {
-  const running = (await host.volumes.users(volume)).filter(({ state }) => state === "running");
+  const running = (await host.volumes.containersUsing(volume)).filter(({ state }) => state === "running");
   return services.flatMap((service) => running.filter(({ labels }) => labels["davit.service"] === service))[0]?.id;
 }
 
@@ -77,7 +81,7 @@ async function findContainer(
  * If the command is a shell pipeline, rewrites it to run in a shell that supports `pipefail`. Adds a warning if the
  * container has no such shell.
  */
-async function withPipefail(container: Container, name: string, argv: readonly string[]): Promise<readonly string[]> {
+async function withPipefail(container: HookContext, name: string, argv: readonly string[]): Promise<readonly string[]> {
   const [program, flag, text = "", ...args] = argv;
   if (program !== "sh" || flag !== "-c" || !/(?<!\|)\|(?!\|)/.test(text)) return argv;
   for (const shell of PIPEFAIL_SHELLS)
@@ -88,21 +92,21 @@ async function withPipefail(container: Container, name: string, argv: readonly s
   return argv;
 }
 
-async function runHook(container: Container, name: string, argv: readonly string[] | undefined): Promise<void> {
+async function runHook(container: HookContext, name: string, argv: readonly string[] | undefined): Promise<void> {
   if (argv === undefined) return;
-  const { exitCode, stdout, errorTail } = await exec(container, argv);
+  const { exitCode, stdout, stderrTail } = await exec(container, argv);
   if (exitCode !== 0) {
-    const output = lastLines(errorTail) || lastLines(stdout) || "it printed nothing";
+    const output = lastLines(stderrTail) || lastLines(stdout) || "it printed nothing";
     throw new DavitError("unavailable", `the command ${name} the backup failed with exit code ${exitCode}: ${output}`);
   }
-  if (errorTail.trim() !== "") container.notes.push(`the '${name}' command printed: ${lastLines(errorTail)}`);
+  if (stderrTail.trim() !== "") container.notes.push(`the '${name}' command printed: ${lastLines(stderrTail)}`);
 }
 
 /**
  * Runs a command in the container. If the backup is cancelled, waits for the command for a grace period, so that
  * `before` finishes and `after` still runs.
  */
-async function exec({ host, id, signal }: Container, argv: readonly string[]): Promise<RunResult> {
+async function exec({ host, id, signal }: HookContext, argv: readonly string[]): Promise<RunResult> {
   const grace = new AbortController();
   let timer: { cancel(): void } | undefined;
   const startGrace = (): void => void (timer = host.clock.after(CANCEL_GRACE_MS, () => grace.abort()));
@@ -125,7 +129,7 @@ function lastLines(output: string): string {
  * reads the arguments from a file, so nothing needs quoting. Returns a function that cancels the unit.
  */
 async function scheduleOnAgentDeath(
-  host: BackupHost,
+  host: BackupOperationDeps,
   volumeId: string,
   execArgs: readonly string[],
 ): Promise<() => Promise<void>> {
@@ -137,9 +141,9 @@ async function scheduleOnAgentDeath(
   const properties = ["TimeoutStopSec=1h", `ExecStopPost=/usr/bin/xargs -0 -r -a ${argsFile} docker exec`];
   const options = ["--quiet", "--collect", "--unit", unit, ...properties.flatMap((property) => ["-p", property])];
   const waitForAgent = ["tail", `--pid=${process.pid}`, "-f", "/dev/null"];
-  const { exitCode, errorTail } = await host.run(["systemd-run", ...options, ...waitForAgent]);
+  const { exitCode, stderrTail } = await host.run(["systemd-run", ...options, ...waitForAgent]);
   if (exitCode !== 0)
-    throw new DavitError("unavailable", `cannot ensure that the command after the backup runs: ${errorTail.trim()}`);
+    throw new DavitError("unavailable", `cannot ensure that the command after the backup runs: ${stderrTail.trim()}`);
   return async () => {
     await writeFile(argsFile, "");
     await host.run(["systemctl", "stop", unit]);

@@ -11,7 +11,7 @@ import { servePeer, withPeerCommand } from "../peer-pipe.ts";
 import { backUp } from "./back-up.ts";
 import { runCaptured } from "./backup-host.ts";
 import { checkBackupFolder } from "./check-folder.ts";
-import { draftRepository, storeRepository } from "./remote-init.ts";
+import { createRepositoryFiles, storeRepository } from "./remote-init.ts";
 import { type Restic, withRestic } from "./restic.ts";
 import { restoreSnapshot, verifySnapshot } from "./restore.ts";
 import { forgetSnapshots, initRepository, listSnapshots, markIncomplete, measureSnapshot } from "./snapshots.ts";
@@ -37,18 +37,18 @@ export function createBackupOperations(run = runCaptured): {
   return {
     initRepository: resticOperation((restic, { format }) => initRepository(restic, format).then(noResult)),
     draftRepository: (context, { access, input }) =>
-      draftRepository({ ...context, run }, { access, signal: context.signal }, input.format),
+      createRepositoryFiles({ ...context, run }, { access, signal: context.signal }, input.format),
     storeRepository: (_context, { path, files }) => storeRepository(path, files).then(noResult),
-    unlockRepository: resticOperation((restic) => restic.mustRun(["unlock"]).then(noResult)),
+    unlockRepository: resticOperation((restic) => restic.runOrThrow(["unlock"]).then(noResult)),
     listSnapshots: resticOperation(listSnapshots),
     measureSnapshot: resticOperation((restic, { snapshot }) => measureSnapshot(restic, snapshot)),
-    createSnapshot: exclusive(resticOperation(backUp)),
+    createSnapshot: withBackupLock(resticOperation(backUp)),
     markSnapshotIncomplete: resticOperation((restic, { snapshot }) => markIncomplete(restic, snapshot).then(noResult)),
     forgetSnapshots: resticOperation((restic, { keep }) => forgetSnapshots(restic, keep).then(noResult)),
-    restoreSnapshot: exclusive(
-      withStaging(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
+    restoreSnapshot: withBackupLock(
+      withStagingLock(resticOperation((restic, input) => restoreSnapshot(restic, input).then(noResult))),
     ),
-    verifySnapshot: exclusive(resticOperation(verifySnapshot)),
+    verifySnapshot: withBackupLock(resticOperation(verifySnapshot)),
     checkBackupFolder: ({ volumes }, request) => checkBackupFolder(volumes, request),
     // Ignore the SFTP server's exit code: restic reports any failure.
     serveSftp: async (context, { listener }) =>
@@ -56,14 +56,14 @@ export function createBackupOperations(run = runCaptured): {
   };
 }
 
-/** Runs one such operation at a time for each volume. A new one waits until the old one has run its `after` hook. */
-function exclusive<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
+/** Allows one backup, restore or verification at a time per volume. A new one waits for the old one's `after` hook. */
+function withBackupLock<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
   return (context, request) =>
     withOperationLock(context, `backups of ${request.access.volumeId}`, (inner) => operation(inner, request));
 }
 
 /** Ends an import that is still writing to the volume's staging volume, so that their files do not mix. */
-function withStaging<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
+function withStagingLock<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
   return (context, request) =>
     withOperationLock(context, stagingName("incoming", request.access.volumeId as VolumeId), (inner) =>
       operation(inner, request),

@@ -1,5 +1,5 @@
 // Creates a restic repository on another node. In restic 0.14, `init` connects twice, but each connection between nodes
-// can be used only once. So the volume's node runs `init` locally (`draftRepository`), and the other node stores the
+// can be used only once. So the volume's node runs `init` locally (`createRepositoryFiles`), and the other node stores the
 // two resulting files (`storeRepository`). Both files are encrypted, so the other node needs neither restic nor the
 // password.
 
@@ -9,23 +9,23 @@ import { join } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { EmptyRepository } from "../../../../src/core/protocol/backup-calls.ts";
 import { writeDurably } from "../../state/disk.ts";
-import type { BackupHost } from "./backup-host.ts";
+import type { BackupOperationDeps } from "./backup-host.ts";
 import { type ResticSession, withRestic } from "./restic.ts";
 import { initRepository } from "./snapshots.ts";
 
 const FOLDERS = ["data", "index", "keys", "locks", "snapshots"];
 
-export async function draftRepository(
-  host: BackupHost,
+export async function createRepositoryFiles(
+  host: BackupOperationDeps,
   { access, signal }: ResticSession,
-  format: number,
+  formatVersion: number,
 ): Promise<EmptyRepository> {
   const url = join(host.runtimeDir, `backup-draft-${access.volumeId}`);
   const remove = (): Promise<void> => rm(url, { recursive: true, force: true });
   await remove();
   try {
     const session = { signal, access: { ...access, location: { kind: "direct", url } } } as const;
-    await withRestic(host, session, (restic) => initRepository(restic, format));
+    await withRestic(host, session, (restic) => initRepository(restic, formatVersion));
     const [keyName = ""] = await readdir(join(url, "keys"));
     return {
       keyName,
@@ -44,8 +44,8 @@ export async function draftRepository(
 export async function storeRepository(path: string, { keyName, key, config }: EmptyRepository): Promise<void> {
   if (existsSync(join(path, "config"))) return;
   for (const folder of FOLDERS) await mkdir(join(path, folder), { recursive: true, mode: 0o700 });
-  const stored = await Promise.all(["snapshots", "index"].map((folder) => readdir(join(path, folder))));
-  if (stored.flat().length > 0)
+  const existingFiles = await Promise.all(["snapshots", "index"].map((folder) => readdir(join(path, folder))));
+  if (existingFiles.flat().length > 0)
     throw new DavitError(
       "conflict",
       `${path} holds backups, but its file 'config' is missing: put it back, or name another path`,

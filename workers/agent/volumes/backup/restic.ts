@@ -8,11 +8,11 @@ import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SSH_KEY_VARIABLE } from "../../../../src/core/model/volume-backup.ts";
 import type { RepositoryAccess } from "../../../../src/core/protocol/backup-calls.ts";
 import { describeResticFailure, isResticAtLeast } from "../../../../src/core/protocol/restic-output.ts";
-import type { BackupHost, RunOptions, RunResult } from "./backup-host.ts";
+import type { BackupOperationDeps, RunOptions, RunResult } from "./backup-host.ts";
 import withPasswordScript from "./with-password.sh" with { type: "text" };
 
 export type Restic = {
-  readonly host: BackupHost;
+  readonly host: BackupOperationDeps;
   readonly access: RepositoryAccess;
   /** The volume's working directory, which is kept between runs. */
   readonly workDir: string;
@@ -21,11 +21,11 @@ export type Restic = {
   /**
    * Like `run`, but returns only the standard output. Rejects with restic's error message if the exit code is not 0.
    */
-  readonly mustRun: (args: readonly string[]) => Promise<string>;
+  readonly runOrThrow: (args: readonly string[]) => Promise<string>;
   /** Like `run`, but gives up early on a server that does not answer. restic would retry for 15 minutes. */
-  readonly runOrGiveUp: (args: readonly string[]) => Promise<RunResult>;
-  /** True if the installed restic is new enough. For example, `isAtLeast(15)` checks for version 0.15 or newer. */
-  readonly isAtLeast: (minor: number) => Promise<boolean>;
+  readonly runWithRetryLimit: (args: readonly string[]) => Promise<RunResult>;
+  /** For example, 15 checks that the installed restic has version 0.15 or newer. */
+  readonly isMinorVersionAtLeast: (minor: number) => Promise<boolean>;
 };
 
 export type ResticSession = {
@@ -37,7 +37,7 @@ export type ResticSession = {
 
 /** Calls `action`, and then deletes the files with secrets. */
 export async function withRestic<Result>(
-  host: BackupHost,
+  host: BackupOperationDeps,
   session: ResticSession,
   action: (restic: Restic) => Promise<Result>,
 ): Promise<Result> {
@@ -46,26 +46,26 @@ export async function withRestic<Result>(
   await mkdir(workDir, { recursive: true, mode: 0o700 });
   const secretsDir = await createSecretsDir(host);
   try {
-    const { prefix: wrapperArgv, env } = await provideSecrets(access, secretsDir);
+    const { wrapperArgv: wrapperArgv, env } = await provideSecrets(access, secretsDir);
     const common = [...wrapperArgv, "restic", "--cache-dir", join(host.stateDir, "restic"), "--cleanup-cache"];
     const argv = [...common, ...repositoryArgs(host, session, secretsDir)];
     const run: Restic["run"] = (args, options) => host.run([...argv, ...args], { ...options, env, signal });
-    const mustRun: Restic["mustRun"] = async (args) => {
+    const runOrThrow: Restic["runOrThrow"] = async (args) => {
       const result = await run(args);
       if (result.exitCode !== 0) throw resticError(result);
       return result.stdout;
     };
-    const runOrGiveUp: Restic["runOrGiveUp"] = (args) =>
+    const runWithRetryLimit: Restic["runWithRetryLimit"] = (args) =>
       host.run([...argv, ...args], { env, ...abortAfterRetries(signal) });
-    const isAtLeast = async (minor: number): Promise<boolean> =>
+    const isMinorVersionAtLeast = async (minor: number): Promise<boolean> =>
       isResticAtLeast((await host.run(["restic", "version"], { signal })).stdout, minor);
-    return await action({ host, access, workDir, signal, run, mustRun, runOrGiveUp, isAtLeast });
+    return await action({ host, access, workDir, signal, run, runOrThrow, runWithRetryLimit, isMinorVersionAtLeast });
   } finally {
     await rm(secretsDir, { recursive: true, force: true });
   }
 }
 
-/** The number of retries at which `runOrGiveUp` gives up. restic takes about half a minute to reach it. */
+/** The number of retries at which `runWithRetryLimit` gives up. restic takes about half a minute to reach it. */
 const MAX_RETRIES = 5;
 
 function abortAfterRetries(signal: AbortSignal): Pick<RunOptions, "signal" | "onErrorLine"> {
@@ -81,12 +81,12 @@ function abortAfterRetries(signal: AbortSignal): Pick<RunOptions, "signal" | "on
   };
 }
 
-export function resticError({ exitCode, errorTail }: RunResult): DavitError {
-  return new DavitError("unavailable", describeResticFailure(errorTail) || `restic exited with code ${exitCode}`);
+export function resticError({ exitCode, stderrTail }: RunResult): DavitError {
+  return new DavitError("unavailable", describeResticFailure(stderrTail) || `restic exited with code ${exitCode}`);
 }
 
 /** Creates a temporary folder for secrets, and deletes such folders of earlier agent processes. */
-async function createSecretsDir({ runtimeDir }: BackupHost): Promise<string> {
+async function createSecretsDir({ runtimeDir }: BackupOperationDeps): Promise<string> {
   const parent = join(runtimeDir, "backup-secrets");
   const prefix = `${process.pid}-`;
   await mkdir(parent, { recursive: true, mode: 0o700 });
@@ -98,7 +98,7 @@ async function createSecretsDir({ runtimeDir }: BackupHost): Promise<string> {
 async function provideSecrets(
   { secrets }: RepositoryAccess,
   secretsDir: string,
-): Promise<{ readonly prefix: readonly string[]; readonly env: Readonly<Record<string, string>> }> {
+): Promise<{ readonly wrapperArgv: readonly string[]; readonly env: Readonly<Record<string, string>> }> {
   const env: Record<string, string> = { RESTIC_PROGRESS_FPS: "0.1" };
   let wrapperArgv: readonly string[] = [];
   for (const [variable, encoded] of Object.entries(secrets)) {
@@ -110,10 +110,10 @@ async function provideSecrets(
       wrapperArgv = ["sh", "-c", withPasswordScript, "davit-restic", join(secretsDir, "password")];
     } else env[variable] = value.toString();
   }
-  return { prefix: wrapperArgv, env };
+  return { wrapperArgv: wrapperArgv, env };
 }
 
-function repositoryArgs(host: BackupHost, session: ResticSession, secretsDir: string): readonly string[] {
+function repositoryArgs(host: BackupOperationDeps, session: ResticSession, secretsDir: string): readonly string[] {
   const { location } = session.access;
   if (location.kind === "direct") return ["--repo", location.url];
   const command =
@@ -123,7 +123,7 @@ function repositoryArgs(host: BackupHost, session: ResticSession, secretsDir: st
 
 /** The server's host key is trusted on first use and must match from then on. */
 function sshArgv(
-  { stateDir }: BackupHost,
+  { stateDir }: BackupOperationDeps,
   { host, user, port }: Extract<RepositoryAccess["location"], { kind: "sftp" }>,
   secretsDir: string,
 ): readonly string[] {

@@ -11,7 +11,7 @@ import {
   type RestoreRequest,
   type VerifyResult,
 } from "../../../../src/core/protocol/backup-calls.ts";
-import { listFirstItems } from "../../../../src/core/protocol/restic-output.ts";
+import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
 import { checkUnused, deletePreviousData } from "../previous-data.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
@@ -23,7 +23,7 @@ import { walk } from "./walk.ts";
 /** Tolerance for file timestamps. The kernel's clock for them can lag by one tick. */
 const CLOCK_TICK_MS = 20;
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
-const FIRST_VERSION_WITH_SPARSE = 15;
+const FIRST_MINOR_VERSION_WITH_SPARSE = 15;
 const BLOCK_BYTES = 512;
 const MEBIBYTE = 1024 * 1024;
 
@@ -34,8 +34,8 @@ export async function restoreSnapshot(restic: Restic, request: RestoreRequest): 
   try {
     const path = await createStaging(host, staging);
     await restoreInto(restic, request, path, "restore");
-    const { exitCode, errorTail } = await host.run(["sync", "-f", path], { signal });
-    if (exitCode !== 0) throw new DavitError("unavailable", `cannot write the restored data to disk: ${errorTail}`);
+    const { exitCode, stderrTail } = await host.run(["sync", "-f", path], { signal });
+    if (exitCode !== 0) throw new DavitError("unavailable", `cannot write the restored data to disk: ${stderrTail}`);
   } catch (error) {
     await discardStaging(host, staging).catch(() => undefined);
     throw error;
@@ -57,7 +57,7 @@ export async function verifySnapshot(restic: Restic, request: RestoreRequest): P
     if (differences.length > 0)
       throw new DavitError(
         "conflict",
-        `backup ${snapshot.id} differs from the volume in files that have not changed since: ${listFirstItems(differences)}. Make a new backup and verify it`,
+        `backup ${snapshot.id} differs from the volume in files that have not changed since: ${formatTruncatedList(differences)}. Make a new backup and verify it`,
       );
     const { files, bytes } = await measureFiles(restoredPath);
     return { files, bytes };
@@ -70,14 +70,21 @@ type Purpose = "restore" | "verify";
 
 async function restoreInto(restic: Restic, request: RestoreRequest, path: string, purpose: Purpose): Promise<void> {
   const { id } = request.snapshot;
-  const keepsHoles = await restic.isAtLeast(FIRST_VERSION_WITH_SPARSE);
-  await ensureRoom(restic, request, path, { purpose, keepsHoles });
+  const supportsSparseFiles = await restic.isMinorVersionAtLeast(FIRST_MINOR_VERSION_WITH_SPARSE);
+  await ensureDiskSpace(restic, request, path, { purpose, keepsHoles: supportsSparseFiles });
   const flags = purpose === "verify" ? ["--verify"] : [];
   const parent = dirname(path);
   const expectedNames = await readdir(parent);
-  const result = await restic.run(["restore", id, ...flags, ...(keepsHoles ? ["--sparse"] : []), "--target", parent]);
+  const result = await restic.run([
+    "restore",
+    id,
+    ...flags,
+    ...(supportsSparseFiles ? ["--sparse"] : []),
+    "--target",
+    parent,
+  ]);
   // restic 0.12 exits with 0 even if it could not restore a file.
-  if (result.exitCode !== 0 || result.errorTail.includes("ignoring error")) throw resticError(result);
+  if (result.exitCode !== 0 || result.stderrTail.includes("ignoring error")) throw resticError(result);
   if ((await readdir(parent)).some((name) => !expectedNames.includes(name)))
     throw new DavitError(
       "conflict",
@@ -87,22 +94,22 @@ async function restoreInto(restic: Restic, request: RestoreRequest, path: string
 
 /**
  * Throws if the restore would not fit on the disk. A snapshot's size includes the holes in sparse files. If restic can
- * restore holes (`keepsHoles`), their size is estimated from the volume's current files and subtracted. With
+ * restore holes, their size is estimated from the volume's current files and subtracted. With
  * `mayDeletePrevious`, a restore deletes the volume's current data if that is necessary and makes enough room.
  */
-async function ensureRoom(
+async function ensureDiskSpace(
   { host }: Restic,
   { volume, snapshot, mayDeletePrevious }: RestoreRequest,
   path: string,
-  { purpose, keepsHoles }: { readonly purpose: Purpose; readonly keepsHoles: boolean },
+  { purpose, keepsHoles: supportsSparseFiles }: { readonly purpose: Purpose; readonly keepsHoles: boolean },
 ): Promise<void> {
   const { bytes = 0 } = snapshot;
-  const { bytes: roomBytes } = await availableSpace(path);
-  if (bytes <= roomBytes) return;
+  const { bytes: availableBytes } = await availableSpace(path);
+  if (bytes <= availableBytes) return;
   const volumePath = (await host.volumes.inspect(volume))?.path;
   const holeBytes = volumePath === undefined ? 0 : (await measureFiles(volumePath)).holeBytes;
-  const neededBytes = keepsHoles ? bytes - holeBytes : bytes;
-  if (neededBytes <= roomBytes) return;
+  const neededBytes = supportsSparseFiles ? bytes - holeBytes : bytes;
+  if (neededBytes <= availableBytes) return;
   const fitsAfterDeletion =
     purpose === "restore" &&
     volumePath !== undefined &&
@@ -112,7 +119,7 @@ async function ensureRoom(
     return await deletePreviousData(host, volume);
   }
   const remedy =
-    bytes - holeBytes <= roomBytes
+    bytes - holeBytes <= availableBytes
       ? "The installed restic restores sparse files at their full size: install restic 0.15 or newer as /usr/local/bin/restic"
       : "Free some space there; davit volume prune deletes old copies";
   const alternative = fitsAfterDeletion
@@ -120,7 +127,7 @@ async function ensureRoom(
     : "";
   throw new DavitError(
     "conflict",
-    `the disk has room for ${Math.floor(roomBytes / MEBIBYTE)} MiB, and the data needs ${Math.ceil(bytes / MEBIBYTE)} MiB. ${remedy}${alternative}`,
+    `the disk has room for ${Math.floor(availableBytes / MEBIBYTE)} MiB, and the data needs ${Math.ceil(bytes / MEBIBYTE)} MiB. ${remedy}${alternative}`,
   );
 }
 

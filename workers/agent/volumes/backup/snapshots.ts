@@ -8,23 +8,23 @@ import type { Snapshot } from "../../../../src/core/model/volume-backup.ts";
 import { INCOMPLETE_TAG, type Retention } from "../../../../src/core/protocol/backup-calls.ts";
 import { parseLastJsonLine, parseSnapshots } from "../../../../src/core/protocol/restic-output.ts";
 import { type Restic, resticError } from "./restic.ts";
-import { unlessVanished } from "./walk.ts";
+import { ignoreMissingFile } from "./walk.ts";
 
-const MAX_REMEMBERED_SIZES = 2_000;
+const MAX_CACHED_SIZES = 2_000;
 /** `restic forget --prune` is slow, so it runs only once a week. */
 const PRUNE_INTERVAL_MS = 7 * 86_400_000;
 
-export async function initRepository(restic: Restic, format: number): Promise<void> {
+export async function initRepository(restic: Restic, formatVersion: number): Promise<void> {
   // restic before 0.14 supports only repository version 1, and lacks this option.
-  const result = await restic.runOrGiveUp([
+  const result = await restic.runWithRetryLimit([
     "init",
-    ...((await restic.isAtLeast(14)) ? [`--repository-version=${format}`] : []),
+    ...((await restic.isMinorVersionAtLeast(14)) ? [`--repository-version=${formatVersion}`] : []),
   ]);
-  if (result.exitCode !== 0 && !/already (exists|initialized)/.test(result.errorTail)) throw resticError(result);
+  if (result.exitCode !== 0 && !/already (exists|initialized)/.test(result.stderrTail)) throw resticError(result);
 }
 
 export async function listSnapshots(restic: Restic): Promise<readonly Snapshot[]> {
-  const result = await restic.runOrGiveUp(["snapshots", "--no-lock", "--json", "--host", restic.access.label]);
+  const result = await restic.runWithRetryLimit(["snapshots", "--no-lock", "--json", "--host", restic.access.label]);
   if (result.exitCode !== 0) throw resticError(result);
   const sizes = await readSizes(restic);
   return parseSnapshots(result.stdout, Date.parse).map((snapshot) => {
@@ -34,15 +34,15 @@ export async function listSnapshots(restic: Restic): Promise<readonly Snapshot[]
 }
 
 export async function measureSnapshot(restic: Restic, snapshot: string): Promise<number> {
-  const stdout = await restic.mustRun(["stats", "--no-lock", "--json", snapshot]);
+  const stdout = await restic.runOrThrow(["stats", "--no-lock", "--json", snapshot]);
   const { total_size: bytes } = parseLastJsonLine(stdout) as { readonly total_size: number };
-  await rememberSize(restic, snapshot, bytes);
+  await cacheSnapshotSize(restic, snapshot, bytes);
   return bytes;
 }
 
 /** Never rejects, because the size can be measured again. */
-export async function rememberSize(restic: Restic, snapshot: string, bytes: number): Promise<void> {
-  const entries = [...(await readSizes(restic)), [snapshot, bytes]].slice(-MAX_REMEMBERED_SIZES);
+export async function cacheSnapshotSize(restic: Restic, snapshot: string, bytes: number): Promise<void> {
+  const entries = [...(await readSizes(restic)), [snapshot, bytes]].slice(-MAX_CACHED_SIZES);
   await writeFile(join(restic.workDir, "sizes.json"), JSON.stringify(entries)).catch(() => undefined);
 }
 
@@ -55,21 +55,21 @@ async function readSizes({ workDir }: Restic): Promise<ReadonlyMap<string, numbe
 }
 
 export async function markIncomplete(restic: Restic, snapshot: string): Promise<void> {
-  await restic.mustRun(["tag", "--add", INCOMPLETE_TAG, snapshot]);
+  await restic.runOrThrow(["tag", "--add", INCOMPLETE_TAG, snapshot]);
 }
 
 /**
  * Applies the retention policy. Incomplete snapshots have a tag, and the policy is applied separately for each tag. An
  * incomplete snapshot therefore never takes the place of a complete one.
  */
-export async function forgetSnapshots(restic: Restic, keep: Retention): Promise<void> {
+export async function forgetSnapshots(restic: Restic, retention: Retention): Promise<void> {
   const marker = join(restic.workDir, "pruned");
-  const prunedMs = (await unlessVanished(stat(marker)))?.mtimeMs ?? -Infinity;
+  const prunedMs = (await ignoreMissingFile(stat(marker)))?.mtimeMs ?? -Infinity;
   const isPruneDue = Math.abs(restic.host.clock.nowMs() - prunedMs) >= PRUNE_INTERVAL_MS;
   const flags = [
-    ...Object.entries(keep).map(([name, count]) => `--keep-${name}=${count}`),
+    ...Object.entries(retention).map(([name, count]) => `--keep-${name}=${count}`),
     ...(isPruneDue ? ["--prune"] : []),
   ];
-  await restic.mustRun(["forget", "--host", restic.access.label, "--group-by", "host,tags", ...flags]);
+  await restic.runOrThrow(["forget", "--host", restic.access.label, "--group-by", "host,tags", ...flags]);
   if (isPruneDue) await writeFile(marker, "\n");
 }

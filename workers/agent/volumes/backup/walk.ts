@@ -8,7 +8,7 @@ export type WalkedEntry = {
   readonly path: string;
   readonly stats: Stats;
   /** The latest ctime of the folders between the root and the entry. */
-  readonly parentsChangedMs: number;
+  readonly latestParentCtimeMs: number;
 };
 
 export function fullPath(root: string, path: string): Buffer {
@@ -16,9 +16,9 @@ export function fullPath(root: string, path: string): Buffer {
 }
 
 /** Resolves with undefined if the file was deleted or replaced meanwhile. Other errors reject. */
-export async function unlessVanished<Result>(access: Promise<Result>): Promise<Result | undefined> {
+export async function ignoreMissingFile<Result>(operation: Promise<Result>): Promise<Result | undefined> {
   try {
-    return await access;
+    return await operation;
   } catch (error) {
     if (["ENOENT", "ENOTDIR", "ELOOP"].includes((error as NodeJS.ErrnoException).code ?? "")) return undefined;
     throw error;
@@ -26,12 +26,12 @@ export async function unlessVanished<Result>(access: Promise<Result>): Promise<R
 }
 
 /** Yields everything below `root`, sorted by name, each folder before its content. */
-export async function* walk(root: string, folder = "", parentsChangedMs = 0): AsyncGenerator<WalkedEntry> {
-  const names = (await unlessVanished(readdir(fullPath(root, folder), { encoding: "buffer" }))) ?? [];
+export async function* walk(root: string, folder = "", latestParentCtimeMs = 0): AsyncGenerator<WalkedEntry> {
+  const names = (await ignoreMissingFile(readdir(fullPath(root, folder), { encoding: "buffer" }))) ?? [];
   for (const path of names.map((name) => folder + Buffer.from(name).toString("latin1")).sort()) {
-    const stats = await unlessVanished(lstat(fullPath(root, path)));
+    const stats = await ignoreMissingFile(lstat(fullPath(root, path)));
     if (stats === undefined) continue;
-    yield { path, stats, parentsChangedMs };
-    if (stats.isDirectory()) yield* walk(root, `${path}/`, Math.max(parentsChangedMs, stats.ctimeMs));
+    yield { path, stats, latestParentCtimeMs };
+    if (stats.isDirectory()) yield* walk(root, `${path}/`, Math.max(latestParentCtimeMs, stats.ctimeMs));
   }
 }

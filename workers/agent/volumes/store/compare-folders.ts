@@ -3,8 +3,8 @@
 
 import type { Stats } from "node:fs";
 import { lstat } from "node:fs/promises";
-import { fullPath, unlessVanished } from "../backup/walk.ts";
-import { mustRunProgram } from "../program.ts";
+import { fullPath, ignoreMissingFile } from "../backup/walk.ts";
+import { runProgramOrThrow } from "../program.ts";
 import { recordSplitter } from "../transfer/listing.ts";
 import { checkSpace } from "../transfer/volume-access.ts";
 import type { DataComparison } from "./volume-disk.ts";
@@ -19,13 +19,13 @@ export async function compareFolders(previousPath: string, nextPath: string): Pr
     total.bytes += previous.size;
     total.removedBytes += Math.max(0, previous.size - (next?.size ?? 0));
     if (next === undefined) total.removedFiles++;
-    else if (next.size === previous.size && secondsOf(next) === secondsOf(previous)) total.unchangedFiles++;
+    else if (next.size === previous.size && mtimeSecondsOf(next) === mtimeSecondsOf(previous)) total.unchangedFiles++;
   });
   return total;
 }
 
 /** Replaces each shared file in the previous folder with a copy, so that a write to one folder cannot change the other. */
-export async function separateFolders(previousPath: string, nextPath: string): Promise<void> {
+export async function breakHardLinksBetween(previousPath: string, nextPath: string): Promise<void> {
   const paths: string[] = [];
   const sizesByInode = new Map<number, number>();
   await forEachFile(previousPath, nextPath, ({ path, previous, next }) => {
@@ -36,25 +36,25 @@ export async function separateFolders(previousPath: string, nextPath: string): P
   if (paths.length === 0) return;
   const bytes = sizesByInode.values().reduce((sum, size) => sum + size, 0);
   await checkSpace(previousPath, { bytes, inodes: sizesByInode.size });
-  const action = "cannot keep the earlier copy";
+  const errorPrefix = "cannot keep the earlier copy";
   const options = "--archive --hard-links --acls --xattrs --numeric-ids --sparse --ignore-times --no-implied-dirs";
-  const rsync = ["rsync", ...options.split(" "), "--from0", "--files-from=-", `${nextPath}/`, `${previousPath}/`];
-  await mustRunProgram(action, rsync, { input: [Buffer.from(paths.join(""), "latin1")] });
-  await mustRunProgram(action, ["sync", "--file-system", previousPath]);
+  const rsyncArgv = ["rsync", ...options.split(" "), "--from0", "--files-from=-", `${nextPath}/`, `${previousPath}/`];
+  await runProgramOrThrow(errorPrefix, rsyncArgv, { input: [Buffer.from(paths.join(""), "latin1")] });
+  await runProgramOrThrow(errorPrefix, ["sync", "--file-system", previousPath]);
 }
 
 /** Copies that davit 0.2.0 made may have modification times in whole seconds, so fractions are ignored. */
-function secondsOf({ mtimeMs }: Stats): number {
+function mtimeSecondsOf({ mtimeMs }: Stats): number {
   return Math.floor(mtimeMs / 1_000);
 }
 
 async function forEachFile(previousPath: string, nextPath: string, visit: (pair: FilePair) => void): Promise<void> {
   const visitPath = async (path: string): Promise<void> => {
     const previous = await lstat(fullPath(previousPath, path));
-    const next = await unlessVanished(lstat(fullPath(nextPath, path)));
+    const next = await ignoreMissingFile(lstat(fullPath(nextPath, path)));
     visit({ path, previous, next: next?.isFile() === true ? next : undefined });
   };
-  const find = ["find", previousPath, "-type", "f", "-printf", String.raw`%P\0`];
+  const findArgv = ["find", previousPath, "-type", "f", "-printf", String.raw`%P\0`];
   const output = recordSplitter(async (paths) => void (await Promise.all(paths.map(visitPath))));
-  await mustRunProgram("cannot list the files of the earlier copy", find, { output });
+  await runProgramOrThrow("cannot list the files of the earlier copy", findArgv, { output });
 }

@@ -18,7 +18,7 @@ import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/pr
 import type { VolumeData } from "./history-files.ts";
 import type { DataComparison } from "./volume-disk.ts";
 
-/** Limits the kept replicas of a volume that shrinks regularly, such as a queue. They would fill the disk otherwise. */
+/** An old replica is kept when its volume has shrunk. Without a limit, a volume such as a queue would fill the disk. */
 const MAX_KEPT_REPLICAS = 5;
 
 /**
@@ -122,7 +122,7 @@ export function checkReplaceable({ folder, history }: VolumeData, request: Activ
  * Whether an activation may delete the existing data. Empty data may always be deleted. An earlier replica of the same
  * data may be deleted too, unless the staged data is empty.
  */
-export function isDisposable(
+export function mayDeleteExistingData(
   { folder, history }: VolumeData,
   { content, existingData }: ActivateRequest,
   isStagingEmpty: boolean,
@@ -143,8 +143,8 @@ export function isDisposable(
 export function mustKeepReplica(comparison: DataComparison, keptSizes: readonly number[]): boolean {
   const { files, bytes, removedFiles, removedBytes, unchangedFiles } = comparison;
   const isRewritten = unchangedFiles < minUnchangedFilesOf(files);
-  const losesMost = removedFiles > files / 2 || removedBytes > bytes / 2 || isRewritten;
-  return losesMost && keptSizes.filter((size) => size >= bytes / 2).length < MAX_KEPT_REPLICAS;
+  const wouldLoseMostData = removedFiles > files / 2 || removedBytes > bytes / 2 || isRewritten;
+  return wouldLoseMostData && keptSizes.filter((size) => size >= bytes / 2).length < MAX_KEPT_REPLICAS;
 }
 
 /** Returns the history of replaced data that is kept. */

@@ -7,7 +7,7 @@ import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
 import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
 
 /** The folder beside `_data` that holds an outdated replica until it is deleted. */
-const RETIRED_FOLDER = "davit-old";
+const TRASH_FOLDER = "davit-old";
 
 export type DataFolder = {
   /** Identifies the folder. It stays the same when the folder moves to another volume. */
@@ -36,30 +36,30 @@ export interface VolumeDisk {
   readFile(volume: EngineVolume, name: string): Promise<string | undefined>;
   writeFile(volume: EngineVolume, name: string, text: string): Promise<void>;
   compareData(previous: EngineVolume, next: EngineVolume): Promise<DataComparison>;
-  /** Ends all hard links between the data of the two volumes. It changes one file at a time, and no file's content. */
-  separateData(previous: EngineVolume, next: EngineVolume): Promise<void>;
+  /** Breaks all hard links between the data of the two volumes. It changes one file at a time, and no file's content. */
+  breakHardLinks(previous: EngineVolume, next: EngineVolume): Promise<void>;
   /** Moves the data folder to another volume, whose own data folder must be empty or absent. */
   moveData(from: EngineVolume, to: EngineVolume): Promise<void>;
-  /** Renames the data folder to RETIRED_FOLDER, where `deleteRetiredData` deletes it later. */
-  retireData(volume: EngineVolume): Promise<void>;
-  /** Deletes RETIRED_FOLDER if it exists. Unlike the other methods, this is not atomic. */
-  deleteRetiredData(volume: EngineVolume): Promise<void>;
+  /** Renames the data folder to TRASH_FOLDER, where `emptyTrash` deletes it later. */
+  moveDataToTrash(volume: EngineVolume): Promise<void>;
+  /** Deletes TRASH_FOLDER if it exists. Unlike the other methods, this is not atomic. */
+  emptyTrash(volume: EngineVolume): Promise<void>;
 }
 
 export function createVolumeDisk(): VolumeDisk {
-  const beside = ({ path }: EngineVolume, name: string): string => join(dirname(path), name);
+  const siblingPath = ({ path }: EngineVolume, name: string): string => join(dirname(path), name);
   return {
     statData: ({ path }) => statFolder(path),
-    readFile: (volume, name) => readIfExists(beside(volume, name)),
-    writeFile: (volume, name, text) => writeDurably(beside(volume, name), text),
+    readFile: (volume, name) => readIfExists(siblingPath(volume, name)),
+    writeFile: (volume, name, text) => writeDurably(siblingPath(volume, name), text),
     // Loaded on demand, so that an idle agent stays small.
     compareData: async (previous, next) =>
       (await import("./compare-folders.ts")).compareFolders(previous.path, next.path),
-    separateData: async (previous, next) =>
-      (await import("./compare-folders.ts")).separateFolders(previous.path, next.path),
+    breakHardLinks: async (previous, next) =>
+      (await import("./compare-folders.ts")).breakHardLinksBetween(previous.path, next.path),
     moveData: (from, to) => renameDurably(from.path, to.path),
-    retireData: (volume) => renameDurably(volume.path, beside(volume, RETIRED_FOLDER)),
-    deleteRetiredData: (volume) => rm(beside(volume, RETIRED_FOLDER), { recursive: true, force: true }),
+    moveDataToTrash: (volume) => renameDurably(volume.path, siblingPath(volume, TRASH_FOLDER)),
+    emptyTrash: (volume) => rm(siblingPath(volume, TRASH_FOLDER), { recursive: true, force: true }),
   };
 }
 

@@ -20,14 +20,14 @@ import {
   activatedHistory,
   checkReplaceable,
   historyWithRole,
-  isDisposable,
+  mayDeleteExistingData,
   mustKeepReplica,
   replacedHistory,
 } from "./history-rules.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
 
 /** How often the last-used time is saved while a container mounts the volume. Each save syncs the disk. */
-const USE_RECORD_INTERVAL_MS = 60_000;
+const LAST_USED_SAVE_INTERVAL_MS = 60_000;
 
 export type VolumeStoreInput = {
   readonly volumes: EngineVolumes;
@@ -62,12 +62,16 @@ export class VolumeStore {
         result.push({ name, labels, isMounted: true });
         continue;
       }
-      const data = await this.#locked(name, () => this.#files.read(volume));
+      const data = await this.#withLock(name, () => this.#files.read(volume));
       if (data === undefined || data.history?.isDeleted === true) continue;
       const { folder, history } = data;
       result.push({ name, labels, modifiedAtMs: folder.modifiedAtMs, ...(history === undefined ? {} : { history }) });
-      if (history !== undefined && this.#isUseRecordDue(history) && (await this.#runningUsers(name)).length > 0)
-        await this.#recordUse(name);
+      if (
+        history !== undefined &&
+        this.#shouldSaveLastUsed(history) &&
+        (await this.#runningContainersUsing(name)).length > 0
+      )
+        await this.#saveLastUsed(name);
     }
     return result;
   }
@@ -78,13 +82,13 @@ export class VolumeStore {
       const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
       const history = await this.#assignRole({ volume: name, assignment });
       // The last-used time is only informational, so the task does not wait for it to be saved.
-      if (history !== undefined) void this.#recordUse(name);
+      if (history !== undefined) void this.#saveLastUsed(name);
     }
   }
 
   /** Call it when a task's container has stopped. Records that the volumes were used until now. Never rejects. */
   async releaseTask(volumes: readonly VolumeAssignment[]): Promise<void> {
-    for (const { name } of volumes) await this.#recordUse(name);
+    for (const { name } of volumes) await this.#saveLastUsed(name);
   }
 
   /** Returns the new history. Rejects with `conflict` if the volume is gone, or if it may not become the primary data. */
@@ -104,15 +108,15 @@ export class VolumeStore {
   async activate(request: ActivateRequest): Promise<ActivateResponse> {
     const { volumes, disk } = this.#input;
     // This reads every file's attributes, so it must not hold the lock, for which `list` would wait.
-    const keptBytes = await this.#protectReplica(request);
-    const target = await this.#locked(request.volume, () => this.#swap(request, keptBytes));
-    await disk.deleteRetiredData(target);
+    const keptBytes = await this.#prepareToKeepReplica(request);
+    const target = await this.#withLock(request.volume, () => this.#replaceData(request, keptBytes));
+    await disk.emptyTrash(target);
     await volumes.remove(request.staging);
     return (await this.#open(request.keepAs))?.history === undefined ? {} : { keptAs: request.keepAs };
   }
 
   #assignRole(request: AssignRoleRequest): Promise<DataHistory | undefined> {
-    return this.#locked(request.volume, async () => {
+    return this.#withLock(request.volume, async () => {
       const opened = await this.#open(request.volume);
       if (opened === undefined) return undefined;
       const { volume, ...data } = opened;
@@ -126,14 +130,14 @@ export class VolumeStore {
    * Checks whether the staged copy lacks most of the data of the replica that it replaces. If so, prepares that replica
    * for being kept, and returns its size.
    */
-  async #protectReplica(request: ActivateRequest): Promise<number | undefined> {
+  async #prepareToKeepReplica(request: ActivateRequest): Promise<number | undefined> {
     const { disk } = this.#input;
     const [staged, existing] = [await this.#open(request.staging), await this.#open(request.volume)];
     if (staged === undefined || existing === undefined || existing.folder.isEmpty) return undefined;
-    if (!isDisposable(existing, request, false)) return undefined;
+    if (!mayDeleteExistingData(existing, request, false)) return undefined;
     const comparison = await disk.compareData(existing.volume, staged.volume);
     if (!mustKeepReplica(comparison, await this.#keptReplicaSizes(request.volume))) return undefined;
-    await disk.separateData(existing.volume, staged.volume);
+    await disk.breakHardLinks(existing.volume, staged.volume);
     return comparison.bytes;
   }
 
@@ -144,13 +148,14 @@ export class VolumeStore {
   }
 
   /** With `keptBytes`, the existing data is kept even if it is an earlier replica. */
-  async #swap(request: ActivateRequest, keptBytes: number | undefined): Promise<EngineVolume> {
+  async #replaceData(request: ActivateRequest, keptBytes: number | undefined): Promise<EngineVolume> {
     const { volumes, disk, clock, clusterId } = this.#input;
     const { volume: name, operationId } = request;
     const [staged, existing] = [await this.#open(request.staging), await this.#open(name)];
     if (staged === undefined && existing?.operationId === operationId) return existing.volume;
-    const users = await this.#runningUsers(name);
-    if (users.length > 0) throw new DavitError("conflict", `container ${users.join(", ")} uses volume ${name}`);
+    const containerNames = await this.#runningContainersUsing(name);
+    if (containerNames.length > 0)
+      throw new DavitError("conflict", `container ${containerNames.join(", ")} uses volume ${name}`);
     if (existing !== undefined) checkReplaceable(existing, request);
     const history = activatedHistory(request, clock.nowMs());
     if (staged === undefined) {
@@ -165,11 +170,11 @@ export class VolumeStore {
         "conflict",
         `volume ${name} uses a non-local driver or the 'device' option on this node, so davit cannot replace its data`,
       );
-    await disk.deleteRetiredData(target);
+    await disk.emptyTrash(target);
     if (existing !== undefined) {
-      if (keptBytes === undefined && isDisposable(existing, request, staged.folder.isEmpty))
-        await disk.retireData(target);
-      else await this.#setAside(existing, history, request.keepAs, keptBytes);
+      if (keptBytes === undefined && mayDeleteExistingData(existing, request, staged.folder.isEmpty))
+        await disk.moveDataToTrash(target);
+      else await this.#preserveOldData(existing, history, request.keepAs, keptBytes);
     }
     await this.#files.write(target, { folder: staged.folder, history, operationId });
     await disk.moveData(staged.volume, target);
@@ -180,7 +185,7 @@ export class VolumeStore {
    * Moves the old data to a separate volume called `name`. If that volume already has data from an earlier attempt, a
    * suffix is added to the name.
    */
-  async #setAside(
+  async #preserveOldData(
     existing: OpenVolume,
     successor: DataHistory,
     name: string,
@@ -189,13 +194,13 @@ export class VolumeStore {
     const { volumes, disk, clusterId, newId } = this.#input;
     const isTaken = (await this.#open(name))?.folder.isEmpty === false;
     const labels = { ...existing.volume.labels, "davit.cluster": clusterId };
-    const aside = await volumes.create(isTaken ? `${name}-${newId().slice(0, 4)}` : name, labels);
+    const oldDataVolume = await volumes.create(isTaken ? `${name}-${newId().slice(0, 4)}` : name, labels);
     const history = {
       ...replacedHistory(existing, successor, newId()),
       ...(keptBytes === undefined ? {} : { keptBytes }),
     };
-    await this.#files.write(aside, { folder: existing.folder, history });
-    await disk.moveData(existing.volume, aside);
+    await this.#files.write(oldDataVolume, { folder: existing.folder, history });
+    await disk.moveData(existing.volume, oldDataVolume);
   }
 
   /** Returns undefined unless the volume exists and has its data on this node's disk. */
@@ -207,18 +212,20 @@ export class VolumeStore {
   }
 
   /** Returns the names of the running containers that use the volume. */
-  async #runningUsers(name: string): Promise<readonly string[]> {
-    const users = await this.#input.volumes.users(name);
-    return users.filter(({ state }) => ["running", "paused", "restarting"].includes(state)).map((user) => user.name);
+  async #runningContainersUsing(name: string): Promise<readonly string[]> {
+    const containers = await this.#input.volumes.containersUsing(name);
+    return containers
+      .filter(({ state }) => ["running", "paused", "restarting"].includes(state))
+      .map((user) => user.name);
   }
 
-  #isUseRecordDue({ role, usedAtMs = 0 }: DataHistory): boolean {
-    return role === "primary" && Math.abs(this.#input.clock.nowMs() - usedAtMs) >= USE_RECORD_INTERVAL_MS;
+  #shouldSaveLastUsed({ role, usedAtMs = 0 }: DataHistory): boolean {
+    return role === "primary" && Math.abs(this.#input.clock.nowMs() - usedAtMs) >= LAST_USED_SAVE_INTERVAL_MS;
   }
 
   /** Never rejects, so that a full disk does not keep a task from starting. */
-  async #recordUse(name: string): Promise<void> {
-    await this.#locked(name, async () => {
+  async #saveLastUsed(name: string): Promise<void> {
+    await this.#withLock(name, async () => {
       const opened = await this.#open(name);
       // The time of a replica says when it was copied.
       if (opened?.history === undefined || opened.history.role === "replica") return;
@@ -227,7 +234,7 @@ export class VolumeStore {
     }).catch(() => undefined);
   }
 
-  #locked<Result>(name: string, call: () => Promise<Result>): Promise<Result> {
+  #withLock<Result>(name: string, call: () => Promise<Result>): Promise<Result> {
     const queue = this.#queues.get(name) ?? new SerialQueue();
     this.#queues.set(name, queue);
     return queue.run(call);

@@ -2,14 +2,14 @@
 
 import { chmod, chown, stat } from "node:fs/promises";
 import type { DavitError } from "../../../../src/core/model/errors.ts";
-import type { DeletePrevious } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import type { DeletePreviousOptions } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import { formatBytes } from "../../plan/reasons.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { checkUnused, deletePreviousData } from "../previous-data.ts";
-import { mustRunProgram, programError, runProgram } from "../program.ts";
+import { runProgramOrThrow, programError, runProgram } from "../program.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { isDiskFull, isHarmless } from "./file-errors.ts";
+import { isDiskFull, isHarmlessFileError } from "./file-errors.ts";
 import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
 import withoutUserNamesScript from "./without-user-names.sh" with { type: "text" };
 
@@ -30,17 +30,17 @@ const ATTRIBUTE_OPTIONS = [
  */
 const SPACE_CHECK_INTERVAL_BYTES = 1024 * 1024;
 
-const WITHOUT_USER_NAMES = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];
+const HIDE_USER_NAMES_ARGV = ["unshare", "--mount", "sh", "-c", withoutUserNamesScript, "davit-export"];
 
 /**
  * Exports a volume as a tar archive. Files may change during the export. The archive then contains whatever `tar` read
- * from them. If possible, `WITHOUT_USER_NAMES` hides the host's user and group names from `tar`, so that it writes
+ * from them. If possible, `HIDE_USER_NAMES_ARGV` hides the host's user and group names from `tar`, so that it writes
  * numeric IDs into ACLs.
  */
 export const exportArchive: VolumeOperation<"exportArchive"> = async (context, { volume }) => {
   const { output, signal } = context;
   const path = await dataPathOf(context, volume);
-  const canHideNames = (await runProgram([...WITHOUT_USER_NAMES, "true"], { signal })).exitCode === 0;
+  const canHideNames = (await runProgram([...HIDE_USER_NAMES_ARGV, "true"], { signal })).exitCode === 0;
   const tar = [
     ..."tar --create --sparse --ignore-failed-read --warning=no-file-ignored".split(" "),
     ...ATTRIBUTE_OPTIONS,
@@ -48,15 +48,18 @@ export const exportArchive: VolumeOperation<"exportArchive"> = async (context, {
     `--directory=${path}`,
     ".",
   ];
-  const argv = canHideNames ? [...WITHOUT_USER_NAMES, ...tar] : tar;
-  const { exitCode, errors } = await runProgram(argv, {
+  const argv = canHideNames ? [...HIDE_USER_NAMES_ARGV, ...tar] : tar;
+  const { exitCode, stderrLines } = await runProgram(argv, {
     output,
     signal,
-    ignoreError: (line) => isHarmless(line, false),
+    ignoreError: (line) => isHarmlessFileError(line, false),
   });
   // tar pads an unreadable file with zeros, calls that a warning, and exits with 0.
-  if (errors.length === 0 && exitCode <= 1) return null;
-  throw programError("cannot read the data", { exitCode, errors: errors.map((line) => line.replace(" Warning:", "")) });
+  if (stderrLines.length === 0 && exitCode <= 1) return null;
+  throw programError("cannot read the data", {
+    exitCode,
+    stderrLines: stderrLines.map((line) => line.replace(" Warning:", "")),
+  });
 };
 
 /**
@@ -67,12 +70,12 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
   const { volume, staging, deletePrevious } = request;
   if (deletePrevious !== undefined) await checkUnused(context, volume);
   const previousPath = (await context.volumes.inspect(volume))?.path;
-  const previous = previousPath === undefined ? undefined : await stat(previousPath).catch(() => undefined);
+  const previousStats = previousPath === undefined ? undefined : await stat(previousPath).catch(() => undefined);
   const replacedFiles = previousPath === undefined ? 0 : await countFiles(previousPath, context.signal);
   let isPreviousDataDeleted = false;
   const makeSpace = async (): Promise<void> => {
     if (isPreviousDataDeleted || replacedFiles === 0) throw noSpaceError("the archive does not fit");
-    if (deletePrevious === undefined) throw noSpaceForBothError();
+    if (deletePrevious === undefined) throw noSpaceBesidePreviousDataError();
     await checkUnused(context, volume);
     isPreviousDataDeleted = true;
     // This byte tells the coordinator that the previous data is about to be deleted.
@@ -81,10 +84,11 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
   };
   try {
     const path = await createStaging(context, staging);
-    if (deletePrevious !== undefined) await checkFitsAlone(path, previous && previousPath, deletePrevious);
-    if (previous !== undefined) {
-      await chown(path, previous.uid, previous.gid);
-      await chmod(path, previous.mode);
+    if (deletePrevious !== undefined)
+      await checkFitsWithoutPreviousData(path, previousStats && previousPath, deletePrevious);
+    if (previousStats !== undefined) {
+      await chown(path, previousStats.uid, previousStats.gid);
+      await chmod(path, previousStats.mode);
     }
     await unpack(context, path, makeSpace);
     return { replacedFiles, isPreviousDataDeleted };
@@ -95,10 +99,10 @@ export const importArchive: VolumeOperation<"importArchive"> = async (context, r
 };
 
 /** Rejects if the archive would not fit even after the previous data was deleted. */
-async function checkFitsAlone(
+async function checkFitsWithoutPreviousData(
   path: string,
   previousPath: string | undefined,
-  { neededBytes }: DeletePrevious,
+  { neededBytes }: DeletePreviousOptions,
 ): Promise<void> {
   const { bytes } = await availableSpace(path, previousPath === undefined ? undefined : await usedSpace(previousPath));
   if (neededBytes > bytes)
@@ -125,12 +129,12 @@ async function unpack(
   }
   const tar = ["tar", "--extract", "--preserve-permissions", ...ATTRIBUTE_OPTIONS, `--directory=${path}`];
   const result = await runProgram(tar, { input: checkedInput(), signal });
-  if (result.errors.some(isDiskFull)) throw noSpaceError("the disk is full");
+  if (result.stderrLines.some(isDiskFull)) throw noSpaceError("the disk is full");
   if (result.exitCode !== 0) throw programError("cannot unpack the archive", result);
-  await mustRunProgram("cannot sync the disk", ["sync", "--file-system", path], { signal });
+  await runProgramOrThrow("cannot sync the disk", ["sync", "--file-system", path], { signal });
 }
 
-function noSpaceForBothError(): DavitError {
+function noSpaceBesidePreviousDataError(): DavitError {
   return noSpaceError(
     "the archive does not fit beside the volume's data, so nothing was changed",
     "free some space on the node; davit volume prune deletes old copies. Or scale the volume's services to 0 and import from a file with --delete-previous (API: deletePrevious=1), which permanently deletes the current data",

@@ -3,24 +3,24 @@
 
 import { dirname } from "node:path";
 import { DavitError, isNoSpaceError, reasonOf } from "../../../../src/core/model/errors.ts";
-import type { CopyNames, Space } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import type { CopyNames, DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import { isEmptyFolder } from "../../state/disk.ts";
-import { unlessVanished } from "../backup/walk.ts";
-import { hasHistory } from "../has-history.ts";
+import { ignoreMissingFile } from "../backup/walk.ts";
+import { hasValidHistoryFile } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { activeUsersOf, checkSpace, dataPathOf, FREE_SPACE_HINT } from "./volume-access.ts";
+import { activeContainersUsing, checkSpace, dataPathOf, FREE_SPACE_HINT } from "./volume-access.ts";
 
 export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (context, { volume }) => {
-  await checkNoUnmanagedUsers(context, volume);
+  await checkNoUnmanagedContainers(context, volume);
   return await usedSpace(await dataPathOf(context, volume), context.signal);
 };
 
 export const checkMoveTarget: VolumeOperation<"checkMoveTarget"> = async (context, { volumes }) => {
   const needed = { bytes: 0, inodes: 0 };
   for (const { volume, staging, size, isKnown: hasCoordinatorRecord } of volumes) {
-    await checkNoUnmanagedUsers(context, volume);
+    await checkNoUnmanagedContainers(context, volume);
     await checkNoUnmanagedData(context, volume, hasCoordinatorRecord);
     const stagedPath = (await context.volumes.inspect(staging))?.path;
     const staged =
@@ -38,7 +38,7 @@ export const checkMoveTarget: VolumeOperation<"checkMoveTarget"> = async (contex
 };
 
 /** Returns the disk space that these volumes already occupy on this node. */
-async function previousDataSpace(context: OperationContext, volumes: readonly CopyNames[]): Promise<Space> {
+async function previousDataSpace(context: OperationContext, volumes: readonly CopyNames[]): Promise<DiskSpace> {
   const total = { bytes: 0, inodes: 0 };
   for (const { volume } of volumes) {
     const path = (await context.volumes.inspect(volume))?.path;
@@ -58,10 +58,12 @@ async function volumesDiskPath(context: OperationContext): Promise<string> {
   return dirname(dirname(path));
 }
 
-async function checkNoUnmanagedUsers(context: OperationContext, volume: string): Promise<void> {
-  const users = (await activeUsersOf(context, volume)).filter(({ labels }) => labels["davit.task"] === undefined);
-  if (users.length === 0) return;
-  const names = users.map(({ name }) => name).join(", ");
+async function checkNoUnmanagedContainers(context: OperationContext, volume: string): Promise<void> {
+  const unmanagedContainers = (await activeContainersUsing(context, volume)).filter(
+    ({ labels }) => labels["davit.task"] === undefined,
+  );
+  if (unmanagedContainers.length === 0) return;
+  const names = unmanagedContainers.map(({ name }) => name).join(", ");
   throw new DavitError(
     "conflict",
     `container ${names} uses volume ${volume}, and davit does not manage that container`,
@@ -82,8 +84,8 @@ async function checkNoUnmanagedData(
 ): Promise<void> {
   const existing = await context.volumes.inspect(volume);
   if (existing === undefined) return;
-  const isEmpty = (await unlessVanished(isEmptyFolder(await dataPathOf(context, volume)))) ?? true;
-  if (hasCoordinatorRecord || isEmpty || (await hasHistory(context.clusterId, existing))) return;
+  const isEmpty = (await ignoreMissingFile(isEmptyFolder(await dataPathOf(context, volume)))) ?? true;
+  if (hasCoordinatorRecord || isEmpty || (await hasValidHistoryFile(context.clusterId, existing))) return;
   throw new DavitError(
     "conflict",
     `a volume ${volume} exists on the target node, with data that davit does not manage`,

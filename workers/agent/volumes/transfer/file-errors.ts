@@ -26,7 +26,7 @@ const FILE_CHANGED = new RegExp(
  * Whether an error message can be ignored. `isVolumeIdle` means that the volume's containers are stopped or paused. No
  * file should change then, so a message about a changed file is fatal.
  */
-export function isHarmless(line: string, isVolumeIdle: boolean): boolean {
+export function isHarmlessFileError(line: string, isVolumeIdle: boolean): boolean {
   return XATTRS_UNSUPPORTED.test(line) || (!isVolumeIdle && FILE_CHANGED.test(line));
 }
 

@@ -3,8 +3,8 @@
 
 import { createHash } from "node:crypto";
 import { mkdir, rm } from "node:fs/promises";
-import { mustRunProgram, programError, runProgram } from "../program.ts";
-import { isHarmless } from "./file-errors.ts";
+import { runProgramOrThrow, programError, runProgram } from "../program.ts";
+import { isHarmlessFileError } from "./file-errors.ts";
 
 /**
  * The `find -printf` format of a listing's records. The inode number and ctime reveal a change even if the size and
@@ -46,7 +46,7 @@ export type ListOptions = {
   /** A folder for temporary files. */
   readonly workDir: string;
   /** True if the volume's containers are stopped or paused, so that no file may change. */
-  readonly isFinal: boolean;
+  readonly isVolumeIdle: boolean;
   readonly signal: AbortSignal;
   /** Optional output files: the sorted listing, and the paths of all entries that are not regular files. */
   readonly outputs?: { readonly listing: string; readonly nonRegular: string };
@@ -55,14 +55,17 @@ export type ListOptions = {
 /**
  * Returns a hash of the files' names, types, modes and owners, and of the sizes and times of regular files. Times are
  * cut to seconds, because not every file system stores fractions. Sockets are skipped: they belong to running programs.
- * `isFinal` means that nothing may write to the volume, so a file that vanishes during the listing is an error.
+ * With `isVolumeIdle`, a file that vanishes during the listing is an error.
  */
-export async function listFiles(path: string, { workDir, isFinal, signal, outputs }: ListOptions): Promise<string> {
+export async function listAndHashFiles(
+  path: string,
+  { workDir, isVolumeIdle, signal, outputs }: ListOptions,
+): Promise<string> {
   await mkdir(workDir, { recursive: true, mode: 0o700 });
-  const attributes = `${workDir}/attributes`;
+  const attributesPath = `${workDir}/attributes`;
   const actions = [
-    ["-type", "f", "-fprintf", attributes, String.raw`f %m %U %G %s %Ts %p\0`],
-    ["!", "-type", "f", "-fprintf", attributes, String.raw`%y %m %U %G %p\0`],
+    ["-type", "f", "-fprintf", attributesPath, String.raw`f %m %U %G %s %Ts %p\0`],
+    ["!", "-type", "f", "-fprintf", attributesPath, String.raw`%y %m %U %G %p\0`],
     ...(outputs === undefined
       ? []
       : [
@@ -72,14 +75,17 @@ export async function listFiles(path: string, { workDir, isFinal, signal, output
   ];
   const expression = ["!", "-type", "s", "(", ...actions.flatMap((action) => [",", ...action]).slice(1), ")"];
   const errorPrefix = "cannot list the volume's files";
-  const options = { cwd: path, signal, ignoreError: (line: string) => isHarmless(line, isFinal) };
+  const options = { cwd: path, signal, ignoreError: (line: string) => isHarmlessFileError(line, isVolumeIdle) };
   const result = await runProgram(["find", ".", ...expression], options);
-  if (result.errors.length > 0 || result.exitCode > 1) throw programError(errorPrefix, result);
+  if (result.stderrLines.length > 0 || result.exitCode > 1) throw programError(errorPrefix, result);
   const sort = ["sort", "--zero-terminated", "--buffer-size=32M", `--temporary-directory=${workDir}`];
   if (outputs !== undefined)
-    await mustRunProgram(errorPrefix, [...sort, "-o", outputs.listing, outputs.listing], { signal });
+    await runProgramOrThrow(errorPrefix, [...sort, "-o", outputs.listing, outputs.listing], { signal });
   const hash = createHash("sha256");
-  await mustRunProgram(errorPrefix, [...sort, attributes], { signal, output: (bytes) => void hash.update(bytes) });
-  await rm(attributes);
+  await runProgramOrThrow(errorPrefix, [...sort, attributesPath], {
+    signal,
+    output: (bytes) => void hash.update(bytes),
+  });
+  await rm(attributesPath);
   return hash.digest("hex");
 }

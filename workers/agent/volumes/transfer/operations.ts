@@ -6,31 +6,32 @@ import { withOperationLock } from "../operation-lock.ts";
 import { discardStaging } from "../staging.ts";
 import { exportArchive, importArchive } from "./archives.ts";
 import { checkMoveSource, checkMoveTarget } from "./check-move.ts";
-import { pauseUsers, resumeUsers } from "./pause.ts";
+import { pauseContainers, resumeContainers } from "./pause.ts";
 import { describeCopy, prepareCopy } from "./prepare-copy.ts";
 import { receiveFiles, sendFiles } from "./rsync.ts";
 import { discardListings, saveListing, scanChanges } from "./scan-changes.ts";
 
 /** Wraps an operation so that it holds the lock of `staging`, the temporary volume that receives the copied data. */
-function locked<Request extends { readonly staging: string }, Result>(
+function withStagingLock<Request extends { readonly staging: string }, Result>(
   operation: (context: OperationContext, request: Request) => Promise<Result>,
 ): typeof operation {
-  return (context, request) => withOperationLock(context, request.staging, (inner) => operation(inner, request));
+  return (context, request) =>
+    withOperationLock(context, request.staging, (lockedContext) => operation(lockedContext, request));
 }
 
 export const TRANSFER_OPERATIONS: { readonly [Name in keyof TransferOperations]: VolumeOperation<Name> } = {
-  discardStaging: locked((context, { staging }) => discardStaging(context, staging).then(() => null)),
-  describeCopy: locked(describeCopy),
-  scanChanges: locked(scanChanges),
-  prepareCopy: locked(prepareCopy),
-  sendFiles: locked(sendFiles),
-  receiveFiles: locked(receiveFiles),
-  saveListing: locked(saveListing),
-  discardListings: locked(discardListings),
-  importArchive: locked(importArchive),
+  discardStaging: withStagingLock((context, { staging }) => discardStaging(context, staging).then(() => null)),
+  describeCopy: withStagingLock(describeCopy),
+  scanChanges: withStagingLock(scanChanges),
+  prepareCopy: withStagingLock(prepareCopy),
+  sendFiles: withStagingLock(sendFiles),
+  receiveFiles: withStagingLock(receiveFiles),
+  saveListing: withStagingLock(saveListing),
+  discardListings: withStagingLock(discardListings),
+  importArchive: withStagingLock(importArchive),
   exportArchive,
   checkMoveSource,
   checkMoveTarget,
-  pauseUsers,
-  resumeUsers,
+  pauseUsers: pauseContainers,
+  resumeUsers: resumeContainers,
 };

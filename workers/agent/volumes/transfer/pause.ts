@@ -1,20 +1,20 @@
-// Pauses a volume's users (the containers that mount it) while the last changes are copied to a replica of the volume.
+// Pauses the containers that mount a volume while the last changes are copied to a replica of the volume.
 // The replica is then a consistent snapshot.
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { VolumeUser } from "../../../../src/ports/engine-volumes.ts";
+import type { MountingContainer } from "../../../../src/ports/engine-volumes.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { mustRunProgram, runProgram } from "../program.ts";
+import { runProgramOrThrow, runProgram } from "../program.ts";
 
 /** Pauses the containers. A systemd timer resumes them after `limitMs`, even if the coordinator or the agent fails. */
-export const pauseUsers: VolumeOperation<"pauseUsers"> = async (context, { volumes, limitMs }) => {
-  const containerIds = [...new Set((await runningUsersOf(context, volumes)).map(({ id }) => id))];
+export const pauseContainers: VolumeOperation<"pauseUsers"> = async (context, { volumes, limitMs }) => {
+  const containerIds = [...new Set((await runningContainersUsing(context, volumes)).map(({ id }) => id))];
   const timer = `davit-unpause-${randomUUID()}`;
   if (containerIds.length === 0) return { containerIds, timer };
-  const action = "cannot pause the volume's containers";
+  const errorPrefix = "cannot pause the volume's containers";
   const schedule = [`--unit=${timer}`, `--on-active=${limitMs}ms`, "--timer-property=AccuracySec=100ms"];
-  await mustRunProgram(action, [
+  await runProgramOrThrow(errorPrefix, [
     "systemd-run",
     "--quiet",
     "--collect",
@@ -23,7 +23,7 @@ export const pauseUsers: VolumeOperation<"pauseUsers"> = async (context, { volum
     "unpause",
     ...containerIds,
   ]);
-  await mustRunProgram(action, ["docker", "pause", ...containerIds]).catch(async (error: unknown) => {
+  await runProgramOrThrow(errorPrefix, ["docker", "pause", ...containerIds]).catch(async (error: unknown) => {
     await runProgram(["docker", "unpause", ...containerIds]);
     throw error;
   });
@@ -31,8 +31,8 @@ export const pauseUsers: VolumeOperation<"pauseUsers"> = async (context, { volum
 };
 
 /** Resumes the containers. Throws if a container was already running, because the copy may then be inconsistent. */
-export const resumeUsers: VolumeOperation<"resumeUsers"> = async (context, { volumes, containerIds, timer }) => {
-  const running = await runningUsersOf(context, volumes);
+export const resumeContainers: VolumeOperation<"resumeUsers"> = async (context, { volumes, containerIds, timer }) => {
+  const running = await runningContainersUsing(context, volumes);
   if (containerIds.length > 0 && (await runProgram(["docker", "unpause", ...containerIds])).exitCode === 0)
     await runProgram(["systemctl", "stop", `${timer}.timer`]);
   if (running.length > 0)
@@ -40,7 +40,10 @@ export const resumeUsers: VolumeOperation<"resumeUsers"> = async (context, { vol
   return null;
 };
 
-async function runningUsersOf({ volumes }: OperationContext, names: readonly string[]): Promise<readonly VolumeUser[]> {
-  const users = await Promise.all(names.map((name) => volumes.users(name)));
+async function runningContainersUsing(
+  { volumes }: OperationContext,
+  names: readonly string[],
+): Promise<readonly MountingContainer[]> {
+  const users = await Promise.all(names.map((name) => volumes.containersUsing(name)));
   return users.flat().filter(({ state }) => state === "running");
 }

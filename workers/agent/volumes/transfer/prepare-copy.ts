@@ -7,9 +7,9 @@ import { readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import type { VolumeRequest } from "../../../../src/core/protocol/volume-operations.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
-import { mustRunProgram } from "../program.ts";
+import { runProgramOrThrow } from "../program.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { listFiles } from "./listing.ts";
+import { listAndHashFiles } from "./listing.ts";
 import { checkSpace } from "./volume-access.ts";
 
 /**
@@ -20,15 +20,15 @@ import { checkSpace } from "./volume-access.ts";
 const FOLDER_IDS_FILE = "davit-folder-ids";
 
 type Folder = { readonly path: string; readonly folderIds: readonly string[] };
-type Target = VolumeRequest<"describeCopy">;
+type CopyRequest = VolumeRequest<"describeCopy">;
 
 export const describeCopy: VolumeOperation<"describeCopy"> = async (context, request) => {
   const folder = (await findStaging(context, request)) ?? (await findReplica(context, request));
   if (folder === undefined) return { folderIds: [] };
   const workDir = `${context.stateDir}/listings/${request.staging}`;
   try {
-    // `isFinal` makes `listFiles` fail if a file vanishes during the listing.
-    const digest = await listFiles(folder.path, { workDir, isFinal: true, signal: context.signal });
+    // `isVolumeIdle` makes `listAndHashFiles` fail if a file vanishes during the listing.
+    const digest = await listAndHashFiles(folder.path, { workDir, isVolumeIdle: true, signal: context.signal });
     return { folderIds: folder.folderIds, digest };
   } finally {
     await rm(workDir, { recursive: true, force: true });
@@ -57,20 +57,23 @@ export const prepareCopy: VolumeOperation<"prepareCopy"> = async (context, reque
  * time in place.
  */
 async function linkFiles(from: string, to: string, signal: AbortSignal): Promise<void> {
-  const action = "cannot prepare the next copy";
-  await mustRunProgram(action, ["cp", "--archive", "--link", `${from}/.`, `${to}/`], { signal });
-  await mustRunProgram(action, ["find", to, "!", "-type", "f", "!", "-type", "d", "-delete"], { signal });
-  await mustRunProgram(action, ["sync", "--file-system", to], { signal });
+  const errorPrefix = "cannot prepare the next copy";
+  await runProgramOrThrow(errorPrefix, ["cp", "--archive", "--link", `${from}/.`, `${to}/`], { signal });
+  await runProgramOrThrow(errorPrefix, ["find", to, "!", "-type", "f", "!", "-type", "d", "-delete"], { signal });
+  await runProgramOrThrow(errorPrefix, ["sync", "--file-system", to], { signal });
 }
 
-async function findStaging({ volumes }: OperationContext, { staging }: Target): Promise<Folder | undefined> {
+async function findStaging({ volumes }: OperationContext, { staging }: CopyRequest): Promise<Folder | undefined> {
   const path = (await volumes.inspect(staging))?.path;
   if (path === undefined) return undefined;
   const folderIds = (await readFile(`${dirname(path)}/${FOLDER_IDS_FILE}`, "utf8").catch(() => "")).split(" ");
   return folderIds[0] === (await folderIdOf(path).catch(() => undefined)) ? { path, folderIds } : undefined;
 }
 
-async function findReplica({ volumes }: OperationContext, { volume, isReplica }: Target): Promise<Folder | undefined> {
+async function findReplica(
+  { volumes }: OperationContext,
+  { volume, isReplica }: CopyRequest,
+): Promise<Folder | undefined> {
   const path = isReplica ? (await volumes.inspect(volume))?.path : undefined;
   const folderId = path === undefined ? undefined : await folderIdOf(path).catch(() => undefined);
   return path === undefined || folderId === undefined ? undefined : { path, folderIds: [folderId] };

@@ -6,13 +6,13 @@ import type { SendStep } from "../../../../src/core/protocol/volume-transfer-cal
 import type { Timer } from "../../../../src/ports/clock.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { servePeer, withPeerCommand } from "../peer-pipe.ts";
-import { mustRunProgram, programError, runProgram } from "../program.ts";
+import { runProgramOrThrow, programError, runProgram } from "../program.ts";
 import { COPIED_XATTRS } from "./archives.ts";
-import { isDiskFull, isHarmless, isRsyncSummary } from "./file-errors.ts";
-import { listingsDirOf, sendListOf } from "./scan-changes.ts";
+import { isDiskFull, isHarmlessFileError, isRsyncSummary } from "./file-errors.ts";
+import { listingsDirOf, sendListPathOf } from "./scan-changes.ts";
 import { dataPathOf, isSpaceUsedUp, noSpaceError } from "./volume-access.ts";
 
-const MODULE = "staging";
+const RSYNC_MODULE = "staging";
 const SPACE_CHECK_INTERVAL_MS = 100;
 /**
  * The exit codes after `rsync` has skipped some files. The sender checks the error messages to decide whether that is a
@@ -31,16 +31,16 @@ const ATTRIBUTE_OPTIONS = [
  * replica, so rsync must never change a file in place. The `delete` step therefore copies no attributes. If the source
  * had replaced a file with a folder of the same name, rsync would otherwise set the folder's time on the staged file.
  */
-async function stepOptions(step: SendStep, sendList: string): Promise<readonly string[]> {
+async function stepOptions(step: SendStep, sendListPath: string): Promise<readonly string[]> {
   if (step.kind === "delete")
     return "--recursive --links --devices --specials --delete --existing --ignore-existing --ignore-errors".split(" ");
   // rsync updates the top folder only if the file list is not empty. For an empty list, send just that folder.
-  if ((await stat(sendList)).size === 0) return [...ATTRIBUTE_OPTIONS, "--dirs", "--exclude=/*"];
+  if ((await stat(sendListPath)).size === 0) return [...ATTRIBUTE_OPTIONS, "--dirs", "--exclude=/*"];
   return [
     ...ATTRIBUTE_OPTIONS,
     // With --ignore-times, rsync rewrites each listed file, even if only its mode or owner differs.
     ..."--from0 --ignore-times --force --links --hard-links --devices --specials".split(" "),
-    `--files-from=${sendList}`,
+    `--files-from=${sendListPath}`,
     // `--sparse` and `--compress` are slow, so they are used only for sparse files. `holeBytes` is the size of the
     // files' holes, and `space` is the disk space that the files occupy. Without `--compress`, holes are sent as zeros.
     ...(step.holeBytes > 0 ? ["--sparse"] : []),
@@ -51,14 +51,17 @@ async function stepOptions(step: SendStep, sendList: string): Promise<readonly s
 export const sendFiles: VolumeOperation<"sendFiles"> = async (context, request) => {
   const { volume, step, peer, isFinal } = request;
   const path = await dataPathOf(context, volume);
-  const options = await stepOptions(step, sendListOf(await listingsDirOf(context, request)));
+  const options = await stepOptions(step, sendListPathOf(await listingsDirOf(context, request)));
   await withPeerCommand(context, peer, async (command) => {
-    const argv = ["rsync", ...options, `--rsh=${command}`, `${path}/`, `peer::${MODULE}/`];
-    const ignoreError = (line: string): boolean => isHarmless(line, isFinal) || isRsyncSummary(line);
+    const argv = ["rsync", ...options, `--rsh=${command}`, `${path}/`, `peer::${RSYNC_MODULE}/`];
+    const ignoreError = (line: string): boolean => isHarmlessFileError(line, isFinal) || isRsyncSummary(line);
     const result = await runProgram(argv, { signal: context.signal, ignoreError });
-    if (result.exitCode === 0 || (PARTIAL_EXIT_CODES.has(result.exitCode) && !isFinal && result.errors.length === 0))
+    if (
+      result.exitCode === 0 ||
+      (PARTIAL_EXIT_CODES.has(result.exitCode) && !isFinal && result.stderrLines.length === 0)
+    )
       return;
-    if (result.errors.some(isDiskFull)) throw noSpaceError("the disk of the target node is full");
+    if (result.stderrLines.some(isDiskFull)) throw noSpaceError("the disk of the target node is full");
     throw programError(`cannot copy volume ${volume}`, result);
   });
   return null;
@@ -72,17 +75,22 @@ export const receiveFiles: VolumeOperation<"receiveFiles"> = async (context, { v
   await writeFile(config, daemonConfig(path, log));
   try {
     const argv = ["rsync", "--server", "--daemon", `--config=${config}`, "."];
-    const result = await whileSpaceLasts(context, path, (signal) => servePeer({ ...context, signal }, peer, argv));
+    const result = await runWithDiskSpaceCheck(context, path, (signal) =>
+      servePeer({ ...context, signal }, peer, argv),
+    );
     // Errors about single files are ignored here, because the sender receives and checks them.
     if (result.exitCode !== 0 && !PARTIAL_EXIT_CODES.has(result.exitCode)) {
-      const errors = [...result.errors, ...(await readFile(log, "utf8").catch(() => "")).split("\n").slice(-6, -1)];
-      if (errors.some(isDiskFull)) throw noSpaceError("the disk is full");
-      throw programError(`cannot receive volume ${volume}`, { ...result, errors });
+      const stderrLines = [
+        ...result.stderrLines,
+        ...(await readFile(log, "utf8").catch(() => "")).split("\n").slice(-6, -1),
+      ];
+      if (stderrLines.some(isDiskFull)) throw noSpaceError("the disk is full");
+      throw programError(`cannot receive volume ${volume}`, { ...result, stderrLines });
     }
   } finally {
     for (const file of [config, log]) await rm(file, { force: true });
   }
-  await mustRunProgram("cannot sync the disk", ["sync", "--file-system", path], { signal: context.signal });
+  await runProgramOrThrow("cannot sync the disk", ["sync", "--file-system", path], { signal: context.signal });
   return null;
 };
 
@@ -92,14 +100,14 @@ export const receiveFiles: VolumeOperation<"receiveFiles"> = async (context, { v
 function daemonConfig(path: string, log: string): string {
   const privileges = process.getuid?.() === 0 ? ["use chroot = yes", "uid = 0", "gid = 0"] : ["use chroot = no"];
   const module = [`path = ${path}`, "read only = no", "write only = yes", "numeric ids = yes", "munge symlinks = no"];
-  return [`log file = ${log}`, "reverse lookup = no", `[${MODULE}]`, ...module, ...privileges, ""].join("\n");
+  return [`log file = ${log}`, "reverse lookup = no", `[${RSYNC_MODULE}]`, ...module, ...privileges, ""].join("\n");
 }
 
 /**
  * Aborts `run` before the disk is full. The check before the copy is not enough, because the data can grow and other
  * programs write too.
  */
-async function whileSpaceLasts<Result>(
+async function runWithDiskSpaceCheck<Result>(
   { clock, signal }: OperationContext,
   path: string,
   run: (signal: AbortSignal) => Promise<Result>,

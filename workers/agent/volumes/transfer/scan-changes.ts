@@ -9,18 +9,18 @@ import { createReadStream, existsSync } from "node:fs";
 import { open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { Changes, CopyNames } from "../../../../src/core/protocol/volume-transfer-calls.ts";
-import type { VolumeHost, VolumeOperation } from "../operation.ts";
-import { mustRunProgram } from "../program.ts";
-import { type FileRecord, listFiles, parseRecord, recordSplitter } from "./listing.ts";
-import { activeUsersOf, dataPathOf } from "./volume-access.ts";
+import type { ScanResult, CopyNames } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import type { VolumeOperationDeps, VolumeOperation } from "../operation.ts";
+import { runProgramOrThrow } from "../program.ts";
+import { type FileRecord, listAndHashFiles, parseRecord, recordSplitter } from "./listing.ts";
+import { activeContainersUsing, dataPathOf } from "./volume-access.ts";
 
 /** With less free space than this, listings go to tmpfs, so that a volume can still move off a full disk. */
 const MIN_FREE_BYTES = 64 * 1024 * 1024;
 const LISTING_PREFIX = "sent-";
 
 /** Returns the folder for the listings of a copy. It is beside the volume's data, so it is deleted with the volume. */
-export async function listingsDirOf(host: VolumeHost, { volume, staging }: CopyNames): Promise<string> {
+export async function listingsDirOf(host: VolumeOperationDeps, { volume, staging }: CopyNames): Promise<string> {
   const path = await dataPathOf(host, volume);
   const [onDisk, inMemory] = [`${dirname(path)}/${staging}`, `${host.runtimeDir}/listings/${staging}`];
   const existing = [inMemory, onDisk].find((folder) => existsSync(folder));
@@ -30,45 +30,47 @@ export async function listingsDirOf(host: VolumeHost, { volume, staging }: CopyN
 }
 
 /** The file with the NUL-terminated paths that the last scan selected. */
-export function sendListOf(listingsDir: string): string {
+export function sendListPathOf(listingsDir: string): string {
   return `${listingsDir}/send`;
 }
 
 export const scanChanges: VolumeOperation<"scanChanges"> = async (context, request) => {
   const { signal } = context;
-  const { volume, isFinal, folderIds } = request;
+  const { volume, isFinal: isVolumeIdle, folderIds } = request;
   const path = await dataPathOf(context, volume);
-  const writers = isFinal ? (await activeUsersOf(context, volume)).filter(({ state }) => state !== "paused") : [];
+  const writers = isVolumeIdle
+    ? (await activeContainersUsing(context, volume)).filter(({ state }) => state !== "paused")
+    : [];
   if (writers.length > 0)
     throw new DavitError(
       "unavailable",
       `container ${writers.map(({ name }) => name).join(", ")} uses volume ${volume}`,
     );
   // Flush dirty pages first: a write through a memory map updates the file's ctime only if the page was clean.
-  await mustRunProgram("cannot sync the disk", ["sync", "--file-system", path], { signal });
+  await runProgramOrThrow("cannot sync the disk", ["sync", "--file-system", path], { signal });
   const workDir = await listingsDirOf(context, request);
   // Entries that are not regular files, such as folders and symbolic links, are always sent. That restores the times of
   // folders, and costs little.
-  const outputs = { listing: `${workDir}/scanned`, nonRegular: sendListOf(workDir) };
-  const digest = await listFiles(path, { workDir, isFinal, signal, outputs });
-  const previous = folderIds.map((id) => `${workDir}/${LISTING_PREFIX}${id}`).find((file) => existsSync(file));
-  const summary = await selectChangedFiles(previous ?? "/dev/null", outputs.listing, outputs.nonRegular, signal);
-  return { ...summary, isIncremental: previous !== undefined, digest };
+  const outputs = { listing: `${workDir}/scanned`, nonRegular: sendListPathOf(workDir) };
+  const digest = await listAndHashFiles(path, { workDir, isVolumeIdle, signal, outputs });
+  const previousListing = folderIds.map((id) => `${workDir}/${LISTING_PREFIX}${id}`).find((file) => existsSync(file));
+  const summary = await selectChangedFiles(previousListing ?? "/dev/null", outputs.listing, outputs.nonRegular, signal);
+  return { ...summary, isIncremental: previousListing !== undefined, digest };
 };
 
-type Summary = Pick<Changes, "hasChanges" | "space" | "largestFileBytes" | "holeBytes">;
+type Summary = Pick<ScanResult, "hasChanges" | "space" | "largestFileBytes" | "holeBytes">;
 
 /** Appends the changed regular files to `sendList`. */
 async function selectChangedFiles(
-  previous: string,
-  current: string,
+  previousListing: string,
+  currentListing: string,
   sendList: string,
   signal: AbortSignal,
 ): Promise<Summary> {
   const totals = { hasChanges: false, bytes: 0, inodes: 0, largestFileBytes: 0, holeBytes: 0 };
   const linkedInodes = new Set<string>();
   await using file = await open(sendList, "a");
-  const select = (records: readonly FileRecord[]): Promise<void> =>
+  const appendToSendList = (records: readonly FileRecord[]): Promise<void> =>
     file.appendFile(records.map(({ path }) => `${path}\0`).join(""), "latin1");
   const onDifferences = async (lines: readonly string[]): Promise<void> => {
     totals.hasChanges ||= lines.length > 0;
@@ -82,15 +84,16 @@ async function selectChangedFiles(
       totals.largestFileBytes = Math.max(totals.largestFileBytes, allocatedBytes);
       if (isRegular) totals.holeBytes += Math.max(0, sizeBytes - allocatedBytes);
     }
-    await select(records.filter(({ isRegular, links }) => isRegular && links <= 1));
+    await appendToSendList(records.filter(({ isRegular, links }) => isRegular && links <= 1));
   };
-  const comm = ["comm", "--zero-terminated", "-3", previous, current];
-  await mustRunProgram("cannot compare the volume's files", comm, { signal, output: recordSplitter(onDifferences) });
+  const comm = ["comm", "--zero-terminated", "-3", previousListing, currentListing];
+  await runProgramOrThrow("cannot compare the volume's files", comm, { signal, output: recordSplitter(onDifferences) });
   // rsync preserves a hard link only if it sends all names of the file.
   const selectLinks = recordSplitter((lines) =>
-    select(lines.map(parseRecord).filter(({ inode, isRegular }) => isRegular && linkedInodes.has(inode))),
+    appendToSendList(lines.map(parseRecord).filter(({ inode, isRegular }) => isRegular && linkedInodes.has(inode))),
   );
-  if (linkedInodes.size > 0) for await (const bytes of createReadStream(current)) await selectLinks(bytes as Buffer);
+  if (linkedInodes.size > 0)
+    for await (const bytes of createReadStream(currentListing)) await selectLinks(bytes as Buffer);
   const { bytes, inodes, ...rest } = totals;
   return { ...rest, space: { bytes, inodes } };
 }

@@ -1,17 +1,17 @@
 // Looks up a volume's data folder and its running containers, and checks the free space for a copy.
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
-import type { Space } from "../../../../src/core/protocol/volume-transfer-calls.ts";
-import type { VolumeUser } from "../../../../src/ports/engine-volumes.ts";
+import type { DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import type { MountingContainer } from "../../../../src/ports/engine-volumes.ts";
 import { formatBytes } from "../../plan/reasons.ts";
-import type { VolumeHost } from "../operation.ts";
+import type { VolumeOperationDeps } from "../operation.ts";
 import { availableSpace } from "../space.ts";
 
 export const FREE_SPACE_HINT =
   "free some space on that node, or use another one. davit volume prune deletes old copies";
 
 /** Rejects with `conflict` if the volume does not exist, or if its data is not in Docker's own folder. */
-export async function dataPathOf({ volumes }: VolumeHost, name: string): Promise<string> {
+export async function dataPathOf({ volumes }: VolumeOperationDeps, name: string): Promise<string> {
   const volume = await volumes.inspect(name);
   if (volume === undefined)
     throw new DavitError("conflict", `volume ${name} does not exist on this node`, { hint: "see davit volume ls" });
@@ -26,8 +26,13 @@ export async function dataPathOf({ volumes }: VolumeHost, name: string): Promise
 }
 
 /** Returns the containers that can write to the volume, now or when they are resumed. */
-export async function activeUsersOf({ volumes }: VolumeHost, name: string): Promise<readonly VolumeUser[]> {
-  return (await volumes.users(name)).filter(({ state }) => ["running", "paused", "restarting"].includes(state));
+export async function activeContainersUsing(
+  { volumes }: VolumeOperationDeps,
+  name: string,
+): Promise<readonly MountingContainer[]> {
+  return (await volumes.containersUsing(name)).filter(({ state }) =>
+    ["running", "paused", "restarting"].includes(state),
+  );
 }
 
 export function noSpaceError(reason: string, hint = FREE_SPACE_HINT): DavitError {
@@ -35,7 +40,7 @@ export function noSpaceError(reason: string, hint = FREE_SPACE_HINT): DavitError
 }
 
 /** Rejects with `conflict` unless the file system of `path` has the space. */
-export async function checkSpace(path: string, needed: Space): Promise<void> {
+export async function checkSpace(path: string, needed: DiskSpace): Promise<void> {
   const available = await availableSpace(path);
   if (needed.bytes > available.bytes)
     throw noSpaceError(

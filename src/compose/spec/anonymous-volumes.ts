@@ -4,17 +4,17 @@
 import type { VolumeMount } from "../../core/model/mounts.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
 import type { SourceLocation } from "../tree/node.ts";
-import type { Reader } from "./reader.ts";
+import type { ComposeReader } from "./reader.ts";
 import { nameVolume, type VolumeNamingContext } from "./volumes.ts";
 
-export type UnnamedVolumesInput = VolumeNamingContext & { readonly reader: Reader };
+export type AnonymousVolumesInput = VolumeNamingContext & { readonly reader: ComposeReader };
 
-export class UnnamedVolumes {
-  readonly #input: UnnamedVolumesInput;
+export class AnonymousVolumes {
+  readonly #input: AnonymousVolumesInput;
   /** Volumes by "service:target". */
   readonly #volumes = new Map<string, VolumeSpec>();
 
-  constructor(input: UnnamedVolumesInput) {
+  constructor(input: AnonymousVolumesInput) {
     this.#input = input;
   }
 
@@ -24,24 +24,24 @@ export class UnnamedVolumes {
 
   /**
    * Converts one anonymous volume to a mount of a named volume. `service` is the key of the service in the Compose
-   * file. `at` and `path` tell the warning where the entry is in that file. `target` is the path in the container.
+   * file. `location` and `keyPath` identify the entry in the warning. `target` is the path in the container.
    */
-  read(
-    at: SourceLocation,
-    path: string,
+  toNamedMount(
+    location: SourceLocation,
+    keyPath: string,
     service: string,
     { target, readOnly }: Pick<VolumeMount, "target" | "readOnly">,
   ): VolumeMount {
-    const { name } = this.#volumeOf(service, target);
-    this.#input.reader.warning(
-      at,
-      path,
+    const { name } = this.#getOrCreateVolume(service, target);
+    this.#input.reader.reportWarning(
+      location,
+      keyPath,
       `'${target}' is an anonymous volume: davit keeps its data in ${name}, which all tasks of the service share`,
     );
     return { kind: "volume", volume: name, target, readOnly };
   }
 
-  #volumeOf(service: string, target: string): VolumeSpec {
+  #getOrCreateVolume(service: string, target: string): VolumeSpec {
     const id = `${service}:${target}`;
     const existing = this.#volumes.get(id);
     if (existing !== undefined) return existing;

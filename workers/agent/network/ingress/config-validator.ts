@@ -9,7 +9,7 @@ import type { ProxyUnit } from "./proxy-unit.ts";
 import { CONFIG_FILE, type IngressPaths } from "./render-config.ts";
 import type { ServableConfig, SyncTarget } from "./running-proxy.ts";
 
-export type RejectedConfigContext = {
+export type ProxyConfigValidatorContext = {
   readonly paths: IngressPaths;
   readonly files: IngressFiles;
   readonly unit: ProxyUnit;
@@ -18,15 +18,15 @@ export type RejectedConfigContext = {
   readonly hash: (text: string) => string;
 };
 
-export class RejectedConfig {
-  readonly #context: RejectedConfigContext;
-  /** The error message for each rejected route or certificate, by identity (name and content hash). */
+export class ProxyConfigValidator {
+  readonly #context: ProxyConfigValidatorContext;
+  /** The error message for each rejected route or certificate, by fingerprint (name and content hash). */
   readonly #rejectionMessages = new Map<string, string>();
-  /** The identities in the last configuration that HAProxy accepted. */
-  #acceptedIdentities: ReadonlySet<string> = new Set();
+  /** The fingerprints of the items in the last configuration that HAProxy accepted. */
+  #acceptedFingerprints: ReadonlySet<string> = new Set();
   #validatedDigest = "";
 
-  constructor(context: RejectedConfigContext) {
+  constructor(context: ProxyConfigValidatorContext) {
     this.#context = context;
   }
 
@@ -37,7 +37,7 @@ export class RejectedConfig {
 
   clear(): void {
     this.#rejectionMessages.clear();
-    this.#acceptedIdentities = new Set();
+    this.#acceptedFingerprints = new Set();
     this.#validatedDigest = "";
   }
 
@@ -45,19 +45,19 @@ export class RejectedConfig {
    * Validates the configuration with HAProxy, unless only servers have changed. On failure, records the responsible
    * item and returns false. Rejects if no item can be identified.
    */
-  async isAccepted(text: string, target: Required<SyncTarget>): Promise<boolean> {
+  async validateConfig(text: string, target: Required<SyncTarget>): Promise<boolean> {
     const { files, unit, paths } = this.#context;
     const digest = this.#digest(target);
     if (digest === this.#validatedDigest) return true;
     await files.write(`${CONFIG_FILE}.next`, text);
-    const output = await unit.check(`${paths.directory}/${CONFIG_FILE}.next`);
+    const errorOutput = await unit.validateConfig(`${paths.directory}/${CONFIG_FILE}.next`);
     await files.remove(`${CONFIG_FILE}.next`);
-    if (output === undefined) {
+    if (errorOutput === undefined) {
       this.#validatedDigest = digest;
-      this.#acceptedIdentities = new Set(this.#identities(target.config).keys());
+      this.#acceptedFingerprints = new Set(this.#labelsByFingerprint(target.config).keys());
       return true;
     }
-    this.#reject(output, text, target);
+    this.#recordRejection(errorOutput, text, target);
     return false;
   }
 
@@ -66,15 +66,15 @@ export class RejectedConfig {
    * item is tried again.
    */
   withoutRejected(config: ServableConfig): ServableConfig {
-    const currentIdentities = new Set<string>();
-    const isUsable = (identity: string): boolean => {
-      currentIdentities.add(identity);
-      return !this.#rejectionMessages.has(identity);
+    const currentFingerprints = new Set<string>();
+    const isUsable = (fingerprint: string): boolean => {
+      currentFingerprints.add(fingerprint);
+      return !this.#rejectionMessages.has(fingerprint);
     };
-    const routes = config.routes.filter(({ key }) => isUsable(this.#identity(config, key, false)));
-    const certificates = config.certificates.filter(({ name }) => isUsable(this.#identity(config, name, true)));
-    for (const identity of this.#rejectionMessages.keys())
-      if (!currentIdentities.has(identity)) this.#rejectionMessages.delete(identity);
+    const routes = config.routes.filter(({ key }) => isUsable(this.#fingerprint(config, key, false)));
+    const certificates = config.certificates.filter(({ name }) => isUsable(this.#fingerprint(config, name, true)));
+    for (const fingerprint of this.#rejectionMessages.keys())
+      if (!currentFingerprints.has(fingerprint)) this.#rejectionMessages.delete(fingerprint);
     return { ...config, routes, certificates };
   }
 
@@ -85,16 +85,16 @@ export class RejectedConfig {
     return hash(`${names} ${config.certificates.map(({ pem, hosts }) => hash(`${pem} ${hosts.join(" ")}`)).join(" ")}`);
   }
 
-  #reject(output: string, text: string, { pool, certificateFiles, config }: Required<SyncTarget>): void {
+  #recordRejection(output: string, text: string, { pool, certificateFiles, config }: Required<SyncTarget>): void {
     const source = findConfigErrorSource(output, text, [...certificateFiles.values()]);
     const isCertificate = source?.kind === "certificate";
-    const subject = isCertificate
+    const itemName = isCertificate
       ? [...certificateFiles].find(([, file]) => file === source.file)?.[0]
       : pool.backends.find(({ name }) => name === source?.name)?.route;
-    if (source === undefined || subject === undefined) return this.#rejectNewItems(config, output);
-    const message = `${isCertificate ? "certificate" : "route"} ${subject} is left out because the proxy rejected it: ${source.reason}`;
+    if (source === undefined || itemName === undefined) return this.#rejectNewItems(config, output);
+    const message = `${isCertificate ? "certificate" : "route"} ${itemName} is left out because the proxy rejected it: ${source.reason}`;
     this.#context.log.error("the ingress proxy rejected a route or certificate", { reason: message });
-    this.#rejectionMessages.set(this.#identity(config, subject, isCertificate), message);
+    this.#rejectionMessages.set(this.#fingerprint(config, itemName, isCertificate), message);
   }
 
   /**
@@ -102,30 +102,32 @@ export class RejectedConfig {
    * Throws if there are none.
    */
   #rejectNewItems(config: ServableConfig, output: string): void {
-    const newItems = [...this.#identities(config)].filter(([identity]) => !this.#acceptedIdentities.has(identity));
-    if (newItems.length === 0 || this.#acceptedIdentities.size === 0)
+    const newItems = [...this.#labelsByFingerprint(config)].filter(
+      ([fingerprint]) => !this.#acceptedFingerprints.has(fingerprint),
+    );
+    if (newItems.length === 0 || this.#acceptedFingerprints.size === 0)
       throw new DavitError("internal", `the ingress proxy rejected its configuration: ${output.slice(0, 500)}`);
-    for (const [identity, subject] of newItems)
+    for (const [fingerprint, label] of newItems)
       this.#rejectionMessages.set(
-        identity,
-        `${subject} is left out because the proxy rejected the latest changes: ${output.slice(0, 300)}`,
+        fingerprint,
+        `${label} is left out because the proxy rejected the latest changes: ${output.slice(0, 300)}`,
       );
     this.#context.log.error("the ingress proxy rejected the latest changes", { reason: output.slice(0, 500) });
   }
 
-  /** Maps the identity of each route and certificate to its label in messages. */
-  #identities(config: ServableConfig): ReadonlyMap<string, string> {
-    const routes = config.routes.map(({ key }) => [this.#identity(config, key, false), `route ${key}`] as const);
+  /** Maps the fingerprint of each route and certificate to its label in messages. */
+  #labelsByFingerprint(config: ServableConfig): ReadonlyMap<string, string> {
+    const routes = config.routes.map(({ key }) => [this.#fingerprint(config, key, false), `route ${key}`] as const);
     const certificates = config.certificates.map(
-      ({ name }) => [this.#identity(config, name, true), `certificate ${name}`] as const,
+      ({ name }) => [this.#fingerprint(config, name, true), `certificate ${name}`] as const,
     );
     return new Map([...routes, ...certificates]);
   }
 
-  #identity(config: ServableConfig, subject: string, isCertificate: boolean): string {
+  #fingerprint(config: ServableConfig, itemName: string, isCertificate: boolean): string {
     const content = isCertificate
-      ? config.certificates.find(({ name }) => name === subject)?.pem
-      : config.routes.find(({ key }) => key === subject)?.spec;
-    return `${isCertificate ? "certificate" : "route"} ${subject} ${this.#context.hash(JSON.stringify(content ?? ""))}`;
+      ? config.certificates.find(({ name }) => name === itemName)?.pem
+      : config.routes.find(({ key }) => key === itemName)?.spec;
+    return `${isCertificate ? "certificate" : "route"} ${itemName} ${this.#context.hash(JSON.stringify(content ?? ""))}`;
   }
 }

@@ -1,4 +1,4 @@
-// Tells whether a volume is on hold because davit does not know which copy of its data is the newest. No new task gets
+// Tells whether a volume is blocked because davit does not know which copy of its data is the newest. No new task gets
 // such a volume, and its data is not copied or pruned. Running tasks continue. Pure.
 
 import { DavitError } from "../model/errors.ts";
@@ -6,40 +6,39 @@ import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
 
-export type VolumeHold = { readonly reason: string; readonly hint: string };
+export type VolumeBlockReason = { readonly reason: string; readonly hint: string };
 
 /**
  * Whether nodes record the history of this volume's data. The coordinator compares these histories to find the newest
  * copy. There is no history for a volume that davit cannot copy, for the template of per-replica volumes
  * (`perReplica`), or for a volume that keeps another volume's replaced data (`originalName`).
  */
-export function hasHistory(volume: Volume): boolean {
+export function tracksDataHistory(volume: Volume): boolean {
   return uncopyableReason(volume) === undefined && volume.perReplica !== true && volume.originalName === undefined;
 }
 
 /**
  * Returns the names of the hosts that may hold the only copy of a volume's data. This applies only if the volume has no
- * recorded data on any node. `isUnknown` marks the hosts that joined after the backup from which the coordinator was
+ * recorded data on any node. These hosts joined after the backup from which the coordinator was
  * restored. The volume may have existed on them without the coordinator knowing.
  */
-export function unknownHostsWithData(state: State, { id }: Volume): readonly string[] {
+export function unknownHostsThatMayHaveData(state: State, { id }: Volume): readonly string[] {
   const [cluster] = state.cluster.values();
-  if (cluster?.uncheckedHosts === undefined) return [];
+  if (cluster?.unreportedHosts === undefined) return [];
   const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
   if (nodeIds.length + staleNodeIds.length > 0) return [];
-  return cluster.uncheckedHosts.filter(({ isUnknown }) => isUnknown === true).map(({ name }) => name);
+  return cluster.unreportedHosts
+    .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
+    .map(({ name }) => name);
 }
 
-/**
- * Returns why the volume is on hold, or undefined if it is not. `volumePin` records where a volume's data is.
- * `awaitedNodes` are the nodes that have not reported their volumes since the coordinator was restored.
- */
-export function volumeHold(state: State, volume: Volume): VolumeHold | undefined {
+/** Returns why the volume is blocked, or undefined if it is not. */
+export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReason | undefined {
   const [cluster] = state.cluster.values();
   const conflict = state.volumePin.get(volume.id)?.conflict;
-  const awaitedNodes = cluster?.awaitedNodes;
-  const unknownHosts = unknownHostsWithData(state, volume);
-  if ((awaitedNodes === undefined && conflict === undefined && unknownHosts.length === 0) || !hasHistory(volume))
+  const awaitedNodes = cluster?.nodesUnreportedSinceRestore;
+  const unknownHosts = unknownHostsThatMayHaveData(state, volume);
+  if ((awaitedNodes === undefined && conflict === undefined && unknownHosts.length === 0) || !tracksDataHistory(volume))
     return undefined;
   const chooseCommand = `davit volume use ${volume.name} --node NODE`;
   if (awaitedNodes !== undefined)
@@ -67,8 +66,9 @@ export function volumeHold(state: State, volume: Volume): VolumeHold | undefined
   };
 }
 
-/** Throws an error with the code `conflict` if the volume is on hold. */
-export function checkNotOnHold(state: State, volume: Volume, prefix: string): void {
-  const hold = volumeHold(state, volume);
-  if (hold !== undefined) throw new DavitError("conflict", `${prefix}: ${hold.reason}`, { hint: hold.hint });
+/** Throws an error with the code `conflict` if the volume is blocked. */
+export function checkNotBlocked(state: State, volume: Volume, errorPrefix: string): void {
+  const blockReason = volumeBlockReason(state, volume);
+  if (blockReason !== undefined)
+    throw new DavitError("conflict", `${errorPrefix}: ${blockReason.reason}`, { hint: blockReason.hint });
 }

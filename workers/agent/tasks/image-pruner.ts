@@ -19,10 +19,10 @@ const IMAGE_USAGE_FILE = "images.json";
 /** The IDs of the images that davit has pulled, as opposed to those that a user has built or loaded on the host. */
 const FETCHED_IMAGES_FILE = "fetched-images.json";
 const ID_PREFIX = "sha256:";
-const COLLECT_INTERVAL_MS = 3_600_000;
+const PRUNE_INTERVAL_MS = 3_600_000;
 /** How often to check for newly pulled images and for a nearly full disk. Both trigger an early cleanup. */
 const CHECK_INTERVAL_MS = 10_000;
-/** The time between collections while the disk stays nearly full. */
+/** The time between prunes while the disk stays nearly full. */
 const FULL_DISK_INTERVAL_MS = 60_000;
 /** How long an unused image is kept. Within this time, a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
@@ -35,23 +35,23 @@ const DISK_FULL_FRACTION = 0.85;
 /** Maps an image reference or ID ("sha256:…") to the wall clock time at which a task on this node last used it. */
 export type ImageLastUsed = Readonly<Record<string, number>>;
 
-/** Returns the references and IDs to remove, least recently used first. `expendableImages` are removed at any age. */
-export function planCollection(
+/** Returns the references and IDs to remove, least recently used first. `evictableImages` are removed at any age. */
+export function selectImagesToPrune(
   lastUsed: ImageLastUsed,
   neededImages: ReadonlySet<string>,
-  expendableImages: ReadonlySet<string>,
+  evictableImages: ReadonlySet<string>,
   nowMs: number,
 ): readonly string[] {
   return Object.entries(lastUsed)
     .filter(
       ([reference, lastMs]) =>
-        !neededImages.has(reference) && (expendableImages.has(reference) || nowMs - lastMs > KEEP_UNUSED_MS),
+        !neededImages.has(reference) && (evictableImages.has(reference) || nowMs - lastMs > KEEP_UNUSED_MS),
     )
     .toSorted((a, b) => a[1] - b[1] || (a[0] < b[0] ? -1 : 1))
     .map(([reference]) => reference);
 }
 
-export type CollectorContext = {
+export type ImagePrunerContext = {
   readonly engine: ContainerEngine;
   readonly disk: AgentDisk;
   readonly clock: Clock;
@@ -62,22 +62,22 @@ export type CollectorContext = {
   readonly resolveImage: (image: string) => Promise<ResolveImageResponse>;
 };
 
-export class ImageCollector {
-  readonly #context: CollectorContext;
+export class ImagePruner {
+  readonly #context: ImagePrunerContext;
   readonly #loop: Loop;
   /** The time of the last recorded pull of each reference. */
   readonly #recordedPulls = new Map<string, number>();
-  /** When the last collection began (boot clock). */
-  #collectedAtMs: number;
+  /** When the last prune began (boot clock). */
+  #lastPruneAtMs: number;
 
-  constructor(context: CollectorContext) {
+  constructor(context: ImagePrunerContext) {
     this.#context = context;
-    // Backdate the last collection, so that the first one is due ten minutes after the start.
-    this.#collectedAtMs = context.clock.bootMs() - (COLLECT_INTERVAL_MS * 5) / 6;
+    // Backdate the last prune, so that the first one is due ten minutes after the start.
+    this.#lastPruneAtMs = context.clock.bootMs() - (PRUNE_INTERVAL_MS * 5) / 6;
     this.#loop = new Loop({
       clock: context.clock,
       run: async () => {
-        if (this.#isDue()) await this.collect();
+        if (this.#isDue()) await this.prune();
         return CHECK_INTERVAL_MS;
       },
       onError: (error) => context.log.warn("cannot collect images", { reason: reasonOf(error) }),
@@ -94,8 +94,8 @@ export class ImageCollector {
   }
 
   #isDue(): boolean {
-    const intervalMs = this.#isDiskNearlyFull() ? FULL_DISK_INTERVAL_MS : COLLECT_INTERVAL_MS;
-    const isOverdue = this.#context.clock.bootMs() - this.#collectedAtMs >= intervalMs;
+    const intervalMs = this.#isDiskNearlyFull() ? FULL_DISK_INTERVAL_MS : PRUNE_INTERVAL_MS;
+    const isOverdue = this.#context.clock.bootMs() - this.#lastPruneAtMs >= intervalMs;
     return !this.#context.core.isEngineDown && (isOverdue || this.#newPulls().length > 0);
   }
 
@@ -105,15 +105,15 @@ export class ImageCollector {
   }
 
   #newPulls(): readonly (readonly [reference: string, pulledAtMs: number])[] {
-    return [...this.#context.core.view.images].flatMap(([reference, fact]) => {
-      const pulledAtMs = fact.kind === "present" ? fact.pulledAtMs : undefined;
+    return [...this.#context.core.engineView.images].flatMap(([reference, imageState]) => {
+      const pulledAtMs = imageState.kind === "present" ? imageState.pulledAtMs : undefined;
       const isNew = pulledAtMs !== undefined && pulledAtMs !== this.#recordedPulls.get(reference);
       return isNew ? [[reference, pulledAtMs] as const] : [];
     });
   }
 
-  /** Returns the IDs of all images that davit has pulled: those recorded on disk, plus those pulled since. */
-  async #fetchedIds(): Promise<ReadonlySet<string>> {
+  /** Returns the IDs of all images that davit has pulled: those recorded on disk, plus the new pulls. */
+  async #loadPulledImageIds(): Promise<ReadonlySet<string>> {
     const { engine, disk } = this.#context;
     const ids = new Set(((await readState(disk, FETCHED_IMAGES_FILE)) ?? []) as readonly string[]);
     for (const [reference, pulledAtMs] of this.#newPulls()) {
@@ -130,18 +130,18 @@ export class ImageCollector {
    * Filters `images` down to those that davit can fetch again and that no saved service version uses. Returns an empty
    * set if no coordinator is available.
    */
-  async #expendableImages(images: readonly string[], fetchedIds: ReadonlySet<string>): Promise<ReadonlySet<string>> {
+  async #findEvictableImages(images: readonly string[], fetchedIds: ReadonlySet<string>): Promise<ReadonlySet<string>> {
     const { engine, core } = this.#context;
     const keptImages = await core.fetchKeptImages();
     if (keptImages === undefined) return new Set();
-    const expendableIds = new Set(fetchedIds);
-    for (const reference of keptImages) expendableIds.delete((await engine.inspectImage(reference))?.id ?? "");
-    for (const { imageId } of core.view.containers) expendableIds.delete(imageId);
-    for (const id of expendableIds) if (!(await this.#canFetchAgain(id))) expendableIds.delete(id);
-    const expendable = new Set<string>();
+    const evictableIds = new Set(fetchedIds);
+    for (const reference of keptImages) evictableIds.delete((await engine.inspectImage(reference))?.id ?? "");
+    for (const { imageId } of core.engineView.containers) evictableIds.delete(imageId);
+    for (const id of evictableIds) if (!(await this.#canFetchAgain(id))) evictableIds.delete(id);
+    const evictable = new Set<string>();
     for (const image of images)
-      if (expendableIds.has((await engine.inspectImage(image))?.id ?? "")) expendable.add(image);
-    return expendable;
+      if (evictableIds.has((await engine.inspectImage(image))?.id ?? "")) evictable.add(image);
+    return evictable;
   }
 
   /**
@@ -164,40 +164,40 @@ export class ImageCollector {
   }
 
   #neededImages(): ReadonlySet<string> {
-    const { assignments, view } = this.#context.core;
+    const { assignments, engineView } = this.#context.core;
     const runningTasks = [...assignments.tasks.values()].filter(({ desired }) => desired === "running");
     return new Set([
       ...runningTasks.flatMap(({ container }) => namesOf(container.image)),
       // The image ID of a container that was just created is not known yet.
-      ...view.containers.flatMap(({ imageId }) => (imageId === "" ? [] : imageId)),
+      ...engineView.containers.flatMap(({ imageId }) => (imageId === "" ? [] : imageId)),
     ]);
   }
 
   /** Records which images are in use, and removes those that have been unused for too long. */
-  async collect(): Promise<void> {
+  async prune(): Promise<void> {
     const { engine, disk, clock, log, core } = this.#context;
     const nowMs = clock.nowMs();
-    this.#collectedAtMs = clock.bootMs();
-    const fetchedIds = await this.#fetchedIds();
+    this.#lastPruneAtMs = clock.bootMs();
+    const fetchedIds = await this.#loadPulledImageIds();
     const lastUsed: Record<string, number> = {
       ...((await readState(disk, IMAGE_USAGE_FILE)) as ImageLastUsed | undefined),
     };
     // Earlier versions stored an empty ID, which Docker cannot inspect.
     delete lastUsed[""];
-    for (const id of core.view.imageIds) lastUsed[id] = nowMs;
-    core.view.imageIds.clear();
-    for (const reference of [...core.view.images.keys()].flatMap(namesOf)) lastUsed[reference] ??= nowMs;
+    for (const id of core.engineView.usedImageIds) lastUsed[id] = nowMs;
+    core.engineView.usedImageIds.clear();
+    for (const reference of [...core.engineView.images.keys()].flatMap(namesOf)) lastUsed[reference] ??= nowMs;
     for (const id of fetchedIds) lastUsed[id] ??= nowMs;
-    const expendableImages = this.#isDiskNearlyFull()
-      ? await this.#expendableImages(Object.keys(lastUsed), fetchedIds)
+    const evictableImages = this.#isDiskNearlyFull()
+      ? await this.#findEvictableImages(Object.keys(lastUsed), fetchedIds)
       : new Set<string>();
     const neededImages = this.#neededImages();
     for (const reference of neededImages) lastUsed[reference] = nowMs;
-    for (const reference of planCollection(lastUsed, neededImages, expendableImages, nowMs)) {
+    for (const reference of selectImagesToPrune(lastUsed, neededImages, evictableImages, nowMs)) {
       try {
         if (reference.startsWith(ID_PREFIX) && (await hasTag(engine, reference))) continue;
         await engine.removeImage(reference);
-        core.view.images.delete(reference);
+        core.engineView.images.delete(reference);
         delete lastUsed[reference];
         log.info("image removed: unused", { image: reference });
       } catch (error) {

@@ -7,19 +7,19 @@ import { DavitError } from "../core/model/errors.ts";
 const FORMAT = "v1";
 const NONCE_BYTES = 12;
 const TAG_BYTES = 16;
-export const SEAL_KEY_BYTES = 32;
+export const ENCRYPTION_KEY_BYTES = 32;
 
 /** Encrypts a string. Returns "v1.<base64url of nonce, tag, ciphertext>". */
-export function seal(key: Uint8Array, plaintext: string): string {
+export function encrypt(key: Uint8Array, plaintext: string): string {
   const nonce = randomBytes(NONCE_BYTES);
   const cipher = createCipheriv("aes-256-gcm", key, nonce);
   const ciphertext = Buffer.concat([cipher.update(plaintext, "utf8"), cipher.final()]);
   return `${FORMAT}.${Buffer.concat([nonce, cipher.getAuthTag(), ciphertext]).toString("base64url")}`;
 }
 
-/** Decrypts the result of `seal`. Throws `storage_failed` if the key is wrong or the string was altered. */
-export function unseal(key: Uint8Array, sealed: string): string {
-  const [format, body = ""] = sealed.split(".");
+/** Decrypts the result of `encrypt`. Throws `storage_failed` if the key is wrong or the string was altered. */
+export function decrypt(key: Uint8Array, encrypted: string): string {
+  const [format, body = ""] = encrypted.split(".");
   const bytes = Buffer.from(body, "base64url");
   try {
     if (format !== FORMAT || bytes.length < NONCE_BYTES + TAG_BYTES) throw new Error("unknown format");

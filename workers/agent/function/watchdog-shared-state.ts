@@ -1,8 +1,8 @@
 // Manages the memory that a serverless function's thread shares with its watchdog thread: a heartbeat counter, and the
 // clients that wait for a response. Messages would not work, because a thread in an endless loop cannot send any.
 
-/** `loadWithinMs` is the time limit for the function's top-level code. */
-export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number; readonly loadWithinMs: number };
+/** `loadTimeoutMs` is the time limit for the function's top-level code. */
+export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number; readonly loadTimeoutMs: number };
 export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffer };
 export type Caller = { readonly address: string; readonly port: number };
 
@@ -19,7 +19,7 @@ export function heartbeatIntervalMs(timeoutMs: number): number {
   return Math.min(1_000, timeoutMs / 4);
 }
 
-export class Vitals {
+export class WatchdogSharedState {
   readonly #cells: Int32Array;
 
   constructor(memory: SharedArrayBuffer) {
@@ -27,13 +27,13 @@ export class Vitals {
   }
 
   /** Creates the shared memory and starts the watchdog thread, which has its own entry point in the binary. */
-  static startWatchdog(limits: WatchdogLimits): Vitals {
+  static startWatchdog(limits: WatchdogLimits): WatchdogSharedState {
     const memory = new SharedArrayBuffer((REQUEST_COUNT_CELL + 1) * Int32Array.BYTES_PER_ELEMENT);
     const path = import.meta.url.includes("/$bunfs/") ? "./workers/agent/function/watchdog.js" : "./watchdog.ts";
     const watchdog = new Worker(new URL(path, import.meta.url), { smol: true });
     watchdog.addEventListener("error", ({ message }) => console.error(`davit: the watchdog failed: ${message}`));
     watchdog.postMessage({ ...limits, memory } satisfies WatchdogInput, []);
-    return new Vitals(memory);
+    return new WatchdogSharedState(memory);
   }
 
   startHeartbeat(timeoutMs: number): void {
@@ -64,7 +64,7 @@ export class Vitals {
   }
 
   /** Blocks this thread until a request is being handled, or until the timeout. */
-  awaitRequest(timeoutMs: number): void {
+  blockUntilRequest(timeoutMs: number): void {
     Atomics.wait(this.#cells, REQUEST_COUNT_CELL, 0, timeoutMs);
   }
 }

@@ -11,7 +11,7 @@ import { uncopyableReason } from "./volume-transfers.ts";
 const VOLATILE_PATH_PATTERN = /^\/(run(?!\/(media|mount)\/)|var\/run|dev|proc|sys)(\/|$)/;
 
 /** Returns the reasons, each with its remedy. Empty if nothing is known that prevents the backups. */
-export function backupObstacles(state: State, volume: Volume): readonly string[] {
+export function backupSettingsErrors(state: State, volume: Volume): readonly string[] {
   const { backup } = volume;
   if (backup === undefined) return [];
   const secretNames = new Set([...state.secret.values()].map(({ name }) => name));
@@ -22,7 +22,7 @@ export function backupObstacles(state: State, volume: Volume): readonly string[]
   const nodeCount = dataNodesOf(state.volumePin.get(volume.id)).length;
   return [
     ...(uncopyable === undefined ? [] : [`davit cannot copy the data, because ${uncopyable}: remove x-davit.backup`]),
-    ...repositoryObstacles(state, volume.name, backup),
+    ...repositoryErrors(state, volume.name, backup),
     ...removedRepositoryNote(state, volume),
     ...missingSecrets,
     ...(backup.schedule !== undefined && nodeCount > 1
@@ -39,7 +39,7 @@ function removedRepositoryNote(state: State, { id, backup }: Volume): readonly s
   return [`the existing backups are only in ${repository.path} on the host that was ${repository.node}`];
 }
 
-function repositoryObstacles(
+function repositoryErrors(
   state: State,
   volumeName: string,
   { repository: text, sshKey }: NonNullable<Volume["backup"]>,

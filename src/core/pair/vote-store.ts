@@ -1,12 +1,12 @@
-// Keeps the votes of a witness. Each vote is given once, durably, to the first member that asks. An unknown vote is
-// refused, so a witness that loses its file can block a takeover but never allow two. An agent keeps such a box, and so
-// does a primary that has no third node.
+// Stores the votes of a witness, the tie-breaker between the primary and the standby coordinator. Each vote is granted
+// once, durably, to the first coordinator that asks. An unknown vote is refused, so a witness that loses its file can
+// block a takeover but never allow two. The witness is an agent, or the primary itself if there is no third node.
 
 import { SerialQueue } from "../model/serial-queue.ts";
 
 export const VOTES_FILE = "votes.json";
-/** Only the newest two votes can be in a row. With a few more, the file still fits into one sector of a disk. */
-const KEPT_VOTES = 6;
+/** Only the newest two votes can be in use (see `PairRecord.votes`). This many still fit into one disk sector. */
+const MAX_STORED_VOTES = 6;
 
 /** `holder` is the member that has the vote. It is absent while the vote is free. */
 export type StoredVote = { readonly id: string; readonly holder?: string };
@@ -17,18 +17,18 @@ export type VoteAction =
   | { readonly kind: "check"; readonly id: string }
   | { readonly kind: "take"; readonly id: string; readonly member: string };
 
-export type VoteBoxInput = {
+export type VoteStoreInput = {
   readonly read: () => Promise<string | undefined>;
   /** Writes atomically. The text is on disk when this resolves. */
   readonly write: (text: string) => Promise<void>;
   readonly newId: () => string;
 };
 
-export class VoteBox {
-  readonly #input: VoteBoxInput;
+export class VoteStore {
+  readonly #input: VoteStoreInput;
   readonly #queue = new SerialQueue();
 
-  constructor(input: VoteBoxInput) {
+  constructor(input: VoteStoreInput) {
     this.#input = input;
   }
 
@@ -42,15 +42,15 @@ export class VoteBox {
     const votes = parseVotes(await read());
     if (action.kind === "create") {
       const created = { id: newId() };
-      await write(JSON.stringify([...votes, created].slice(-KEPT_VOTES)));
+      await write(JSON.stringify([...votes, created].slice(-MAX_STORED_VOTES)));
       return created;
     }
     const vote = votes.find(({ id }) => id === action.id);
     if (vote === undefined || action.kind === "check") return vote;
-    const given = { id: vote.id, holder: vote.holder ?? action.member };
-    // A repeated answer is written again, because a killed process may have left the file unsynced.
-    await write(JSON.stringify(votes.map((other) => (other === vote ? given : other))));
-    return given;
+    const grantedVote = { id: vote.id, holder: vote.holder ?? action.member };
+    // Write even if the vote was already granted, because a killed process may have left the file unsynced.
+    await write(JSON.stringify(votes.map((other) => (other === vote ? grantedVote : other))));
+    return grantedVote;
   }
 }
 

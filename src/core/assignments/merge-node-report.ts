@@ -1,20 +1,24 @@
-// Merges an agent's report about its node (the "facts") into the node's stored status. The merge keeps the fields that
-// the coordinator sets: `lostAtMs`, `lastSeenAtMs` and `recoveredAtMs`. `lostAtMs` lists the times at which the node
-// was lost. If the node is still lost, `lastSeenAtMs` says since when. Pure.
+// Merges an agent's report about its node into the node's stored status. The merge keeps the fields that
+// the coordinator sets: the times at which the node was lost and recovered. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import { mapConditions, type NodeConditions } from "../model/node-conditions.ts";
 import type { NodeStatus } from "../model/records.ts";
 import type { Welcome } from "../protocol/frames.ts";
 
-type Facts = Welcome["node"];
+type NodeReport = Welcome["node"];
 
 /**
  * Returns the new status. A stored field is dropped if the report omits it. An omitted field means that the problem it
  * described is resolved, or that the node now runs an older agent.
  */
-export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported: Facts, nowMs: number): NodeStatus {
-  const { conditions: _, uncheckedConditions: __, formerProtocol: ___, ...facts } = reported;
+export function mergeNodeReport(
+  id: NodeId,
+  stored: NodeStatus | undefined,
+  reported: NodeReport,
+  nowMs: number,
+): NodeStatus {
+  const { conditions: _, uncheckedConditions: __, formerProtocol: ___, ...reportedFields } = reported;
   const conditions = mergeConditions(stored?.conditions ?? {}, reported, nowMs);
   const lastSeenAtMs = stored?.lastSeenAtMs;
   const hasRecovered = Object.keys(stored?.conditions ?? {}).some((name) => !(name in conditions));
@@ -22,8 +26,8 @@ export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported:
   const formerProtocol = stored?.formerProtocol ?? stored?.protocol ?? 1;
   return {
     lostAtMs: stored?.lostAtMs ?? [],
-    ...facts,
-    ...(reported.engineVersion === "" && stored !== undefined ? engineFactsOf(stored) : {}),
+    ...reportedFields,
+    ...(reported.engineVersion === "" && stored !== undefined ? engineFieldsOf(stored) : {}),
     id,
     ...(formerProtocol > (reported.protocol ?? 1) ? { formerProtocol } : {}),
     ...(Object.keys(conditions).length === 0 ? {} : { conditions }),
@@ -33,10 +37,10 @@ export function mergeFacts(id: NodeId, stored: NodeStatus | undefined, reported:
 }
 
 /**
- * Returns the facts that come from the container engine. An agent that starts while its engine is down cannot report
+ * Returns the fields that come from the container engine. An agent that starts while its engine is down cannot report
  * them. If the labels were dropped, tasks with constraints on those labels would be moved.
  */
-function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resources }: NodeStatus): Partial<NodeStatus> {
+function engineFieldsOf({ engineVersion, engineLabels, platform, kernel, resources }: NodeStatus): Partial<NodeStatus> {
   return { engineVersion, engineLabels, platform, kernel, resources };
 }
 
@@ -45,12 +49,12 @@ function engineFactsOf({ engineVersion, engineLabels, platform, kernel, resource
  * condition is kept if the agent has not checked it yet. The `mesh` condition is always kept, because the coordinator
  * sets it, not the agent.
  */
-function mergeConditions(stored: NodeConditions, reported: Facts, nowMs: number): NodeConditions {
-  const unchecked = Object.entries(stored).filter(
+function mergeConditions(stored: NodeConditions, reported: NodeReport, nowMs: number): NodeConditions {
+  const keptConditions = Object.entries(stored).filter(
     ([name]) => name === "mesh" || reported.uncheckedConditions?.some((uncheckedName) => uncheckedName === name),
   );
   return mapConditions(
-    { ...Object.fromEntries(unchecked), ...reported.conditions },
+    { ...Object.fromEntries(keptConditions), ...reported.conditions },
     ({ reason, isReadOnly }, name) => ({
       reason,
       ...(isReadOnly === undefined ? {} : { isReadOnly }),

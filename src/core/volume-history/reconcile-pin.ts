@@ -4,10 +4,10 @@
 import type { ChangeSet } from "../commands/change-set.ts";
 import { putPin, repin } from "../commands/volumes/node-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedGlobally } from "../commands/volumes/volume-users.ts";
+import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { unknownHostsWithData } from "../facts/volume-holds.ts";
+import { unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -16,10 +16,10 @@ import type { IdSource, NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
-import { type Choice, confirmPin, findNewest, reportedLineages } from "./choose-copy.ts";
-import { copiesOf, type DataCopy, type Inventories, isAbsent } from "./inventory.ts";
+import { type CopyChoice, checkCopiesAgainstPin, findNewestCopy, reportedLineages } from "./choose-copy.ts";
+import { copiesOf, type DataCopy, type Inventories, isMissingOnNode } from "./inventory.ts";
 
-export type Review = {
+export type PinReconcileContext = {
   readonly state: State;
   readonly inventories: Inventories;
   readonly changeSet: ChangeSet;
@@ -34,40 +34,40 @@ export type Review = {
  * answered or is confirmed dead. The volume is skipped during a transfer, or if its data is mounted from somewhere else
  * (`isMounted`), for example by a volume driver.
  */
-export function reviewVolume(review: Review, volume: Volume, isAfterRestore: boolean): void {
-  const { state, inventories, changeSet } = review;
+export function reconcileVolumePin(context: PinReconcileContext, volume: Volume, isAfterRestore: boolean): void {
+  const { state, inventories, changeSet } = context;
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
   // Ignore copies whose deletion is pending: they may belong to an earlier volume with the same name.
   const deletions = state.volumeDeletion.get(volume.name)?.targets ?? [];
   const copies = copiesOf(inventories, volume.name).filter(
     ({ nodeId }) => !deletions.some((deletion) => deletion.nodeId === nodeId),
   );
-  const mayPinBeWrong = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftover(pin, copies);
+  const mayPinBeWrong = isAfterRestore || pin.conflict?.kind === "missing" || isPlacedOnLeftoverData(pin, copies);
   if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
-  const unknownHosts = unknownHostsWithData(state, volume);
+  const unknownHosts = unknownHostsThatMayHaveData(state, volume);
   let next = pin;
-  if (isMountedGlobally(state, volume)) next = withoutConflict(pin);
+  if (isMountedByGlobalService(state, volume)) next = withoutConflict(pin);
   // A host that joined after the backup may have this volume's data. Record that as a conflict, which remains when the
   // host is added again. So the volume stays blocked until the host's data has been compared.
   else if (!mayPinBeWrong && unknownHosts.length > 0)
-    next = applyChoice(review, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
-  else if (mayPinBeWrong) next = afterRestore(review, volume, pin, copies);
+    next = applyChoice(context, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
+  else if (mayPinBeWrong) next = rebuildPin(context, volume, pin, copies);
   else if (pin.nodeIds.length <= 1) {
     // A conflict between copies stays until a user resolves it.
-    const choice = pin.conflict === undefined ? confirmPin(pin, copies) : ({ kind: "unchanged" } as const);
-    next = withReportedCopies(review, volume, applyChoice(review, volume, pin, copies, choice), copies);
+    const choice = pin.conflict === undefined ? checkCopiesAgainstPin(pin, copies) : ({ kind: "unchanged" } as const);
+    next = withReportedCopies(context, volume, applyChoice(context, volume, pin, copies, choice), copies);
   }
-  if (!deepEqual(putPin(next), putPin(pin))) changeSet.change(putPin(next));
+  if (!deepEqual(putPin(next), putPin(pin))) changeSet.addChange(putPin(next));
   // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
-  else if (pin.conflict === undefined && !mayPinBeWrong && !isMountedGlobally(state, volume))
-    stopTasksOnNodes(state, changeSet, volume, (id) => pin.staleNodeIds?.includes(id) === true, review.nowMs);
+  else if (pin.conflict === undefined && !mayPinBeWrong && !isMountedByGlobalService(state, volume))
+    stopTasksOnNodes(state, changeSet, volume, (id) => pin.staleNodeIds?.includes(id) === true, context.nowMs);
 }
 
 /**
  * Whether a new volume was placed on a node that still has a replica or stale data under the same name. Such data is
  * left behind by `volume rm --keep-data`. A volume counts as new if its pin records no earlier data, use or conflict.
  */
-function isPlacedOnLeftover(
+function isPlacedOnLeftoverData(
   { nodeIds, lineage, createdOnNodeIds, hasReplacedData, conflict }: VolumePin,
   copies: readonly DataCopy[],
 ): boolean {
@@ -94,35 +94,40 @@ function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin 
 }
 
 /** Rebuilds a pin that may be wrong, for example after a restore, by looking for the newest reported copy. */
-function afterRestore(review: Review, volume: Volume, pin: VolumePin, allCopies: readonly DataCopy[]): VolumePin {
-  const { state, inventories, unknownNodes } = review;
+function rebuildPin(
+  context: PinReconcileContext,
+  volume: Volume,
+  pin: VolumePin,
+  allCopies: readonly DataCopy[],
+): VolumePin {
+  const { state, inventories, unknownNodes } = context;
   const clusterId = clusterOf(state).id;
   const copies = allCopies.filter(
     ({ nodeId, history, labels }) =>
       history !== undefined || labels["davit.cluster"] === clusterId || pin.nodeIds.includes(nodeId),
   );
-  const busyNodeIds = busyNodesOf(state, volume).filter((nodeId) => inventories.has(nodeId));
-  const newest = findNewest(pin, copies, busyNodeIds);
-  const awaitsUnknownNode = unknownNodes.length > 0 && busyNodeIds.length === 0 && newest.kind !== "diverged";
-  const isAwaitingAnswer = [...state.node.values()].some(
+  const mountingNodeIds = nodesUsingVolume(state, volume).filter((nodeId) => inventories.has(nodeId));
+  const newest = findNewestCopy(pin, copies, mountingNodeIds);
+  const awaitsUnknownNode = unknownNodes.length > 0 && mountingNodeIds.length === 0 && newest.kind !== "diverged";
+  const isAwaitingInventory = [...state.node.values()].some(
     ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && !inventories.has(id),
   );
-  if (isAwaitingAnswer) return pin;
+  if (isAwaitingInventory) return pin;
   // The data on a node that has not answered must not be marked as stale, because it may be newer than the pin says. It
   // is classified when the node answers.
   const answeredStaleNodeIds = (pin.staleNodeIds ?? []).filter(
     (nodeId) => inventories.has(nodeId) || !state.node.has(nodeId),
   );
-  const choice: Choice =
+  const choice: CopyChoice =
     awaitsUnknownNode && newest.kind !== "missing" ? { kind: "missing", nodes: unknownNodes } : newest;
-  const next = applyChoice(review, volume, { ...pin, staleNodeIds: answeredStaleNodeIds }, copies, choice);
-  if (choice.kind !== "use" && choice.kind !== "unchanged") return withReportedCopies(review, volume, next, copies);
-  relocateReplica(review, volume, next, copies);
-  return withReportedCopies(review, volume, withoutConflict(next), copies);
+  const next = applyChoice(context, volume, { ...pin, staleNodeIds: answeredStaleNodeIds }, copies, choice);
+  if (choice.kind !== "use" && choice.kind !== "unchanged") return withReportedCopies(context, volume, next, copies);
+  relocateReplica(context, volume, next, copies);
+  return withReportedCopies(context, volume, withoutConflict(next), copies);
 }
 
 /** Returns the nodes on which a task is running with the volume. */
-function busyNodesOf({ task, taskStatus }: State, { name }: Volume): readonly NodeId[] {
+function nodesUsingVolume({ task, taskStatus }: State, { name }: Volume): readonly NodeId[] {
   return [...task.values()].flatMap(({ id, nodeId, desired, volumes }) =>
     nodeId !== undefined && desired === "running" && volumes.includes(name) && taskStatus.get(id)?.state === "running"
       ? [nodeId]
@@ -131,11 +136,11 @@ function busyNodesOf({ task, taskStatus }: State, { name }: Volume): readonly No
 }
 
 function applyChoice(
-  { state, changeSet, nowMs, newId }: Review,
+  { state, changeSet, nowMs, newId }: PinReconcileContext,
   volume: Volume,
   pin: VolumePin,
   copies: readonly DataCopy[],
-  choice: Choice,
+  choice: CopyChoice,
 ): VolumePin {
   const subject = { kind: "volume", id: volume.id, name: volume.name };
   const lineages = reportedLineages(copies);
@@ -147,28 +152,28 @@ function applyChoice(
       return {
         ...withoutConflict(pin),
         lineage: next.lineage,
-        ...(hasPassedOverData(pin, copies) && { isForgotten: true }),
+        ...(hasPassedOverData(pin, copies) && { wasResetToEmpty: true }),
       };
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const message = `volume ${volume.name} is used on ${nodeName(state, nodeId)}, which has its newest data`;
-    changeSet.event({ type: "volume.located", subject, message });
+    changeSet.addEvent({ type: "volume.located", subject, message });
     return { ...next, createdOnNodeIds: [nodeId] };
   }
   const nodes = choice.kind === "missing" ? choice.nodes : choice.nodeIds.map((id) => nodeName(state, id)).sort();
   if (pin.conflict?.kind !== choice.kind) {
     const message = `volume ${volume.name} is blocked, because davit cannot tell which copy of its data is the newest: see davit status`;
-    changeSet.event({ type: "volume.conflict", subject, message });
+    changeSet.addEvent({ type: "volume.conflict", subject, message });
   }
   return { ...pin, conflict: { kind: choice.kind, nodes, lineages } };
 }
 
 /**
  * Finds the node that has a replica (standby copy) of the current data, and writes that node to the replica's record.
- * Deletes the record if it is no longer valid. `hasEmptyVolumes` means that the replica was synced by a davit version
+ * Deletes the record if it is no longer valid. `syncsEmptyVolumes` means that the replica was synced by a davit version
  * that also copies empty volumes.
  */
 function relocateReplica(
-  { state, inventories, changeSet }: Review,
+  { state, inventories, changeSet }: PinReconcileContext,
   volume: Volume,
   { nodeIds: [primaryNodeId] }: VolumePin,
   copies: readonly DataCopy[],
@@ -184,16 +189,17 @@ function relocateReplica(
   const atMs = replica?.history?.usedAtMs;
   if (replica !== undefined && atMs !== undefined) {
     const { nodeId } = replica;
-    changeSet.change({
+    changeSet.addChange({
       op: "put",
       kind: "volumeReplica",
-      record: { id, volumeIds, nodeId, snapshotAtMs: atMs, hasEmptyVolumes: true },
+      record: { id, volumeIds, nodeId, snapshotAtMs: atMs, syncsEmptyVolumes: true },
     });
     return;
   }
-  const recorded = copies.find(({ nodeId }) => nodeId === record.nodeId)?.history;
-  const hasOtherRole = record.nodeId === primaryNodeId || (recorded !== undefined && recorded.role !== "replica");
-  if (hasOtherRole || !inventories.has(record.nodeId)) changeSet.change({ op: "delete", kind: "volumeReplica", id });
+  const recordedNodeHistory = copies.find(({ nodeId }) => nodeId === record.nodeId)?.history;
+  const hasOtherRole =
+    record.nodeId === primaryNodeId || (recordedNodeHistory !== undefined && recordedNodeHistory.role !== "replica");
+  if (hasOtherRole || !inventories.has(record.nodeId)) changeSet.addChange({ op: "delete", kind: "volumeReplica", id });
 }
 
 /**
@@ -201,7 +207,7 @@ function relocateReplica(
  * exists.
  */
 function withReportedCopies(
-  { state, inventories }: Review,
+  { state, inventories }: PinReconcileContext,
   { name }: Volume,
   { isMissing: wasMissing, staleUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
   copies: readonly DataCopy[],
@@ -212,21 +218,24 @@ function withReportedCopies(
       ? pin.conflict?.kind === "diverged"
       : pin.conflict !== undefined || includesGeneration(pin.lineage, history.lineage.generation),
   );
-  const listed = (pin.staleNodeIds ?? []).filter((nodeId) => !isAbsent(inventories, nodeId, name));
-  const allStaleNodeIds = [...new Set([...listed, ...superseded.map(({ nodeId }) => nodeId)])];
+  const remainingStaleNodeIds = (pin.staleNodeIds ?? []).filter(
+    (nodeId) => !isMissingOnNode(inventories, nodeId, name),
+  );
+  const allStaleNodeIds = [...new Set([...remainingStaleNodeIds, ...superseded.map(({ nodeId }) => nodeId)])];
   const replicaNodeId = volumeReplicaOf(state, pin.id)?.nodeId;
-  const times = [...allStaleNodeIds, ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
+  const lastUsedTimes = [...allStaleNodeIds, ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
     const copy = copies.find((other) => other.nodeId === nodeId);
     const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
     return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
   });
   const [nodeId] = pin.createdOnNodeIds ?? [];
   const isMissing =
-    nodeId !== undefined && (inventories.has(nodeId) ? isAbsent(inventories, nodeId, name) : wasMissing === true);
+    nodeId !== undefined &&
+    (inventories.has(nodeId) ? isMissingOnNode(inventories, nodeId, name) : wasMissing === true);
   return {
     ...pin,
     staleNodeIds: allStaleNodeIds,
-    ...(times.length === 0 ? {} : { staleUsedAtMs: Object.fromEntries(times) }),
+    ...(lastUsedTimes.length === 0 ? {} : { staleUsedAtMs: Object.fromEntries(lastUsedTimes) }),
     ...(isMissing ? { isMissing } : {}),
   };
 }

@@ -14,32 +14,32 @@ import { ListenerReader, listeningPorts, readListeners } from "./listening.ts";
  */
 const PING_TIMEOUT_MS = 1_000;
 
-export class NodeFactsReader {
+export class NodeInfoReader {
   readonly #engine: ContainerEngine;
   readonly #clock: Clock;
-  readonly #staticFacts: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">;
-  readonly #ownPorts: () => ReadonlySet<string>;
+  readonly #staticInfo: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">;
+  readonly #getDavitPorts: () => ReadonlySet<string>;
   readonly #listeners = new ListenerReader();
   #info: EngineInfo | undefined;
 
   /**
-   * `staticFacts` do not change while the agent runs. `ownPorts` returns the host ports ("8080/tcp") of davit's running
-   * containers.
+   * `staticInfo` do not change while the agent runs. `getDavitPorts` returns the host ports ("8080/tcp") of davit's
+   * running containers.
    */
   constructor(
     engine: ContainerEngine,
     clock: Clock,
-    staticFacts: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">,
-    ownPorts: () => ReadonlySet<string>,
+    staticInfo: Pick<Welcome["node"], "bootId" | "agentVersion" | "protocol" | "meshKey" | "functionRuntime">,
+    getDavitPorts: () => ReadonlySet<string>,
   ) {
     this.#engine = engine;
     this.#clock = clock;
-    this.#staticFacts = staticFacts;
-    this.#ownPorts = ownPorts;
+    this.#staticInfo = staticInfo;
+    this.#getDavitPorts = getDavitPorts;
   }
 
   /** The engine's data directory, or undefined if the engine has never responded. */
-  get engineRoot(): string | undefined {
+  get engineDataDir(): string | undefined {
     return this.#info?.rootDir;
   }
 
@@ -58,17 +58,17 @@ export class NodeFactsReader {
   async read(): Promise<Welcome["node"]> {
     if (this.#info === undefined && (await this.#isEngineResponsive())) await this.refresh();
     const info = this.#info;
-    const ownPorts = this.#ownPorts();
+    const davitPorts = this.#getDavitPorts();
     const sockets = readListeners();
     return {
-      ...this.#staticFacts,
+      ...this.#staticInfo,
       engineVersion: info?.version ?? "",
       engineLabels: info?.labels ?? {},
       platform: { os: info?.os ?? process.platform, arch: platformArch(info?.arch ?? process.arch) },
       kernel: info?.kernel ?? "",
       resources: { cpus: info?.cpus ?? 0, memoryBytes: info?.memoryBytes ?? 0, generic: {} },
-      listening: listeningPorts(ownPorts, sockets),
-      listeners: this.#listeners.read(ownPorts, sockets),
+      listening: listeningPorts(davitPorts, sockets),
+      listeners: this.#listeners.read(davitPorts, sockets),
     };
   }
 

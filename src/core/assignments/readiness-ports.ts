@@ -2,7 +2,7 @@
 // before it receives connections. Pure.
 
 import type { ReadinessPorts } from "../model/assignments.ts";
-import { FUNCTION_PORT, isFunction } from "../model/function.ts";
+import { FUNCTION_PORT, isServerlessFunction } from "../model/function.ts";
 import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service-spec.ts";
 
 /**
@@ -10,7 +10,7 @@ import { DEFAULT_SETTLE_MS, isJobMode, type ServiceSpec } from "../model/service
  * Returns undefined if ports do not decide readiness. That is the case if the service has a health check, is a job,
  * sets its own `networkMode`, or sets its own `settleMs` (how long a task must run before it counts as ready).
  */
-export function awaitedPorts({
+export function readinessPortsOf({
   mode,
   template,
   ingress = [],
@@ -23,7 +23,7 @@ export function awaitedPorts({
   if (hasHealthCheck || settleMs !== DEFAULT_SETTLE_MS || isJobMode(mode) || container.networkMode !== undefined)
     return undefined;
   const published = ports.filter(({ protocol }) => protocol === "tcp").map(({ target }) => target);
-  const functionPorts = isFunction(container) ? [FUNCTION_PORT] : [];
+  const functionPorts = isServerlessFunction(container) ? [FUNCTION_PORT] : [];
   const routed = sortedUnique([...functionPorts, ...published, ...ingress.map(({ port }) => port)]);
   return { called: routed, declared: sortedUnique(scale?.ports ?? exposed).filter((port) => !routed.includes(port)) };
 }
@@ -38,8 +38,8 @@ const MAX_EXPOSED_PORTS = 100;
  * Adds the `expose` ports to a specification, but only if they determine when its tasks are ready. In all other cases,
  * adding them would needlessly create a new service version.
  */
-export function withExposed(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
-  const readinessPorts = awaitedPorts(spec);
+export function withExposedPorts(spec: ServiceSpec, ports: readonly number[]): ServiceSpec {
+  const readinessPorts = readinessPortsOf(spec);
   if (
     ports.length === 0 ||
     readinessPorts === undefined ||

@@ -1,0 +1,123 @@
+// Defines the replicated row of a pair (a primary coordinator and its standby), and the rules that compare two members'
+// data. docs/internals.md explains the protocol. Pure.
+
+import type { NodeId } from "../model/ids.ts";
+
+/**
+ * Permission for one member to continue without the other. The node `witness` grants it only once. If the witness is
+ * the primary, the vote is stored on the primary's disk.
+ */
+export type Vote = { readonly id: string; readonly witness: NodeId };
+
+export type PairRecord = {
+  /** Distinguishes this pair from an earlier pair of the same machines. */
+  readonly id: string;
+  /** Increases each time a member continues without the other. A term has one primary. */
+  readonly term: number;
+  readonly primary: NodeId;
+  readonly standby: NodeId;
+  /** None: the primary is alone. One: the members are paired. Two: the first is being replaced by the second. */
+  readonly votes: readonly Vote[];
+  /** The witness that the user chose. While it is unreachable, another node acts as the witness. */
+  readonly preferredWitness?: NodeId;
+  /** The newest term that began with `davit takeover`. */
+  readonly forcedTerm?: number;
+};
+
+/** Describes the newest write in a member's database. */
+export type DatabaseHead = {
+  /** Absent without a standby, and on a new standby before its first copy. */
+  readonly row?: PairRecord;
+  /** Counts the writes since the row was created. */
+  readonly position: number;
+  /** The nonce of the newest epoch. It tells two histories with the same position apart. */
+  readonly epochNonce: string;
+  readonly schema: number;
+};
+
+/** The content of MEMBER_FILE, which is not replicated: which of the two members this machine is. */
+export type MemberIdentity = { readonly pair: string; readonly node: NodeId };
+export const MEMBER_FILE = "member.json";
+
+export const PAIR_HEARTBEAT_MS = 500;
+/** The duration of the primary's lease, counted from the sending of a heartbeat that the standby answered. */
+export const PRIMARY_LEASE_MS = 4_000;
+/** The standby requests the votes after this long without a heartbeat: the lease plus a margin for clock drift. */
+export const STANDBY_WAIT_MS = 4_100;
+/**
+ * The primary requests the votes after this long without an answer. This is shorter than the standby's wait, so a
+ * broken connection between the two causes no takeover.
+ */
+export const PRIMARY_HEARTBEAT_TIMEOUT_MS = 1_500;
+/** A disk or a standby that makes no progress with a write for this long counts as failed. */
+export const WRITE_STALL_TIMEOUT_MS = 5_000;
+/** A starting primary waits this long for the other member's term. */
+export const START_WAIT_MS = 3_000;
+/** A witness that a member has not reached for this long is replaced. */
+export const WITNESS_TIMEOUT_MS = 6_000;
+
+export function isPaired(pairRecord: PairRecord | undefined): boolean {
+  return pairRecord !== undefined && pairRecord.votes.length > 0;
+}
+
+export function otherMember(pairRecord: PairRecord, self: NodeId): NodeId {
+  return pairRecord.primary === self ? pairRecord.standby : pairRecord.primary;
+}
+
+/** Whether the standby needs the primary's help to take over, because a vote is stored on the primary's disk. */
+export function hasVoteOnPrimary(pairRecord: PairRecord): boolean {
+  return pairRecord.votes.some(({ witness }) => witness === pairRecord.primary);
+}
+
+/** Returns the row that a member writes once it has all votes of `row`. */
+export function recordForSolePrimary(pairRecord: PairRecord, self: NodeId): PairRecord {
+  return { ...pairRecord, term: pairRecord.term + 1, primary: self, standby: otherMember(pairRecord, self), votes: [] };
+}
+
+/** Returns the row that `davit takeover` writes. Skips one term, which the other member may already have used. */
+export function recordForForcedTakeover(pairRecord: PairRecord, self: NodeId): PairRecord {
+  const term = pairRecord.term + 2;
+  return { ...recordForSolePrimary(pairRecord, self), term, forcedTerm: term };
+}
+
+export function isSamePairRecord(a: PairRecord | undefined, b: PairRecord | undefined): boolean {
+  return JSON.stringify(a) === JSON.stringify(b);
+}
+
+export function isSameData(a: DatabaseHead, b: DatabaseHead): boolean {
+  return (
+    a.position === b.position &&
+    a.epochNonce === b.epochNonce &&
+    a.schema === b.schema &&
+    isSamePairRecord(a.row, b.row)
+  );
+}
+
+/** Whether both have the same term and primary. Only then does a standby grant the primary's lease. */
+export function isSameTerm({ row: a }: DatabaseHead, { row: b }: DatabaseHead): boolean {
+  return a !== undefined && a.term === b?.term && a.primary === b.primary;
+}
+
+/** Whether a member with `localData` may store a primary's data, which ends at `sent`. */
+export function acceptsData(localData: DatabaseHead, sent: DatabaseHead): boolean {
+  if ((sent.row?.term ?? 0) > (localData.row?.term ?? 0)) return true;
+  return isSameTerm(localData, sent) && sent.position >= localData.position;
+}
+
+/**
+ * Why a primary must stop acting. `replaced`: the other member has a higher term. `tie`: both were forced to the same
+ * term. `behind`: its standby has writes that it lacks, so its own data was reverted to an older state.
+ */
+export type StepDownReason = "replaced" | "tie" | "behind";
+
+/** Returns why a primary with `localData` must step down in favour of the other member, or undefined if it need not. */
+export function stepDownReason(localData: DatabaseHead, other: DatabaseHead): StepDownReason | undefined {
+  if (localData.row === undefined || other.row === undefined || other.row.term < localData.row.term) return undefined;
+  if (other.row.primary !== localData.row.primary) return other.row.term > localData.row.term ? "replaced" : "tie";
+  return other.row.term > localData.row.term || other.position > localData.position ? "behind" : undefined;
+}
+
+/** Whether `localData` is from a term before a `davit takeover`. It may then have changes and epochs that `winner` lacks. */
+export function isSupersededByTakeover(localData: DatabaseHead, winner: DatabaseHead): boolean {
+  return localData.row !== undefined && localData.row.term < (winner.row?.forcedTerm ?? 0);
+}
