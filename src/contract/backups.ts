@@ -21,7 +21,7 @@ export const volumeBackupSchema = z
     bytes: optional(integer),
     /** Warnings about backup settings that had no effect in the last backup. Absent if there are none. */
     warnings: optional(z.array(text)),
-    /** Set while old backups are kept because most of the volume's data was deleted or rewritten. */
+    /** Set while old backups are kept because most of the volume's data was deleted, rewritten or replaced with an older copy. */
     hasShrunk: optional(z.literal(true)),
     /** The reasons why backups cannot work with the current settings. Absent if none is known. */
     obstacles: optional(z.array(text)),

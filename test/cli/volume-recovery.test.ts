@@ -426,6 +426,25 @@ test("the advice for a lost volume names the newest old copy first, and says if 
   expect(adviceFor("/srv")).toContain("if /srv is a share that NODE has too");
 });
 
+test("the advice for a lost volume and `volume promote` both say if the backup is newer than the second copy", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs - 60_000 });
+  const cli = new Harness({ client, answers: ["n", "n"] });
+  for (const [ageMs, first] of [
+    [90_000, "promote"],
+    [30_000, "restore"],
+  ] as const) {
+    const lastBackup = { atMs: nowMs - ageMs, snapshot: "abc", bytes: 1 };
+    state.volumeBackup.set(id, { id, repository: "n2:/srv", lastBackup });
+    backend.run(1_000);
+    const volume = await client("GET /v1/volumes/{ref}", { ref: "shop_data" });
+    expect(recoveryAdvice(volume, () => 0)).toContain(`run davit volume ${first} shop_data`);
+    await cli.run("volume", "promote", "shop_data");
+    expect(cli.stderr.includes("To use it instead: davit volume restore shop_data")).toBe(first === "restore");
+  }
+});
+
 test("a drain does not call a node empty while it has backups, and `status` names them after the node is removed", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;

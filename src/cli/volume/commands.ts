@@ -418,6 +418,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
       nodes,
       removedNodes = [],
       isMissing,
+      backup,
     } = await client("GET /v1/volumes/{ref}", { ref });
     if (replica?.at !== undefined) {
       const age = formatAge(replica.at, this.nowMs());
@@ -426,6 +427,11 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         this,
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
+      if (backup?.lastAt !== undefined && backup.lastAt > replica.at)
+        printInfo(
+          this,
+          `warning: the last backup is ${formatAge(backup.lastAt, this.nowMs())} old, so it may have some of those writes. To use it instead: davit volume restore ${name} --node ${replica.node}`,
+        );
       if (!yes && !this.canPrompt) printInfo(this, "there is no terminal, so davit promotes the copy without asking");
       else if (!yes && !(await askYesNo(this, "Use the copy?"))) return printInfo(this, "nothing was changed");
     }

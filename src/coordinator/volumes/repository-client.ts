@@ -2,6 +2,7 @@
 // location), restic is connected to an SFTP server there. A `direct` location is one that restic opens by itself: S3,
 // or a folder on its own node.
 
+import { posix } from "node:path";
 import type { BackupRepository } from "../../core/model/backup-repository.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { FailedBackups } from "../../core/model/volume-backup.ts";
@@ -14,9 +15,12 @@ import type {
 } from "../../core/protocol/backup-calls.ts";
 import type { PeerRoute, VolumeRequest } from "../../core/protocol/volume-operations.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
+import { AGENT_DIR, CONFIG_DIR, STATE_DIR, USER_HOME } from "../../ssh/paths.ts";
 import type { VolumeOperations } from "../agent-client/volume-operations.ts";
 import type { PeerPipe } from "./peer-pipes.ts";
 import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
+
+const FOLDERS_DELETED_WITH_NODE = [STATE_DIR, CONFIG_DIR, USER_HOME, AGENT_DIR] as const;
 
 /** The backups of a volume in a repository, and the node that runs restic. */
 export type BackupTarget = {
@@ -110,8 +114,11 @@ export function createRepositoryClient(
       }
     },
     unsafeFolderReason: async ({ node, sourceVolumeName, repository, repositoryNode = node, hasOldAgent }) => {
-      if (hasOldAgent === true || repository.kind === "s3" || repository.kind === "sftp") return undefined;
+      if (repository.kind === "s3" || repository.kind === "sftp") return undefined;
       const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
+      const ownFolder = FOLDERS_DELETED_WITH_NODE.find((own) => posix.normalize(request.path).startsWith(`${own}/`));
+      if (ownFolder !== undefined) return `it is inside ${ownFolder}, so davit node rm deletes the backups`;
+      if (hasOldAgent === true) return undefined;
       return (await operations.call(repositoryNode, "checkBackupFolder", request)).risk;
     },
     newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),

@@ -130,8 +130,8 @@ export type VolumeBackup = {
     readonly isRewritten?: true;
   };
   /**
-   * The last backup before the volume lost most of its data. While it is set, the retention policy removes nothing. A
-   * forced backup clears it.
+   * The last backup before the volume lost most of its data, or continued from an older copy. While it is set, the
+   * retention policy removes nothing. A forced backup clears it.
    */
   readonly lastBackupBeforeDataLoss?: SnapshotSize;
   /**

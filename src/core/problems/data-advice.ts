@@ -1,5 +1,5 @@
-// Builds the advice for a volume whose current data is unavailable. The options, from best to worst, are: the volume's
-// replica on another node (users know it as its "second copy"), a backup, stale data, and an empty volume. Pure.
+// Builds the advice for a volume whose current data is unavailable. The options, from best to worst, are: the newer of
+// its second copy and its last backup, the older of these, stale data, and an empty volume. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
@@ -21,8 +21,7 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
     const at = lastUseOf(oldNode);
     return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${formatAge(at)} ago`})`;
   });
-  // These options are better than an empty volume. `copy` is the volume's replica.
-  const recoveryOptions = [
+  const copyAndBackup = [
     ...(copy?.at === undefined
       ? []
       : [`davit volume promote ${name} (the second copy on ${copy.node}, ${formatAge(copy.at)} old)`]),
@@ -31,6 +30,10 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
       : [
           `davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${formatAge(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""})`,
         ]),
+  ];
+  // These options are better than an empty volume.
+  const recoveryOptions = [
+    ...((backup?.lastAt ?? "") > (copy?.at ?? "") ? copyAndBackup.toReversed() : copyAndBackup),
     ...(backup?.repository === undefined || backup.lastAt !== undefined
       ? []
       : [`davit volume restore ${name} --node ${node ?? "NODE"} (if ${backup.repository} has a backup)`]),

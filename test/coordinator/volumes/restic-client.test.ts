@@ -385,3 +385,8 @@ test("creating a backup repository on another node overwrites the leftovers of a
   host.sh("rm far/config; touch far/snapshots/one");
   await expect(store("third")).rejects.toThrow("holds backups, but its file 'config' is missing");
 });
+
+test("a new backup repository is refused in a folder that is deleted with the node", async () => {
+  const repository = { kind: "directory", path: "/srv/../var/lib/davit/backups" } as const;
+  await expect(restic.createRepository({ ...place, repository }, [])).rejects.toThrow("davit node rm deletes");
+});
