@@ -14,9 +14,9 @@ import { collect, deploy, refusal, serve, type Serving, until } from "./serving.
 
 type Confined = Serving & { readonly ci: DavitClient; readonly token: string };
 
-async function confinedTo(serving: Serving, stack: string, role: "deployer" | "viewer" = "deployer") {
-  const name = `${role} of ${stack.replace("*", "")}`;
-  const { token } = await serving.client("POST /v1/tokens", { body: { name, role, stack, confined: true } });
+async function confinedTo(serving: Serving, pattern: string, role: "deployer" | "viewer" = "deployer") {
+  const name = `${role} of ${pattern.replace("*", "")}`;
+  const { token } = await serving.client("POST /v1/tokens", { body: { name, role, stack: pattern, confined: true } });
   return { token, ci: createClient({ kind: "url", url: serving.url, token }) };
 }
 
@@ -344,7 +344,7 @@ describe("names", () => {
     const { ci, client } = await setUp();
     await deploy(client, stack({}, {}, "ci_a"));
     await forbidden(deploy(ci, stack({ volumes: ["a_b:/d"] }, { volumes: { a_b: {} } })));
-    await forbidden(deploy(ci, stack({}, { services: { a_b: { image: "web:v1" } } })));
+    expect(await forbidden(deploy(ci, stack({}, { services: { a_b: { image: "web:v1" } } })))).toContain("ci_a_b");
     await deploy(ci, stack({}, { services: { b_a: { image: "web:v1" } } }));
   });
 
@@ -439,7 +439,7 @@ describe("a stack that an admin has made privileged", () => {
       await deploy(client, spec);
       backend.run(60_000);
     }
-    await forbidden(ci("POST /v1/stacks/{name}/rollback", { name: "ci" }));
+    expect(await forbidden(ci("POST /v1/stacks/{name}/rollback", { name: "ci" }))).toContain("is privileged");
     await ci("POST /v1/services/{ref}/stop", X);
     await forbidden(ci("POST /v1/services/{ref}/rollback", { ...X, body: { to: 1 } }));
   });
