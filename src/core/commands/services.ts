@@ -20,6 +20,7 @@ import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./c
 import { describeDigestChange, nextImageDigest, nextTemplateHash } from "./image-digests.ts";
 import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
+import { volumeExists } from "./volumes/volume-deletions.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, currentVersion, rollbackTarget, specOf, versionsOf } from "./versions.ts";
@@ -184,6 +185,7 @@ export function revertToVersion(
   isAbort = false,
 ): CommandOutcome<Service> {
   const changeSet = new ChangeSet();
+  checkVolumesExist(state, service, targetVersion);
   const next = applyRollback(changeSet, service, targetVersion, context, isAbort);
   restartDependents(state, changeSet, [next], context);
   return changeSet.finish(next);
@@ -209,6 +211,19 @@ export function applyRollback(
   });
   changeSet.addEvent(serviceEvent("service.rolled_back", next, change));
   return next;
+}
+
+/** Throws `conflict` if the version mounts a volume that has been removed, because its tasks would get an empty one. */
+export function checkVolumesExist(state: State, service: Service, version: number): void {
+  const mounts = state.serviceVersion.get(versionKey(service.id, version))?.spec.template.container.mounts ?? [];
+  const names = mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : []));
+  const removedName = names.find((name) => !volumeExists(state, name));
+  if (removedName === undefined) return;
+  throw new DavitError(
+    "conflict",
+    `cannot roll back ${service.name}: version ${version} mounts the volume ${removedName}, which has been removed`,
+    { hint: "deploy the earlier Compose file, with a volume that has the data" },
+  );
 }
 
 /** Returns the service without its `stopped` field, so that it has tasks again. */

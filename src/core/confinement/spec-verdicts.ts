@@ -223,6 +223,7 @@ export const volumeNeeds = fields<Volume>({
   originalName: "allowed",
   isKeptAfterDataLoss: "allowed",
   isUnclaimed: "allowed",
+  isDeclaredExternal: "allowed",
 });
 
 export const networkNeeds = fields<Network>({

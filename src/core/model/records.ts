@@ -497,6 +497,8 @@ export type Volume = VolumeSpec & {
    * becomes its owner.
    */
   readonly isUnclaimed?: true;
+  /** Set if the stack that created the volume now declares it as external. Removing the stack then keeps the volume. */
+  readonly isDeclaredExternal?: true;
   readonly id: VolumeId;
   readonly index: number;
   readonly createdAtMs: WallMs;

@@ -252,7 +252,7 @@ export function removeStack(input: {
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
     const removedVolumes = volumes
-      .filter(({ name }) => !input.keptVolumes?.includes(name))
+      .filter(({ name, isDeclaredExternal }) => isDeclaredExternal !== true && !input.keptVolumes?.includes(name))
       .filter((volume) =>
         input.volumes === "unshared"
           ? !volume.external && findMountingServiceOutsideStack(deploy, volume) === undefined

@@ -104,7 +104,11 @@ function limitDeletionToCreatedVolumes(change: Change): Change {
 }
 
 function ownVolumes(state: State, stack: string): readonly Volume[] {
-  return [...state.volume.values()].filter((volume) => volume.stack === stack && !volume.external);
+  return [...state.volume.values()].filter((volume) => isOwnVolume(volume, stack));
+}
+
+function isOwnVolume(volume: Volume, stack: string): boolean {
+  return volume.stack === stack && !volume.external && volume.isDeclaredExternal !== true;
 }
 
 /** Adds changes to `outcome` that set this expiry time on the stack's services and own volumes. Undefined clears it. */
@@ -129,8 +133,9 @@ function withExpiry<Result>(
     if (change.op !== "put") return change;
     if (change.kind === "service" && change.record.stack === stack)
       return { ...change, record: setExpiry(change.record) };
-    const isOwnVolume = change.kind === "volume" && change.record.stack === stack && !change.record.external;
-    return isOwnVolume ? { ...change, record: setExpiry(change.record) } : change;
+    return change.kind === "volume" && isOwnVolume(change.record, stack)
+      ? { ...change, record: setExpiry(change.record) }
+      : change;
   });
   return {
     ...outcome,

@@ -9,7 +9,7 @@ import type { State } from "../../model/world.ts";
 import { ChangeSet } from "../change-set.ts";
 import type { Command } from "../command.ts";
 import { describeDigestChange } from "../image-digests.ts";
-import { applyRollback, restartDependents } from "../services.ts";
+import { applyRollback, checkVolumesExist, restartDependents } from "../services.ts";
 import { currentVersion, rollbackTarget, versionsOf } from "../versions.ts";
 import type { DeployResult } from "./deploy-stack.ts";
 import { byName } from "./deployment.ts";
@@ -33,6 +33,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
         warnings.push(`version ${service.previousVersion} of ${service.name} is skipped, because it failed`);
       const current = currentVersion(state, service);
       warnings.push(...changedVolumeWarnings(current.spec, target.spec));
+      checkVolumesExist(state, service, target.version);
       reverted.push(applyRollback(changeSet, service, target.version, context));
       steps.push({
         kind: "update",

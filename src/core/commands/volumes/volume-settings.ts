@@ -56,8 +56,9 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
   const { id, index: _index, createdAtMs, configuredByStack, expiresAtMs, ...existingSpec } = existing;
   // Keep an existing folder volume's specification: its initial files matter only when it is created.
   const isFolder = existing.folder !== undefined && spec.folder !== undefined;
-  const expiry = expiresAtMs === undefined ? {} : { expiresAtMs };
-  const base = { ...(spec.external || isFolder ? existingSpec : spec), ...expiry, id, createdAtMs };
+  const isDeclaredExternal = spec.external && !existing.external && existing.stack === stack;
+  const lifetime = isDeclaredExternal ? { isDeclaredExternal } : expiresAtMs === undefined ? {} : { expiresAtMs };
+  const base = { ...(spec.external || isFolder ? existingSpec : spec), ...lifetime, id, createdAtMs };
   const isOwner = owningStackOf(base) === stack;
   if (!isOwner && !canReplaceSettings(state, stack, existing, spec)) {
     const withExistingSettings = withSettings(base, { ...existing, labels: base.labels });
@@ -99,8 +100,11 @@ export function withSettings<VolumeLike extends Settings>(
 }
 
 /** Describes a change for the deployment plan, like "its backups end, its second copy changed". */
-export function describeSettingsChange(before: Settings, after: Settings): string {
+export function describeSettingsChange(before: Unindexed<"volume">, after: Unindexed<"volume">): string {
   const changes = [
+    before.isDeclaredExternal === after.isDeclaredExternal
+      ? undefined
+      : `it is ${after.isDeclaredExternal === true ? "external now" : "no longer external"}`,
     deepEqual(before.labels, after.labels) ? undefined : "its labels changed",
     describeBackupChange(before, after),
     deepEqual(before.copy, after.copy) ? undefined : `its second copy ${after.copy === undefined ? "ends" : "changed"}`,
