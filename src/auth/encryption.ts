@@ -1,4 +1,4 @@
-// Encrypts ("seals") private data for the store with AES-256-GCM and the key in secret.key. A sealed string starts with
+// Encrypts private data for the store with AES-256-GCM and the key in secret.key. The encrypted text starts with
 // a format version, so the format can change later. No associated data is used. Synchronous.
 
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";

@@ -1,5 +1,5 @@
 // Implements the Backend interface, through which the HTTP API reaches the commit queue, the controllers and the nodes.
-// A "world" is the stored state plus runtime data such as node reachability. To "seal" a value is to encrypt it.
+// A "world" is the stored state plus runtime data such as node reachability.
 
 import { inspectCertificate } from "../certificates/inspect.ts";
 import type { Backend, NodeSessionStatus, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";

@@ -373,7 +373,7 @@ export class Coordinator {
         return this.#presence.presence.get(id) === "lost" ? committed : Promise.resolve();
       },
       onTaskStatuses: (id, frame) => this.#reports.addTaskStatuses(id, frame.tasks, frame.removedTaskIds),
-      onNodeReport: (id, nodeReport) => this.#reports.nodeReport(id, nodeReport),
+      onNodeReport: (id, nodeReport) => this.#reports.addNodeReport(id, nodeReport),
       onMetrics: (id, frame) => void this.#metrics.set(id, frame.metrics),
       onActivity: (id, frame) => this.#scaleToZero.recordActivity(id, frame),
       onProgress: (id, progress) => {

@@ -50,7 +50,7 @@ const LATER = /\b(TODO|FIXME|XXX)\b/;
 
 /** Metaphors that once were names. docs/internals.md lists the terms to use. */
 const RETIRED_NAMES =
-  /(?:\b|_|[a-z](?=[A-Z]))(?:[Dd]oors?|[Ss]eat|[Dd]esk|[Oo]bedience|[Cc]hores?|[Dd]oomed|[Hh]omeOf|[Hh]omeless|[Pp]atience)(?![a-z])|(?:\b|_)(?:DOORS?|SEATS?|PATIENCE|WAY_OUT)(?![A-Z])/;
+  /(?:\b|_|[a-z](?=[A-Z]))(?:[Dd]oors?|[Ss]eat|[Dd]esk|[Oo]bedience|[Cc]hores?|[Dd]oomed|[Hh]omeOf|[Hh]omeless|[Pp]atience|[Uu]nseal|[Ee]pochChain|[Pp]airRow|[Oo]wnData|[Ii]sStranded)(?![a-z])|(?:\b|_)(?:DOORS?|SEATS?|PATIENCE|WAY_OUT)(?![A-Z])/;
 /** The only source files that name the released JSON field `wayOut`. */
 const WRITES_RELEASED_JSON =
   /^src\/(contract\/(problem|nodes)|core\/model\/errors|client\/response-errors|api\/nodes|cli\/node\/check)\.ts$/;

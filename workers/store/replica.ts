@@ -77,7 +77,7 @@ export class Replica {
       syncPath(dirname(path));
       connection.reopen();
     } catch (error) {
-      // Even on a full disk this is no DiskFullError, because the database may have changed.
+      // Never throw DiskFullError here. It means that nothing was written, but the database may have changed.
       throw new DavitError("storage_failed", storageError(error, path).message, { cause: error });
     }
     return this.head();

@@ -80,7 +80,9 @@ export async function findServices(
   }
   const candidates = flags.projectName === undefined ? allServices : stackServices;
   const services = names.map((name) => {
-    const found = stackServices.find((one) => shortName(one) === name) ?? candidates.find((one) => one.name === name);
+    const found =
+      stackServices.find((service) => shortName(service) === name) ??
+      candidates.find((service) => service.name === name);
     if (found === undefined) throw unknownServiceError(name, stack, stackServices);
     return found;
   });

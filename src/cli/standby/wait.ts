@@ -6,10 +6,10 @@ import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { waitForOperation } from "../poll.ts";
 
-/** How long a command waits while nothing is being copied. A pair that has not formed by then needs a person. */
+/** How long a command waits while nothing is being copied. After that, the user must intervene. */
 const SETTLE_TIMEOUT_MS = 60_000;
 
-/** Prints the start of each step, and the results that say more than that. */
+/** Prints each progress message, unless it repeats the previous one. */
 export function progressPrinter(context: CliContext, node: string): (progress: JoinProgress) => void {
   let lastMessage = "";
   return ({ state, message }) => {

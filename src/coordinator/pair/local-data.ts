@@ -134,7 +134,7 @@ export class LocalData {
     return this.#pairRecordQueue.run(work);
   }
 
-  /** Writes `next` if the row still equals `expected` and `shouldReplace` returns true. Returns whether it did. */
+  /** Writes `next` if the record still equals `expected` and `shouldReplace` returns true. Returns whether it did. */
   replacePairRecord(
     expected: PairRecord | undefined,
     next: PairRecord | undefined,

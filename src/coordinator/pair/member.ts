@@ -79,7 +79,7 @@ export class PairMember {
     const identity = await readMemberIdentity(store, head.row);
     const records = identity === undefined ? { state: emptyState(), epochHistory: [] } : await store.loadForMember();
     const member = new PairMember(input, head, records);
-    // Without a row, only an empty database waits for a copy.
+    // Without a pair record, only an empty database belongs to a member: a new standby that awaits its first copy.
     if (identity !== undefined && (head.row !== undefined || records.state.cluster.size === 0)) {
       member.#startRoles(identity, false);
       return member;

@@ -159,7 +159,7 @@ export class Primary {
   async handOver(): Promise<boolean> {
     const { localData, identity, log } = this.#context;
     try {
-      // The standby needs the votes of its own row, which may differ from this member's.
+      // The standby needs the votes of its own pair record, which may differ from this member's.
       const reply = await this.#link.request(() => this.#buildHeartbeat(), PRIMARY_HEARTBEAT_TIMEOUT_MS);
       const pairRecord = reply.type === "alive" && reply.disk === "ok" ? reply.head.row : undefined;
       if (pairRecord?.primary !== identity.node || !isPaired(pairRecord)) return false;

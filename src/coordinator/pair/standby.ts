@@ -1,6 +1,6 @@
 // Runs the standby coordinator: it answers the primary's heartbeats, stores the primary's data, and takes over when the
 // primary is silent or hands over. A former primary uses this class too, until it has the new primary's data. A member
-// is either of the two coordinators. The row (`PairRecord`) is the replicated record that says which one is the primary.
+// is either of the two coordinators. The replicated pair record says which one is the primary.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Change } from "../../core/model/records.ts";
@@ -26,7 +26,7 @@ import { retryDelayMs, type WitnessClient } from "./witnesses.ts";
 export type StandbyEvents = {
   /** Called with the data of a member that claims to be the primary. Returns false if this process must not follow it. */
   readonly onPrimarySeen: (head: DatabaseHead) => boolean;
-  /** Called when the row on this member's disk says that it is the primary. */
+  /** Called when the pair record on this member's disk says that it is the primary. */
   readonly onTookOver: () => void;
 };
 
@@ -52,7 +52,7 @@ export class Standby {
   #takeoverAttempt: Promise<void> | undefined;
   #takeoverFailure: PairProblemCause | undefined;
   #retryAtMs = 0;
-  /** The row that makes this member the primary is being written. */
+  /** The pair record that makes this member the primary is being written. */
   #isTakingOver = false;
   #isStopped = false;
 
@@ -166,7 +166,7 @@ export class Standby {
         return (localData.head = await localData.trackWrite(localData.store.replay(JSON.parse(received) as string[])));
       const keepsOldDatabase = isSupersededByTakeover(localData.head, head);
       const newHead = await localData.trackWrite(localData.store.replaceWithDump(received, keepsOldDatabase));
-      // Reload the nodes and keys from the new database before the new row becomes visible.
+      // Reload the nodes and keys from the new database before the new pair record becomes visible.
       await localData.refresh().finally(() => (localData.head = newHead));
       if (keepsOldDatabase)
         log.warn("the other member has taken over by force; this one's database is kept in replaced-…");

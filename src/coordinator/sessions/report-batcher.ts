@@ -65,8 +65,8 @@ export class ReportBatcher {
     this.#schedule(isUrgent ? URGENT_BATCH_MS : BATCH_MS);
   }
 
-  nodeReport(nodeId: NodeId, facts: NodeReport): void {
-    this.#nodeReports.set(nodeId, facts);
+  addNodeReport(nodeId: NodeId, nodeReport: NodeReport): void {
+    this.#nodeReports.set(nodeId, nodeReport);
     this.#schedule(URGENT_BATCH_MS);
   }
 
@@ -74,8 +74,8 @@ export class ReportBatcher {
    * Commits the first report of a connecting node immediately. Resolves when the commit has succeeded or failed. Until
    * then, the stored status of its tasks may be stale.
    */
-  commitFirstReport(nodeId: NodeId, facts: NodeReport, statuses: readonly TaskStatus[]): Promise<void> {
-    this.nodeReport(nodeId, facts);
+  commitFirstReport(nodeId: NodeId, nodeReport: NodeReport, statuses: readonly TaskStatus[]): Promise<void> {
+    this.addNodeReport(nodeId, nodeReport);
     this.addTaskStatuses(nodeId, statuses, []);
     return this.#flush();
   }

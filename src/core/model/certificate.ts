@@ -1,5 +1,5 @@
-// Defines the records for host certificates, ACME accounts and the cluster's own CA. Private keys are stored encrypted
-// ("sealed"). Times are wall-clock milliseconds since 1970. Pure.
+// Defines the records for host certificates, ACME accounts and the cluster's own CA. Private keys are stored encrypted.
+// Times are wall-clock milliseconds since 1970. Pure.
 
 /**
  * A TLS certificate for ingress hosts. Its ID is the host name, or the name that the user chose. The source `own` means

@@ -1,5 +1,5 @@
-// Defines the replicated row of a pair (a primary coordinator and its standby), and the rules that compare two members'
-// data. docs/internals.md explains the protocol. Pure.
+// Defines the replicated record of a pair (a primary coordinator and its standby), and the rules that compare two
+// members' data. docs/internals.md explains the protocol. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 
@@ -28,7 +28,7 @@ export type PairRecord = {
 export type DatabaseHead = {
   /** Absent without a standby, and on a new standby before its first copy. */
   readonly row?: PairRecord;
-  /** Counts the writes since the row was created. */
+  /** Counts the writes since the pair record was created. */
   readonly position: number;
   /** The nonce of the newest epoch. It tells two histories with the same position apart. */
   readonly epochNonce: string;
@@ -69,12 +69,12 @@ export function hasVoteOnPrimary(pairRecord: PairRecord): boolean {
   return pairRecord.votes.some(({ witness }) => witness === pairRecord.primary);
 }
 
-/** Returns the row that a member writes once it has all votes of `row`. */
+/** Returns the pair record that a member writes once it has all votes of `pairRecord`. */
 export function recordForSolePrimary(pairRecord: PairRecord, self: NodeId): PairRecord {
   return { ...pairRecord, term: pairRecord.term + 1, primary: self, standby: otherMember(pairRecord, self), votes: [] };
 }
 
-/** Returns the row that `davit takeover` writes. Skips one term, which the other member may already have used. */
+/** Returns the record that `davit takeover` writes. Skips one term, which the other member may already have used. */
 export function recordForForcedTakeover(pairRecord: PairRecord, self: NodeId): PairRecord {
   const term = pairRecord.term + 2;
   return { ...recordForSolePrimary(pairRecord, self), term, forcedTerm: term };

@@ -9,7 +9,7 @@ import type { PairRecord } from "./pair-record.ts";
 export type NodeReachability = {
   /** The nodes that answer now and can be a witness, sorted by name. */
   readonly witnesses: readonly NodeId[];
-  /** The witnesses in the row that have not answered for WITNESS_TIMEOUT_MS. */
+  /** The witnesses in the pair record that have not answered for WITNESS_TIMEOUT_MS. */
   readonly lost: readonly NodeId[];
   /** The nodes to which the last connection failed. */
   readonly unreached: readonly NodeId[];
@@ -25,7 +25,7 @@ export type WitnessChoiceInput = {
 
 export type VoteStep = { readonly kind: "dropOld" } | { readonly kind: "create"; readonly witness: NodeId };
 
-/** Returns the next change of the votes, if one is needed. Call it only when the standby has confirmed `row`. */
+/** Returns the next change of the votes, if one is needed. Call it only when the standby has confirmed `pairRecord`. */
 export function nextVoteStep(input: WitnessChoiceInput): VoteStep | undefined {
   const { pairRecord, primary, standby, isVoteUnusable } = input;
   if (pairRecord.votes.length > 1) return { kind: "dropOld" };

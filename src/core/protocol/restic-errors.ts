@@ -5,7 +5,7 @@
 export type FileError = {
   /** Absolute, or relative to the parent of the volume's folder. */
   readonly path: string;
-  /** `unclear`: the file may have vanished or been replaced. */
+  /** `possiblyVanished`: the file may have vanished or been replaced. */
   readonly kind: "vanished" | "unreadable" | "possiblyVanished";
   /** Empty if restic reported no reason. */
   readonly reason: string;

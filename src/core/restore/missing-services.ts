@@ -139,7 +139,7 @@ function differentSettings({ state, routes }: ComparisonInput, id: ServiceId): r
   // Ignore policy rules whose calling service is missing or is a one-off job: they are not a change to this service.
   const policyOf = ({ policy }: ServiceRoutes): unknown =>
     policy?.filter(({ from }) => state.service.has(from) && state.service.get(from)?.oneOffSourceId === undefined);
-  const settings: readonly (readonly [name: string, found: unknown, restored: unknown])[] = [
+  const settings: readonly (readonly [name: string, reported: unknown, restored: unknown])[] = [
     [
       `its newest routes (${urlsOf(reportedIngress).join(", ") || "none"})`,
       reportedIngress?.routes ?? [],

@@ -146,7 +146,7 @@ function Plot({
   const peak = columns.flat().reduce<number>((max, value) => Math.max(max, value ?? 0), 0);
   return (
     <figure class="panel">
-      <figcaption class="row apart">
+      <figcaption class="row space-between">
         <b>{graph.title}</b>
         <span class="dim">peak {graph.formatValue(peak)}</span>
       </figcaption>

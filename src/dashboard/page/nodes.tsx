@@ -55,11 +55,11 @@ function NodeCard({ node }: { readonly node: NodeView }): VNode {
   );
   return (
     <a class={`card ${status[0]}`} href={href("nodes", node.name)}>
-      <span class="row apart">
+      <span class="row space-between">
         <b>{node.name}</b>
         <Badge status={status} />
       </span>
-      <span class="dim cut">
+      <span class="dim truncate">
         {pluralize(node.tasks, "task")} · {node.address}
       </span>
       {node.presence === "ready" && missingUsage && <span class="dim">Not measured: {missingUsage.reason}</span>}

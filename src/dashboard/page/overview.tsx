@@ -132,11 +132,11 @@ function ServiceSummary({ cluster, service }: { readonly cluster: Cluster; reado
   const { strategy, completedAt } = cluster.rollouts.get(id) ?? {};
   return (
     <a class="summary" href={href("services", name)}>
-      <span class="row apart">
+      <span class="row space-between">
         <b>{displayName(service)}</b>
         <Badge status={status} />
       </span>
-      <span class="dim cut">
+      <span class="dim truncate">
         <ImageName image={image} />
         {nodes.length > 0 && ` on ${nodes.length > 3 ? pluralize(nodes.length, "node") : nodes.join(", ")}`}
       </span>

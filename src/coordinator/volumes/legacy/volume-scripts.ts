@@ -49,7 +49,7 @@ export const CHECKED_FUNCTION = `checked() {
   [ "$last" = yes ] || allowed="$allowed|${FILE_CHANGED_PATTERN}"
   { faults=$("$@" 2>&1 >&6 | sed -E -e "/($allowed)\\$/d" -e "w $log") || code=$?; } 6>&1
   if [ -n "$faults" ]; then printf '%s\\n' "$faults" | sed -n 's/: Warning: /: /; 1,3p' >&2; exit 1; fi
-  # higher codes mean that it was killed
+  # exit codes from 124 up mean that the command was killed or could not run
   [ $code -lt 124 ] || exit $code
 }
 `;
@@ -97,7 +97,7 @@ export const COMPARE_LISTS_SCRIPT = `${CHECKED_FUNCTION}
 # after a read error tar sends zeros under the file's own size and time, so the files of that pass are sent again
 if [ -s "$work/faults" ]; then cp "$work/send" "$work/suspect"; rm "$work/faults"; fi
 touch "$work/suspect"
-# programs that write by way of memory change a file's time only after its pages were written
+# flush first: a write through mmap changes the timestamp of a file only after its pages were written back
 sync -f .
 checked /dev/null list >"$work/here"
 { printf '.\\0'
@@ -105,7 +105,7 @@ checked /dev/null list >"$work/here"
   [ ! -s "$work/suspect" ] || cut -z -d' ' -f8- "$work/here" | sort -z | comm -z -12 - "$work/suspect"
   checked /dev/null find . -ignore_readdir_race -cnewer "$work/since" ! -type s -print0
 } | sort -zu >"$work/send"
-# a name that stands for a file of another type is in the way, too
+# also delete target files whose type differs from that of the source file with the same name
 for side in there here; do cut -z -d' ' -f1,8- "$work/$side" | sort -z >"$work/$side.names"; done
 comm -z -23 "$work/there.names" "$work/here.names" | cut -z -d' ' -f2-`;
 

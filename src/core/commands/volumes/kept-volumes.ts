@@ -1,5 +1,5 @@
-// Remembers the volumes that were removed without their data. A later volume with the same name gets that data if its
-// task is placed on the same node, and otherwise starts empty, so deploying and scaling must say so. Pure.
+// Remembers the volumes that were removed while their data stayed on the nodes. A later volume with the same name gets
+// that data if its task is placed on the same node, and otherwise starts empty, so deploying and scaling warn. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";

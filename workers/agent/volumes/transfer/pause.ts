@@ -44,6 +44,6 @@ async function runningContainersUsing(
   { volumes }: OperationContext,
   names: readonly string[],
 ): Promise<readonly MountingContainer[]> {
-  const users = await Promise.all(names.map((name) => volumes.containersUsing(name)));
-  return users.flat().filter(({ state }) => state === "running");
+  const containers = await Promise.all(names.map((name) => volumes.containersUsing(name)));
+  return containers.flat().filter(({ state }) => state === "running");
 }
