@@ -56,7 +56,7 @@ export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract
   return { ...readHandlers(deps), ...writeHandlers(deps) };
 }
 
-function findSystemdService({ backend }: ApiDependencies, ref: string): Service {
+function findService({ backend }: ApiDependencies, ref: string): Service {
   return resolveService(backend.world().state, ref);
 }
 
@@ -67,7 +67,7 @@ function toView({ backend }: ApiDependencies, service: Service): ServiceView {
 
 /** Checks that the caller may change the service, and returns its id. */
 function authorizeService(deps: ApiDependencies, actor: Actor, action: string, ref: string): string {
-  const service = findSystemdService(deps, ref);
+  const service = findService(deps, ref);
   requireStackAccess(deps, actor, action, service.stack);
   return service.id;
 }
@@ -78,7 +78,7 @@ function readHandlers(deps: ApiDependencies) {
   return {
     "GET /v1/services": ({ query }) => serviceViews(backend.world(), backend.nowMs(), query.stack),
     "GET /v1/services/{ref}": ({ params, actor }) => {
-      const service = findSystemdService(deps, params.ref);
+      const service = findService(deps, params.ref);
       const view = serviceDetailView(backend.world(), backend.nowMs(), service);
       if (isAllowed(actor.scopes, "api:deploy", service.stack)) return view;
       // No secret can have this name, so nobody can make the cluster compute these digests for values of their choice.
@@ -86,18 +86,18 @@ function readHandlers(deps: ApiDependencies) {
     },
     "GET /v1/services/{ref}/tasks": ({ params, query }) => {
       const world = backend.world();
-      const tasks = tasksOf(world, findSystemdService(deps, params.ref).id).filter(
+      const tasks = tasksOf(world, findService(deps, params.ref).id).filter(
         (task) => query.all === true || isDesiredOrNotTerminated(world.state, task),
       );
       return tasks.map((task) => taskView(world, task)).sort(compareTasks);
     },
     "GET /v1/services/{ref}/endpoints": ({ params }) => {
-      const service = findSystemdService(deps, params.ref);
+      const service = findService(deps, params.ref);
       const { state } = backend.world();
       return endpointsView(state, service, tasksOf(backend.world(), service.id));
     },
     "GET /v1/services/{ref}/explain": ({ params }) =>
-      explainView(backend.world(), backend.nowMs(), findSystemdService(deps, params.ref)),
+      explainView(backend.world(), backend.nowMs(), findService(deps, params.ref)),
     "GET /v1/logs": ({ query: { stack, services, ...query }, actor }) =>
       logStream(deps, actor, query, {
         ...optionalField("stack", stack),
@@ -114,7 +114,7 @@ function writeHandlers(deps: ApiDependencies) {
       const ref = authorizeService(deps, actor, "service.scale", params.ref);
       const { state } = deps.backend.world();
       // The planner creates the volumes right after the commit, so this must be looked up before.
-      const warnings = keptReplicaDataWarnings(state, specOf(state, findSystemdService(deps, ref)), body.replicas);
+      const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
       const command = scaleService({ ref, ifMatch, replicas: body.replicas });
       const { result } = await mutate(deps, actor, "service.scale", command);
       return { ...toView(deps, result), ...(warnings.length > 0 && { warnings }) };
@@ -126,7 +126,7 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "POST /v1/services/{ref}/rollback": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.rollback", params.ref);
-      const before = specOf(deps.backend.world().state, findSystemdService(deps, ref));
+      const before = specOf(deps.backend.world().state, findService(deps, ref));
       const command = rollbackService({ ref, ifMatch, targetVersion: body.to });
       const { result } = await mutate(deps, actor, "service.rollback", command);
       const warnings = changedVolumeWarnings(before, specOf(deps.backend.world().state, result));
@@ -147,7 +147,7 @@ function writeHandlers(deps: ApiDependencies) {
     },
     "DELETE /v1/services/{ref}": async ({ params, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.remove", params.ref);
-      const viewBeforeRemoval = toView(deps, findSystemdService(deps, ref));
+      const viewBeforeRemoval = toView(deps, findService(deps, ref));
       await mutate(deps, actor, "service.remove", removeService({ ref, ifMatch }));
       return viewBeforeRemoval;
     },

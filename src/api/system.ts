@@ -5,7 +5,7 @@ import packageJson from "../../package.json" with { type: "json" };
 import { parseDurationMs } from "../core/model/duration.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { AuditEntry, DavitEvent } from "../core/model/records.ts";
-import type { AuditView, EventView, ProgressView } from "../contract/system.ts";
+import type { AuditView, EventView, ProgressView, VersionView } from "../contract/system.ts";
 import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
 import { type Handlers, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
@@ -34,29 +34,31 @@ const PROGRESS_POLL_INTERVAL_MS = 500;
  */
 const UNSCHEDULABLE_GRACE_MS = 3_000;
 
+function versionView({ backend, options }: ApiDependencies, actor: Actor): VersionView {
+  const token = backend.world().state.userToken.get(actor.id);
+  const [cluster] = backend.world().state.cluster.values();
+  return {
+    version: options.version ?? packageJson.version,
+    protocol: PROTOCOL_VERSION,
+    clusterId: cluster?.id ?? "",
+    epoch: backend.epoch(),
+    revision: backend.revision(),
+    addressPool: cluster?.addressPool ?? "",
+    caller: {
+      name: actor.name,
+      role: token?.role ?? "admin",
+      ...optionalField("stack", token?.stack),
+      ...optionalField("confined", token?.confined),
+    },
+  };
+}
+
 export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract> {
-  const { backend, options } = deps;
+  const { backend } = deps;
 
   return {
     "GET /v1/health": () => ({ status: "ok", revision: backend.revision() }),
-    "GET /v1/version": ({ actor }) => {
-      const token = backend.world().state.userToken.get(actor.id);
-      const [cluster] = backend.world().state.cluster.values();
-      return {
-        version: options.version ?? packageJson.version,
-        protocol: PROTOCOL_VERSION,
-        clusterId: cluster?.id ?? "",
-        epoch: backend.epoch(),
-        revision: backend.revision(),
-        addressPool: cluster?.addressPool ?? "",
-        caller: {
-          name: actor.name,
-          role: token?.role ?? "admin",
-          ...optionalField("stack", token?.stack),
-          ...optionalField("confined", token?.confined),
-        },
-      };
-    },
+    "GET /v1/version": ({ actor }) => versionView(deps, actor),
     "GET /v1/audit": async ({ query }) => (await readAudit(deps, query)).map(auditView),
     "GET /v1/backup": ({ actor }) => sendBackup(deps, actor),
     "GET /v1/recovery": async ({ actor }) => {
@@ -101,7 +103,7 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
     },
     "GET /v1/progress": ({ query, actor }) => {
       const ids = [...new Set(typeof query.service === "string" ? [query.service] : query.service)];
-      return eventStream(deps, actor, (sink) => sendAppliedVersions(deps, sink, ids, query.waitMonitor ?? false));
+      return eventStream(deps, actor, (sink) => sendProgress(deps, sink, ids, query.waitMonitor ?? false));
     },
   };
 }
@@ -203,7 +205,7 @@ async function sendEvents(
 }
 
 /** Sends the progress of the services after each change, and polls in between. Ends when every service is done. */
-async function sendAppliedVersions(
+async function sendProgress(
   { backend }: ApiDependencies,
   sink: EventSink,
   ids: readonly string[],

@@ -138,7 +138,7 @@ function sendRequest({
   call,
   payload,
   timeoutMs,
-  dialledStream: dialledStream,
+  dialledStream,
 }: RequestContext): Promise<RawResponse> {
   return new Promise<RawResponse>((resolve, reject) => {
     const request = openRequest(

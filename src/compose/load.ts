@@ -188,18 +188,11 @@ function readStack(
   const networks = readNetworks(reader, merged, name, activeServices);
   const fileContext = { reader, readFile, hash, directory, environment };
   const configs = new Configs(fileContext, merged);
-  const declaredVolumeNames = new Set(declaredVolumes.map(({ spec }) => spec.name));
+  const usedNames = new Set(declaredVolumes.map(({ spec }) => spec.name));
   const writablePaths = [...writableSources(merged), ...declaredVolumes.flatMap(({ folder = [] }) => folder)];
-  const localInput = {
-    ...fileContext,
-    home: environment["HOME"],
-    stack: name,
-    configs,
-    usedNames: declaredVolumeNames,
-    hasVolume,
-  };
+  const localInput = { ...fileContext, home: environment["HOME"], stack: name, configs, usedNames, hasVolume };
   const localMounts = new LocalMounts(localInput, writablePaths);
-  const unnamedVolumes = new AnonymousVolumes({ reader, stack: name, hash, usedNames: declaredVolumeNames });
+  const anonymousVolumes = new AnonymousVolumes({ reader, stack: name, hash, usedNames });
   const allServices = new Set(reader.map(get(merged, "services"), "services")?.entries.keys());
   const envCharBudget = { remaining: MAX_ENV_CHARS };
   const context: ServiceContext = {
@@ -209,7 +202,7 @@ function readStack(
     configs,
     secrets,
     localMounts,
-    unnamedVolumes,
+    anonymousVolumes,
     envCharBudget,
     nextRunTime: input.nextRunTime,
     volumes,
@@ -230,7 +223,7 @@ function readStack(
   return {
     name,
     services: withFunctions({ ...context, findBundle: input.findBundle }, services, activeServices),
-    volumes: [...nonFolderVolumes, ...localMounts.volumes, ...unnamedVolumes.volumes],
+    volumes: [...nonFolderVolumes, ...localMounts.volumes, ...anonymousVolumes.volumes],
     networks: neededNetworks([...new Set(networks.values())], services, name),
     ...(configs.usedConfigs.length === 0 ? {} : { configs: configs.usedConfigs }),
   };

@@ -144,7 +144,7 @@ function sharedDependencies({
 function createCoordinator(
   { secretKey, queue, epochHistory, epoch, adapters, onFatalError, pair }: ComponentsInput,
   links: ReturnType<typeof openSshConnections>["links"],
-  decrypt: (encrypted: string) => string,
+  decryptValue: (encrypted: string) => string,
 ): ReturnType<typeof assembleCoordinator> {
   return assembleCoordinator({
     ...adapters,
@@ -155,9 +155,9 @@ function createCoordinator(
     dialer: links,
     confirmPrimary: () => pair.member.confirmPrimary(),
     hasStandby: () => pair.member.hasStandby,
-    decrypt,
+    decrypt: decryptValue,
     onNodeRemoved: (id) => links.closeNodeConnections(id),
-    signerOf: signerFactory(decrypt),
+    signerOf: signerFactory(decryptValue),
     verifierOf: (jwk) => createVerifier(() => [jwk]),
     newIssuerKey: () => newIssuerKey(secretKey, adapters.clock),
   });
@@ -185,14 +185,7 @@ export function createComponents(input: ComponentsInput) {
   });
   const { context } = coordinator;
   const isActingPrimary = (): boolean => input.pair.member.isActing;
-  const certificates = createCertificateController({
-    context,
-    hasher,
-    options,
-    coordinator,
-    secretKey,
-    isActingPrimary,
-  });
+  const certificates = createCertificateController({ ...input, context, hasher, coordinator, isActingPrimary });
   const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, createBackup });
   const auditStorage = { store, epoch: epoch.epoch };
   const auditLog = new AuditLogController(context, auditStorage);

@@ -76,8 +76,8 @@ export function createDataRestorer(): Restorer {
     random: createSystemRandom(),
     hasher: createHasher(),
     files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
-    openNodeConnections: (state, decrypt) => {
-      const { links, ...ssh } = openSshConnections(state, decrypt);
+    openNodeConnections: (state, decryptValue) => {
+      const { links, ...ssh } = openSshConnections(state, decryptValue);
       const readLegacyAgent = (node: Node): Promise<NodeStateReport> => readLegacyAgentState(ssh, node, process.env);
       return { dialer: links, readLegacyAgentState: readLegacyAgent, close: () => links.close() };
     },

@@ -258,7 +258,7 @@ class PodMountsBuilder {
   }
 
   addFolder(mount: FolderMount): void {
-    const { mapName: mapName, files } = folderFiles(this.#stack, mount, this.#context.addNote);
+    const { mapName, files } = folderFiles(this.#stack, mount, this.#context.addNote);
     const items = files.map(({ key, path, mode }) => ({ key, path, mode }));
     const name = this.#ensureVolume(`folder ${mapName}`, mapName, (volumeName) =>
       items.length === 0

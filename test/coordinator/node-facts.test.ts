@@ -25,11 +25,11 @@ test("a node's network error and protocol version are cleared when its agent sto
     protocol: _protocol,
     ...facts
   } = world.state.nodeStatus.get(id) ?? expect.fail("it has a status");
-  observations.nodeReport(id, { ...facts, networkError: "firewall: no", protocol: 2 });
+  observations.addNodeReport(id, { ...facts, networkError: "firewall: no", protocol: 2 });
   await clock.advance(200);
   expect(world.state.nodeStatus.get(id)?.networkError).toBe("firewall: no");
   expect(world.state.nodeStatus.get(id)?.protocol).toBe(2);
-  observations.nodeReport(id, facts);
+  observations.addNodeReport(id, facts);
   await clock.advance(200);
   expect(world.state.nodeStatus.get(asId(id))).not.toHaveProperty("networkTrouble");
   expect(world.state.nodeStatus.get(asId(id))).not.toHaveProperty("protocol");
@@ -50,8 +50,8 @@ test("a Docker outage emits one event when it starts and one when it ends, and a
   const facts = { ...known, engineLabels: { disk: "ssd" } };
   const conditions = { engine: { reason: "Docker does not answer" } };
   const restarted = { ...facts, engineVersion: "", engineLabels: {} };
-  const report = async (told: Parameters<ReportBatcher["nodeReport"]>[1]): Promise<unknown> => {
-    observations.nodeReport(id, told);
+  const report = async (told: Parameters<ReportBatcher["addNodeReport"]>[1]): Promise<unknown> => {
+    observations.addNodeReport(id, told);
     await clock.advance(200);
     return world.state.nodeStatus.get(id);
   };

@@ -447,7 +447,7 @@ export class AgentCore implements SharedSessionState {
   }
 
   #networkInput(): NetworkInput | undefined {
-    const { version: version } = this.routes;
+    const { version } = this.routes;
     const view = networkView(this.assignments.node, this.assignments.tasks, this.routes.sections);
     if (view === undefined || version === undefined) return undefined;
     const peers = this.#peers;

@@ -49,7 +49,7 @@ export class AppliedVersions {
       this.#pendingSections.delete(key);
       if (assignments.tasks.get(id)?.desired === "remove" && !runs.all.has(id)) onTaskRemoved(id);
     }
-    const { version: version } = assignments;
+    const { version } = assignments;
     if (this.#pendingSections.size > 0 || version === undefined) return;
     if (this.#appliedVersion !== undefined && compareDocumentVersions(this.#appliedVersion, version) === 0) return;
     this.#appliedVersion = version;

@@ -121,14 +121,18 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
   }
 }
 
-async function serve(paths: AgentPaths): Promise<number> {
-  configureLog((process.env["DAVIT_LOG"] ?? "info") as LogLevel);
-  const config = readNodeConfig(paths.configDir);
+function createDirectories(paths: AgentPaths): void {
   mkdirSync(paths.runtimeDir, { recursive: true, mode: 0o750 });
   // systemd does not change the mode of an existing directory. The state directory must be private, because the config
   // files in it are readable by the containers' user IDs.
   mkdirSync(paths.stateDir, { recursive: true, mode: 0o700 });
   chmodSync(paths.stateDir, 0o700);
+}
+
+async function serve(paths: AgentPaths): Promise<number> {
+  configureLog((process.env["DAVIT_LOG"] ?? "info") as LogLevel);
+  const config = readNodeConfig(paths.configDir);
+  createDirectories(paths);
   const systemd = createSdNotify(process.env["NOTIFY_SOCKET"]);
   const volumes = new DockerVolumes(paths.engineSocket);
   const volumeStore = createVolumeStore(volumes, config);
@@ -148,20 +152,11 @@ async function serve(paths: AgentPaths): Promise<number> {
   };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const dashboard = new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress });
-  const httpContext = {
-    core,
-    dashboard,
-    engine,
-    ingress,
-    images,
-    volumes,
-    volumeOperationDeps,
-    volumeStore,
-    logArchive,
-  };
+  const httpContext = { core, dashboard, engine, ingress, images, volumes, volumeStore, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
     ...httpContext,
     ...lowerPriorityOption(core),
+    volumeOperationDeps,
   });
   const stopRequest = createStopSignal(systemd, core);
   systemd.ready();

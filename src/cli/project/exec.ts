@@ -10,7 +10,7 @@ import { parseVariables } from "../labels.ts";
 import { variadicRefArgument } from "../refs.ts";
 import { attachUntilExit, EXEC_FLAGS, requireTerminal } from "../service/exec.ts";
 import {
-  findSystemdService,
+  findService,
   PROJECT_ALIASES,
   PROJECT_FLAGS,
   type ProjectFlags,
@@ -69,7 +69,7 @@ export const exec = buildCommand<CommonFlags & { readonly index?: number }, stri
   },
   async func(flags, name = "", ...argv) {
     const query = toExecQuery(this, flags, name);
-    const [task] = await findRunningTasks(this, await findSystemdService(this, flags, name), flags.index);
+    const [task] = await findRunningTasks(this, await findService(this, flags, name), flags.index);
     const client = await this.client();
     await attachUntilExit(this, await client.exec(task.id, { ...query, argv }), { ...flags, tty: query.tty });
   },

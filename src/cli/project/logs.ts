@@ -7,7 +7,7 @@ import { printLogs } from "../logs/print.ts";
 import { findRemovedLogTarget, type LogTarget } from "../logs/removed.ts";
 import {
   findProject,
-  findSystemdService,
+  findService,
   findServices,
   OPTIONAL_SERVICES_ARGUMENT,
   PROJECT_FLAGS,
@@ -52,7 +52,7 @@ async function findNamedServices(
   const fullNames: string[] = [];
   for (const name of names) {
     try {
-      fullNames.push((await findSystemdService(context, flags, name)).name);
+      fullNames.push((await findService(context, flags, name)).name);
     } catch (error) {
       const stack = await findProject(context, flags);
       const inStack = stack === undefined ? [] : [{ stack, services: `${stack}_${name}` }];

@@ -9,7 +9,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { variadicRefArgument } from "../refs.ts";
 import {
-  findSystemdService,
+  findService,
   PROJECT_ALIASES,
   PROJECT_FLAGS,
   type ProjectFlags,
@@ -50,7 +50,7 @@ export const portForward = buildCommand<Flags, string[], CliContext>({
   },
   async func(flags, name = "", ...portTexts) {
     const pairs = portTexts.map(parsePortPair);
-    const service = await findSystemdService(this, flags, name);
+    const service = await findService(this, flags, name);
     const client = await this.client();
     // Each connection looks for a task again, so that forwarding continues after an update.
     const connect = async (port: number): Promise<ExecStream> => {

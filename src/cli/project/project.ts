@@ -89,7 +89,7 @@ export async function findServices(
   return [...new Set(services)];
 }
 
-export async function findSystemdService(context: CliContext, flags: ProjectFlags, name: string): Promise<ServiceView> {
+export async function findService(context: CliContext, flags: ProjectFlags, name: string): Promise<ServiceView> {
   const [service] = await findServices(context, flags, [name]);
   if (service === undefined) throw unknownServiceError(name, undefined, []);
   return service;

@@ -10,7 +10,7 @@ import { buildImages } from "../stack/build.ts";
 import { withOnlyServices } from "../stack/deploy-arguments.ts";
 import { withSourceLocations } from "../../compose/error-locations.ts";
 import { readSecrets } from "../stack/secrets.ts";
-import { findProject, findSystemdService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
+import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
 
 export type RunSourceFlags = ProjectFlags & {
   readonly deployed: boolean;
@@ -29,7 +29,7 @@ export async function findRunSource(context: CliContext, flags: RunSourceFlags, 
   const usesFile = !flags.deployed && !name.startsWith(`${stack}_`) && (await hasComposeFile(context, flags));
   const fromFile = usesFile ? await uploadComposeService(context, flags, name) : undefined;
   if (fromFile !== undefined) return fromFile;
-  const service = await findSystemdService(context, flags, name);
+  const service = await findService(context, flags, name);
   if (flags.build)
     throw new DavitError("invalid_input", `--build does not apply to the deployed service ${service.name}`, {
       hint: "run the command in the project's folder, with the service's name in the Compose file and without --deployed",

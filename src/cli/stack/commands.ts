@@ -165,9 +165,9 @@ export async function deployStack(
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
   const withExpectedVersions = servicesAfter.map((service) => {
-    // For an unchanged service, a rollback to its version from before the deployment does not fail the wait
-    // (`withAcceptedVersion`). Use the plan to decide whether a service was unchanged. Its current version cannot show that,
-    // because a failed update may already have been rolled back.
+    // For an unchanged service, a rollback to its version from before the deployment does not fail the wait. Use the
+    // plan to decide whether a service was unchanged. Its current version cannot show that, because a failed update
+    // may already have been rolled back.
     const isUnchanged = plan.steps.some(
       ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
     );
@@ -179,12 +179,8 @@ export async function deployStack(
     ({ name }) => !isPartial || stack.services.some((spec) => spec.name === name),
   );
   if (flags.forceRecreate === true) awaitedServices.push(...(await restartUnchanged(context, plan, awaitedServices)));
-  await waitForDeployment(
-    context,
-    plan,
-    [...new Map(awaitedServices.map((service) => [service.id, service])).values()],
-    flags,
-  );
+  const awaitedById = new Map(awaitedServices.map((service) => [service.id, service]));
+  await waitForDeployment(context, plan, [...awaitedById.values()], flags);
   if (flags.detach || isDetached(context)) return;
   await warnAboutVolumes();
   for (const line of servicesAfter.flatMap((service) => describePorts(service, plan))) printInfo(context, line);

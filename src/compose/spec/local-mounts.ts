@@ -153,7 +153,7 @@ export class LocalMounts {
     const { reader } = this.#input;
     const { at, keyPath, source, folder: writableFolder } = mount;
     if (folderContents.kind === "ok") {
-      const { skippedPaths: skippedPaths, symlinkTarget: symlinkTarget } = folderContents;
+      const { skippedPaths, symlinkTarget } = folderContents;
       if (symlinkTarget !== undefined)
         reader.reportWarning(
           at,

@@ -19,7 +19,7 @@ export type MountContext = {
   readonly reader: ComposeReader;
   readonly volumes: DeclaredVolumes;
   readonly localMounts: LocalMounts;
-  readonly unnamedVolumes: AnonymousVolumes;
+  readonly anonymousVolumes: AnonymousVolumes;
   /** The key of the service in the Compose file. */
   readonly service: string;
 };
@@ -118,13 +118,13 @@ function readShortSyntax(context: MountContext, node: ComposeNode, path: string)
 }
 
 function unnamedVolume(
-  { unnamedVolumes, service }: MountContext,
+  { anonymousVolumes, service }: MountContext,
   { at }: ComposeNode,
   path: string,
   target: string,
   readOnly: boolean,
 ): Mount {
-  return unnamedVolumes.toNamedMount(at, path, service, { target: normalizeTarget(target), readOnly });
+  return anonymousVolumes.toNamedMount(at, path, service, { target: normalizeTarget(target), readOnly });
 }
 
 function mountOf(context: MountContext, node: ComposeNode, path: string, mount: ParsedMount): Mount | undefined {

@@ -61,7 +61,7 @@ export type ServiceContext = {
   readonly configs: Configs;
   readonly secrets: Secrets;
   readonly localMounts: LocalMounts;
-  readonly unnamedVolumes: AnonymousVolumes;
+  readonly anonymousVolumes: AnonymousVolumes;
   /** The number of characters that may still be read from env files. */
   readonly envCharBudget: { remaining: number };
   readonly nextRunTime: NextRunTime;

@@ -126,6 +126,11 @@ export type Step =
   /** Deletes old secret values that no stored version uses. */
   | { readonly kind: "removeSecrets"; readonly ids: readonly string[] };
 
+function markVersionStable(key: string, state: State): readonly Change[] {
+  const version = state.serviceVersion.get(key);
+  return version === undefined ? [] : [{ op: "put", kind: "serviceVersion", record: { ...version, stable: true } }];
+}
+
 /** Converts a step to record changes. */
 export function stepToChanges(step: Step, state: State): readonly Change[] {
   switch (step.kind) {
@@ -154,10 +159,8 @@ export function stepToChanges(step: Step, state: State): readonly Change[] {
       return step.taskIds.flatMap((id) => editTask(state, id, (task) => ({ ...task, weight: step.weight })));
     case "rollback":
       return [{ op: "put", kind: "service", record: rolledBackService(step) }];
-    case "markStable": {
-      const version = state.serviceVersion.get(versionKey(step.service.id, step.version));
-      return version === undefined ? [] : [{ op: "put", kind: "serviceVersion", record: { ...version, stable: true } }];
-    }
+    case "markStable":
+      return markVersionStable(versionKey(step.service.id, step.version), state);
     case "saveMoves": {
       const { moves: _, index, ...service } = step.service;
       const moves = step.moves.length === 0 ? {} : { moves: step.moves };

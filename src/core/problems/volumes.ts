@@ -62,7 +62,7 @@ export function deletionProblems(
   });
 }
 
-/** Reports a volume that is on hold: davit starts no new tasks with it, for the reason in `hold`. */
+/** Reports a blocked volume: davit starts no new tasks with it, for the reason in `hold`. */
 function blockedVolumeProblem({ hold: blockReason }: VolumeView): ProblemDetails | undefined {
   if (blockReason === undefined) return undefined;
   return {

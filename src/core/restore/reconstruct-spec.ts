@@ -61,7 +61,7 @@ export function reconstructSpec(reportedVersion: ReportedVersion): ServiceSpec {
   };
 }
 
-function reconstructTemplate({ tasks, nodeIds, backupSpec: backupSpec, routes }: ReportedVersion): TaskTemplate {
+function reconstructTemplate({ tasks, nodeIds, backupSpec, routes }: ReportedVersion): TaskTemplate {
   const [{ assignment }] = tasks;
   const backupTemplate = backupSpec?.template;
   const { resources, restart, health, settleMs, leaseMs } = assignment;

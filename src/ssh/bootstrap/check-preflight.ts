@@ -234,7 +234,7 @@ function checkEngine(facts: HostFacts): readonly Finding[] {
       "save the data that you need, run snap remove docker, then run the same command again: davit installs the distribution's Docker",
     );
   if (installed) {
-    if (apiVersion === undefined || isMinorVersionAtLeast(apiVersion, minimumApiVersion)) return [];
+    if (apiVersion === undefined || isAtLeast(apiVersion, minimumApiVersion)) return [];
     return blocker(
       "engine",
       `Docker ${version ?? ""} is too old: it has API ${apiVersion}, but davit needs ${minimumApiVersion}`,
@@ -245,7 +245,7 @@ function checkEngine(facts: HostFacts): readonly Finding[] {
   return plan.kind === "impossible" ? blocker("engine", plan.message, plan.hint) : [];
 }
 
-function isMinorVersionAtLeast(version: string, minimum: string): boolean {
+function isAtLeast(version: string, minimum: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [minMajor = 0, minMinor = 0] = minimum.split(".").map(Number);
   return major > minMajor || (major === minMajor && minor >= minMinor);

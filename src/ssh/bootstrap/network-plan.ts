@@ -31,7 +31,7 @@ export function planToolInstallation(facts: HostFacts): ToolPlan {
   const missingTools = [...TOOLS, ...(needsWireguardGo ? [WIREGUARD_GO] : [])].filter(
     ({ program }) => !facts.tools.includes(program),
   );
-  const { packageManager: packageManager } = facts;
+  const { packageManager } = facts;
   if (missingTools.length === 0) return { kind: "present" };
   if (packageManager === undefined)
     return {

@@ -188,6 +188,21 @@ export type AbandonDataInput = {
   readonly relatedVolumes?: readonly Volume[];
 };
 
+function checkNoTaskOnOtherNode(
+  state: State,
+  volume: Volume,
+  { nodeId, isConnected }: { readonly nodeId: NodeId | undefined; readonly isConnected: (id: NodeId) => boolean },
+  prefix: string,
+): void {
+  const activeTask = findTaskOnOtherNode(state, volume, nodeId, isConnected);
+  if (activeTask !== undefined) {
+    const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
+    throw new DavitError("in_use", `${prefix}: ${taskName(activeTask, state)} uses it on ${nodeName}`, {
+      hint: `stop it first: davit service scale ${state.service.get(activeTask.serviceId)?.name ?? "SERVICE"}=0, or davit node drain ${nodeName}`,
+    });
+  }
+}
+
 /**
  * Abandons a volume's data on its current node, so that its services start with an empty volume or with another node's
  * data. The stale data stays on its host and is reused only if a user names that node. Throws `in_use` while a task on
@@ -208,9 +223,8 @@ export function abandonVolumeData({
       });
     const node = nodeRef === undefined ? undefined : findByNameOrId("node", state.node.values(), nodeRef);
     const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
-    // A volume on hold may not be used, because davit cannot tell where its newest data is. This command may override
-    // the hold, except in two cases: some nodes have not reported their volumes since the coordinator was restored
-    // (`nodesUnreportedSinceRestore`), or an unknown host may have the data and the user has named no node.
+    // This command may override a block of the volume, except in two cases: some nodes have not reported their volumes
+    // since the coordinator was restored, or an unknown host may have the data and the user has named no node.
     const needsNode = node === undefined && unknownHostsThatMayHaveData(state, volume).length > 0;
     if (clusterOf(state).nodesUnreportedSinceRestore !== undefined || needsNode) checkNotBlocked(state, volume, prefix);
     const isShared = isSharedWithGlobalService(state, volume);
@@ -218,9 +232,7 @@ export function abandonVolumeData({
       throw new DavitError(
         "conflict",
         `${prefix}: a global service keeps it in use, so the services could get it again`,
-        {
-          hint: `name their new node: davit volume forget ${volume.name} --node NODE`,
-        },
+        { hint: `name their new node: davit volume forget ${volume.name} --node NODE` },
       );
     const cancellations =
       node === undefined
@@ -232,13 +244,7 @@ export function abandonVolumeData({
       pin.conflict === undefined &&
       (node === undefined || pin.hasReplacedData === true);
     if (cancellations.length === 0 && isAlreadyDone) return unchanged(volume);
-    const activeTask = findTaskOnOtherNode(state, volume, node?.id, isConnected);
-    if (activeTask !== undefined) {
-      const nodeName = state.node.get(activeTask.nodeId ?? "")?.name ?? "its node";
-      throw new DavitError("in_use", `${prefix}: ${taskName(activeTask, state)} uses it on ${nodeName}`, {
-        hint: `stop it first: davit service scale ${state.service.get(activeTask.serviceId)?.name ?? "SERVICE"}=0, or davit node drain ${nodeName}`,
-      });
-    }
+    checkNoTaskOnOtherNode(state, volume, { nodeId: node?.id, isConnected }, prefix);
     const changeSet = new ChangeSet();
     const hasStaleDataOnNode = ({ id }: Volume): boolean =>
       node !== undefined && state.volumePin.get(id)?.staleNodeIds?.includes(node.id) === true;

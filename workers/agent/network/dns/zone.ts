@@ -97,7 +97,7 @@ export class Zone {
   answer(client: DnsClient, name: string, type: string): ZoneAnswer {
     if (name.endsWith(REVERSE_SUFFIX)) return this.#answerReverse(client, name, type);
     if (name.startsWith("_")) return this.#answerSrv(client, name, type);
-    const { baseName: baseName, wantsTasks, slot } = splitName(name);
+    const { baseName, wantsTasks, slot } = splitName(name);
     const services = this.#visibleServices(client, baseName);
     if (services !== undefined && services.length > 0) {
       const targets = services.flatMap((service) => this.#addresses(service, wantsTasks, slot));
@@ -143,7 +143,7 @@ export class Zone {
   #answerSrv(client: DnsClient, name: string, type: string): ZoneAnswer {
     const [, portName = "", protocol = ""] = /^_([^._][^.]*)\._(tcp|udp)\./.exec(name) ?? [];
     const serviceName = name.replace(/^(_[^.]*\.)+/, "");
-    const { baseName: baseName, wantsTasks, slot } = splitName(serviceName);
+    const { baseName, wantsTasks, slot } = splitName(serviceName);
     const services = this.#visibleServices(client, baseName);
     if (services === undefined && baseName.includes(".")) return { kind: "forward" };
     const records: ZoneRecord[] = [];

@@ -46,7 +46,7 @@ export async function withRestic<Result>(
   await mkdir(workDir, { recursive: true, mode: 0o700 });
   const secretsDir = await createSecretsDir(host);
   try {
-    const { wrapperArgv: wrapperArgv, env } = await provideSecrets(access, secretsDir);
+    const { wrapperArgv, env } = await provideSecrets(access, secretsDir);
     const common = [...wrapperArgv, "restic", "--cache-dir", join(host.stateDir, "restic"), "--cleanup-cache"];
     const argv = [...common, ...repositoryArgs(host, session, secretsDir)];
     const run: Restic["run"] = (args, options) => host.run([...argv, ...args], { ...options, env, signal });
@@ -110,7 +110,7 @@ async function provideSecrets(
       wrapperArgv = ["sh", "-c", withPasswordScript, "davit-restic", join(secretsDir, "password")];
     } else env[variable] = value.toString();
   }
-  return { wrapperArgv: wrapperArgv, env };
+  return { wrapperArgv, env };
 }
 
 function repositoryArgs(host: BackupOperationDeps, session: ResticSession, secretsDir: string): readonly string[] {
