@@ -338,7 +338,7 @@ test.each(["shop_data", "shop_data.replaced-1"])(
     backend.model.lose(N1);
     expect(nextTransferAction(backend.world(), transfer)).toEqual({ kind: "wait" });
     await client("POST /v1/volumes/{ref}/promote", { ref: id });
-    expect(nextTransferAction(backend.world(), transfer)).toMatchObject({ kind: "end" });
+    expect(nextTransferAction(backend.world(), transfer)).toMatchObject({ kind: "cancel" });
   },
 );
 
