@@ -203,7 +203,7 @@ describe("upgrades", () => {
     expect(second.file.schema).toBe(SIM_SCHEMA + 1);
     expect(pair.status?.problem).toMatchObject({
       kind: "standby_too_old",
-      command: expect.stringMatching(/^davit standby add /),
+      command: "davit upgrade",
     });
     first.newestSchema += 1;
     first.stop();
