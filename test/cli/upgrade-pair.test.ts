@@ -141,7 +141,7 @@ test("a primary that has the new version upgrades the nodes while the standby's 
 
 test("the upgrade fails if the other member still runs the old binary after its installation", async () => {
   const { run, machines } = await createPair();
-  Object.defineProperty(machines.n2, "running", { get: () => hash("old"), set: () => undefined });
+  Object.defineProperty(machines.n2, "running", { get: () => hash("old"), set: () => {} });
   expect((await run("n1")).said).toContain("n2 does not run the new davit");
 });
 
