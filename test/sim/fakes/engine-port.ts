@@ -32,7 +32,13 @@ const START_MS = 150;
 const SIGNAL_MS = 300;
 const EVENT_MS = 2;
 
-type Call = { readonly name: string; readonly meanMs: number; readonly timeoutMs: number };
+type Call = {
+  readonly name: string;
+  readonly meanMs: number;
+  readonly timeoutMs: number;
+  /** The daemon begins the work only after this time. */
+  readonly heldMs?: number;
+};
 
 export class EnginePort implements ContainerEngine {
   readonly #machine: MachineEngine;
@@ -84,8 +90,8 @@ export class EnginePort implements ContainerEngine {
   startContainer(id: string): Promise<void> {
     this.#reportCall("start", id);
     const hasLease = this.#machine.containers.get(id)?.request?.task.leaseMs !== undefined;
-    const meanMs = START_MS + (hasLease ? this.#machine.trouble.lateStartMs : 0);
-    const call = { name: "start container", meanMs, timeoutMs: START_TIMEOUT_MS };
+    const heldMs = hasLease ? this.#machine.trouble.lateStartMs : 0;
+    const call = { name: "start container", meanMs: START_MS, timeoutMs: START_TIMEOUT_MS, heldMs };
     return this.#call(call, () => this.#machine.start(this.#requireContainer(id)));
   }
 
@@ -248,21 +254,21 @@ export class EnginePort implements ContainerEngine {
   }
 
   /** Simulates a call. The daemon does the work after a random delay and responds after another. */
-  #call<Result>({ name, meanMs, timeoutMs }: Call, work: () => Result): Promise<Result> {
+  #call<Result>({ name, meanMs, timeoutMs, heldMs = 0 }: Call, work: () => Result): Promise<Result> {
     const { scheduler, chance, trouble, daemon } = this.#machine;
     return new Promise((resolve, reject) => {
       // A dead process makes no calls.
       if (!this.#lifetime.isAlive) return;
       const answer = (afterMs: number, run: () => void): void => void scheduler.after(afterMs, this.#lifetime, run);
       if (!daemon.isAlive) return answer(QUERY_MS, () => reject(unreachableError()));
-      const takesMs = (meanMs * (0.2 + chance.exponential(0.8)) + 0.1) * trouble.slowness;
+      const takesMs = heldMs + (meanMs * (0.2 + chance.exponential(0.8)) + 0.1) * trouble.slowness;
       const hangs = chance.happens(trouble.hangs);
       const isDoneThough = chance.happens(0.5);
       const timesOut = hangs || takesMs > timeoutMs;
       if (timesOut)
         answer(timeoutMs, () => reject(new EngineError("timeout", `${name}: no answer within ${timeoutMs / 1_000} s`)));
       if (hangs && !isDoneThough) return;
-      const doneMs = takesMs * chance.fraction();
+      const doneMs = heldMs + (takesMs - heldMs) * chance.fraction();
       let isAnswered = timesOut;
       scheduler.after(doneMs, daemon, () => {
         let answered: () => void;

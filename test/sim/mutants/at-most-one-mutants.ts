@@ -97,21 +97,21 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "Reconciler.#withCgroup",
     find: "if (task.leaseMs === undefined) return request;",
     replace: "if (task.leaseMs !== 0) return request;",
-    faults: ["agent paused", "start completes late"],
+    faults: ["agent paused for a whole lease"],
   },
   {
     name: "the watchdog's deadline is too late",
     in: "nextDeadlines",
     find: "Math.floor(confirmedBootMs + leaseMs + container.stopGraceMs)",
     replace: "Math.floor(confirmedBootMs + 2 * leaseMs + container.stopGraceMs)",
-    faults: ["agent paused", "watchdog killed"],
+    faults: ["agent paused for a whole lease"],
   },
   {
     name: "the watchdog's deadline omits the stop grace period and half of the lease",
     in: "nextDeadlines",
     find: "Math.floor(confirmedBootMs + leaseMs + container.stopGraceMs)",
     replace: "Math.floor(confirmedBootMs + leaseMs / 2)",
-    faults: ["node isolated"],
+    faults: ["node isolated for a whole lease"],
   },
   {
     name: "a node that returns thaws the cgroup of a task that was replaced",
@@ -132,7 +132,7 @@ export const AT_MOST_ONE_MUTANTS: readonly Mutant[] = [
     in: "blocksPlacement",
     find: "usesStaleVolumeData(usage, old, request) ||",
     replace: "",
-    actions: ["lose node", "mount from another stack"],
+    actions: ["lose node"],
   },
   {
     name: "a node's silence is overcounted when the coordinator stalls",

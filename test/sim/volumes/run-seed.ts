@@ -51,7 +51,10 @@ function randomStack(name: string, chance: SeededRandom): StackSpec {
   const lease = chance.happens(0.3) && ({ onLeaseLost: "stop", leaseMs: 30_000 } as const);
   const template = { ...service.template, container: { ...container, mounts }, ...lease };
   const sleep = chance.happens(0.3) && { scale: { min: 0, idleMs: 30_000, ports: [5432] } };
-  const stack = stackOf(name, [{ ...service, template, ...sleep }]);
+  // The lease of one service must also hold back another service that mounts the same volume.
+  const hasHelper = lease !== false && chance.fork(name).happens(0.6);
+  const helpers = hasHelper ? [serviceOf(name, "helper", { replicas: 1, volume: `${name}_data` })] : [];
+  const stack = stackOf(name, [{ ...service, template, ...sleep }, ...helpers]);
   const copy = { everyMs: 60_000, ...(chance.happens(0.4) && { promoteMs: 3_600_000 }) };
   const backup = {
     repository: "s3:https://s3.test/backups",

@@ -1,18 +1,19 @@
 // Defines the kinds of faults and injects them into a simulation. Each enabled kind starts at random times and ends
 // after a while. All faults end before the recovery phase.
 
-import { NO_ENGINE_FAULTS } from "../fakes/machine-engine.ts";
+import { NO_ENGINE_FAULTS, type SimContainer } from "../fakes/machine-engine.ts";
 import { GOOD_DISK } from "../fakes/agent-files.ts";
 import { GOOD_STORE } from "../fakes/sim-store.ts";
 import { GOOD_LINK } from "../fakes/network.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
+import type { Simulation } from "../world/simulation.ts";
 import { phasesOf, type Phase } from "./phases.ts";
 import type { UntrustedClients } from "./untrusted-clients.ts";
 
 /** In a pair, `machine` is either member. */
-type FaultTarget = Pick<Cluster, "simulation" | "machine" | "pair">;
+type FaultTarget = Pick<Cluster, "simulation" | "nodes" | "machine" | "pair">;
 
 /** Starts a fault. Returns a function that ends it, or undefined if it needs none. */
 type StartFault = (
@@ -249,6 +250,9 @@ const CONDITIONS: readonly Fault[] = [
   }),
 ];
 
+/** The longest lease and grace period, and the time that a replacement needs to pull its image. */
+const BEYOND_LEASE_MS = 70_000;
+
 const WATCHDOGS: readonly Fault[] = [
   fault("watchdog killed", 20_000, 0, (_, { watchdog }) => {
     watchdog.kill();
@@ -260,17 +264,38 @@ const WATCHDOGS: readonly Fault[] = [
     host.clock.standStill(forMs);
     return undefined;
   }),
-  fault("start completes late", 60_000, 0, ({ simulation: { network, scheduler } }, { address, engine }, chance) => {
-    const container = chance.pick(engine.running.filter((one) => one.request?.task.leaseMs !== undefined));
-    if (container === undefined) return undefined;
-    engine.trouble = { ...engine.trouble, lateStartMs: 100_000 };
+  leaseFault("start completes late", ({ network, scheduler }, { address, engine }, container, chance) => {
+    // The start completes while the node is still away, soon after it has returned, or after the agent's time limit.
+    const awayMs = chance.between(30_000, 70_000);
+    engine.trouble = { ...engine.trouble, lateStartMs: awayMs + chance.oneOf(-10_000, 15_000, 30_000, 100_000) };
     engine.exit(container, 1);
     network.isolate(address);
     scheduler.after(10_000, undefined, () => (engine.trouble = { ...engine.trouble, lateStartMs: 0 }));
-    scheduler.after(chance.between(30_000, 70_000), undefined, () => network.heal(address));
-    return undefined;
+    scheduler.after(awayMs, undefined, () => network.heal(address));
+  }),
+  leaseFault("agent paused for a whole lease", (_, host) => host.pauseAgent(BEYOND_LEASE_MS)),
+  leaseFault("node isolated for a whole lease", ({ network, scheduler }, { address }) => {
+    network.isolate(address);
+    scheduler.after(BEYOND_LEASE_MS, undefined, () => network.heal(address));
   }),
 ];
+
+/** A fault for a host that runs a task with a lease. A random host seldom does. */
+function leaseFault(
+  name: string,
+  begin: (simulation: Simulation, host: Host, container: SimContainer, chance: SeededRandom) => void,
+): Fault {
+  return fault(name, 90_000, 0, ({ simulation, nodes }, _, chance) => {
+    const leased = nodes.flatMap((host) =>
+      host.engine.running.flatMap((one) => (one.request?.task.leaseMs === undefined ? [] : [[host, one] as const])),
+    );
+    const [host, container] = chance.pick(leased) ?? [];
+    if (host === undefined || container === undefined) return undefined;
+    simulation.journal.write("fault", `it hits ${container.name} on ${host.name} instead`);
+    begin(simulation, host, container, chance);
+    return undefined;
+  });
+}
 
 export const FAULTS: readonly Fault[] = [
   ...NETWORK,
@@ -323,7 +348,7 @@ export class FaultInjector {
     const machine = (pair === undefined ? undefined : this.#chance.pick(pair.machines)) ?? this.#cluster.machine;
     simulation.journal.write("fault", `${kind.name} (${host.name}${pair === undefined ? "" : `, ${machine.address}`})`);
     for (const phase of phasesOf(state)) this.#count(kind.name, phase);
-    const end = kind.begin({ simulation, machine, pair }, host, this.#chance, this.#untrustedClients);
+    const end = kind.begin({ simulation, nodes, machine, pair }, host, this.#chance, this.#untrustedClients);
     if (end === undefined) return;
     simulation.scheduler.after(this.#chance.exponential(kind.lastsMs), undefined, () => {
       if (this.#isOver) return;
