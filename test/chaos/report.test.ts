@@ -88,6 +88,11 @@ test.each<[string, Partial<RunRecord>, string]>([
     { writerLines: [...GOOD_RUN.writerLines, ...parseWriterLog("1 45.00 .\n", "n1")] },
     "wrote after its replacement: on n1 in round 1",
   ],
+  [
+    "an interruption before the cluster has healed",
+    { rounds: [{ ...NEVER_HEALED, isInterrupted: true }] },
+    "round 1 was interrupted before the cluster had healed: n1 is lost",
+  ],
   ["an error of the lab", { labErrors: ["round 1: n1 is off"] }, "could not cause or end a fault: round 1: n1 is off"],
   ["a run without rows", { acknowledged: { ...GOOD_RUN.acknowledged, rows: 0 } }, "no rows were acknowledged"],
   ["a writer without lines", { writerLines: [] }, "wrote nothing"],

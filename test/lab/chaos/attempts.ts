@@ -16,6 +16,17 @@ export async function pause(ms: number, signal: AbortSignal): Promise<void> {
   await sleep(ms, undefined, { signal }).catch(() => undefined);
 }
 
+/** Throws an error with `message` unless `work` ends in time. The work itself goes on. */
+export async function within<Value>(timeoutMs: number, message: string, work: Promise<Value>): Promise<Value> {
+  const late = Promise.withResolvers<never>();
+  const timer = setTimeout(() => late.reject(new Error(message)), timeoutMs);
+  try {
+    return await Promise.race([work, late.promise]);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
 export class Attempts {
   readonly #byName = new Map<string, Attempt[]>();
   readonly #onFailure: (line: string) => void;

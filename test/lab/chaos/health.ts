@@ -8,10 +8,12 @@ import type { ClusterProblem, StatusView } from "../../../src/contract/status.ts
 import type { TaskView } from "../../../src/contract/tasks.ts";
 import { MEMBERS, type PairCluster } from "../pair-cluster.ts";
 import { callApi } from "./api.ts";
+import { within } from "./attempts.ts";
 import { HTTP_SERVICES, request } from "./requests.ts";
 import type { HostRoles } from "./schedule.ts";
 
 const JOB = "steady_job";
+const ENGINE_TIMEOUT_MS = 10_000;
 /** These report a failure that is over. They stay until a person acts, or until the next deployment. */
 const PAST_PROBLEMS: readonly ClusterProblem["kind"][] = ["service_rolled_back", "volume_move_failed"];
 
@@ -60,7 +62,11 @@ async function checkEngines(cluster: PairCluster): Promise<readonly string[]> {
   const tasks = (await read<readonly TaskView[]>(cluster, "tasks")).filter(
     ({ service, desired }) => service !== JOB && desired === "running",
   );
-  const lists = await Promise.all(cluster.nodes.map((host) => cluster.lab.containers(host, "davit.service")));
+  const lists = await Promise.all(
+    cluster.nodes.map((host) =>
+      within(ENGINE_TIMEOUT_MS, `the engine of ${host} does not answer`, cluster.lab.containers(host, "davit.service")),
+    ),
+  );
   const containers = lists.flat().filter(({ Labels }) => Labels["davit.service"] !== JOB);
   return [
     ...containers

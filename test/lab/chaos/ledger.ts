@@ -1,7 +1,7 @@
 // Inserts numbered rows into the PostgreSQL of a chaos run, and finds those that were acknowledged but are gone.
 
 import { SQL } from "bun";
-import type { Attempts } from "./attempts.ts";
+import { type Attempts, within } from "./attempts.ts";
 import { ATTEMPT_INTERVAL_MS } from "./report.ts";
 
 const INSERT_TIMEOUT_MS = 2_000;
@@ -61,15 +61,11 @@ export class Ledger {
       database: "ledger",
       max: 1,
     }));
-    const late = Promise.withResolvers<never>();
-    const timer = setTimeout(() => late.reject(new Error("the database does not answer")), timeoutMs);
     try {
-      return await Promise.race([connection.unsafe(text), late.promise]);
+      return await within(timeoutMs, "the database does not answer", connection.unsafe(text));
     } catch (error) {
       if (this.#connection === connection) this.close();
       throw error;
-    } finally {
-      clearTimeout(timer);
     }
   }
 }

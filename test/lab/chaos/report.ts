@@ -26,6 +26,8 @@ export type RoundRecord = {
   readonly healedMs?: number;
   /** What was still wrong when the wait for healing ended. */
   readonly unhealed: readonly string[];
+  /** A signal ended that wait before its time limit. */
+  readonly isInterrupted?: true;
 };
 
 export type RunRecord = {
@@ -66,7 +68,14 @@ export function findingsOf(run: RunRecord): readonly string[] {
       "a task that must never run twice wrote after its replacement",
       lateWriterLines(run).map(({ host, atMs }) => `on ${host} ${inRound(atMs)}`),
     ),
-    ...run.rounds.flatMap(({ unhealed }, index) => listed(`the cluster did not heal in round ${index + 1}`, unhealed)),
+    ...run.rounds.flatMap(({ unhealed, isInterrupted }, index) =>
+      listed(
+        isInterrupted
+          ? `round ${index + 1} was interrupted before the cluster had healed`
+          : `the cluster did not heal in round ${index + 1}`,
+        unhealed,
+      ),
+    ),
     ...listed("the lab could not cause or end a fault", run.labErrors),
     ...Object.entries(run.acknowledged).flatMap(([what, count]) =>
       count === 0 ? [`no ${what} were acknowledged, so the run proves nothing about them`] : [],

@@ -21,7 +21,7 @@ import { assignHosts, describeFault, type Fault, type HostRoles, planRound } fro
 
 /** The slowest repair is that of a second copy, which davit tries again within five minutes. */
 const HEAL_TIMEOUT_MS = 420_000;
-const HEAL_POLL_MS = 1_000;
+const HEAL_POLL_MS = 2_000;
 const SETUP_TIMEOUT_MS = 600_000;
 /** The time between the start of a deployment and the first fault of a round. */
 const CALM_MS = 3_000;
@@ -82,7 +82,6 @@ export class ChaosRun {
     try {
       while (nowMs() < untilMs && !this.#interrupt.aborted && this.#roles !== undefined) {
         const round = await this.#runRound(this.#rounds.length, this.#roles);
-        if (round === undefined) break;
         this.#rounds.push(round);
         const known = findings;
         findings = findingsOf(this.#record());
@@ -97,8 +96,7 @@ export class ChaosRun {
     return this.#record();
   }
 
-  /** Returns undefined if the round was interrupted. */
-  async #runRound(index: number, roles: HostRoles): Promise<RoundRecord | undefined> {
+  async #runRound(index: number, roles: HostRoles): Promise<RoundRecord> {
     const planned = planRound(this.#seed, index);
     const faults = assignHosts(planned, roles);
     const startMs = nowMs();
@@ -109,7 +107,8 @@ export class ChaosRun {
     const endMs = await this.#cause(faults, planned.durationMs, `round ${index + 1}`);
     this.#changes.areDeploymentsPaused = true;
     const unhealed = await this.#waitUntilHealed();
-    if (unhealed.length > 0) return this.#interrupt.aborted ? undefined : { faults, startMs, endMs, unhealed };
+    if (unhealed.length > 0)
+      return { faults, startMs, endMs, unhealed, ...(this.#interrupt.aborted && { isInterrupted: true }) };
     const healedMs = nowMs();
     this.#away.clear();
     const lost = [...this.#attempts.byName].flatMap(([name, list]) => {
@@ -162,7 +161,7 @@ export class ChaosRun {
       if (unhealed.length === 0 || nowMs() > startMs + HEAL_TIMEOUT_MS || this.#interrupt.aborted) return unhealed;
       if (nowMs() < nextLogMs) continue;
       log(`  still waiting: ${unhealed.join("; ")}`);
-      nextLogMs += 30_000;
+      nextLogMs = nowMs() + 30_000;
     }
   }
 
