@@ -12,7 +12,7 @@ services:
     x-davit: { scale: { min: 0, idle: 10s } }
   function:
     x-davit:
-      function: ./function.ts
+      function: ./function.js
       ingress: [{ host: function.test, tls: "off" }]
   job:
     image: ${REGISTRY}/web:v1
