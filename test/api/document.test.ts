@@ -123,6 +123,8 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["GET", "/v1/log-retention"],
     ["PATCH", "/v1/limits?stack=shop", { tasks: 3_000 }],
     ["GET", "/v1/limits"],
+    ["PATCH", "/v1/grants/shop", { add: ["port=8080"] }],
+    ["GET", "/v1/grants"],
     ["DELETE", "/v1/restore-warnings"],
     ["POST", "/v1/notification-channels", { kind: "webhook", address: receiverUrl }],
     ["POST", "/v1/notification-channels/webhook/test"],

@@ -43,7 +43,7 @@ const ADAPTERS = /^src\/(system\/|store\/open\.ts$)/;
  * The parts of auth that the agent may import. It verifies tokens and encrypts its own files, but never signs as the
  * issuer.
  */
-const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|seal)\.ts$/;
+const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|encryption)\.ts$/;
 /** Constants of the contract. Every module may import this file, because it imports nothing itself. */
 const CONSTANTS = "src/contract/constants.ts";
 /** The dashboard may import this file to format sizes and times as the CLI does. */
