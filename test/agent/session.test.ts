@@ -47,12 +47,12 @@ test("when large assignments are sent in chunks, the next chunk waits while the 
   ]);
   side.revision += 1;
   session.sendAssignments();
-  Object.assign(link.coordinator, { isFull: true });
+  Object.assign(link.coordinator, { hasPendingLargeFrame: true });
   await until("the first part arrived", () => world.core.assignments.tasks.size === 1);
   await world.clock.advance(100);
   expect(world.core.assignments.tasks.size).toBe(1);
   expect(world.core.assignments.version?.generation).toBe(1);
-  Object.assign(link.coordinator, { isFull: false });
+  Object.assign(link.coordinator, { hasPendingLargeFrame: false });
   world.core.sendAppliedVersions();
   await until("the second part arrived", () => world.core.assignments.tasks.size === 2);
   expect(world.core.assignments.version?.generation).toBe(2);

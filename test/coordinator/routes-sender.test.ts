@@ -26,7 +26,7 @@ test("when an agent reports a newer network configuration left from an earlier c
   );
   sender.sendChanges();
   expect(sent.map(({ delta }) => delta.generation)).toEqual([5]);
-  Object.assign(now, { revision: 8, version: 2, sections: network("new") });
+  Object.assign(now, { revision: 8, changeCount: 2, sections: network("new") });
   const other = { epoch: 1, generation: 6 };
   sender.recordProgress({ received: other, applied: other });
   expect(sent[1]?.delta).toEqual({ epoch: 1, generation: 8, put: network("new"), drop: [] });

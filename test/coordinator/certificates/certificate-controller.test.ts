@@ -81,7 +81,7 @@ test("a certificate is renewed within hours when its authority asks for an early
   const { clock, authority, loop } = start();
   await clock.advance(0);
   expect(authority.requests).toHaveLength(1);
-  expect(authority.requests[0]).not.toHaveProperty("replaces");
+  expect(authority.requests[0]).not.toHaveProperty("replacedCertificatePem");
   const first = `${clock.nowMs()}|key`;
   await clock.advance(DAY_MS);
   expect(authority.requests).toHaveLength(1);
