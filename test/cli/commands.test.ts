@@ -275,7 +275,7 @@ describe("commands that change the cluster", () => {
     const cli = new Harness({ client });
     expect(await cli.run("token", "create", "ci", "--role", "deployer", "--stack", "shop", "--expires", "12h")).toBe(0);
     expect(cli.stdout).toMatch(/^[\w-]+\.[\w-]+\.[\w-]+\n$/);
-    expect(cli.stderr).toContain("created token ci (deployer), valid until ");
+    expect(cli.stderr).toContain("created token ci (deployer of shop), valid until ");
     cli.stdout = "";
     expect(await cli.run("token", "revoke", "ci")).toBe(0);
     expect(await cli.run("token", "ls")).toBe(0);
