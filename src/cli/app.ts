@@ -95,9 +95,11 @@ export function buildCli({ withStackTraces, asJson, args = [] }: AppOptions): Ap
   );
 }
 
+function commandGroup(brief: string, routes: Commands) {
+  return buildRouteMap<string, CliContext>({ routes, docs: { brief } });
+}
+
 function rootRoutes() {
-  const commandGroup = (brief: string, routes: Commands) =>
-    buildRouteMap<string, CliContext>({ routes, docs: { brief } });
   return buildRouteMap({
     routes: {
       up,
