@@ -30,7 +30,7 @@ export function notificationHandlers(deps: ApiDependencies): Handlers<typeof con
         name,
         kind,
         encryptedAddress: backend.encrypt(address),
-        ...optionalField("sealedSigningSecret", signingSecret && backend.encrypt(signingSecret)),
+        ...optionalField("encryptedSigningSecret", signingSecret && backend.encrypt(signingSecret)),
       };
       const { result } = await mutate(deps, actor, "channel.add", addNotificationChannel(channel, replace));
       const pending = backend.notifications.channels().find((view) => view.name === name)?.pending ?? 0;
