@@ -25,6 +25,7 @@ async function serveWithRecords(): Promise<Serving> {
 const REFS: Readonly<Record<string, string>> = {
   "unknown-hosts": "n9",
   certificates: "mine",
+  grants: "shop",
   jobs: "shop_seed",
   nodes: "n1",
   "notification-channels": "ntfy",
@@ -71,6 +72,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   rollbackService: {},
   scaleService: { replicas: 3 },
   setMaintenance: { on: true },
+  changeGrants: {},
   updateLimits: {},
   updateLogRetention: {},
   updateNode: { labels: { a: "b" } },
@@ -115,6 +117,7 @@ describe("If-Match", () => {
       "addNotificationChannel",
       "addOneOffTemplate",
       "addStandby",
+      "changeGrants",
       "checkNode",
       "confirmUnknownHostDead",
       "createInvitation",
