@@ -5,7 +5,7 @@
 // node.
 
 import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
-import { checkNotBlocked } from "../../core/facts/blocked-volumes.ts";
+import { checkNotBlocked, hadHistoryOn } from "../../core/facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import { type DataHistory, includesGeneration, nextLineage } from "../../core/model/data-history.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -31,7 +31,8 @@ export async function checkedSourceHistory(
   const { lineage, nodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   if (!nodeIds.includes(sourceNode.id))
     throw new DavitError("conflict", `${errorPrefix}: that node no longer holds the volume's current data`);
-  const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
+  const hadHistory = hadHistoryOn(state, volume, sourceNode.id);
+  const assignment = { role: "primary", ...(lineage && { lineage }), ...(hadHistory && { hadHistory }) } as const;
   const history = await store.assignRole(sourceNode, { volume: volume.name, assignment });
   if (lineage === undefined || includesGeneration(history.lineage, lineage.generation)) return history;
   throw new DavitError("conflict", `${errorPrefix}: the data there is not the current data`);

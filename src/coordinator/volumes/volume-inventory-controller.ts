@@ -10,7 +10,12 @@ import type { IdSource, NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type { AssignRoleRequest } from "../../core/protocol/volume-store-calls.ts";
-import { type Inventories, type Inventory, inventoryCacheKeys } from "../../core/volume-history/inventory.ts";
+import {
+  type Inventories,
+  type Inventory,
+  inventoryCacheKeys,
+  withoutRecreatedVolumes,
+} from "../../core/volume-history/inventory.ts";
 import { pendingRoleAssignments } from "../../core/volume-history/pending-roles.ts";
 import { reconcileInventories } from "../../core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
@@ -103,7 +108,7 @@ export class VolumeInventoryController extends Controller {
   #validInventories(state: State): Inventories {
     const keys = inventoryCacheKeys(state);
     const valid = [...this.#cachedInventories].filter(([id, { cacheKey }]) => cacheKey === keys.get(id));
-    return new Map(valid.map(([id, { inventory }]) => [id, inventory]));
+    return new Map(valid.map(([id, { inventory }]) => [id, withoutRecreatedVolumes(state, id, inventory)]));
   }
 
   async #read(node: Node, cacheKey: string | undefined): Promise<Retry | undefined> {

@@ -1,6 +1,7 @@
 // Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
 // from committed records and are not stored. Pure.
 
+import { hadHistoryOn } from "../facts/blocked-volumes.ts";
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
 import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
@@ -276,6 +277,7 @@ function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTem
       mustExist,
       ...(mustExist || parts === undefined ? {} : { parts }),
       ...(lineage !== undefined && nodeIds.includes(nodeId) ? { lineage } : {}),
+      ...(hadHistoryOn(state, volume, nodeId) && { hadHistory: true }),
     });
   }
   return volumes.sort((a, b) => (a.name < b.name ? -1 : 1));

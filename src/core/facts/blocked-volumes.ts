@@ -2,6 +2,7 @@
 // such a volume, and its data is not copied or pruned. Running tasks continue. Pure.
 
 import { DavitError } from "../model/errors.ts";
+import type { NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
@@ -15,6 +16,15 @@ export type VolumeBlockReason = { readonly reason: string; readonly hint: string
  */
 export function tracksDataHistory(volume: Volume): boolean {
   return uncopyableReason(volume) === undefined && volume.perReplica !== true && volume.originalName === undefined;
+}
+
+/**
+ * Whether the volume's current data is known to have a history on this node. An external volume never counts, because
+ * its user may create it again.
+ */
+export function hadHistoryOn(state: State, { id, external }: Volume, nodeId: NodeId): boolean {
+  const { historyNodeId, createdOnNodeIds = [], lineage } = state.volumePin.get(id) ?? {};
+  return !external && lineage !== undefined && historyNodeId === nodeId && createdOnNodeIds.includes(nodeId);
 }
 
 /**

@@ -100,6 +100,8 @@ export type VolumeAssignment = {
    * stored with the data.
    */
   readonly lineage?: Lineage;
+  /** Set if the data had a history on this node. The agent then refuses a volume that Docker has created again. */
+  readonly hadHistory?: true;
 };
 
 /** The settings of the node itself. One section, with the key "node". */

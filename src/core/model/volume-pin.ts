@@ -39,6 +39,11 @@ export type VolumePin = {
    * data.
    */
   readonly staleUsedAtMs?: Readonly<Record<string, number>>;
+  /**
+   * The node that has reported a history for the current data. If its volume later has no history file, Docker has
+   * created it again. Without this field, such a volume is data of davit 0.2.0, or data that a user has supplied.
+   */
+  readonly historyNodeId?: NodeId;
   /** Set if the volume no longer exists on the node where it was created. */
   readonly isMissing?: true;
   /**

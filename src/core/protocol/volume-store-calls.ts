@@ -17,6 +17,8 @@ export type StoredVolume = {
    * history. This field does not say whether a container uses the volume.
    */
   readonly isMounted?: true;
+  /** Set if the volume has no label of davit and no history file, not even an invalid one. */
+  readonly unmarked?: { readonly isEmpty: boolean };
 };
 
 export type ListVolumesResponse = { readonly volumes: readonly StoredVolume[] };
@@ -26,7 +28,8 @@ export type ListVolumesResponse = { readonly volumes: readonly StoredVolume[] };
  * ("replica"), or outdated data ("stale").
  */
 export type RoleAssignment =
-  | { readonly role: "primary"; readonly lineage?: Lineage }
+  /** With `hadHistory`, the node refuses a volume that Docker has created again. */
+  | { readonly role: "primary"; readonly lineage?: Lineage; readonly hadHistory?: true }
   /**
    * Used only for a replica that has no history because davit 0.2.0 made it. `lineage` is the version of the data.
    * `dataId` identifies the primary data that the replica was copied from.

@@ -1,6 +1,9 @@
 // Defines inventories, the lists of volumes that nodes report, and detects when an inventory is out of date. Pure.
 
+import { hadHistoryOn } from "../facts/blocked-volumes.ts";
+import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import type { NodeId } from "../model/ids.ts";
+import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 
@@ -24,6 +27,33 @@ export function copiesOf(inventories: Inventories, name: string): readonly DataC
 /** Whether the node has listed its volumes, and the volume `name` is not among them. */
 export function isMissingOnNode(inventories: Inventories, nodeId: NodeId, name: string): boolean {
   return inventories.get(nodeId)?.has(name) === false;
+}
+
+/** Returns the nodes on which a task is running with the volume. */
+export function nodesUsingVolume({ task, taskStatus }: State, { name }: Volume): readonly NodeId[] {
+  return [...task.values()].flatMap(({ id, nodeId, desired, volumes }) =>
+    nodeId !== undefined && desired === "running" && volumes.includes(name) && taskStatus.get(id)?.state === "running"
+      ? [nodeId]
+      : [],
+  );
+}
+
+/**
+ * Leaves out the volumes that Docker has created in the place of deleted ones, as `docker run -v` does, so that the data
+ * counts as missing. A volume that a task is running with stays, because davit 0.2.0 starts tasks on such volumes.
+ */
+export function withoutRecreatedVolumes(state: State, nodeId: NodeId, inventory: Inventory): Inventory {
+  if (inventory === undefined) return undefined;
+  const remaining = new Map(inventory);
+  for (const volume of state.volume.values()) {
+    const { unmarked } = inventory.get(volume.name) ?? {};
+    if (unmarked === undefined) continue;
+    // A second copy that davit 0.2.0 has made can be unmarked too, so only an empty one counts as deleted.
+    const isLostReplica = unmarked.isEmpty && volumeReplicaOf(state, volume.id)?.nodeId === nodeId;
+    if ((isLostReplica || hadHistoryOn(state, volume, nodeId)) && !nodesUsingVolume(state, volume).includes(nodeId))
+      remaining.delete(volume.name);
+  }
+  return remaining;
 }
 
 /**

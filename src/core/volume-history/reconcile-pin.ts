@@ -12,12 +12,12 @@ import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { includesGeneration } from "../model/data-history.ts";
-import type { IdSource, NodeId } from "../model/ids.ts";
+import type { IdSource } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { type CopyChoice, checkCopiesAgainstPin, findNewestCopy, reportedLineages } from "./choose-copy.ts";
-import { copiesOf, type DataCopy, type Inventories, isMissingOnNode } from "./inventory.ts";
+import { copiesOf, type DataCopy, type Inventories, isMissingOnNode, nodesUsingVolume } from "./inventory.ts";
 
 export type PinReconcileContext = {
   readonly state: State;
@@ -46,7 +46,7 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
   if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
   const unknownHosts = unknownHostsThatMayHaveData(state, volume);
   let next = pin;
-  if (isMountedByGlobalService(state, volume)) next = withoutConflict(pin);
+  if (isMountedByGlobalService(state, volume)) next = withoutHistoryNode(withoutConflict(pin));
   // A host that joined after the backup may have this volume's data. Record that as a conflict, which remains when the
   // host is added again. So the volume stays blocked until the host's data has been compared.
   else if (!mayPinBeWrong && unknownHosts.length > 0)
@@ -93,6 +93,10 @@ function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin 
   return pin;
 }
 
+function withoutHistoryNode({ historyNodeId: _historyNodeId, ...pin }: VolumePin): VolumePin {
+  return pin;
+}
+
 /** Rebuilds a pin that may be wrong, for example after a restore, by looking for the newest reported copy. */
 function rebuildPin(
   context: PinReconcileContext,
@@ -124,15 +128,6 @@ function rebuildPin(
   if (choice.kind !== "use" && choice.kind !== "unchanged") return withReportedCopies(context, volume, next, copies);
   relocateReplica(context, volume, next, copies);
   return withReportedCopies(context, volume, withoutConflict(next), copies);
-}
-
-/** Returns the nodes on which a task is running with the volume. */
-function nodesUsingVolume({ task, taskStatus }: State, { name }: Volume): readonly NodeId[] {
-  return [...task.values()].flatMap(({ id, nodeId, desired, volumes }) =>
-    nodeId !== undefined && desired === "running" && volumes.includes(name) && taskStatus.get(id)?.state === "running"
-      ? [nodeId]
-      : [],
-  );
 }
 
 function applyChoice(
@@ -232,8 +227,10 @@ function withReportedCopies(
   const isMissing =
     nodeId !== undefined &&
     (inventories.has(nodeId) ? isMissingOnNode(inventories, nodeId, name) : wasMissing === true);
+  const current = copies.find((copy) => copy.nodeId === nodeId);
   return {
-    ...pin,
+    ...(current === undefined ? pin : withoutHistoryNode(pin)),
+    ...(current?.history !== undefined && { historyNodeId: current.nodeId }),
     staleNodeIds: allStaleNodeIds,
     ...(lastUsedTimes.length === 0 ? {} : { staleUsedAtMs: Object.fromEntries(lastUsedTimes) }),
     ...(isMissing ? { isMissing } : {}),

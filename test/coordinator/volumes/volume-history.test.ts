@@ -2,7 +2,7 @@
 // superseded data, and no write may disappear from all disks.
 
 import { expect, test } from "vitest";
-import { removeService } from "../../../src/core/commands/services.ts";
+import { removeService, scaleService } from "../../../src/core/commands/services.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
@@ -240,9 +240,68 @@ test("after a volume's data was deleted from its node, `volume forget` starts an
 test("when a volume is deleted and created again, its new data does not overwrite the existing second copy", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
+  cluster.disk("n1").put("data", [], { "davit.cluster": clusterOf(cluster.shop.world.state).id });
   await cluster.write("fresh");
   await cluster.wait(RENEWAL_TURN_MS);
   expect(cluster.disk("n2").allWrites.toSorted()).toEqual(["a", "fresh"]);
+});
+
+/** Deletes the volume on a node, and lets Docker create it again as `docker run -v` does. */
+function recreate(cluster: HistoryCluster, node: string, writes: readonly string[] = []): void {
+  cluster.disk(node).entries.delete("data");
+  cluster.disk(node).put("data", writes);
+}
+
+async function scale(cluster: HistoryCluster, replicas: number): Promise<void> {
+  await cluster.run(scaleService({ ref: "shop_db", replicas }));
+}
+
+test("a volume that Docker has created again is refused by its node before the coordinator has noticed it", async () => {
+  const cluster = await started();
+  recreate(cluster, "n1");
+  await expect(cluster.write("lost")).rejects.toThrow("Docker has created another volume");
+});
+
+test("a volume that Docker has created again counts as gone, and its second copy can be promoted", async () => {
+  const cluster = await started(COPY);
+  await scale(cluster, 0);
+  recreate(cluster, "n1");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(problemsOf(cluster)[0]).toContain("volume_data_missing: To go on, run davit volume promote data");
+  await promote(cluster);
+  await scale(cluster, 1);
+  expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+test("a volume that a user has created again and filled is used after `volume forget --node`", async () => {
+  const cluster = await started();
+  await scale(cluster, 0);
+  recreate(cluster, "n1", ["by hand"]);
+  await cluster.wait(RENEWAL_TURN_MS);
+  await expect(cluster.use("data", "n1")).rejects.toThrow("the volume was created again");
+  await cluster.run(abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true }));
+  await scale(cluster, 1);
+  expect(await cluster.write("b")).toEqual(["by hand", "b"]);
+});
+
+test("a second copy that Docker has created again is not promoted", async () => {
+  const cluster = await started(COPY);
+  cluster.setReady("n1", false);
+  recreate(cluster, "n2");
+  await cluster.wait(RENEWAL_TURN_MS);
+  await expect(promote(cluster)).rejects.toThrow("there is no complete copy");
+});
+
+test("a volume without labels stays in use if davit 0.2.0 has replaced its data, or runs a task on a new volume", async () => {
+  const cluster = await started();
+  recreate(cluster, "n1", ["under 0.2.0"]);
+  await cluster.wait(RENEWAL_TURN_MS);
+  await scale(cluster, 0);
+  cluster.disk("n1").put("data", [...(cluster.disk("n1").writesOf("data") ?? []), "imported"]);
+  await cluster.wait(RENEWAL_TURN_MS);
+  await scale(cluster, 1);
+  expect(await cluster.write("b")).toEqual(["under 0.2.0", "imported", "b"]);
+  expect(problemsOf(cluster)).toEqual([]);
 });
 
 test("davit notices when a volume replica was deleted from its node, and does not promote that replica automatically", async () => {

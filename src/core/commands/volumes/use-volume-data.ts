@@ -117,6 +117,10 @@ function useOldCopy(
     throw new DavitError("conflict", `${prefix}: a global service has separate data on each node`, {
       hint: "to delete its old copies, run davit volume prune",
     });
+  if (volumes.length === 0 && state.volumePin.get(volume.id)?.isMissing === true)
+    throw new DavitError("conflict", `${prefix}: its data was deleted there, and the volume was created again`, {
+      hint: `davit status shows how to get the data back. To use whatever that volume holds: davit volume forget ${volume.name} --node ${node.name}`,
+    });
   if (volumes.length === 0) return unchanged(volume);
   const changeSet = new ChangeSet();
   for (const volumeToSwitch of volumes) {

@@ -52,6 +52,11 @@ export class HistoryFiles {
     return { folder, history, ...(operationId === undefined ? {} : { operationId }) };
   }
 
+  /** Whether neither a label nor a history file shows that davit has ever created or used the volume. */
+  async isUnmarked(volume: EngineVolume): Promise<boolean> {
+    return !("davit.cluster" in volume.labels) && (await this.#disk.readFile(volume, HISTORY_FILE)) === undefined;
+  }
+
   /**
    * Writes the history file. `data.folder` may still be in another volume. In that case, the history takes effect when
    * the folder is moved into this volume.

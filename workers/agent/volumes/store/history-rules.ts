@@ -85,6 +85,14 @@ function deletedError(volume: string): DavitError {
   );
 }
 
+export function recreatedError(volume: string): DavitError {
+  return new DavitError(
+    "conflict",
+    `volume ${volume} was deleted on this node, and Docker has created another volume with that name`,
+    { hint: "davit status shows how to get the data back" },
+  );
+}
+
 function supersededError(volume: string, { role, supersededBy }: DataHistory): DavitError {
   const successor = supersededBy?.node === undefined ? "" : `, which the data on ${supersededBy.node} has superseded`;
   const description = role === "replica" ? "only a second copy" : `an old copy${successor}`;

@@ -22,6 +22,7 @@ import {
   historyWithRole,
   mayDeleteExistingData,
   mustKeepReplica,
+  recreatedError,
   replacedHistory,
 } from "./history-rules.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
@@ -65,7 +66,9 @@ export class VolumeStore {
       const data = await this.#withLock(name, () => this.#files.read(volume));
       if (data === undefined || data.history?.isDeleted === true) continue;
       const { folder, history } = data;
-      result.push({ name, labels, modifiedAtMs: folder.modifiedAtMs, ...(history === undefined ? {} : { history }) });
+      const isUnmarked = history === undefined && (await this.#files.isUnmarked(volume));
+      const marks = { ...(history && { history }), ...(isUnmarked && { unmarked: { isEmpty: folder.isEmpty } }) };
+      result.push({ name, labels, modifiedAtMs: folder.modifiedAtMs, ...marks });
       if (
         history !== undefined &&
         this.#shouldSaveLastUsed(history) &&
@@ -76,10 +79,10 @@ export class VolumeStore {
     return result;
   }
 
-  /** Call it before a task's container starts. Rejects with `conflict` if the data of a volume is superseded. */
+  /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
   async admitTask(volumes: readonly VolumeAssignment[]): Promise<void> {
-    for (const { name, lineage } of volumes) {
-      const assignment = { role: "primary", ...(lineage === undefined ? {} : { lineage }) } as const;
+    for (const { name, lineage, hadHistory } of volumes) {
+      const assignment = { role: "primary", ...(lineage && { lineage }), ...(hadHistory && { hadHistory }) } as const;
       const history = await this.#assignRole({ volume: name, assignment });
       // The last-used time is only informational, so the task does not wait for it to be saved.
       if (history !== undefined) void this.#saveLastUsed(name);
@@ -120,6 +123,9 @@ export class VolumeStore {
       const opened = await this.#open(request.volume);
       if (opened === undefined) return undefined;
       const { volume, ...data } = opened;
+      const hadHistory = request.assignment.role === "primary" && request.assignment.hadHistory === true;
+      if (hadHistory && data.history === undefined && (await this.#files.isUnmarked(volume)))
+        throw recreatedError(request.volume);
       const history = historyWithRole(data.history, request, this.#input.newId());
       if (history !== data.history) await this.#files.write(volume, { ...data, history });
       return history;
