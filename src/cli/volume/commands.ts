@@ -419,6 +419,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
       removedNodes = [],
       isMissing,
       backup,
+      transfer,
     } = await client("GET /v1/volumes/{ref}", { ref });
     if (replica?.at !== undefined) {
       const age = formatAge(replica.at, this.nowMs());
@@ -431,6 +432,11 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         printInfo(
           this,
           `warning: the last backup is ${formatAge(backup.lastAt, this.nowMs())} old, so it may have some of those writes. To use it instead: davit volume restore ${name} --node ${replica.node}`,
+        );
+      if (transfer?.from !== undefined && isMissing !== true)
+        printInfo(
+          this,
+          `warning: the unfinished move may have brought some of those writes to ${transfer.to}. If that node answers, davit keeps them there as ${name}.replaced-ID-unfinished, which may be incomplete`,
         );
       if (!yes && !this.canPrompt) printInfo(this, "there is no terminal, so davit promotes the copy without asking");
       else if (!yes && !(await askYesNo(this, "Use the copy?"))) return printInfo(this, "nothing was changed");

@@ -318,7 +318,7 @@ export async function printTransferOutcome(
     if (event.subject.id === id && types.includes(event.type)) lastEvent = event;
   if (lastEvent?.type === "volume.transfer_ended")
     throw new DavitError("conflict", lastEvent.message, {
-      hint: "the volume's services continue with the previous data",
+      hint: "davit volume ls shows which data the volume's services use",
     });
   printResult(context, lastEvent?.message ?? "done");
 }

@@ -8,13 +8,17 @@ import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
 import { checkNotBlocked, hadHistoryOn } from "../../core/facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import { type DataHistory, includesGeneration, nextLineage } from "../../core/model/data-history.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { stagingName } from "../../core/model/staging-volume.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
-import type { ActivateRequest, StagedContent } from "../../core/protocol/volume-store-calls.ts";
+import {
+  type ActivateRequest,
+  STAGED_DATA_MISSING_MESSAGE,
+  type StagedContent,
+} from "../../core/protocol/volume-store-calls.ts";
 import type { VolumeStoreClient } from "./volume-store-client.ts";
 
 export type ActivationClient = Pick<VolumeStoreClient, "assignRole" | "swapInStagedData">;
@@ -65,6 +69,38 @@ export async function activateTransfer(
     if (keptAs !== undefined) replacedDataVolumes.set(volume.id, keptAs);
   }
   return replacedDataVolumes;
+}
+
+/**
+ * Keeps what an unfinished move has copied to its target as replaced data, which the inventory controller then records.
+ * Returns the names of the volumes that hold it.
+ */
+export async function keepUnfinishedMove(
+  store: ActivationClient,
+  { id }: VolumeTransfer,
+  to: Node,
+  volumes: readonly Volume[],
+): Promise<readonly string[]> {
+  const names: string[] = [];
+  for (const volume of volumes) {
+    // The move itself may already have used the usual name, for an old copy on the target.
+    const name = `${replacedDataName(volume, id)}-unfinished`;
+    try {
+      await store.swapInStagedData(to, {
+        volume: name,
+        labels: volume.labels,
+        staging: stagingName("incoming", volume.id),
+        content: { kind: "unfinished", volume: volume.name },
+        operationId: id,
+        keepAs: `${name}-2`,
+        existingData: "unknown",
+      });
+      names.push(name);
+    } catch (error) {
+      if (!reasonOf(error).includes(STAGED_DATA_MISSING_MESSAGE)) throw error;
+    }
+  }
+  return names;
 }
 
 /**

@@ -21,7 +21,7 @@ import type { State } from "../../core/model/world.ts";
 import { STAGED_DATA_MISSING_MESSAGE } from "../../core/protocol/volume-store-calls.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
-import { activateTransfer, type ActivationClient } from "./activation.ts";
+import { activateTransfer, type ActivationClient, keepUnfinishedMove } from "./activation.ts";
 import type { VolumeClient } from "./volume-client.ts";
 
 /**
@@ -127,7 +127,8 @@ export class VolumeTransferController extends Controller {
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     const volumes = volumesOf(state, transfer);
     if (stage.kind === "cancel" || to === undefined) {
-      await queue.commit(cancelTransfer(id, stage.kind === "cancel" ? stage.reason : "ended"));
+      const note = await this.#keepIfSourceIsLost(transfer, volumes);
+      await queue.commit(cancelTransfer(id, `${stage.kind === "cancel" ? stage.reason : "ended"}${note}`));
     } else if (stage.kind === "unlock") {
       // `#runStage` records this error as a failed attempt. That unlocks the volumes, so the services restart.
       throw new Error(stage.reason);
@@ -143,6 +144,21 @@ export class VolumeTransferController extends Controller {
       const keptVolumeNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
       await queue.commit(completeTransfer(id, keptVolumeNames));
     }
+  }
+
+  /**
+   * Keeps the copied data of a move whose source does not answer, because it may be the newest that survives. Returns a
+   * note for the move's last event.
+   */
+  async #keepIfSourceIsLost(transfer: VolumeTransfer, volumes: readonly Volume[]): Promise<string> {
+    const { state, presence } = this.context.worldOf(this.context.queue.state);
+    const to = state.node.get(transfer.to);
+    const isSourceLost = transfer.from !== undefined && presence.get(transfer.from) !== "ready";
+    if (!isSourceLost || to === undefined || presence.get(to.id) !== "ready") return "";
+    const names = await keepUnfinishedMove(this.#input.store, transfer, to, volumes);
+    return names.length === 0
+      ? ""
+      : `. What had arrived on ${to.name} stays as ${names.join(", ")} until you run davit volume prune. It may be newer than the data in use, but it may be incomplete`;
   }
 
   async #conflictOf(transfer: VolumeTransfer): Promise<string | undefined> {

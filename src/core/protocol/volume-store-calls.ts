@@ -47,7 +47,9 @@ export type StagedContent =
    */
   | { readonly kind: "copy"; readonly source: DataHistory; readonly copiedAtMs: number }
   /** Imported, restored or reactivated data. It becomes the primary data. */
-  | { readonly kind: "new"; readonly lineage: Lineage };
+  | { readonly kind: "new"; readonly lineage: Lineage }
+  /** What an unfinished move of `volume` has copied. It is stored under another name, as replaced data. */
+  | { readonly kind: "unfinished"; readonly volume: string };
 
 export type ActivateRequest = {
   readonly volume: string;

@@ -163,6 +163,25 @@ test("when a volume is emptied and immediately rewritten, the replica of its ear
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
 
+/** Starts a move to n2, and loses n1 when the write "b" has arrived in the staging volume. */
+async function loseSourceOfMove(cluster: HistoryCluster): Promise<void> {
+  cluster.shop.run(moveVolume({ ref: "data", node: "n2", worldOf: cluster.worldOf }));
+  cluster.disk("n2").put(stagingName("incoming", asId(cluster.view().id)), ["a", "b"]);
+  cluster.setReady("n1", false);
+  await cluster.wait();
+}
+
+test("a promotion during a move whose source is lost keeps the data that has arrived, and the user can switch to it", async () => {
+  const cluster = await started(COPY);
+  await loseSourceOfMove(cluster);
+  await promote(cluster);
+  const { message = "" } = cluster.context.events.find(({ type }) => type === "volume.transfer_ended") ?? {};
+  const [kept = "no name"] = /data\.replaced-\S+/.exec(message) ?? [];
+  expect(await cluster.write("c")).toEqual(["a", "c"]);
+  await cluster.use(kept, "n2");
+  expect(await cluster.write("d")).toEqual(["a", "b", "d"]);
+});
+
 test("a task on a node whose data is an old copy is stopped", async () => {
   const cluster = await started();
   const { task } = cluster.shop.world.state;

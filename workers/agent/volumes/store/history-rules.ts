@@ -105,6 +105,8 @@ function supersededError(volume: string, { role, supersededBy }: DataHistory): D
 export function activatedHistory({ volume, content, operationId }: ActivateRequest, nowMs: number): DataHistory {
   if (content.kind === "new")
     return { volume, dataId: operationId, lineage: content.lineage, role: "primary", usedAtMs: nowMs };
+  if (content.kind === "unfinished")
+    return { volume: content.volume, dataId: operationId, lineage: nextLineage(operationId), role: "stale" };
   const { dataId, lineage } = content.source;
   return { volume, dataId, lineage, role: "replica", usedAtMs: content.copiedAtMs };
 }
