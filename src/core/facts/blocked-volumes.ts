@@ -5,6 +5,7 @@ import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
+import { isMountedByTyingService } from "./tied-nodes.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
 
 export type VolumeBlockReason = { readonly reason: string; readonly hint: string };
@@ -66,6 +67,14 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
       hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. If no copy is left, run davit volume forget ${volume.name} --node NODE, and then restore a backup if there is one`,
     };
+  if (conflict?.kind === "untied")
+    return isMountedByTyingService(state, volume)
+      ? {
+          reason:
+            "a global service has given it separate data on each node, and davit cannot tell which node has the data of the other services",
+          hint: `compare the nodes' data with davit volume ls and davit volume export --node, and choose one: ${chooseCommand}`,
+        }
+      : undefined;
   const nodes = conflict?.nodes ?? [];
   return {
     reason:

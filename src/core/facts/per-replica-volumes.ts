@@ -20,6 +20,13 @@ export function declaredVolumeName({ name, replica }: Pick<Volume, "name" | "rep
   return replica?.templateName ?? name;
 }
 
+/** Whether the template mounts the volume, by its own name or by that of its template. */
+export function templateMounts({ container }: TaskTemplate, volume: Volume): boolean {
+  return container.mounts.some(
+    (mount) => mount.kind === "volume" && (mount.volume === declaredVolumeName(volume) || mount.volume === volume.name),
+  );
+}
+
 /** Returns the per-replica volumes of a declared volume, sorted by slot. */
 export function perReplicaVolumesOf({ volume }: State, { name, perReplica }: Volume): readonly Volume[] {
   if (perReplica !== true) return [];

@@ -2,8 +2,10 @@
 // every node, but the other services that mount it must stay with their own data. Pure.
 
 import type { NodeId } from "../model/ids.ts";
-import type { Service } from "../model/records.ts";
+import type { Service, Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
+import { type State, versionKey } from "../model/world.ts";
+import { templateMounts } from "./per-replica-volumes.ts";
 
 type PinnedNodes = Pick<VolumePin, "nodeIds" | "tiedNodeIds">;
 
@@ -14,6 +16,14 @@ export function isGlobalService({ mode }: Pick<Service, "mode">): boolean {
 /** Whether the service's first task ties its volumes to a node. A container of `davit run` only visits them. */
 export function tiesVolumes(service: Service): boolean {
   return !isGlobalService(service) && service.oneOffSourceId === undefined;
+}
+
+/** Whether a service mounts the volume that must stay with one node's data. */
+export function isMountedByTyingService(state: State, volume: Volume): boolean {
+  return [...state.service.values()].filter(tiesVolumes).some(({ id, version }) => {
+    const template = state.serviceVersion.get(versionKey(id, version))?.spec.template;
+    return template !== undefined && templateMounts(template, volume);
+  });
 }
 
 /** Returns the nodes to which the volume's services are tied. Empty if only global services have used the volume. */

@@ -63,9 +63,10 @@ export type VolumePin = {
 export type DataConflict = {
   /**
    * `diverged`: several copies may have been written, so a user must choose. `missing`: a node that has not answered may
-   * have newer data.
+   * have newer data. `untied`: a global service has data on several nodes, and a user must say which one has the data of
+   * the other services.
    */
-  readonly kind: "diverged" | "missing";
+  readonly kind: "diverged" | "missing" | "untied";
   /** The names of the nodes involved in the conflict. */
   readonly nodes: readonly string[];
   /** The data versions of all copies. The copy that the user chooses gets a new version that supersedes them all. */

@@ -3,7 +3,7 @@
 import { hadHistoryOn } from "../facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import type { NodeId } from "../model/ids.ts";
-import type { Volume } from "../model/records.ts";
+import type { Service, Volume } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import type { StoredVolume } from "../protocol/volume-store-calls.ts";
 
@@ -29,13 +29,18 @@ export function isMissingOnNode(inventories: Inventories, nodeId: NodeId, name: 
   return inventories.get(nodeId)?.has(name) === false;
 }
 
-/** Returns the nodes on which a task is running with the volume. */
-export function nodesUsingVolume({ task, taskStatus }: State, { name }: Volume): readonly NodeId[] {
-  return [...task.values()].flatMap(({ id, nodeId, desired, volumes }) =>
-    nodeId !== undefined && desired === "running" && volumes.includes(name) && taskStatus.get(id)?.state === "running"
-      ? [nodeId]
-      : [],
-  );
+/** Returns the nodes on which a task is running with the volume. `counts` selects the services whose tasks count. */
+export function nodesUsingVolume(
+  state: State,
+  { name }: Volume,
+  counts?: (service: Service) => boolean,
+): readonly NodeId[] {
+  return [...state.task.values()].flatMap(({ id, serviceId, nodeId, desired, volumes }) => {
+    if (nodeId === undefined || desired !== "running" || !volumes.includes(name)) return [];
+    const service = state.service.get(serviceId);
+    const isSelected = counts === undefined || (service !== undefined && counts(service));
+    return isSelected && state.taskStatus.get(id)?.state === "running" ? [nodeId] : [];
+  });
 }
 
 /**

@@ -8,6 +8,7 @@ import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
+import { tiedNodesOf, tiesVolumes } from "../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -46,7 +47,8 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
   if (transferOf(state, volume.id) !== undefined || copies.some(({ isMounted }) => isMounted === true)) return;
   const unknownHosts = unknownHostsThatMayHaveData(state, volume);
   let next = pin;
-  if (isMountedByGlobalService(state, volume)) next = withoutHistoryNode(withoutConflict(pin));
+  const isGlobal = isMountedByGlobalService(state, volume);
+  if (isGlobal) next = withTieChecked(context, volume, withoutHistoryNode(pin), copies, isAfterRestore);
   // A host that joined after the backup may have this volume's data. Record that as a conflict, which remains when the
   // host is added again. So the volume stays blocked until the host's data has been compared.
   else if (!mayPinBeWrong && unknownHosts.length > 0)
@@ -59,7 +61,7 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
   }
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.addChange(putPin(next));
   // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
-  else if (pin.conflict === undefined && !mayPinBeWrong && !isMountedByGlobalService(state, volume))
+  else if (pin.conflict === undefined && !mayPinBeWrong && !isGlobal)
     stopTasksOnNodes(state, changeSet, volume, (id) => pin.staleNodeIds?.includes(id) === true, context.nowMs);
 }
 
@@ -95,6 +97,44 @@ function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin 
 
 function withoutHistoryNode({ historyNodeId: _historyNodeId, ...pin }: VolumePin): VolumePin {
   return pin;
+}
+
+/**
+ * Checks which node has the data of the services that share a volume with a global service. Every node has current
+ * data, so the histories cannot name that node. Unless it is certain, these services wait until a user names it.
+ */
+function withTieChecked(
+  context: PinReconcileContext,
+  volume: Volume,
+  pin: VolumePin,
+  copies: readonly DataCopy[],
+  isAfterRestore: boolean,
+): VolumePin {
+  if (isAfterRestore ? isTieCertain(context, volume, pin, copies) : pin.conflict === undefined)
+    return withoutConflict(pin);
+  if (!isAfterRestore && pin.conflict?.kind === "untied") return pin;
+  const nodes = copies.map(({ nodeId }) => nodeName(context.state, nodeId)).sort();
+  const lineages = [...(pin.conflict?.lineages ?? []), ...reportedLineages(copies)];
+  return { ...pin, conflict: { kind: "untied", nodes, lineages } };
+}
+
+/** Whether the pin of a restored coordinator is known to tie the services to the right node. */
+function isTieCertain(
+  { state, unknownNodes }: PinReconcileContext,
+  volume: Volume,
+  pin: VolumePin,
+  copies: readonly DataCopy[],
+): boolean {
+  const tiedNodeIds = tiedNodesOf(pin);
+  const runningNodeIds = nodesUsingVolume(state, volume, tiesVolumes);
+  if (runningNodeIds.length > 0) return runningNodeIds.every((id) => tiedNodeIds.includes(id));
+  if (pin.conflict !== undefined || unknownNodes.length > 0) return false;
+  // A service may have been tied after the backup was made.
+  if (tiedNodeIds.length === 0) return copies.length === 0 || state.node.size === 1;
+  // A command that changes the tie starts a generation, which the node records when a task starts there.
+  return reportedLineages(copies).every(
+    ({ generation, supersedes }) => supersedes.length === 0 || includesGeneration(pin.lineage, generation),
+  );
 }
 
 /** Rebuilds a pin that may be wrong, for example after a restore, by looking for the newest reported copy. */

@@ -154,7 +154,7 @@ export function retie(
     exists,
   }: { readonly to: NodeId | undefined; readonly generation: string; readonly exists: boolean },
 ): VolumePin {
-  const { createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, ...rest } = pin;
+  const { createdOnNodeIds = [], staleNodeIds = [], isMissing: _isMissing, conflict, ...rest } = pin;
   const tiedNodeIds = to === undefined ? [] : [to];
   const nodeIds = [...new Set([...pin.nodeIds, ...tiedNodeIds])].filter((id) => state.node.has(id));
   return {
@@ -164,7 +164,8 @@ export function retie(
     createdOnNodeIds: nodeIds.filter((id) => (id === to ? exists : createdOnNodeIds.includes(id))),
     staleNodeIds: [...staleNodeIds, ...pin.nodeIds.filter((id) => !state.node.has(id))].filter((id) => id !== to),
     hasReplacedData: true,
-    lineage: nextLineage(generation, pin.lineage),
+    // The new generation always supersedes another one. That tells it from a generation that a node has begun by itself.
+    lineage: nextLineage(generation, pin.lineage ?? nextLineage(pin.id), ...(conflict?.lineages ?? [])),
   };
 }
 

@@ -1,8 +1,8 @@
 // Finds the services that mount a volume. Pure.
 
-import { isGlobalService, tiesVolumes } from "../../facts/tied-nodes.ts";
+import { isGlobalService, isMountedByTyingService } from "../../facts/tied-nodes.ts";
 import type { Service, Volume } from "../../model/records.ts";
-import { declaredVolumeName } from "../../facts/per-replica-volumes.ts";
+import { templateMounts } from "../../facts/per-replica-volumes.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
 
@@ -11,9 +11,7 @@ import { specOf } from "../versions.ts";
  * template (`declaredVolumeName`). Another stack can also mount it by its own full name.
  */
 export function mountsVolume(state: State, service: Service, volume: Volume): boolean {
-  return specOf(state, service).template.container.mounts.some(
-    (mount) => mount.kind === "volume" && (mount.volume === declaredVolumeName(volume) || mount.volume === volume.name),
-  );
+  return templateMounts(specOf(state, service).template, volume);
 }
 
 /** Whether a global service mounts the volume, so that each node has separate data. */
@@ -25,10 +23,7 @@ export function isMountedByGlobalService(state: State, volume: Volume): boolean 
 
 /** Whether a global service mounts the volume, and also a service that is tied to one node's data. */
 export function isSharedWithGlobalService(state: State, volume: Volume): boolean {
-  return (
-    isMountedByGlobalService(state, volume) &&
-    [...state.service.values()].some((service) => tiesVolumes(service) && mountsVolume(state, service, volume))
-  );
+  return isMountedByGlobalService(state, volume) && isMountedByTyingService(state, volume);
 }
 
 export function isMountedOnlyGlobally(state: State, volume: Volume): boolean {

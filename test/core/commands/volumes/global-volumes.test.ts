@@ -10,7 +10,13 @@ import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfe
 import { abandonVolumeData } from "../../../../src/core/commands/volumes/volumes.ts";
 import { asId, type NodeId } from "../../../../src/core/model/ids.ts";
 import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
-import { applyChanges, type State } from "../../../../src/core/model/world.ts";
+import { applyChanges, copyState, RECORD_KINDS, type State } from "../../../../src/core/model/world.ts";
+import { taskAssignment } from "../../../../src/core/assignments/assignments.ts";
+import { volumeBlockReason } from "../../../../src/core/facts/blocked-volumes.ts";
+import { blockVolumesUntilReported } from "../../../../src/core/restore/block-volumes.ts";
+import type { Inventory } from "../../../../src/core/volume-history/inventory.ts";
+import { reconcileInventories } from "../../../../src/core/volume-history/reconcile-inventories.ts";
+import { VolumeNode } from "../../../fakes/volume-node.ts";
 import { serviceOf, stackOf, volumeOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
@@ -21,6 +27,7 @@ const shipper = (name = "shipper", volume = "logs") => serviceOf("shop", name, {
 /** Three nodes, on which the given deployments have run one after the other. */
 class SharedVolume {
   readonly shop = new Shop();
+  readonly #disks = new Map<NodeId, VolumeNode>();
 
   constructor(...deployments: readonly (readonly ServiceSpec[])[]) {
     this.shop.join("n3");
@@ -58,6 +65,45 @@ class SharedVolume {
   removeTie(): void {
     const { tiedNodeIds: _tiedNodeIds, ...pin } = this.pin;
     this.shop.world.state.volumePin.set(pin.id, pin);
+  }
+
+  /** Lets the nodes record the histories of the volumes that tasks use. */
+  async recordHistories(): Promise<void> {
+    const { state } = this.shop.world;
+    for (const task of state.task.values()) {
+      if (task.nodeId === undefined || task.desired !== "running") continue;
+      const disk = this.#disks.get(task.nodeId) ?? new VolumeNode(task.nodeId, { nowMs: () => 1 });
+      this.#disks.set(task.nodeId, disk);
+      for (const name of task.volumes) if (!disk.entries.has(name)) disk.put(name, []);
+      await disk.store.admitTask(taskAssignment(state, task).volumes);
+    }
+  }
+
+  /** Restores the coordinator while no task runs. */
+  async restore(backup: State): Promise<void> {
+    await this.recordHistories();
+    const { state } = this.shop.world;
+    for (const kind of RECORD_KINDS) {
+      state[kind].clear();
+      if (kind === "task" || kind === "taskStatus") continue;
+      for (const [id, record] of backup[kind]) (state[kind] as Map<string, unknown>).set(id, record);
+    }
+    applyChanges(state, blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] }).changes);
+    await this.report();
+  }
+
+  /** Lets all nodes report their volumes. */
+  async report(): Promise<void> {
+    const inventories = new Map<NodeId, Inventory>();
+    for (const [id, { store }] of this.#disks)
+      inventories.set(id, new Map((await store.list()).map((stored) => [stored.name, stored])));
+    this.shop.run((state, context) => reconcileInventories(state, inventories, context));
+    this.settle();
+  }
+
+  use(node: string): void {
+    this.shop.run(useVolumeData({ ref: "logs", node, worldOf: this.worldOf, volumeNamesOnNode: new Set(["logs"]) }));
+    this.settle();
   }
 
   drain(node: NodeId): void {
@@ -161,4 +207,52 @@ test("a global service and a replicated service share an NFS volume without a wa
   const volumes = [{ ...volumeOf("shop", "share"), driverOpts: { type: "nfs", o: "addr=nas", device: ":/share" } }];
   const stack = { ...stackOf("shop", [database(1, "share"), shipper("shipper", "share")]), volumes };
   expect(new Shop().run(deployStack(stack)).warnings.join()).not.toContain("separate data");
+});
+
+const ASKS_FOR_NODE = [expect.stringContaining("cannot tell which node has the data of the other services")];
+
+test("after a restore of the coordinator, a database waits for the user if it was tied to another node after the backup", async () => {
+  const cluster = new SharedVolume([database(), shipper()]);
+  await cluster.recordHistories();
+  const backup = copyState(cluster.shop.world.state);
+  const other = cluster.pin.nodeIds.find((id) => id !== cluster.dataNode) ?? "";
+  cluster.use(other);
+  await cluster.restore(backup);
+  await cluster.report();
+  expect(cluster.placesOf("shop_db")).toEqual(ASKS_FOR_NODE);
+  cluster.use(other);
+  expect(cluster.placesOf("shop_db")).toEqual([other]);
+  await cluster.restore(copyState(cluster.shop.world.state));
+  expect([cluster.placesOf("shop_db"), cluster.placesOf("shop_shipper").length]).toEqual([[other], 3]);
+});
+
+test("after a restore of the coordinator, a database starts on its node if its tie has not changed since the backup", async () => {
+  const cluster = new SharedVolume([database(), shipper()]);
+  const { dataNode } = cluster;
+  await cluster.restore(copyState(cluster.shop.world.state));
+  expect(cluster.placesOf("shop_db")).toEqual([dataNode]);
+});
+
+test.each([
+  ["only the global service", [[shipper()]]],
+  ["neither service", [[serviceOf("shop", "web", { replicas: 1 })]]],
+])("a database that is deployed again waits for the user if the coordinator's backup has %s", async (_case, before) => {
+  const cluster = new SharedVolume(...before);
+  const backup = copyState(cluster.shop.world.state);
+  const deploy = (): void => {
+    cluster.shop.run(deployStack(stackOf("shop", [database(), shipper()])));
+    cluster.settle();
+  };
+  deploy();
+  const { dataNode } = cluster;
+  await cluster.restore(backup);
+  const { state } = cluster.shop.world;
+  if (backup.volume.size === state.volume.size)
+    expect([...state.volume.values()].flatMap((volume) => volumeBlockReason(state, volume) ?? [])).toEqual([]);
+  deploy();
+  await cluster.report();
+  expect(cluster.placesOf("shop_db")).toEqual(ASKS_FOR_NODE);
+  cluster.use(dataNode);
+  expect(cluster.placesOf("shop_db")).toEqual([dataNode]);
+  expect(cluster.placesOf("shop_shipper").toSorted()).toEqual(["n1", "n2", "n3"]);
 });
