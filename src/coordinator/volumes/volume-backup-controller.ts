@@ -270,12 +270,13 @@ export class VolumeBackupController extends Controller {
     const description = [summary, ...outcome.notes, ...sameNodeNote(readiness)].join("; ");
     const usedSettings = repositoryAccess(repositoryAsWritten, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
-    const lastBackupBeforeDataLoss = suggestsDataLoss(outcome, limits)
-      ? (record.lastBackupBeforeDataLoss ?? previous)
-      : undefined;
+    const isRetentionHeld = suggestsDataLoss(outcome, limits);
+    // Only the user ends the hold. It outlasts backups without old ones to remove, such as those to another repository.
+    const heldBackup = run.isForced === true ? undefined : record.lastBackupBeforeDataLoss;
+    const lastBackupBeforeDataLoss = heldBackup ?? (isRetentionHeld ? previous : undefined);
     const warnings = [
       ...outcome.warnings,
-      ...(lastBackupBeforeDataLoss ? [dataLossWarning(volume.name, lastBackupBeforeDataLoss)] : []),
+      ...(isRetentionHeld && lastBackupBeforeDataLoss ? [dataLossWarning(volume.name, lastBackupBeforeDataLoss)] : []),
       ...(isRetentionPaused ? [unconfirmedRetentionWarning(volume.name)] : []),
     ];
     await queue.commit(

@@ -282,6 +282,24 @@ test("after a volume has lost most of its data, no old backups of the volume are
   for (const options of [{ force: true }, {}]) expect(await backUp(5, options)).toEqual([true, undefined]);
 });
 
+test("old backups are still not removed after a volume that has lost most of its data was backed up to a new repository or without `keep`", async () => {
+  const story = new Scenario([]);
+  const { volume } = story.shop.world.state;
+  keepOnlyLastBackup(story);
+  for (const bytes of [100, 5]) {
+    story.volumeBytes = bytes;
+    await story.backUp();
+  }
+  story.snapshots.length = 0;
+  for (const backup of [{ repository: "/other", keep: { last: 1 } }, { repository: "/mnt" }]) {
+    for (const one of volume.values()) volume.set(one.id, { ...one, backup });
+    expect(await story.backUp({ repository: backup.repository })).toBe("");
+  }
+  keepOnlyLastBackup(story);
+  await story.backUp();
+  expect(story.hasAppliedRetention).toBe(false);
+});
+
 function keepOnlyLastBackup({ shop }: Scenario): void {
   const { volume } = shop.world.state;
   for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "/mnt", keep: { last: 1 } } });
