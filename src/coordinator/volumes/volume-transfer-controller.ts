@@ -13,9 +13,11 @@ import {
   recordTransferFailure,
   type TransferAction,
 } from "../../core/commands/volumes/volume-transfers.ts";
+import { ownedStagingNames } from "../../core/facts/staging-volumes.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
+import { stagingName } from "../../core/model/staging-volume.ts";
 import type { VolumeTransfer } from "../../core/model/volume-transfer.ts";
 import type { State } from "../../core/model/world.ts";
 import { STAGED_DATA_MISSING_MESSAGE } from "../../core/protocol/volume-store-calls.ts";
@@ -177,10 +179,13 @@ export class VolumeTransferController extends Controller {
     const { client } = this.#input;
     const [from, to] = [state.node.get(transfer.from ?? ""), state.node.get(transfer.to)];
     for (const volume of volumes) {
-      // A later transfer of the volume may already use the same temporary locations.
+      // A later transfer or restore of the volume may already use the same temporary locations.
       if (from !== undefined && transferOf(state, volume.id)?.from !== from.id)
         await client.cleanUpSource(from, volume);
-      if (to !== undefined && transferOf(state, volume.id)?.to !== to.id) await client.discardStaging(to, volume);
+      const isReused = ownedStagingNames(this.context.queue.state, transfer.to).includes(
+        stagingName("incoming", volume.id),
+      );
+      if (to !== undefined && !isReused) await client.discardStaging(to, volume);
     }
     this.#transfersToCleanUp.delete(transfer.id);
   }

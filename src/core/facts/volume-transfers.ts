@@ -71,9 +71,11 @@ export function uncopyableReason(volume: VolumeSpec): string | undefined {
   return device === undefined ? undefined : `it is backed by ${device} on its host`;
 }
 
-export function transferInProgressError(prefix: string): DavitError {
+export function transferInProgressError(prefix: string, state: State, { volumeIds, from }: VolumeTransfer): DavitError {
+  const [volume, source] = [state.volume.get(volumeIds[0] ?? ""), state.node.get(from ?? "")];
+  const cancelHint = volume && source && `; to cancel the move, run davit volume move ${volume.name} ${source.name}`;
   return new DavitError("conflict", `${prefix}: a transfer of its data is in progress`, {
-    hint: "see davit volume ls",
+    hint: `see davit volume ls${cancelHint ?? ""}`,
   });
 }
 

@@ -6,6 +6,7 @@ import { removeService, scaleService } from "../../../src/core/commands/services
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
@@ -180,6 +181,23 @@ test("a promotion during a move whose source is lost keeps the data that has arr
   expect(await cluster.write("c")).toEqual(["a", "c"]);
   await cluster.use(kept, "n2");
   expect(await cluster.write("d")).toEqual(["a", "b", "d"]);
+});
+
+test("a restore ends a move whose source is lost, and keeps the data that has arrived", async () => {
+  const cluster = await started();
+  const { state } = cluster.shop.world;
+  const id = asId<"volume">(cluster.view().id);
+  state.volumeBackup.set(id, { id, repository: "/mnt" });
+  await loseSourceOfMove(cluster);
+  await expect(cluster.run(importVolume({ ref: "data", node: "n2", worldOf: cluster.worldOf }))).rejects.toMatchObject({
+    hint: expect.stringContaining("davit volume move data n1"),
+  });
+  const input = { ref: "data", node: "n2", snapshot: "latest", worldOf: cluster.worldOf };
+  await cluster.run(restoreVolume({ ...input, isConnected: (nodeId) => nodeId === "n2" }));
+  const record = state.volumeBackup.get(id) ?? expect.fail("no record");
+  const run = record.run ?? expect.fail("no run");
+  expect(backupReadiness(cluster.worldOf(state), record, run).kind).toBe("proceed");
+  expect([...cluster.disk("n2").entries.keys()]).toEqual([expect.stringMatching(/^data\.replaced-.*-unfinished$/)]);
 });
 
 test("a task on a node whose data is an old copy is stopped", async () => {

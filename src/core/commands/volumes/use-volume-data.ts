@@ -75,8 +75,8 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
     if (blockReason !== undefined)
       throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
     const volumes = volumesToSwitch(state, volume, node.id);
-    if ([volume, ...volumes].some(({ id }) => transferOf(state, id) !== undefined))
-      throw transferInProgressError(prefix);
+    const [transfer] = [volume, ...volumes].flatMap(({ id }) => transferOf(state, id) ?? []);
+    if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);
     const missingVolume = volumes.find(
       (candidate) => candidate !== volume && !input.volumeNamesOnNode.has(candidate.name),
     );

@@ -167,8 +167,9 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
         },
       );
     const importInput = { ref: volume.id, node, worldOf };
+    const base = withoutBrokenMove(state, volume, input);
     const target = resolveImportTarget(
-      node === undefined ? state : abandonDataOnOtherNodes(state, volume, node, input, context).state,
+      node === undefined ? base : abandonDataOnOtherNodes(base, volume, node, input, context).state,
       importInput,
       "restore",
     );
@@ -185,6 +186,15 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
       context,
     );
   };
+}
+
+/** Returns the state without a move whose source does not answer. A restore ends such a move before it begins. */
+function withoutBrokenMove(state: State, { id }: Volume, { isConnected }: Pick<RestoreInput, "isConnected">): State {
+  const transfer = transferOf(state, id);
+  if (transfer?.from === undefined || isConnected(transfer.from)) return state;
+  const next = copyState(state);
+  next.volumeTransfer.delete(transfer.id);
+  return next;
 }
 
 /** Marks the volume's data on all other nodes as stale. Returns the changes, the events and the resulting state. */

@@ -312,7 +312,8 @@ export function resolveImportTarget(
   checkNodeCanCopy(worldOf(state), node, prefix);
   checkNotBlocked(state, volume, prefix);
   checkNoPendingDeletion(state, volume.name, node.id, prefix);
-  if (transferOf(state, volume.id) !== undefined) throw transferInProgressError(prefix);
+  const transfer = transferOf(state, volume.id);
+  if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);
   const { nodeIds = [], createdOnNodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   const isGlobal = [...state.service.values()].some(
     (service) => mountsVolume(state, service, volume) && service.mode.kind === "global",
@@ -366,6 +367,9 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   if (!volumeIds.every(isStillOnSource)) return { kind: "cancel", reason: "ended: the data was given up" };
   if (from === undefined && volumeIds.some((id) => isPinnedToOtherNode(state, id, transfer)))
     return { kind: "cancel", reason: "ended: the volume has changed to another node" };
+  const isRestored = volumeIds.some((id) => state.volumeBackup.get(id)?.run?.kind === "restore");
+  if (from !== undefined && presence.get(from) !== "ready" && isRestored)
+    return { kind: "cancel", reason: "ended: a backup is restored instead" };
   const disconnectedId = [to, ...(from === undefined ? [] : [from])].find((id) => presence.get(id) !== "ready");
   const reason =
     disconnectedId === undefined

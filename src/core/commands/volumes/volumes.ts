@@ -42,8 +42,8 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
         { hint: "remove the services first" },
       );
     }
-    if ([...state.volumeTransfer.values()].some(({ undoFromVolume }) => undoFromVolume === volume.name))
-      throw transferInProgressError(`cannot remove volume ${volume.name}`);
+    const transfer = [...state.volumeTransfer.values()].find(({ undoFromVolume }) => undoFromVolume === volume.name);
+    if (transfer !== undefined) throw transferInProgressError(`cannot remove volume ${volume.name}`, state, transfer);
     const volumes = volumesToRemove(state, volume);
     const isUsedByTask = [...state.task.values()].some(
       (task) => task.desired === "running" && volumes.some(({ name }) => task.volumes.includes(name)),
@@ -149,7 +149,8 @@ function checkStaleDataIsSafeToDelete(state: State, volume: Volume): void {
   const prefix = `cannot delete the old copies of ${volume.name}`;
   checkNotBlocked(state, volume, prefix);
   // Data is deleted by volume name, so a delayed deletion would destroy the data that the transfer has written.
-  if (transferOf(state, volume.id) !== undefined) throw transferInProgressError(prefix);
+  const transfer = transferOf(state, volume.id);
+  if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);
   if (state.volumePin.get(volume.id)?.isMissing === true)
     throw new DavitError("conflict", `${prefix}: its current data is gone, so they may be all that is left`, {
       hint: "davit status shows how to get the data back",
