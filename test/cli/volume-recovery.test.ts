@@ -134,6 +134,17 @@ test("`node drain` and `node rm` name the backups and the unused volumes on the 
   }
 });
 
+test("`node rm` names the second copy of an unused volume on the node", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });
+  await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  backend.run(20_000);
+  const cli = new Harness({ client, answers: ["n"] });
+  await cli.run("node", "rm", "n1");
+  expect(cli.stderr).toContain("davit volume promote shop_data uses the second copy on n2");
+  expect(cli.stderr).not.toContain("has the only data");
+});
+
 test.each(["on different nodes", "both in dispute"])(
   "`volume use` brings both volumes of a service to a node with their copies, also if they are %s",
   async (situation) => {

@@ -58,10 +58,17 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
       context,
       `${name} has the backups of ${namesOf(withBackups)}, and davit does not move them. Before you retire the host, copy their folders to another place`,
     );
-  if (unused.length > 0)
+  for (const { name: volume, copy } of unused)
+    if (copy?.at !== undefined)
+      printInfo(
+        context,
+        `${name} has the current data of ${volume}, which no service uses. Save it with davit volume move. If the host is lost, davit volume promote ${volume} uses the second copy on ${copy.node}`,
+      );
+  const withoutCopy = unused.filter(({ copy }) => copy?.at === undefined);
+  if (withoutCopy.length > 0)
     printInfo(
       context,
-      `${name} has the only data of ${namesOf(unused)}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
+      `${name} has the only data of ${namesOf(withoutCopy)}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
     );
 }
 

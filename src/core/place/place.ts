@@ -267,7 +267,7 @@ export function unavailableVolumeReason(
     if (blockReason !== undefined) return `volume ${volume.name}: ${blockReason.reason}`;
     if (nodeIds.length === 0) continue;
     const nodes = nodeIds.flatMap((id) => world.state.node.get(id) ?? []);
-    if (nodes.length === 0) return `volume ${volume.name}: ${describeDataOnRemovedNodes(world, volume.name, nodeIds)}`;
+    if (nodes.length === 0) return `volume ${volume.name}: ${describeDataOnRemovedNodes(world, nodeIds)}`;
     const nodeProblems = nodes.map((node) => unavailabilityOf(world, node));
     if (nodeProblems.every((text) => text !== undefined)) {
       const descriptions = nodes.map((node, index) => `${node.name}, which is ${nodeProblems[index]}`);
@@ -278,10 +278,10 @@ export function unavailableVolumeReason(
 }
 
 /** Describes volume data on removed nodes. The task waits until the host rejoins or a user gives up the data. */
-function describeDataOnRemovedNodes({ state }: World, volume: string, ids: readonly NodeId[]): string {
+function describeDataOnRemovedNodes({ state }: World, ids: readonly NodeId[]): string {
   const removedNodes = ids.map((id) => state.removedNode.get(id));
   const names = removedNodes.map((node, index) => node?.name ?? ids[index]).join(", ");
-  const command = `'davit volume forget ${volume}' starts with an empty one`;
+  const command = "'davit status' shows the ways to go on without it";
   return removedNodes.every((node) => node?.hasRejoinedWithoutData === true)
     ? `its data was on ${names}, which was removed, and the host joined again without it; ${command}`
     : `its data is on ${names}, which was removed; 'davit node add' brings the host back, ${command}`;

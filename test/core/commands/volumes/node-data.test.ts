@@ -20,7 +20,7 @@ describe("removal of a node that has volume data", () => {
     expect(volumesOnlyOn(shop.world.state, shop.dataNode).map(({ name }) => name)).toEqual(["data"]);
     expect(shop.remove(shop.dataNode)).toEqual(["data"]);
     expect(shop.place).toBe(
-      `volume data: its data is on ${shop.dataNode}, which was removed; 'davit node add' brings the host back, 'davit volume forget data' starts with an empty one`,
+      `volume data: its data is on ${shop.dataNode}, which was removed; 'davit node add' brings the host back, 'davit status' shows the ways to go on without it`,
     );
     expect(shop.world.state.removedNode.get(shop.dataNode)).toMatchObject({ name: shop.dataNode, cleanup: {} });
   });
