@@ -6,6 +6,7 @@ import { isValidEnvValue, type SecretValue } from "../core/model/secret.ts";
 import { encrypt } from "./encryption.ts";
 
 const ID_KEY_LABEL = "davit: ids of secrets";
+const BACKUP_PASSWORD_LABEL = "davit: password of volume backups";
 
 /** Encrypts the value of the named secret. */
 export type EncryptSecret = (name: string, bytes: Uint8Array) => SecretValue;
@@ -18,4 +19,12 @@ export function createSecretEncrypter(key: Uint8Array): EncryptSecret {
     sealed: encrypt(key, Buffer.from(bytes).toString("base64")),
     isText: isValidEnvValue(bytes),
   });
+}
+
+/**
+ * Returns the default password of volume backups. It is derived from the cluster's key, so a coordinator that was restored
+ * from a backup older than the password generates the same one. It is hex-encoded, so that a person can type it.
+ */
+export function deriveBackupPassword(key: Uint8Array): Uint8Array {
+  return Buffer.from(createHmac("sha256", key).update(BACKUP_PASSWORD_LABEL).digest("hex"));
 }

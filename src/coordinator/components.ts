@@ -5,7 +5,7 @@ import { hostname } from "node:os";
 import type { Backend } from "../api/backend.ts";
 import { clusterViews } from "../api/status.ts";
 import { encrypt, decrypt } from "../auth/encryption.ts";
-import { createSecretEncrypter } from "../auth/secret-values.ts";
+import { createSecretEncrypter, deriveBackupPassword } from "../auth/secret-values.ts";
 import { createVerifier } from "../auth/verifier.ts";
 import type { ClusterProblem } from "../contract/status.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
@@ -132,11 +132,13 @@ function sharedDependencies({
   options,
   secretKey,
   blobs,
-}: ComponentsInput): Adapters & Pick<BackendInput, "hasDnsHook" | "encryptSecret" | "blobs"> {
+}: ComponentsInput): Adapters &
+  Pick<BackendInput, "hasDnsHook" | "encryptSecret" | "blobs"> & { readonly defaultBackupPassword: Uint8Array } {
   return {
     ...adapters,
     hasDnsHook: options.acme.dnsHook !== undefined,
     encryptSecret: createSecretEncrypter(secretKey),
+    defaultBackupPassword: deriveBackupPassword(secretKey),
     blobs,
   };
 }

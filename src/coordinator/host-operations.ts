@@ -64,6 +64,7 @@ type HostOperationsInput = SshConnections &
     readonly queue: CommitQueue;
     readonly clock: Clock;
     readonly random: Random;
+    readonly defaultBackupPassword: Uint8Array;
     readonly log: Log;
     readonly coordinator: Coordinator;
     readonly agentAuth: AgentAuth;
@@ -168,14 +169,11 @@ function volumeDeleter(
   };
 }
 
-const PASSWORD_BYTES = 32;
-
 function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "restic"> {
-  const { random, decrypt, encryptSecret } = input;
+  const { defaultBackupPassword, decrypt, encryptSecret } = input;
   return {
     commandContext: commandContextFactory(input),
     decrypt,
-    // Hex-encoded, so that a person can type it.
-    newPassword: (name) => encryptSecret(name, Buffer.from(Buffer.from(random.bytes(PASSWORD_BYTES)).toString("hex"))),
+    newPassword: (name) => encryptSecret(name, defaultBackupPassword),
   };
 }

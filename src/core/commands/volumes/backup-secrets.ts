@@ -71,9 +71,13 @@ export function backupSecrets(
     Object.entries(secretByVariable).map(([variable, name]) => {
       const value = state.secretValue.get(findSecretByName(state, name)?.value ?? "");
       if (value !== undefined) return [variable, decrypt(value.sealed)];
+      const restoreHint =
+        name === PASSWORD_SECRET
+          ? `. If davit had generated it, and it was lost in a restore of the coordinator, davit volume backup ${volume.name} generates it again`
+          : "";
       throw new DavitError(
         "not_found",
-        `the backups of ${volume.name} need the secret ${name}, which does not exist. Create it: davit secret create ${name}`,
+        `the backups of ${volume.name} need the secret ${name}, which does not exist. Create it: davit secret create ${name}${restoreHint}`,
       );
     }),
   );
