@@ -16,6 +16,7 @@ import type { Command, CommandContext } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { specOf } from "../versions.ts";
 import { backupWarnings, deployWarnings, serviceWarnings, missingStandbyWarnings } from "./deploy-warnings.ts";
+import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
 import { withStoredImage } from "../images.ts";
@@ -198,6 +199,7 @@ function resolveStack(
 ): StackSpec {
   checkRequestedSize(state, desired);
   const spec = resolveFolderVolumes(state, desired, context.hash);
+  checkAnonymousVolumeNames(state, spec, context.hash);
   const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
   return { ...spec, services: resolveSecrets(state, spec.name, services, secrets) };
 }

@@ -94,3 +94,17 @@ test("when a later deploy describes an existing device-backed volume as a local 
   expect(deploy(state, now)).toEqual(["unchanged shop_data", "unchanged shop_web"]);
   expect([...state.volume.values()]).toMatchObject([{ driverOpts }]);
 });
+
+test("a deployment is refused if another volume would change the name of an anonymous volume", () => {
+  const plain = "shop_web-data";
+  const hashed = `${plain}-${createHash("sha256").update("web:/data").digest("hex").slice(0, 8)}`;
+  for (const [before = "", after = ""] of [
+    [plain, hashed],
+    [hashed, plain],
+  ]) {
+    const state = initialState();
+    deploy(state, stack(before, {}));
+    expect(() => deploy(state, stack(after, {}))).toThrow(`has its data in ${before}, but would become ${after}`);
+    expect(deploy(state, stack("shop_other", {}))).toContain("create shop_other");
+  }
+});

@@ -1,0 +1,39 @@
+// Protects the data of anonymous volumes (`- /data`). Such a volume is named after its service and path, with a hash
+// appended while another volume of the Compose file has that name. So adding or removing that other volume would give the
+// service other data. Pure.
+
+import { DavitError } from "../../model/errors.ts";
+import { unusedVolumeName } from "../../model/folder-volume.ts";
+import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
+import type { State } from "../../model/world.ts";
+import { specOf } from "../versions.ts";
+
+/** Throws `conflict` if the deployment would append the hash to the name of an anonymous volume, or remove it. */
+export function checkAnonymousVolumeNames(state: State, stack: StackSpec, hash: (text: string) => string): void {
+  for (const spec of stack.services) {
+    const service = [...state.service.values()].find(({ name }) => name === spec.name);
+    if (service === undefined) continue;
+    const previousNames = volumesByTarget(specOf(state, service));
+    for (const [target, name] of volumesByTarget(spec)) {
+      const previous = previousNames.get(target);
+      if (previous === undefined || previous === name) continue;
+      const id = `${spec.name.slice(stack.name.length + 1)}:${target}`;
+      const withHash = (plainName: string): string => unusedVolumeName(plainName, id, new Set([plainName]), hash);
+      if (name !== withHash(previous) && previous !== withHash(name)) continue;
+      const key = previous.slice(stack.name.length + 1);
+      throw new DavitError(
+        "conflict",
+        `cannot deploy ${stack.name}: the anonymous volume '${target}' of ${spec.name} has its data in ${previous}, but would become ${name}, because its name depends on the other volumes of the file`,
+        {
+          hint: `declare '${key}' under the top-level key 'volumes', and mount it as '${key}:${target}' in this service only`,
+        },
+      );
+    }
+  }
+}
+
+function volumesByTarget({ template }: ServiceSpec): ReadonlyMap<string, string> {
+  return new Map(
+    template.container.mounts.flatMap((mount) => (mount.kind === "volume" ? [[mount.target, mount.volume]] : [])),
+  );
+}
