@@ -98,15 +98,22 @@ function keptCopyProblem({ name, replaced }: VolumeView, ageMsOf: AgeMsOf): Prob
   };
 }
 
-function unplacedReplicaProblem({ copy: replica, noCopyReason, oldOn }: VolumeView): ProblemDetails | undefined {
+function unplacedReplicaProblem(volume: VolumeView): ProblemDetails | undefined {
+  const { copy: replica, noCopyReason } = volume;
   if (noCopyReason === undefined) return undefined;
   return {
     kind: "volume_copy_unplaced",
     severity: "warning",
     summary: replica === undefined ? "has no second copy" : `cannot use its second copy on ${replica.node}`,
     reason: noCopyReason,
-    remedy: `${oldOn === undefined ? "Provide" : "If its old copies have no writes that you need, delete them with davit volume prune. Or provide"} another node on which its services can run, or remove x-davit.copies.`,
+    remedy: unplacedReplicaRemedy(volume),
   };
+}
+
+function unplacedReplicaRemedy({ name, nodes, tiedTo = [], oldOn }: VolumeView): string {
+  if (nodes.length > 1)
+    return `Run davit volume use ${name} --node ${tiedTo[0] ?? "NODE"}, which turns the data on the other nodes into old copies, or remove x-davit.copies.`;
+  return `${oldOn === undefined ? "Provide" : "If its old copies have no writes that you need, delete them with davit volume prune. Or provide"} another node on which its services can run, or remove x-davit.copies.`;
 }
 
 function removedNodeProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetails | undefined {

@@ -6,6 +6,9 @@ import { deployPartOfStack, deployStack } from "../../../../src/core/commands/st
 import { backupReadiness } from "../../../../src/core/commands/volumes/due-backups.ts";
 import { reassignVolumeData } from "../../../../src/core/commands/volumes/node-data.ts";
 import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-data.ts";
+import { volumeView } from "../../../../src/api/volumes/volume-views.ts";
+import { volumeProblems } from "../../../../src/core/problems/volumes.ts";
+import { planVolumeReplicas } from "../../../../src/core/commands/volumes/volume-replicas.ts";
 import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../../../src/core/commands/volumes/volumes.ts";
 import { asId, type NodeId } from "../../../../src/core/model/ids.ts";
@@ -255,4 +258,15 @@ test.each([
   cluster.use(dataNode);
   expect(cluster.placesOf("shop_db")).toEqual([dataNode]);
   expect(cluster.placesOf("shop_shipper").toSorted()).toEqual(["n1", "n2", "n3"]);
+});
+
+test("if a former global service prevents a second copy, the remedy is to choose one node's data", () => {
+  const cluster = new SharedVolume([database(), shipper()], [database()]);
+  const { state } = cluster.shop.world;
+  const volume = state.volume.get(cluster.pin.id) ?? expect.fail("no volume");
+  state.volume.set(volume.id, { ...volume, copy: { everyMs: 60_000 } });
+  applyChanges(state, planVolumeReplicas(cluster.worldOf(state), 0));
+  expect(volumeProblems(volumeView(state, volume), () => 0)[0]?.remedy).toContain(
+    `davit volume use logs --node ${cluster.dataNode}`,
+  );
 });
