@@ -134,6 +134,25 @@ test("`node drain` and `node rm` name the backups and the unused volumes on the 
   }
 });
 
+test("`volume use` does not report an unrelated volume that changes its node at the same time", async () => {
+  const { backend, client } = await serveShop();
+  await deploy(client, stackOf("blog", [serviceOf("blog", "db", { replicas: 1, volume: "blog_data" })]));
+  backend.run(10_000);
+  const { volume, volumePin } = backend.model.state;
+  const { id } = [...volume.values()].find(({ name }) => name === "blog_data") ?? expect.fail("no volume");
+  volumePin.set(id, { id, nodeIds: [N1] });
+  const racingClient = new Proxy(client, {
+    apply: (target, _this, args: readonly unknown[]): unknown => {
+      if (args[0] === "POST /v1/volumes/{ref}/use") volumePin.set(id, { id, nodeIds: [N2] });
+      return Reflect.apply(target, undefined, args);
+    },
+  });
+  const cli = new Harness({ client: racingClient });
+  await cli.run("volume", "use", "shop_data", "--node", "n2");
+  expect(cli.stdout).toContain("shop_data is used on n2");
+  expect(cli.stdout).not.toContain("blog_data");
+});
+
 test("`node rm` names the second copy of an unused volume on the node", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });

@@ -2,6 +2,7 @@
 // an import or a restore replaced.
 
 import { buildCommand } from "@stricli/core";
+import type { VolumeView } from "../../contract/volumes.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
 import { printTransferOutcome, waitForTransfer } from "./data.ts";
@@ -27,7 +28,8 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
       if (await waitForTransfer(this, volume, { detach: false })) await printTransferOutcome(this, volume.id);
       return;
     }
-    for (const { id, name, nodes, tiedTo = nodes, oldOn: nodesWithOldCopy = [] } of await client("GET /v1/volumes")) {
+    const related = relatedVolumes(await client("GET /v1/volumes"), volume.id);
+    for (const { id, name, nodes, tiedTo = nodes, oldOn: nodesWithOldCopy = [] } of related) {
       const previous = volumesBefore.find((other) => other.id === id);
       if (id !== volume.id && (previous?.tiedTo ?? previous?.nodes ?? tiedTo).join() === tiedTo.join()) continue;
       const note =
@@ -38,3 +40,12 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
     }
   },
 });
+
+/** Returns the volume and those that can change their node with it, because a service mounts both. */
+function relatedVolumes(volumes: readonly VolumeView[], id: string): readonly VolumeView[] {
+  const group = new Set(volumes.filter((volume) => volume.id === id));
+  // The loop also visits the volumes that it adds to the set.
+  for (const { services = [] } of group)
+    for (const other of volumes) if (other.services?.some((service) => services.includes(service))) group.add(other);
+  return volumes.filter((volume) => group.has(volume));
+}
