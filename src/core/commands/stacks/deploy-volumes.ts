@@ -39,6 +39,10 @@ export function deployVolume(deploy: DeployContext, spec: VolumeSpec): void {
         hint: `name the volume of one replica, such as ${spec.name}.1`,
       },
     );
+  if (existing.expiresAtMs !== undefined && existing.stack !== deploy.stack)
+    deploy.warnings.push(
+      `volume ${spec.name} belongs to the preview ${existing.stack ?? ""}. If no service of ${deploy.stack} mounts it when the preview has expired, davit deletes its data`,
+    );
   const next = desiredVolume(deploy.state, deploy.stack, existing, spec);
   if (spec.backup !== undefined || next.backup === undefined) confirmRetention(deploy, existing);
   const { index: _index, configuredByStack: previousSettingsOwner, ...before } = existing;
