@@ -189,6 +189,17 @@ describe("davit stop and start", () => {
 });
 
 describe("davit down", () => {
+  test("`davit down -v` keeps a volume that the file no longer has, although a mounted folder has the same name", async () => {
+    const app = "services:\n  app: { image: app:v1, volumes: [./data:/data] }\n";
+    const { davit, cwd } = await project(
+      `${app}  cache: { image: db:v1, volumes: [data:/data] }\nvolumes: { data: {} }\n`,
+    );
+    writeFileSync(join(cwd, "compose.yaml"), app);
+    const { stdout, stderr } = await davit("down -v --detach");
+    expect(stdout).toContain("- volume shop_data-");
+    expect(stderr).toContain("these volumes stay: shop_data");
+  });
+
   test("on a terminal, `davit down` asks for confirmation and names the data that it will delete", async () => {
     const { davit, running } = await project();
     expect(await davit("down -v", { answers: ["n"] })).toMatchObject({

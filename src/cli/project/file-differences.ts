@@ -4,7 +4,7 @@ import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { usedConfigIds } from "../../core/assignments/assignments.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
+import type { StackSpec, VolumeSpec } from "../../core/model/service-spec.ts";
 import { createVolumeFinder, hasComposeFile, loadCompose } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
@@ -29,10 +29,17 @@ export async function findUndeclaredVolumes(
   const isDeclared = ({ name, folder, replica }: VolumeView): boolean => {
     const declaredName = replica === undefined ? name : name.replace(/\.\d+$/, "");
     return stack.volumes.some((declared) =>
-      folder === undefined ? declared.name === declaredName : declared.folder?.path === folder,
+      folder === undefined
+        ? declared.name === declaredName && !hasDerivedName(declared)
+        : declared.folder?.path === folder,
     );
   };
   return volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name);
+}
+
+/** A folder's volume gets another name in the cluster if the derived one is taken, so that name does not identify it. */
+function hasDerivedName({ folder }: VolumeSpec): boolean {
+  return folder !== undefined && folder.isDevice !== true;
 }
 
 /** Returns the names of the services whose mounted files differ from those on this machine. */
