@@ -288,6 +288,20 @@ test("a service reports a problem when its update cannot stop the old task becau
   expect(problemIn(model)).toMatchObject({ cause: "replacement_blocked", hint: "start or restart Docker on n1" });
 });
 
+test("when a volume's data was deleted with its node, the hint suggests the second copy", () => {
+  const model = deployed({ volume: "data" });
+  model.run(12_000);
+  const n2 = model.node("n2");
+  model.availability(asId("n1"), "drain");
+  model.run(30_000);
+  model.availability(n2, "pause");
+  const [{ id } = expect.fail("no volume")] = model.state.volume.values();
+  model.state.volumePin.set(id, { id, nodeIds: [], staleNodeIds: [n2], wasResetToEmpty: true });
+  model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: n2, snapshotAtMs: model.nowMs });
+  model.run(12_000);
+  expect(problemIn(model)?.hint).toContain("run davit volume promote data (the second copy on n2");
+});
+
 test("when the node with a service's data is confirmed dead, the hint suggests the volume replica with its age, and an empty volume as a last resort", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
