@@ -7,7 +7,7 @@ import { nodeName } from "../core/commands/volumes/volume-deletions.ts";
 import { engineDownCondition } from "../core/facts/nodes.ts";
 import { templateOf } from "../core/facts/tasks.ts";
 import { volumeBlockReason } from "../core/facts/blocked-volumes.ts";
-import { volumeReplicaOf } from "../core/facts/volume-replicas.ts";
+import { isOnlyReplicaLeft } from "../core/facts/volume-replicas.ts";
 import type { Node, Service, Task, Volume } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
 import { volumeNames } from "../core/place/placement-request.ts";
@@ -55,10 +55,7 @@ function hintForVolume(world: World, nowMs: number, volume: Volume): string | un
     hintForNode(world, state.node.get(nodeId), name, recoveryAdvice(view, ageMsOf)),
   );
   if (hints.length > 0 && !hints.includes(undefined)) return hints[0];
-  // The data was deleted with its node, but its second copy is left.
-  const isOnlyCopyLeft =
-    view.copy?.at !== undefined && hints.length === 0 && volumeReplicaOf(state, id)?.isSourceAbandoned !== true;
-  if (isOnlyCopyLeft) return recoveryAdvice(view, ageMsOf);
+  if (isOnlyReplicaLeft(state, id)) return recoveryAdvice(view, ageMsOf);
   return pin?.isMissing === true ? recoveryAdvice(view, ageMsOf, view.nodes[0]) : undefined;
 }
 

@@ -66,3 +66,13 @@ export function replicationLagMs(state: State, replica: VolumeReplica, nowMs: nu
   const { lastSeenAtMs = nowMs } = state.nodeStatus.get(primaryNodeOf(state, replica) ?? "") ?? {};
   return Math.max(0, lastSeenAtMs - replica.snapshotAtMs);
 }
+
+/**
+ * Whether the volume's data was deleted with its node, while its second copy is complete. Its services then wait until a
+ * user promotes that copy or accepts an empty volume.
+ */
+export function isOnlyReplicaLeft(state: State, id: VolumeId): boolean {
+  if (state.volumePin.get(id)?.nodeIds.length !== 0) return false;
+  const replica = volumeReplicaOf(state, id);
+  return replica?.snapshotAtMs !== undefined && replica.isSourceAbandoned !== true && state.node.has(replica.nodeId);
+}

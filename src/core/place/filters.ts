@@ -4,6 +4,7 @@
 // (ranking.ts). Pure.
 
 import { engineDownCondition } from "../facts/nodes.ts";
+import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
@@ -124,7 +125,7 @@ function checkVolumes(
   for (const pin of pins) {
     const { volume, staleNodeIds } = pin;
     const nodeIds = cluster.dataNodesFor(pin, request);
-    if (volumeBlockReason(world.state, volume) !== undefined)
+    if (volumeBlockReason(world.state, volume) !== undefined || isOnlyReplicaLeft(world.state, volume.id))
       return failure(`waits for data of volume ${volume.name}`, `wait for data of volume ${volume.name}`);
     if (nodeIds.length === 0 && staleNodeIds.includes(node.id))
       return failure(`has an old copy of volume ${volume.name}`, `have an old copy of volume ${volume.name}`);

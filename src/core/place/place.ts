@@ -3,6 +3,7 @@
 // little more than a thousand single-node checks. Pure.
 
 import { engineDownCondition } from "../facts/nodes.ts";
+import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import { lockedVolumes } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -265,6 +266,8 @@ export function unavailableVolumeReason(
     const nodeIds = cluster.dataNodesFor(pin, request);
     const blockReason = volumeBlockReason(world.state, volume);
     if (blockReason !== undefined) return `volume ${volume.name}: ${blockReason.reason}`;
+    if (isOnlyReplicaLeft(world.state, volume.id))
+      return `volume ${volume.name}: its data was deleted with its node, and only its second copy is left`;
     if (nodeIds.length === 0) continue;
     const nodes = nodeIds.flatMap((id) => world.state.node.get(id) ?? []);
     if (nodes.length === 0) return `volume ${volume.name}: ${describeDataOnRemovedNodes(world, nodeIds)}`;

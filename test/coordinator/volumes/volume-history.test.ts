@@ -200,6 +200,23 @@ test("a restore ends a move whose source is lost, and keeps the data that has ar
   expect([...cluster.disk("n2").entries.keys()]).toEqual([expect.stringMatching(/^data\.replaced-.*-unfinished$/)]);
 });
 
+test.each([
+  ["promote", ["a", "b"]],
+  ["forget", ["b"]],
+])(
+  "after `node rm --volumes`, a service whose volume has a second copy waits for `volume %s`",
+  async (verb, writes) => {
+    const cluster = await started(COPY);
+    cluster.shop.join("n3");
+    cluster.shop.remove(asId("n1"), ["data"]);
+    await cluster.wait(RENEWAL_TURN_MS);
+    await expect(cluster.write("lost")).rejects.toThrow("only its second copy is left");
+    if (verb === "promote") await promote(cluster);
+    else await cluster.run(abandonVolumeData({ ref: "data", isConnected: () => true }));
+    expect(await cluster.write("b")).toEqual(writes);
+  },
+);
+
 test("a task on a node whose data is an old copy is stopped", async () => {
   const cluster = await started();
   const { task } = cluster.shop.world.state;

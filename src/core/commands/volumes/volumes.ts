@@ -6,7 +6,7 @@ import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { hasReleasedResources, taskName } from "../../facts/tasks.ts";
 import { clusterOf } from "../../facts/nodes.ts";
 import { checkNotBlocked, unknownHostsThatMayHaveData } from "../../facts/blocked-volumes.ts";
-import { staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { isOnlyReplicaLeft, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { transferInProgressError, transferOf } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -243,6 +243,7 @@ export function abandonVolumeData({
       deepEqual(pin.nodeIds, node === undefined ? [] : [node.id]) &&
       pin.createdOnNodeIds === undefined &&
       pin.conflict === undefined &&
+      !isOnlyReplicaLeft(state, volume.id) &&
       (node === undefined || pin.hasReplacedData === true);
     if (cancellations.length === 0 && isAlreadyDone) return unchanged(volume);
     checkNoTaskOnOtherNode(state, volume, { nodeId: node?.id, isConnected }, prefix);
