@@ -1,7 +1,7 @@
 // Redacts a service for callers who may not deploy it. Values that are often passwords are masked, and their names stay
 // visible. Hashes of hidden values are replaced with keyed ones, so that nobody can test a guess against them. Pure.
 
-import { KEYED_ID_PREFIX } from "../contract/constants.ts";
+import { REDACTED_ID_PREFIX } from "../contract/constants.ts";
 import type { ContainerSpec, Probe } from "../contract/container.ts";
 import type { ServiceDetailView } from "../contract/services.ts";
 import type { IngressSpec } from "../core/model/ingress.ts";
@@ -61,7 +61,7 @@ function redactContainer(container: ContainerSpec, keyed: KeyedHash): ContainerS
 
 /** The ID of a config is the SHA-256 of its contents, which viewers cannot read. */
 function redactMount(mount: Mount, keyed: KeyedHash): Mount {
-  const keyedId = (id: string): string => KEYED_ID_PREFIX + keyed(id);
+  const keyedId = (id: string): string => REDACTED_ID_PREFIX + keyed(id);
   if (mount.kind === "config") return { ...mount, config: keyedId(mount.config) };
   return mount.kind === "folder" ? { ...mount, parts: mount.parts.map(keyedId) } : mount;
 }

@@ -141,4 +141,4 @@ export const LIMIT_NAMES = ["tasks", "ports", "volumes", "specifications", "imag
 export type LimitName = (typeof LIMIT_NAMES)[number];
 
 /** Starts the IDs of configs that a viewer sees. Unlike the real IDs, they cannot be computed from the contents. */
-export const KEYED_ID_PREFIX = "keyed:";
+export const REDACTED_ID_PREFIX = "keyed:";

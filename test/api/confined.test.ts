@@ -102,7 +102,7 @@ describe("what a confined token sees", () => {
     expect([backend.revision(), errors]).toEqual([revision, []]);
   });
 
-  test("no endpoint for admins is open to confined tokens, and neither is one without a verdict", () => {
+  test("no endpoint for admins is open to confined tokens, and neither is one without a rule", () => {
     const open = [...ENDPOINTS.values()].filter(({ route }) => confinedRefusalOf(route) === undefined);
     expect(open.filter(({ access }) => access === "admin")).toEqual([]);
     expect(confinedRefusalOf("GET /v1/new")).toContain("whole cluster");

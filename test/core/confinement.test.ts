@@ -1,9 +1,9 @@
-// Tests the verdicts for settings that only a request to the API or a stored record can have, but no Compose file.
+// Tests the rules for settings that only a request to the API or a stored record can have, but no Compose file.
 
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { serviceNeeds } from "../../src/core/confinement/spec-verdicts.ts";
+import { serviceRule } from "../../src/core/confinement/spec-rules.ts";
 import { StackScope } from "../../src/core/confinement/stack-scope.ts";
 import { GRANT_KINDS } from "../../src/core/model/grants.ts";
 import { initialState } from "../fakes/world-model.ts";
@@ -12,31 +12,31 @@ import { serviceOf } from "../fakes/stacks.ts";
 const WEB = serviceOf("shop", "web");
 const { container, health, placement } = WEB.template;
 
-function needsOf(template: object, spec: object = {}): readonly string[] {
+function requiredGrantsOf(template: object, spec: object = {}): readonly string[] {
   const service = { ...WEB, ...spec, template: { ...WEB.template, ...template } };
-  return serviceNeeds(service, new StackScope(initialState(), "shop")).map(({ what, grant }) => grant ?? what);
+  return serviceRule(service, new StackScope(initialState(), "shop")).map(({ what, grant }) => grant ?? what);
 }
 
-test("a field or a kind without a verdict is refused at any depth", () => {
-  expect(needsOf({})).toEqual([]);
-  expect(needsOf({ container: { ...container, runtime: { later: 1 }, mounts: [{ kind: "later" }] } })).toEqual(
+test("a field or a kind without a rule is refused at any depth", () => {
+  expect(requiredGrantsOf({})).toEqual([]);
+  expect(requiredGrantsOf({ container: { ...container, runtime: { later: 1 }, mounts: [{ kind: "later" }] } })).toEqual(
     expect.arrayContaining(["has the unknown setting 'later'", "has the unknown kind 'later'"]),
   );
 });
 
 test("a health check cannot send the agent to another host", () => {
   const probe = { kind: "http", port: 80, path: "@other.test/" };
-  expect(needsOf({ health: { ...health, probe } })).toEqual(["checks a path without a first /"]);
+  expect(requiredGrantsOf({ health: { ...health, probe } })).toEqual(["checks a path without a first /"]);
 });
 
 test("a service cannot share the namespace of another container", () => {
-  expect(needsOf({ container: { ...container, runtime: { pidMode: "container:blog" } } })).toEqual(["privileged"]);
+  expect(requiredGrantsOf({ container: { ...container, runtime: { pidMode: "container:blog" } } })).toEqual(["privileged"]);
 });
 
 test("each reference to a service of another stack needs a grant", () => {
   const rules = [{ service: "blog_a", required: true }];
   const links = [{ name: "db", service: "blog_c" }];
-  expect(needsOf({ placement: { ...placement, antiAffinity: rules, with: "blog_b" } }, { links }).toSorted()).toEqual([
+  expect(requiredGrantsOf({ placement: { ...placement, antiAffinity: rules, with: "blog_b" } }, { links }).toSorted()).toEqual([
     "service=blog_a",
     "service=blog_b",
     "service=blog_c",

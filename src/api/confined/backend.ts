@@ -1,5 +1,5 @@
 // Wraps the backend for one confined token. Its handlers are the same as everybody's, but they read a state that has
-// only the token's stacks, and their commands are judged inside the commit. So a handler cannot forget a filter.
+// only the token's stacks, and their commands are checked inside the commit. So a handler cannot forget a filter.
 
 import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
 import { withinLimits } from "../../core/commands/limits.ts";
@@ -55,7 +55,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
       throw error;
     }
   };
-  const judged = <Result>(command: Command<Result>): Command<Result> => {
+  const authorized = <Result>(command: Command<Result>): Command<Result> => {
     const confined = confine(confinement, withoutOtherNames(confinement.pattern, command));
     // The coordinator checks the limits of each stack, but a pattern allows any number of stacks.
     const limited = confinement.pattern.endsWith("*") ? withinLimits(confined, confinement.pattern) : confined;
@@ -71,8 +71,8 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     return record;
   };
   return {
-    mutate: (command) => backend.mutate(judged(command)),
-    dryRun: (command) => backend.dryRun(judged(command)),
+    mutate: (command) => backend.mutate(authorized(command)),
+    dryRun: (command) => backend.dryRun(authorized(command)),
     openExec: async (id, options) => await backend.openExec(task(id), options),
     openTaskStream: async (id, request) => await backend.openTaskStream(task(id), request),
     async *readVolume(id, record) {

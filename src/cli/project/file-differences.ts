@@ -8,7 +8,7 @@ import type { StackSpec, VolumeSpec } from "../../core/model/service-spec.ts";
 import { createVolumeFinder, hasComposeFile, loadCompose } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
-import { KEYED_ID_PREFIX } from "../../contract/constants.ts";
+import { REDACTED_ID_PREFIX } from "../../contract/constants.ts";
 
 /**
  * Returns the names of the given volumes that the Compose file does not declare. Such volumes may belong to another
@@ -56,7 +56,7 @@ export async function findServicesWithChangedConfigs(
     if (localIds.size === 0 || !services.some((service) => service.name === name)) continue;
     const deployedIds = usedConfigIds([(await client("GET /v1/services/{ref}", { ref: name })).spec.template]);
     // A token that may only read the service cannot compare its files.
-    if ([...deployedIds].some((id) => id.startsWith(KEYED_ID_PREFIX))) continue;
+    if ([...deployedIds].some((id) => id.startsWith(REDACTED_ID_PREFIX))) continue;
     if ([...localIds].some((id) => !deployedIds.has(id))) changed.push(name);
   }
   return changed;

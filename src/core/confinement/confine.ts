@@ -1,5 +1,5 @@
 // Confines a command to the stacks of a token. The command runs as it does for everybody, and then its changes are
-// judged, inside the same commit. So the rules hold for every way in which a specification arrives or comes back,
+// checked, inside the same commit. So the rules hold for every way in which a specification arrives or comes back,
 // also for commands that are added later. Pure.
 
 import type { Command } from "../commands/command.ts";
@@ -10,17 +10,17 @@ import { matchesStack } from "../model/stack-name.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
 import {
   grantsFor,
-  replacedViolations,
+  replacedVersionViolations,
   stackViolations,
-  unmet,
+  findMissingGrants,
   versionViolations,
   type Violation,
   volumeViolations,
 } from "./missing-grants.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
-import { networkNeeds } from "./spec-verdicts.ts";
+import { networkRule } from "./spec-rules.ts";
 import { StackScope } from "./stack-scope.ts";
-import { needs } from "./verdicts.ts";
+import { requireGrant } from "./field-rules.ts";
 
 /** A confined token's name, and the name or pattern of its stacks. */
 export type Confinement = { readonly token: string; readonly pattern: string };
@@ -28,7 +28,7 @@ export type Confinement = { readonly token: string; readonly pattern: string };
 /** A refusal lists at most this many settings, so that it fits on a screen. */
 const MAX_LISTED = 30;
 /** The records whose changes can make a container run or give it other data. */
-const JUDGED_KINDS: ReadonlySet<RecordKind> = new Set([
+const CHECKED_KINDS: ReadonlySet<RecordKind> = new Set([
   "service",
   "serviceVersion",
   "volume",
@@ -48,17 +48,17 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     const after = copyState(before);
     applyChanges(after, outcome.changes);
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
-    const marks = [...changesByStack].flatMap(([stack, changes]) => {
-      if (!needsJudgement(before, changes)) return [];
+    const flaggedVersions = [...changesByStack].flatMap(([stack, changes]) => {
+      if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
       throwIfAny(confinement, stack, [
         ...stackViolations(after, scope),
-        ...replacedViolations(before, after, scope),
+        ...replacedVersionViolations(before, after, scope),
         ...changes.flatMap((change) => changeViolations(after, scope, change)),
       ]);
-      return markEarlierVersions(after, scope);
+      return flagVersionsWithoutGrants(after, scope);
     });
-    return { ...outcome, changes: [...outcome.changes, ...marks] };
+    return { ...outcome, changes: [...outcome.changes, ...flaggedVersions] };
   };
 }
 
@@ -115,10 +115,10 @@ function isUnusedNetwork(before: State, change: Change): boolean {
 }
 
 /** Stopping and removing need no grant, so that a token can always end what it may not run. */
-function needsJudgement(before: State, changes: readonly Change[]): boolean {
+function requiresGrantCheck(before: State, changes: readonly Change[]): boolean {
   const isRemoval = changes.some(({ op, kind }) => op === "delete" && (kind === "service" || kind === "volume"));
   return changes.some((change) => {
-    if (change.op === "delete" || !JUDGED_KINDS.has(change.kind)) return false;
+    if (change.op === "delete" || !CHECKED_KINDS.has(change.kind)) return false;
     if (change.kind === "service") return !isStop(before.service.get(change.record.id), change.record);
     // A removal keeps a network that other stacks use, and makes it external.
     return !(isRemoval && change.kind === "network" && change.record.external);
@@ -129,7 +129,7 @@ function isStop(before: Service | undefined, after: Service): boolean {
   return after.stopped === true && after.version === before?.version;
 }
 
-/** Judges what `stackViolations` does not reach: records that no service of the stack uses. */
+/** Checks what `stackViolations` does not reach: records that no service of the stack uses. */
 function changeViolations(after: State, scope: StackScope, change: Change): readonly Violation[] {
   if (change.op === "delete") return [];
   const ofVolume = (id: string): readonly Violation[] => {
@@ -138,19 +138,19 @@ function changeViolations(after: State, scope: StackScope, change: Change): read
   };
   if (change.kind === "volumeTransfer") return change.record.volumeIds.flatMap(ofVolume);
   if (change.kind === "network")
-    return unmet(scope, `network ${change.record.name}`, networkNeeds(change.record, scope));
+    return findMissingGrants(scope, `network ${change.record.name}`, networkRule(change.record, scope));
   if (change.kind !== "secret") return ofVolume(change.record.id);
   const { name } = change.record;
   return scope.owns("secret", name)
     ? []
-    : unmet(scope, `secret ${name}`, needs("is not the stack's own", "secret", name));
+    : findMissingGrants(scope, `secret ${name}`, requireGrant("is not the stack's own", "secret", name));
 }
 
 /**
  * A failed update would return to an earlier version without anybody's command, so a token could bring back a version
- * that it may not deploy. The planner does not return to marked versions.
+ * that it may not deploy. The planner does not return to a version with the flag `lacksGrants`.
  */
-function markEarlierVersions(after: State, scope: StackScope): readonly Change[] {
+function flagVersionsWithoutGrants(after: State, scope: StackScope): readonly Change[] {
   return [...after.serviceVersion.values()]
     .filter(({ spec, lacksGrants }) => spec.stack === scope.stack && lacksGrants !== true)
     .filter((version) => grantsFor(versionViolations(scope, version)).length > 0)
@@ -175,9 +175,9 @@ function throwIfAny({ token }: Confinement, stack: string, violations: readonly 
   if (first === undefined) return;
   const listed = unique.slice(0, MAX_LISTED);
   const grants = grantsFor(listed);
-  const isEarlier = listed.some((violation) => violation.isEarlier === true);
+  const isInEarlierVersion = listed.some((violation) => violation.isInEarlierVersion === true);
   const remedies = [
-    isEarlier ? "remove the service with davit service rm before you deploy" : "deploy without this",
+    isInEarlierVersion ? "remove the service with davit service rm before you deploy" : "deploy without this",
     ...(grants.length === 0 ? [] : [`ask an admin for: davit grant add ${stack} ${renderGrants(grants)}`]),
   ];
   const reason =

@@ -1,42 +1,42 @@
-// Finds the settings of a stack that need a grant which the stack lacks. The stack is judged as a whole, because its
+// Finds the settings of a stack that need a grant which the stack lacks. The stack is checked as a whole, because its
 // services share volumes, secrets and networks: whoever can change one of them can affect the others. Pure.
 
 import { hasTerminated } from "../facts/tasks.ts";
 import { isGranted, opensNode } from "../model/grants.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { repositoryNeeds, serviceNeeds, volumeNeeds } from "./spec-verdicts.ts";
+import { repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";
 import type { StackScope } from "./stack-scope.ts";
-import type { Need } from "./verdicts.ts";
+import type { RequiredGrant } from "./field-rules.ts";
 
-/** A need that no grant of the stack meets. `where` names the service, volume, network or secret. */
-export type Violation = Need & {
+/** A required grant that the stack lacks. `where` names the service, volume, network or secret. */
+export type Violation = RequiredGrant & {
   readonly where: string;
-  /** Set if it is not the current version that has this need. */
-  readonly isEarlier?: true;
+  /** Set if it is not the current version that has this setting. */
+  readonly isInEarlierVersion?: true;
 };
 
-export function unmet(scope: StackScope, where: string, needs: readonly Need[]): readonly Violation[] {
-  const isMet = ({ grant, isExact }: Need): boolean =>
+export function findMissingGrants(scope: StackScope, where: string, required: readonly RequiredGrant[]): readonly Violation[] {
+  const isPresent = ({ grant, isExact }: RequiredGrant): boolean =>
     grant !== undefined && (isExact === true ? scope.grants.includes(grant) : isGranted(scope.grants, grant));
-  return needs.filter((need) => !isMet(need)).map((need) => ({ ...need, where }));
+  return required.filter((one) => !isPresent(one)).map((one) => ({ ...one, where }));
 }
 
 export function versionViolations(scope: StackScope, { spec }: ServiceVersion): readonly Violation[] {
-  return unmet(scope, spec.name, serviceNeeds(spec, scope));
+  return findMissingGrants(scope, spec.name, serviceRule(spec, scope));
 }
 
 export function volumeViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   // `davit volume backup --to` stores a repository outside the volume's settings, and so does each backup.
   const { repository, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
   const repositories = volume.backup === undefined ? [repository ?? usedSettings?.repository ?? []].flat() : [];
-  return unmet(scope, `volume ${volume.name}`, [
-    ...volumeNeeds(volume, scope),
-    ...repositories.flatMap(repositoryNeeds),
+  return findMissingGrants(scope, `volume ${volume.name}`, [
+    ...volumeRule(volume, scope),
+    ...repositories.flatMap(repositoryRule),
   ]);
 }
 
-/** Judges the stack's services, the volumes that they mount, and what tasks of earlier versions can do on their nodes. */
+/** Checks the stack's services, the volumes that they mount, and what tasks of earlier versions can do on their nodes. */
 export function stackViolations(state: State, scope: StackScope): readonly Violation[] {
   const versions = [...state.service.values()]
     .filter(({ stack }) => stack === scope.stack)
@@ -51,25 +51,25 @@ export function stackViolations(state: State, scope: StackScope): readonly Viola
   return [
     ...versions.flatMap((version) => versionViolations(scope, version)),
     ...volumes.flatMap((volume) => volumeViolations(state, scope, volume).filter(isNotOnlyStored(volume))),
-    ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) => earlierViolations(scope, one)),
+    ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) => earlierVersionViolations(scope, one)),
   ];
 }
 
-/** Judges the versions that a change replaces. The planner starts tasks of them until the rollout has ended. */
-export function replacedViolations(before: State, after: State, scope: StackScope): readonly Violation[] {
+/** Checks the versions that a change replaces. The planner starts tasks of them until the rollout has ended. */
+export function replacedVersionViolations(before: State, after: State, scope: StackScope): readonly Violation[] {
   return [...before.service.values()]
     .filter(
       ({ id, stack, version }) => stack === scope.stack && (after.service.get(id)?.version ?? version) !== version,
     )
     .flatMap(({ id, version }) => before.serviceVersion.get(versionKey(id, version)) ?? [])
-    .flatMap((version) => earlierViolations(scope, version));
+    .flatMap((version) => earlierVersionViolations(scope, version));
 }
 
 /** Only control over a node counts, so that a deployment can drop a port or a secret that is no longer granted. */
-function earlierViolations(scope: StackScope, version: ServiceVersion): readonly Violation[] {
+function earlierVersionViolations(scope: StackScope, version: ServiceVersion): readonly Violation[] {
   return versionViolations(scope, version)
     .filter(({ grant }) => grant !== undefined && opensNode(grant))
-    .map((one) => ({ ...one, what: `${one.what} in its earlier version ${version.version}`, isEarlier: true }));
+    .map((one) => ({ ...one, what: `${one.what} in its earlier version ${version.version}`, isInEarlierVersion: true }));
 }
 
 /** A repository that an admin has used once matters to commands for that volume, but must not block deployments. */

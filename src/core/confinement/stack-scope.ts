@@ -17,7 +17,7 @@ export class StackScope {
   /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
   readonly #longerPrefixes: readonly string[];
 
-  /** `state` is the state before the change that is judged, so that a change cannot make something its own. */
+  /** `state` is the state before the change that is checked, so that a change cannot make something its own. */
   constructor(state: State, stack: string) {
     this.stack = stack;
     this.grants = grantsOf(state, stack);

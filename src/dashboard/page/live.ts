@@ -55,8 +55,8 @@ export function mayDeploy(): boolean {
   return versionStore.value?.caller?.role !== "viewer";
 }
 
-/** Whether the user may see more than some stacks. */
-export function seesCluster(): boolean {
+/** Whether the token of the user sees all stacks and the usage of nodes. */
+export function isUnconfined(): boolean {
   return versionStore.value?.caller?.confined !== true;
 }
 

@@ -7,7 +7,7 @@ import { sortedByName, type Cluster } from "../model/cluster.ts";
 import { nodeStatus } from "../model/status.ts";
 import { type DialogAction, DialogActionButton } from "./dialog.tsx";
 import { Graphs } from "./lazy-components.ts";
-import { isAdmin, seesCluster, usageStore } from "./live.ts";
+import { isAdmin, isUnconfined, usageStore } from "./live.ts";
 import { Notices } from "./notices.tsx";
 import { changedKeyValues, KeyValueFields } from "./pair-fields.tsx";
 import {
@@ -123,7 +123,7 @@ function NodePage({ cluster, node }: { readonly cluster: Cluster; readonly node:
         properties={Object.fromEntries(Object.entries(NODE_DETAILS).map(([term, format]) => [term, format(node)]))}
       />
       <Notices cluster={cluster} page="nodes" name={node.name} />
-      {seesCluster() && <Graphs kind="node" id={node.id} cores={node.resources.cpus} />}
+      {isUnconfined() && <Graphs kind="node" id={node.id} cores={node.resources.cpus} />}
       <h2>Tasks</h2>
       <TaskTable tasks={[...cluster.tasks.values()].filter(({ nodeId }) => nodeId === node.id)} />
     </>

@@ -1,4 +1,4 @@
-// Gives every setting of a container its verdict for confined tokens. A setting is allowed if it affects only the
+// Gives every setting of a container its rule for confined tokens. A setting is allowed if it affects only the
 // container itself, or only restricts it. Pure.
 
 import { isServerlessFunction } from "../model/function.ts";
@@ -6,7 +6,7 @@ import { isClusterImage, normalizeImageName, shortReference, splitDigest } from 
 import { registryOf } from "../model/registry-key.ts";
 import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
 import type { NamedKind, StackScope } from "./stack-scope.ts";
-import { each, fields, kinds, type Need, needs, refused, type Rule } from "./verdicts.ts";
+import { each, fields, kinds, type RequiredGrant, refused, requireGrant, type Rule } from "./field-rules.ts";
 
 /** The capabilities that Docker gives every container. Files often drop all and add some of these again. */
 const DEFAULT_CAPABILITIES: ReadonlySet<string> = new Set(
@@ -29,54 +29,54 @@ const LOOPBACK_REGISTRY = /^(localhost|[^:]*\.localhost|127\.[\d.]+|0\.0\.0\.0|\
 /** Returns the rule for the name of an object that must be the stack's own, or granted. */
 export function own(kind: NamedKind): Rule<string> {
   return (name, scope) =>
-    scope.owns(kind, name) ? [] : needs(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
+    scope.owns(kind, name) ? [] : requireGrant(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
 }
 
 /** Agents recognise their containers and volumes by labels that start with `davit.`. */
-export function labelNeeds(labels: Labels): readonly Need[] {
+export function labelRule(labels: Labels): readonly RequiredGrant[] {
   return Object.keys(labels).flatMap((name) =>
     name.startsWith("davit.") ? refused(`sets davit's label ${name}`) : [],
   );
 }
 
-function privileged(key: string): () => readonly Need[] {
-  return () => needs(`sets ${key}`, "privileged");
+function privileged(key: string): () => readonly RequiredGrant[] {
+  return () => requireGrant(`sets ${key}`, "privileged");
 }
 
-function precedence(key: string, isUsed: boolean): readonly Need[] {
-  return isUsed ? needs(`takes precedence over other stacks with ${key}`, "priority") : [];
+function precedence(key: string, isUsed: boolean): readonly RequiredGrant[] {
+  return isUsed ? requireGrant(`takes precedence over other stacks with ${key}`, "priority") : [];
 }
 
 function namespace(name: string): Rule<string> {
   return (mode) => {
     if (["", "private", "none", "shareable"].includes(mode)) return [];
-    if (mode === "host") return needs(`uses the ${name} namespace of its node`, "namespace", name);
-    return needs(`uses the ${name} namespace of '${mode}'`, "privileged");
+    if (mode === "host") return requireGrant(`uses the ${name} namespace of its node`, "namespace", name);
+    return requireGrant(`uses the ${name} namespace of '${mode}'`, "privileged");
   };
 }
 
 /** The agent writes these files as root, so a set-user-ID bit would make a program of the token's owner run as root. */
-function fileMode(mode: number): readonly Need[] {
-  return mode > 0o777 ? needs(`mounts a file with the mode 0${mode.toString(8)}`, "privileged") : [];
+function fileMode(mode: number): readonly RequiredGrant[] {
+  return mode > 0o777 ? requireGrant(`mounts a file with the mode 0${mode.toString(8)}`, "privileged") : [];
 }
 
-function imageNeeds(image: string, scope: StackScope): readonly Need[] {
+function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   if (isServerlessFunction({ image })) return [];
   if (IMAGE_ID.test(image)) return refused(`names its image by the ID ${image}`);
   const stored = isClusterImage(image);
   const name = normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");
   if (stored)
-    return scope.ownsImage(image) ? [] : needs(`uses the image ${name}, which was not pushed for it`, "image", name);
+    return scope.ownsImage(image) ? [] : requireGrant(`uses the image ${name}, which was not pushed for it`, "image", name);
   // Another spelling of the host could still name a stored image on a node.
   const registry = registryOf(image);
   if (registry.startsWith("davit.invalid")) return refused(`uses the image ${image}`);
   const isOfficial = registry === "docker.io" && !name.includes("/");
   if (scope.hasLoginFor(registry) && !isOfficial)
-    return needs(`pulls ${name} with the cluster's login to ${registry}`, "image", name);
-  return LOOPBACK_REGISTRY.test(registry) ? needs(`pulls ${name} from its node`, "image", name) : [];
+    return requireGrant(`pulls ${name} with the cluster's login to ${registry}`, "image", name);
+  return LOOPBACK_REGISTRY.test(registry) ? requireGrant(`pulls ${name} from its node`, "image", name) : [];
 }
 
-const mountNeeds = kinds<Mount>({
+const mountRule = kinds<Mount>({
   volume: {
     volume: own("volume"),
     target: "allowed",
@@ -87,11 +87,11 @@ const mountNeeds = kinds<Mount>({
   },
   bind: {
     // A grant names one exact path. Below a granted folder, a container could create a link to anywhere and mount that.
-    source: (path, _scope, { readOnly }) => needs(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
+    source: (path, _scope, { readOnly }) => requireGrant(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
     target: "allowed",
     readOnly: "allowed",
     createSource: "allowed",
-    propagation: (mode) => (/^r?(private|slave)$/.test(mode) ? [] : needs(`sets propagation ${mode}`, "privileged")),
+    propagation: (mode) => (/^r?(private|slave)$/.test(mode) ? [] : requireGrant(`sets propagation ${mode}`, "privileged")),
   },
   // The contents of configs and folders must be sent with the stack, so an ID cannot select those of another stack.
   config: { config: "allowed", name: "allowed", target: "allowed", mode: fileMode, uid: "allowed", gid: "allowed" },
@@ -113,31 +113,31 @@ const mountNeeds = kinds<Mount>({
   },
 });
 
-const hookNeeds = fields<Hook>({
+const hookRule = fields<Hook>({
   argv: "allowed",
   user: "allowed",
   workingDir: "allowed",
-  privileged: (isSet) => (isSet ? needs("has a privileged hook", "privileged") : []),
+  privileged: (isSet) => (isSet ? requireGrant("has a privileged hook", "privileged") : []),
   env: "allowed",
 });
 
-const rateNeeds = each(fields<{ path: string; rate: number }>({ path: "allowed", rate: "allowed" }));
-const blockIoWeight = (weight: number): readonly Need[] => precedence("blkio_config", weight > DEFAULT_BLOCK_IO_WEIGHT);
+const rateRule = each(fields<{ path: string; rate: number }>({ path: "allowed", rate: "allowed" }));
+const blockIoWeight = (weight: number): readonly RequiredGrant[] => precedence("blkio_config", weight > DEFAULT_BLOCK_IO_WEIGHT);
 
-const runtimeNeeds = fields<RuntimeOptions>({
+const runtimeRule = fields<RuntimeOptions>({
   capAdd: each((text) => {
     const name = text.toUpperCase().replace(/^CAP_/, "");
-    return DEFAULT_CAPABILITIES.has(name) ? [] : needs(`adds the capability ${name}`, "capability", name);
+    return DEFAULT_CAPABILITIES.has(name) ? [] : requireGrant(`adds the capability ${name}`, "capability", name);
   }),
   capDrop: "allowed",
-  privileged: (isSet) => (isSet ? needs("is privileged", "privileged") : []),
+  privileged: (isSet) => (isSet ? requireGrant("is privileged", "privileged") : []),
   securityOpt: each((option) =>
-    /^no-new-privileges([:=]true)?$/.test(option) ? [] : needs(`sets security_opt ${option}`, "security-opt", option),
+    /^no-new-privileges([:=]true)?$/.test(option) ? [] : requireGrant(`sets security_opt ${option}`, "security-opt", option),
   ),
-  sysctls: (values) => Object.keys(values).flatMap((name) => needs(`sets the sysctl ${name}`, "sysctl", name)),
+  sysctls: (values) => Object.keys(values).flatMap((name) => requireGrant(`sets the sysctl ${name}`, "sysctl", name)),
   ulimits: each(
     fields({
-      name: (name) => (ORDINARY_ULIMITS.test(name) ? [] : needs(`sets the ulimit ${name}`, "ulimit", name)),
+      name: (name) => (ORDINARY_ULIMITS.test(name) ? [] : requireGrant(`sets the ulimit ${name}`, "ulimit", name)),
       soft: "allowed",
       hard: "allowed",
     }),
@@ -145,7 +145,7 @@ const runtimeNeeds = fields<RuntimeOptions>({
   shmSizeBytes: "allowed",
   devices: each(
     fields({
-      source: (path) => needs(`uses the device ${path}`, "device", path),
+      source: (path) => requireGrant(`uses the device ${path}`, "device", path),
       target: "allowed",
       permissions: "allowed",
     }),
@@ -167,23 +167,23 @@ const runtimeNeeds = fields<RuntimeOptions>({
   deviceCgroupRules: each(privileged("device_cgroup_rules")),
   deviceRequests: each(
     fields({
-      capabilities: () => needs("requests a GPU", "gpu"),
+      capabilities: () => requireGrant("requests a GPU", "gpu"),
       driver: (name) => (["", "nvidia", "amd"].includes(name) ? [] : privileged(`the device driver ${name}`)()),
       count: "allowed",
       ids: "allowed",
       options: (values) => (Object.keys(values).length === 0 ? [] : privileged("options of a device driver")()),
     }),
   ),
-  runtimeName: (name) => (name === "runc" ? [] : needs(`uses the runtime ${name}`, "runtime", name)),
+  runtimeName: (name) => (name === "runc" ? [] : requireGrant(`uses the runtime ${name}`, "runtime", name)),
   storageOptions: (values) =>
     Object.keys(values).flatMap((name) => (name === "size" ? [] : privileged(`storage_opt.${name}`)())),
   blkio: fields<BlockIoLimits>({
     weight: blockIoWeight,
     weightDevices: each(fields({ path: "allowed", weight: blockIoWeight })),
-    readBytes: rateNeeds,
-    writeBytes: rateNeeds,
-    readOperations: rateNeeds,
-    writeOperations: rateNeeds,
+    readBytes: rateRule,
+    writeBytes: rateRule,
+    readOperations: rateRule,
+    writeOperations: rateRule,
   }),
   cpuShares: (shares) => precedence("cpu_shares", shares > DEFAULT_CPU_SHARES),
   cpuPeriodUs: "allowed",
@@ -195,15 +195,15 @@ const runtimeNeeds = fields<RuntimeOptions>({
   memorySwappiness: "allowed",
 });
 
-export const containerNeeds = fields<ContainerSpec>({
-  image: imageNeeds,
+export const containerRule = fields<ContainerSpec>({
+  image: imageRule,
   pullPolicy: "allowed",
   entrypoint: "allowed",
   command: "allowed",
   env: "allowed",
   secretEnv: each(fields({ variable: "allowed", secret: own("secret"), value: "allowed" })),
-  labels: labelNeeds,
-  mounts: each(mountNeeds),
+  labels: labelRule,
+  mounts: each(mountRule),
   stopGraceMs: "allowed",
   stopSignal: "allowed",
   workingDir: "allowed",
@@ -216,11 +216,11 @@ export const containerNeeds = fields<ContainerSpec>({
   openStdin: "allowed",
   readOnly: "allowed",
   logging: fields({
-    driver: (name) => (LOCAL_LOG_DRIVERS.test(name) ? [] : needs(`uses the log driver ${name}`, "log-driver", name)),
+    driver: (name) => (LOCAL_LOG_DRIVERS.test(name) ? [] : requireGrant(`uses the log driver ${name}`, "log-driver", name)),
     options: "allowed",
   }),
   networkMode: namespace("network"),
-  postStart: each(hookNeeds),
-  preStop: each(hookNeeds),
-  runtime: runtimeNeeds,
+  postStart: each(hookRule),
+  preStop: each(hookRule),
+  runtime: runtimeRule,
 });

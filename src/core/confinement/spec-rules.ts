@@ -1,5 +1,5 @@
-// Gives every setting of a service, a volume and a network its verdict for confined tokens. The settings of containers
-// are in container-verdicts.ts. Pure.
+// Gives every setting of a service, a volume and a network its rule for confined tokens. The settings of containers
+// are in container-rules.ts. Pure.
 
 import { grantOf } from "../model/grants.ts";
 import type { IngressSpec } from "../model/ingress.ts";
@@ -17,30 +17,30 @@ import type {
   TaskTemplate,
 } from "../model/service-spec.ts";
 import type { UpdatePolicy } from "../model/update-policy.ts";
-import { containerNeeds, labelNeeds, own } from "./container-verdicts.ts";
+import { containerRule, labelRule, own } from "./container-rules.ts";
 import type { StackScope } from "./stack-scope.ts";
-import { each, fields, kinds, type Need, needs, refused } from "./verdicts.ts";
+import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 
 /** restic runs as root on the node, and other variables, such as RESTIC_PASSWORD_COMMAND, make it start programs. */
 const STORAGE_VARIABLES = /^AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|SESSION_TOKEN|DEFAULT_REGION|REGION)$/;
 
-const scheduleNeeds = fields<JobSchedule>({ cron: "allowed", timezone: "allowed" });
-const affinityNeeds = each(fields<Affinity>({ service: own("service"), required: "allowed" }));
+const scheduleRule = fields<JobSchedule>({ cron: "allowed", timezone: "allowed" });
+const affinityRule = each(fields<Affinity>({ service: own("service"), required: "allowed" }));
 
-const placementNeeds = fields<PlacementSpec>({
+const placementRule = fields<PlacementSpec>({
   constraints: each(fields({ attribute: "allowed", operator: "allowed", value: "allowed" })),
   spreadOver: "allowed",
   maxPerNode: "allowed",
   platforms: "allowed",
-  affinity: affinityNeeds,
-  antiAffinity: affinityNeeds,
+  affinity: affinityRule,
+  antiAffinity: affinityRule,
   with: own("service"),
-  priority: (priority) => (priority > 0 ? needs(`has the priority ${priority}`, "priority") : []),
-  preempt: (isSet) => (isSet ? needs("may evict other tasks", "priority") : []),
+  priority: (priority) => (priority > 0 ? requireGrant(`has the priority ${priority}`, "priority") : []),
+  preempt: (isSet) => (isSet ? requireGrant("may evict other tasks", "priority") : []),
   strategy: "allowed",
 });
 
-const healthNeeds = fields<HealthSpec>({
+const healthRule = fields<HealthSpec>({
   probe: kinds<Probe>({
     image: {},
     none: {},
@@ -58,10 +58,10 @@ const healthNeeds = fields<HealthSpec>({
   startIntervalMs: "allowed",
 });
 
-const portNeeds = fields<PortSpec>({
+const portRule = fields<PortSpec>({
   published: ({ from, to }, _scope, { protocol }) => {
     const ports = `${from}${to === from ? "" : `-${to}`}${protocol === "udp" ? "/udp" : ""}`;
-    return needs(`publishes port ${ports}`, "port", ports);
+    return requireGrant(`publishes port ${ports}`, "port", ports);
   },
   target: "allowed",
   protocol: "allowed",
@@ -70,38 +70,38 @@ const portNeeds = fields<PortSpec>({
   names: "allowed",
 });
 
-const templateNeeds = fields<TaskTemplate>({
-  container: containerNeeds,
+const templateRule = fields<TaskTemplate>({
+  container: containerRule,
   resources: fields({
     limits: fields({ cpus: "allowed", memoryBytes: "allowed", pids: "allowed" }),
     reservations: fields({
       cpus: "allowed",
       memoryBytes: "allowed",
-      generic: (amounts) => Object.keys(amounts).flatMap((name) => needs(`reserves the resource ${name}`, "gpu")),
+      generic: (amounts) => Object.keys(amounts).flatMap((name) => requireGrant(`reserves the resource ${name}`, "gpu")),
     }),
   }),
-  placement: placementNeeds,
+  placement: placementRule,
   restart: fields({ condition: "allowed", delayMs: "allowed", maxAttempts: "allowed", windowMs: "allowed" }),
-  health: healthNeeds,
-  ports: each(portNeeds),
+  health: healthRule,
+  ports: each(portRule),
   networks: each(fields({ network: own("network"), aliases: "allowed" })),
   settleMs: "allowed",
   onLeaseLost: "allowed",
   leaseMs: "allowed",
 });
 
-function hostNeeds(host: string, scope: StackScope): readonly Need[] {
-  if (!scope.isHostShared(host)) return needs(`serves the host name ${host}`, "host", host);
+function hostRule(host: string, scope: StackScope): readonly RequiredGrant[] {
+  if (!scope.isHostShared(host)) return requireGrant(`serves the host name ${host}`, "host", host);
   const what = `serves the host name ${host}, which is also used outside the stack`;
   return host.startsWith("*") ? refused(what) : [{ what, grant: grantOf("host", host), isExact: true }];
 }
 
-const routeNeeds = fields<IngressSpec>({
-  host: hostNeeds,
+const routeRule = fields<IngressSpec>({
+  host: hostRule,
   path: "allowed",
   port: "allowed",
   tls: (tls) =>
-    typeof tls === "string" ? [] : needs(`uses the certificate ${tls.certificate}`, "certificate", tls.certificate),
+    typeof tls === "string" ? [] : requireGrant(`uses the certificate ${tls.certificate}`, "certificate", tls.certificate),
   plainHttp: "allowed",
   protocol: "allowed",
   sticky: "allowed",
@@ -120,7 +120,7 @@ const routeNeeds = fields<IngressSpec>({
   accessLog: "allowed",
 });
 
-const policyNeeds = fields<UpdatePolicy>({
+const policyRule = fields<UpdatePolicy>({
   parallelism: "allowed",
   parallelismPercent: "allowed",
   delayMs: "allowed",
@@ -139,7 +139,7 @@ const policyNeeds = fields<UpdatePolicy>({
   }),
 });
 
-export const serviceNeeds = fields<ServiceSpec>({
+export const serviceRule = fields<ServiceSpec>({
   name: (name, scope) => (scope.owns("service", name) ? [] : refused("has a name that is not the stack's own")),
   stack: "allowed",
   labels: "allowed",
@@ -150,7 +150,7 @@ export const serviceNeeds = fields<ServiceSpec>({
     "global-job": {},
   }),
   job: fields({
-    schedule: scheduleNeeds,
+    schedule: scheduleRule,
     after: each(own("service")),
     overlap: "allowed",
     startingDeadlineMs: "allowed",
@@ -159,7 +159,7 @@ export const serviceNeeds = fields<ServiceSpec>({
   }),
   dependsOn: each(fields({ service: own("service"), condition: "allowed", required: "allowed", restart: "allowed" })),
   links: each(fields({ name: "allowed", service: own("service") })),
-  template: templateNeeds,
+  template: templateRule,
   imageCheck: "allowed",
   exposed: "allowed",
   reach: fields({
@@ -170,22 +170,22 @@ export const serviceNeeds = fields<ServiceSpec>({
     // A policy only restricts who may connect to this service.
     policy: each(fields({ from: "allowed", ports: each(fields({ port: "allowed", protocol: "allowed" })) })),
   }),
-  update: policyNeeds,
-  rollback: policyNeeds,
-  ingress: each(routeNeeds),
+  update: policyRule,
+  rollback: policyRule,
+  ingress: each(routeRule),
   replaceAfterMs: "allowed",
   scale: fields({ min: "allowed", idleMs: "allowed", ports: "allowed" }),
   rebalance: "allowed",
 });
 
-export function repositoryNeeds(repository: string): readonly Need[] {
-  return needs(`has its backups in ${repository}`, "backup", repository);
+export function repositoryRule(repository: string): readonly RequiredGrant[] {
+  return requireGrant(`has its backups in ${repository}`, "backup", repository);
 }
 
-const backupNeeds = fields<BackupSpec>({
-  repository: repositoryNeeds,
-  schedule: scheduleNeeds,
-  verify: scheduleNeeds,
+const backupRule = fields<BackupSpec>({
+  repository: repositoryRule,
+  schedule: scheduleRule,
+  verify: scheduleRule,
   keep: fields({ last: "allowed", daily: "allowed", weekly: "allowed", monthly: "allowed" }),
   service: (name, scope) => (scope.owns("service", name) ? [] : refused(`runs backup commands in ${name}`)),
   before: "allowed",
@@ -193,26 +193,26 @@ const backupNeeds = fields<BackupSpec>({
   password: own("secret"),
   secretEnv: (secrets, scope) =>
     Object.entries(secrets).flatMap(([variable, secret]) => [
-      ...(STORAGE_VARIABLES.test(variable) ? [] : needs(`sets the variable ${variable} for restic`, "privileged")),
+      ...(STORAGE_VARIABLES.test(variable) ? [] : requireGrant(`sets the variable ${variable} for restic`, "privileged")),
       ...own("secret")(secret, scope),
     ]),
   sshKey: own("secret"),
 });
 
-export const volumeNeeds = fields<Volume>({
+export const volumeRule = fields<Volume>({
   // A volume that is created as external was made by somebody else, whatever its name.
   name: (name, scope, { external }) =>
-    !external && scope.owns("volume", name) ? [] : needs("is not the stack's own", "volume", name),
+    !external && scope.owns("volume", name) ? [] : requireGrant("is not the stack's own", "volume", name),
   stack: "allowed",
-  driver: (name) => (name === "local" ? [] : needs(`has the driver ${name}`, "volume-driver", name)),
+  driver: (name) => (name === "local" ? [] : requireGrant(`has the driver ${name}`, "volume-driver", name)),
   driverOpts: (options, _scope, { driver }) =>
-    Object.keys(options).length === 0 ? [] : needs("has driver_opts", "volume-driver", driver),
-  labels: labelNeeds,
+    Object.keys(options).length === 0 ? [] : requireGrant("has driver_opts", "volume-driver", driver),
+  labels: labelRule,
   external: "allowed",
   perReplica: "allowed",
   copy: fields({ everyMs: "allowed", promoteMs: "allowed" }),
   folder: fields({ path: "allowed", parts: "allowed", isDevice: "allowed" }),
-  backup: backupNeeds,
+  backup: backupRule,
   // davit sets the other fields itself.
   id: "allowed",
   index: "allowed",
@@ -226,8 +226,8 @@ export const volumeNeeds = fields<Volume>({
   isDeclaredExternal: "allowed",
 });
 
-export const networkNeeds = fields<Network>({
-  name: (name, scope) => (scope.owns("network", name) ? [] : needs("is not the stack's own", "network", name)),
+export const networkRule = fields<Network>({
+  name: (name, scope) => (scope.owns("network", name) ? [] : requireGrant("is not the stack's own", "network", name)),
   stack: "allowed",
   // Nodes get neither the driver nor its options nor the labels, because all networks are rules on one bridge.
   driver: "allowed",

@@ -1,0 +1,67 @@
+// Provides the means to give every field of a specification a rule: "allowed", or a function that returns the
+// grants which its value requires. A table that lacks a field does not compile, and a field that it does not know is
+// refused. Pure.
+
+import { type GrantKind, grantOf } from "../model/grants.ts";
+import type { StackScope } from "./stack-scope.ts";
+
+/** The grant that a setting requires, because a confined token cannot use that setting by default. */
+export type RequiredGrant = {
+  /** A phrase that follows the name of a service or volume, such as "mounts /etc of its node". */
+  readonly what: string;
+  /** The grant that allows it. Absent if none does. */
+  readonly grant?: string;
+  /** Set if a grant with a `*` is not enough. */
+  readonly isExact?: true;
+};
+
+export type Rule<Value> = (value: Value, scope: StackScope) => readonly RequiredGrant[];
+
+type Scalar = string | number | boolean;
+/** Only a value without fields of its own can be allowed as a whole. Otherwise a new field in it would pass. */
+type Allowed<Value> = [Value] extends [Scalar | readonly Scalar[]]
+  ? "allowed"
+  : string extends keyof Value
+    ? "allowed"
+    : never;
+
+type FieldRule<Value, Parent> = Allowed<Value> | ((value: Value, scope: StackScope, parent: Parent) => readonly RequiredGrant[]);
+type FieldRules<Parent> = { readonly [Key in keyof Parent]-?: FieldRule<NonNullable<Parent[Key]>, Parent> };
+
+export function requireGrant(what: string, kind: GrantKind, value?: string): readonly RequiredGrant[] {
+  return [{ what, grant: grantOf(kind, value) }];
+}
+
+/** For a setting that no grant allows. */
+export function refused(what: string): readonly RequiredGrant[] {
+  return [{ what }];
+}
+
+/** Returns the rule for an object, from the rules of all its fields. */
+export function fields<Parent extends object>(rules: NoInfer<FieldRules<Parent>>): Rule<Parent> {
+  const byName = new Map(Object.entries<FieldRule<unknown, Parent> | "allowed">(rules as never));
+  return (parent, scope) =>
+    Object.entries(parent).flatMap(([name, value]) => {
+      const rule = byName.get(name);
+      if (value === undefined || rule === "allowed") return [];
+      return rule === undefined ? refused(`has the unknown setting '${name}'`) : rule(value, scope, parent);
+    });
+}
+
+/** Returns the rule for a union, from the rules of all fields of each kind. */
+export function kinds<Union extends { readonly kind: string }>(tables: {
+  readonly [Kind in Union["kind"]]: Omit<FieldRules<Extract<Union, { readonly kind: Kind }>>, "kind">;
+}): Rule<Union> {
+  const rules = new Map(
+    Object.entries<object>(tables).map(([kind, table]) => [
+      kind,
+      fields<Union>({ ...table, kind: "allowed" } as never),
+    ]),
+  );
+  return (value, scope) => rules.get(value.kind)?.(value, scope) ?? refused(`has the unknown kind '${value.kind}'`);
+}
+
+/** Returns the rule for a list, from the rule for its items. */
+export function each<Item>(rule: Rule<Item>): Rule<readonly Item[]> {
+  return (items, scope) => items.flatMap((item) => rule(item, scope));
+}
