@@ -59,8 +59,8 @@ export function bindEndpoint(api: BindContext, name: string, endpoint: AnyEndpoi
     // A HEAD request is handled by the GET endpoint of the same path.
     const method = c.req.method === "HEAD" ? "GET" : c.req.method;
     if (method !== endpoint.method) return await next();
-    checkAccess(api, c, access, name);
     checkConfinement(api, c, endpoint, name);
+    checkAccess(api, c, access, name);
     return method === "GET" || endpoint.takes !== undefined ? await next() : await readBodyAndHandle(api.deps, c, next);
   });
   api.app.openapi(route, async (c) => {
@@ -151,12 +151,19 @@ function checkAccess(api: BindContext, c: ApiContext, access: Access, action: st
 
 /** Throws `forbidden` if the caller is confined and the endpoint is closed to such callers. */
 function checkConfinement({ deps }: BindContext, c: ApiContext, { route }: AnyEndpoint, action: string): void {
-  const actor = c.get("actor");
+  const reason = confinedRefusalOf(route);
+  if (reason !== undefined) refuseIfConfined(deps, c.get("actor"), { action, subject: c.req.path, reason });
+}
+
+/** Throws `forbidden` if the caller is confined. `reason` is the end of the sentence that refuses the request. */
+export function refuseIfConfined(
+  deps: ApiDependencies,
+  actor: Actor,
+  { action, subject, reason }: { readonly action: string; readonly subject: string; readonly reason: string },
+): void {
   const pattern = confinementOfScopes(actor.scopes);
-  const reason = pattern === undefined ? undefined : confinedRefusalOf(route);
-  if (reason === undefined) return;
+  if (pattern === undefined) return;
   const message = `the token '${actor.name}' is confined to the stack ${pattern}, but ${reason}`;
-  const subject = new URL(c.req.url).pathname;
   deps.backend.auditDeniedRequest(
     truncateAuditEntry({ actor: actor.name, action, subject, outcome: "refused", message }),
   );
@@ -173,22 +180,31 @@ export function requireStackAccess(
   action: string,
   stack: string | undefined,
 ): void {
+  const pattern = confinementOfScopes(actor.scopes);
+  if (pattern !== undefined && action === "image.push" && stack?.includes("*") === true)
+    throw new DavitError("invalid_input", `cannot push an image for ${stack}: an image belongs to one stack`, {
+      hint: imageStackHint(pattern),
+    });
   if (isAllowed(actor.scopes, "api:deploy", stack)) return;
   const error = auditAndCreateForbiddenError(deps, actor, action, stack ?? "no stack");
   const ownStack = stackOfScopes(actor.scopes);
   if (ownStack === undefined) throw error;
-  const confinedFlag = confinementOfScopes(actor.scopes) === undefined ? "" : " --confined";
   const target = stack === undefined ? "this request names no stack" : `this is ${stack}`;
   throw new DavitError(
     "forbidden",
     `permission denied: the token '${actor.name}' is for the stack ${ownStack}, but ${target}`,
-    {
-      hint:
-        stack === undefined && action.startsWith("image.")
-          ? `add --stack ${ownStack}`
-          : `use another token: davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}${confinedFlag}`}`,
-    },
+    { hint: stack === undefined && action.startsWith("image.") ? imageStackHint(ownStack) : otherTokenHint(actor, stack) },
   );
+}
+
+function imageStackHint(pattern: string): string {
+  return pattern.endsWith("*") ? `add --stack with the name of one stack, such as ${pattern.replace("*", "1")}` : `add --stack ${pattern}`;
+}
+
+function otherTokenHint(actor: Actor, stack: string | undefined): string {
+  const command = `davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}`}`;
+  if (confinementOfScopes(actor.scopes) === undefined) return `use another token: ${command}`;
+  return stack === undefined ? "ask an admin" : `ask an admin for another token: ${command} --confined`;
 }
 
 function auditAndCreateForbiddenError(
@@ -205,7 +221,7 @@ function auditAndCreateForbiddenError(
     "forbidden",
     `permission denied: the token '${actor.name}' is not allowed to do this, because its role is ${roleOfScopes(actor.scopes)}`,
     {
-      hint: "use a token with another role: `davit token create --role …`",
+      hint: confinementOfScopes(actor.scopes) === undefined ? "use a token with another role: `davit token create --role …`" : "ask an admin",
     },
   );
 }

@@ -265,7 +265,8 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     subnet: node.subnet,
     meshAddress: mesh?.meshAddress ?? "",
     meshEndpoint: mesh === undefined ? "" : `${mesh.endpoint.host}:${mesh.endpoint.port}`,
-    hostKeyFingerprint: fingerprintOf(node.hostKey),
+    // A confined token sees neither the address nor the key.
+    hostKeyFingerprint: node.address.host === "" ? "" : fingerprintOf(node.hostKey),
     agentKey: node.agentKey,
     resources: withGenericResources(status?.resources ?? NO_RESOURCES, node.generic),
     ...optionalField("genericIds", genericResourceIds(node.generic)),

@@ -3,6 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
 import { type CliContext, type Commands, JSON_FLAG, printResult, printJson } from "./context.ts";
+import { warnOfMissingGrants } from "./grant.ts";
 import { singleRefArgument, completeRegistryHosts } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
 
@@ -29,6 +30,9 @@ const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
     const client = await this.client();
     const view = await client("PUT /v1/registries/{host}", { host, body: { username, password } });
     printResult(this, `nodes now log in to ${view.host} as ${view.username}`);
+    // Confined tokens now need a grant for the registry's images. An earlier coordinator has no grants.
+    const grants = await client("GET /v1/grants").catch(() => []);
+    warnOfMissingGrants(this, grants.filter(({ missing }) => missing.some((grant) => grant.startsWith("image="))));
   },
 });
 

@@ -16,7 +16,9 @@ export function withSourceLocations(error: unknown, stack: string, mergedCompose
   const [firstDetail, ...otherDetails] = details;
   // A single problem has the same hint as the error, so do not print it twice.
   const shownDetails = firstDetail !== undefined && otherDetails.length === 0 ? [withoutHint(firstDetail)] : details;
-  const message = `cannot deploy ${stack}: ${details.length} ${details.length === 1 ? "problem" : "problems"}`;
+  const count = `${details.length} ${details.length === 1 ? "problem" : "problems"}`;
+  // Only the message says that the token is the cause.
+  const message = code === "forbidden" ? error.message : `cannot deploy ${stack}: ${count}`;
   return new DavitError(code, message, {
     kind,
     details: shownDetails,

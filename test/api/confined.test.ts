@@ -7,6 +7,7 @@ import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import { ENDPOINTS } from "../../src/contract/api.ts";
 import type { StackSpec } from "../../src/contract/service-spec.ts";
+import { DavitError } from "../../src/core/model/errors.ts";
 import { load } from "../compose/harness.ts";
 import { NodeLogs } from "../fakes/node-logs.ts";
 import { populateCluster } from "./populate-cluster.ts";
@@ -239,6 +240,8 @@ const INSUFFICIENT: readonly Case[] = [
   ["backup=/b", MOUNTS_D, backup({ repository: "/b", password: "volume_backup_password" })],
   ["backup=/b", MOUNTS_D, backup({ repository: "/b", secret_env: { RESTIC_PASSWORD_COMMAND: "ci_key" } })],
   ["privileged", { labels: { "davit.task": "x" } }],
+  ["privileged", { deploy: { labels: { "davit.stack": "shop" } } }],
+  ["privileged", { networks: ["n"] }, { networks: { n: { labels: { "davit.stack": "shop" } } } }],
   ["image=a*", { image: "abcd" }],
 ];
 
@@ -433,6 +436,17 @@ describe("a stack that an admin has made privileged", () => {
     }
   });
 
+  test("each refusal says that the service must be removed, and a refused export is no failed export", async () => {
+    const { ci, client, backend } = await setUp();
+    await deploy(client, PRIVILEGED);
+    backend.run(10_000);
+    const exportData = () => Array.fromAsync(ci.exportVolume("ci_data", {}));
+    for (const act of [() => ci("POST /v1/services/{ref}/restart", X), exportData])
+      expect(await forbidden(act())).toContain("remove the service with davit service rm");
+    expect(await forbidden(deploy(ci, WITH_DATA))).toContain("is privileged in its deployed version 1");
+    expect(await Array.fromAsync(ci.events({ past: true, type: "volume.export_failed" }))).toEqual([]);
+  });
+
   test("a confined token cannot roll back to its privileged version", async () => {
     const { ci, client, backend } = await setUp();
     for (const spec of [PRIVILEGED, WITH_DATA]) {
@@ -458,6 +472,185 @@ describe("a stack that an admin has made privileged", () => {
     await deploy(ci, stack({ deploy: settings }));
     backend.run(15 * 60_000);
     expect(await ci("GET /v1/services/{ref}", X)).toMatchObject({ version: 2, rolloutState: "paused" });
+  });
+});
+
+describe("what errors and warnings tell a confined token", () => {
+  const secret = (name: string): StackSpec => stack({ secrets: ["s"] }, { secrets: { s: { external: true, name } } });
+
+  function listenOn22({ backend }: Serving): void {
+    const { nodeStatus } = backend.model.state;
+    const listeners = [{ protocol: "tcp", port: 22, process: "sshd (pid 74)" }] as const;
+    for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, listeners });
+  }
+
+  test("a missing grant is refused in the same words, whether or not the thing exists", async () => {
+    const serving = await setUp();
+    listenOn22(serving);
+    await grant(serving, "ci", "host=ci.test");
+    const cases: readonly (readonly [(name: string) => StackSpec, string, string])[] = [
+      [(port) => stack({ ports: [`${port}:80`] }), "22", "23"],
+      [(port) => stack({ ports: [`${port}:80`] }), "8000", "8888"],
+      [(certificate) => stack(route("ci.test", { tls: { certificate } })), "mine", "mint"],
+      [secret, "shared", "shares"],
+      [(from) => stack({ "x-davit": { policy: [{ from, ports: [80] }] } }), "shop_web", "shop_wet"],
+      [(name) => stack({ "x-davit": { with: name } }), "shop_seed", "shop_seen"],
+    ];
+    for (const [specOf, existing, absent] of cases) {
+      const text = await forbidden(deploy(serving.ci, specOf(existing), { dryRun: true }));
+      expect(text.replaceAll(existing, absent)).toBe(await forbidden(deploy(serving.ci, specOf(absent))));
+      await forbidden(serving.ci("POST /v1/stacks/{name}/run-templates", { name: "ci", body: specOf(existing) }));
+    }
+  });
+
+  test("the conflict of a granted port does not name the node's program", async () => {
+    const serving = await setUp();
+    listenOn22(serving);
+    await grant(serving, "ci", "port=22");
+    const spec = stack({ ports: ["22:22"] });
+    expect((await refusal(deploy(serving.ci, spec))).message).toMatch(/22\/tcp is in use on n\d$/);
+    expect((await refusal(deploy(serving.client, spec))).message).toContain("sshd");
+  });
+
+  test("a suggestion names neither a node's address nor another's object", async () => {
+    const serving = await setUp();
+    const { ci, client } = serving;
+    const spec = stack({ deploy: { placement: { constraints: ["node.ip == 10.0.0.99"] } } });
+    expect((await deploy(client, spec, { dryRun: true })).warnings.join()).toContain("did you mean 10.0.0.");
+    expect((await deploy(ci, spec)).warnings).toEqual(["ci_x: no node meets 'node.ip == 10.0.0.99'"]);
+    await grant(serving, "ci", "secret=shares", "host=ci.test", "certificate=mint");
+    for (const typo of [secret("shares"), stack(route("ci.test", { tls: { certificate: "mint" } }))]) {
+      expect((await refusal(deploy(client, typo))).message).toContain("did you mean");
+      expect((await refusal(deploy(ci, typo))).message).not.toContain("did you mean");
+    }
+  });
+
+  test("the error of a node does not name its address", async () => {
+    const { ci, backend } = await setUp();
+    await deploy(ci, WITH_DATA);
+    backend.run(10_000);
+    const [host] = [...backend.model.state.node.values()].map(({ address }) => address.host);
+    backend.readFailure = new DavitError("unavailable", `cannot connect to ${host}:22`);
+    const { message } = await refusal(Array.fromAsync(ci.exportVolume("ci_data", {})));
+    expect(message).toContain("cannot connect to (hidden):22");
+    expect(JSON.stringify(await Array.fromAsync(ci.events({ past: true })))).not.toContain(host);
+  });
+
+  test("a network that is kept does not name the stack that uses it, also after that was removed", async () => {
+    const { ci, client } = await setUp();
+    await deploy(ci, stack({ networks: ["n"] }, { networks: { n: {} } }));
+    await deploy(client, stack({ networks: ["n"] }, { networks: { n: { name: "ci_n", external: true } } }, "blog"));
+    const { steps } = await deploy(ci, stack());
+    await client("DELETE /v1/stacks/{name}", { name: "blog" });
+    for (const texts of [steps, await Array.fromAsync(ci.events({ past: true }))]) {
+      expect(JSON.stringify(texts)).toContain("because it is used by (hidden)");
+      expect(JSON.stringify(texts)).not.toContain("blog");
+    }
+  });
+
+  test("a name that is taken is repeated, with the advice to change it and without a grant", async () => {
+    const { ci, client } = await setUp();
+    const spec = stack({ volumes: ["a_d:/d"] }, { volumes: { a_d: {} } });
+    await deploy(client, stack({ volumes: ["d:/d"] }, { volumes: { d: {} } }, "ci_a"));
+    expect(await refusal(deploy(ci, spec))).toMatchObject({
+      hint: "give the volume another name",
+      details: [{ where: "volumes.ci_a_d", message: "has a name that is taken outside the stack" }],
+    });
+    const withSecret = { ...secret("shared"), secrets: [{ name: "shared", data: btoa("y") }] };
+    expect((await refusal(deploy(ci, withSecret))).hint).toBe("give the secret another name");
+    expect(await forbidden(deploy(ci, stack(route("shop.example.com"))))).toContain("choose another host name");
+  });
+
+  test("hints send the token's owner to an admin, and not to a command that would be refused", async () => {
+    const { ci } = await setUp();
+    await deploy(ci, WITH_DATA);
+    for (const act of [
+      () => ci("PATCH /v1/nodes/{ref}", { ref: "n1", body: { name: "first" } }),
+      () => ci("POST /v1/volumes/{ref}/restore", { ref: "ci_data", body: { from: { repository: "/b" } } }),
+    ])
+      expect(await refusal(act())).toMatchObject({ message: expect.stringContaining("confined"), hint: "ask an admin" });
+    expect((await refusal(deploy(ci, secret("ci_none")))).hint).toContain("ask an admin");
+  });
+
+  test("an admin is not advised to use a secret that a confined token controls", async () => {
+    const { ci, client } = await setUp();
+    const secrets = [{ name: "ci_a_key", data: btoa("x") }];
+    await deploy(ci, { ...secret("ci_a_key"), secrets });
+    const other = stack({ secrets: ["s"] }, { secrets: { s: { external: true, name: "ci_a_key" } } }, "ci_a");
+    expect((await refusal(deploy(client, { ...other, secrets }))).hint).toContain("A confined token");
+  });
+});
+
+describe("nodes and removed grants", () => {
+  const revoke = ({ client }: Serving, ...remove: string[]): Promise<unknown> =>
+    client("PATCH /v1/grants/{name}", { name: "ci", body: { remove } });
+
+  test("a confined token sees no scores and no fingerprints of nodes", async () => {
+    const { ci } = await setUp();
+    await deploy(ci, stack());
+    const { nodes } = await ci("GET /v1/services/{ref}/explain", X);
+    expect(nodes[0]).toMatchObject({ rank: 1, scores: [] });
+    expect((await ci("GET /v1/nodes/{ref}", { ref: "n1" })).hostKeyFingerprint).toBe("");
+  });
+
+  test("the usage lists the nodes with their size, but without what they use", async () => {
+    const { ci, backend } = await setUp();
+    const node = { id: "id", name: "n1", cpus: 2, memoryTotalBytes: 9 };
+    const usage = await backend.usage.currentUsage();
+    backend.usage.currentUsage = async () => ({ ...usage, nodes: [{ ...node, cpuCores: 1, memoryBytes: 5 }] });
+    expect((await ci("GET /v1/usage")).nodes).toEqual([node]);
+  });
+
+  test("an external volume is no longer visible without its grant, but the events about the grant are", async () => {
+    const serving = await setUp();
+    const { ci } = serving;
+    await grant(serving, "ci", "volume=legacy", "volume=shop_data");
+    await deploy(ci, stack(MOUNTS_D, { volumes: { d: { name: "legacy", external: true } } }));
+    await deploy(ci, stack());
+    expect(await ci("GET /v1/volumes")).toMatchObject([{ name: "legacy" }]);
+    await revoke(serving, "volume=legacy", "volume=shop_data");
+    expect(await ci("GET /v1/volumes")).toEqual([]);
+    expect((await refusal(ci("DELETE /v1/volumes/{ref}", { ref: "legacy" }))).code).toBe("not_found");
+    expect((await Array.fromAsync(ci.events({ past: true }))).at(-1)?.message).toContain("volume=shop_data");
+  });
+
+  test("without the grant for its repository, a volume can be exported, but its backups cannot be used", async () => {
+    const serving = await setUp();
+    const { ci, backend } = serving;
+    const data = { ref: "ci_data" };
+    await deploy(ci, WITH_DATA);
+    backend.run(10_000);
+    await grant(serving, "ci", "backup=/b");
+    await ci("POST /v1/volumes/{ref}/backup", { ...data, body: { repository: "/b" } });
+    await revoke(serving, "backup=/b");
+    await Array.fromAsync(ci.exportVolume("ci_data", {}));
+    for (const act of [
+      () => ci("GET /v1/volumes/{ref}/snapshots", data),
+      () => ci("POST /v1/volumes/{ref}/restore", { ...data, body: {} }),
+    ])
+      expect(await forbidden(act())).toMatch(/--to PLACE, or ask an admin for: davit grant add ci backup=\/b$/);
+    const { volumeBackup } = backend.model.state;
+    for (const [id, { run: _run, ...record }] of volumeBackup) volumeBackup.set(id, record);
+    for (const body of [{}, { repository: "/c" }]) await forbidden(ci("POST /v1/volumes/{ref}/backup", { ...data, body }));
+  });
+
+  test("no registry is asked with the cluster's login about an image without a grant", async () => {
+    const serving = await setUp();
+    const { ci, client, backend } = serving;
+    const image = "10.0.0.1:5000/web:v1";
+    backend.registry = new Map([[image, `sha256:${"1".repeat(64)}`]]);
+    await deploy(client, stack({ image }));
+    expect(await ci("GET /v1/image-checks")).toMatchObject([
+      { state: "unknown", reason: "the stack lacks the grant image=10.0.0.1:5000/web" },
+    ]);
+    await grant(serving, "ci", "image=10.0.0.1:5000/web");
+    expect(await ci("GET /v1/image-checks")).toMatchObject([{ state: "current" }]);
+  });
+
+  test("an image cannot be pushed for a pattern, and the hint names one stack", async () => {
+    const { ci } = await confinedTo(await serve(), "pr*");
+    for (const body of [{ digests: [], stack: "pr*" }, { digests: [] }])
+      expect((await refusal(ci("POST /v1/image-uploads", { body }))).hint).toContain("one stack, such as pr1");
   });
 });
 

@@ -33,7 +33,7 @@ async function setUp() {
   const files = { "compose.yaml": COMPOSE, "key.txt": "x", "html/index.html": "x", "hello.ts": hello };
   for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
   const runAs = (caller: DavitClient) => async (line: string) => {
-    const cli = new Harness({ client: caller, cwd });
+    const cli = new Harness({ client: caller, cwd, stdin: "password" });
     let code: number | undefined;
     void cli.run(...line.split(" ")).then((result) => (code = result));
     await until(() => (backend.run(100), code !== undefined), Infinity);
@@ -57,6 +57,19 @@ test("a refused deployment prints the command that grants it, and the daily comm
   for (const line of [...changes, ...reads, "stack rm shop"])
     expect({ line, ...(await ci(line)) }).toMatchObject({ line, code: 0, stderr: expect.any(String) });
   expect((await ci("limits --stack blog")).stderr).toContain("is for the stack shop, but this is blog");
+});
+
+test("a refused deployment says that the token is confined, and where the file has the setting", async () => {
+  const { ci } = await (await setUp()).confinedTo("shop");
+  expect((await ci("deploy")).stderr).toMatch(/is confined, and .*\n  - .*compose.yaml:3:3 services.web: publishes port/);
+});
+
+test("a registry login warns of the stacks that now lack a grant for their image", async () => {
+  const { admin, confinedTo } = await setUp();
+  await confinedTo("shop");
+  await admin("deploy");
+  await admin("service update shop_web --image registry.test/web:v1");
+  expect((await admin("registry login registry.test -u me --password-stdin")).stderr).toContain("image=registry.test/web");
 });
 
 test("a function needs a token for its own stack, and a grant for its host name", async () => {

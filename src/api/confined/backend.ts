@@ -3,8 +3,9 @@
 
 import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
 import { withinLimits } from "../../core/commands/limits.ts";
-import { checkTaskAccess, checkVolumeAccess, confine, type Confinement } from "../../core/confinement/confine.ts";
-import { nameHider, visibleState } from "../../core/confinement/visible-state.ts";
+import { checkBackupAccess, checkTaskAccess, checkVolumeAccess, confine, type Confinement } from "../../core/confinement/confine.ts";
+import { filteredError, type TextFilter, textFilter, withAdminNotes } from "../../core/confinement/hidden-texts.ts";
+import { visibleState, withoutProgramNames } from "../../core/confinement/visible-state.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { TaskId } from "../../core/model/ids.ts";
 import type { DavitEvent, Volume } from "../../core/model/records.ts";
@@ -56,7 +57,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     }
   };
   const authorized = <Result>(command: Command<Result>): Command<Result> => {
-    const confined = confine(confinement, withoutOtherNames(confinement.pattern, command));
+    const confined = confine(confinement, withFilteredTexts(confinement.pattern, command));
     // The coordinator checks the limits of each stack, but a pattern allows any number of stacks.
     const limited = confinement.pattern.endsWith("*") ? withinLimits(confined, confinement.pattern) : confined;
     return (state, context) => audited(() => limited(state, context));
@@ -66,8 +67,8 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     audited(() => checkTaskAccess(confinement, state, state.task.get(id)));
     return id;
   };
-  const volume = (record: Volume): Volume => {
-    audited(() => checkVolumeAccess(confinement, backend.world().state, record));
+  const volume = (record: Volume, check = checkVolumeAccess): Volume => {
+    audited(() => check(confinement, backend.world().state, record));
     return record;
   };
   return {
@@ -75,27 +76,24 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     dryRun: (command) => backend.dryRun(authorized(command)),
     openExec: async (id, options) => await backend.openExec(task(id), options),
     openTaskStream: async (id, request) => await backend.openTaskStream(task(id), request),
-    async *readVolume(id, record) {
-      yield* backend.readVolume(id, volume(record));
-    },
+    readVolume: (id, record) => backend.readVolume(id, volume(record)),
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
-    volumeSnapshots: async (record, ...rest) => await backend.volumeSnapshots(volume(record), ...rest),
+    volumeSnapshots: async (record, ...rest) => await backend.volumeSnapshots(volume(record, checkBackupAccess), ...rest),
   } satisfies Partial<Backend>;
 }
 
-/** A command sees the whole state, so its errors and warnings can name the objects of other stacks. */
-function withoutOtherNames<Result>(pattern: string, command: Command<Result>): Command<Result> {
+/** A command sees the whole state, so its errors and warnings can describe the nodes and the objects of other stacks. */
+function withFilteredTexts<Result>(pattern: string, command: Command<Result>): Command<Result> {
   return (state, context) => {
+    const filter: TextFilter = (value) => withAdminNotes(textFilter(state, pattern)(value));
     try {
-      const outcome = command(state, context);
+      const outcome = command(withoutProgramNames(state), context);
       const { result } = outcome;
       if (typeof result !== "object" || result === null || !("steps" in result)) return outcome;
-      return { ...outcome, result: nameHider(state, pattern)(result) };
+      return { ...outcome, result: filter(result) };
     } catch (error) {
-      if (!(error instanceof DavitError)) throw error;
-      const { code, kind, message, hint, details } = error;
-      const hidden = nameHider(state, pattern)({ message, hint, details });
-      throw new DavitError(code, hidden.message, { kind, hint: hidden.hint, details: hidden.details });
+      // The refusal about a grant only repeats the names in the request.
+      throw error instanceof DavitError && error.code === "forbidden" ? error : filteredError(error, filter);
     }
   };
 }
@@ -103,7 +101,10 @@ function withoutOtherNames<Result>(pattern: string, command: Command<Result>): C
 function confinedEvents(backend: Backend, pattern: string) {
   const ownEvents = (events: readonly DavitEvent[]): readonly DavitEvent[] => {
     const own = events.filter(({ stack }) => matchesStack(pattern, stack));
-    return own.length === 0 ? own : nameHider(backend.world().state, pattern)(own);
+    if (own.length === 0) return own;
+    const filter = textFilter(backend.world().state, pattern);
+    // The token can list its grants, so the names in them are no secret.
+    return own.map((event) => (event.type.startsWith("grant.") ? event : filter(event)));
   };
   return {
     // Callers take a page that is not full as the end of the log.
@@ -124,11 +125,11 @@ function confinedEvents(backend: Backend, pattern: string) {
 function confinedUsage(usage: UsageBackend, ownState: () => State, { token, pattern }: Confinement): UsageBackend {
   return {
     currentUsage: async () => {
-      const { at, services, tasks, missing } = await usage.currentUsage();
+      const { at, nodes, services, tasks, missing } = await usage.currentUsage();
       const own = ownState().service;
       return {
         at,
-        nodes: [],
+        nodes: nodes.map(({ id, name, cpus, memoryTotalBytes }) => ({ id, name, cpus, memoryTotalBytes })),
         services: services.filter(({ id }) => own.has(id)),
         tasks: tasks.filter(({ serviceId }) => own.has(serviceId)),
         missing: missing.map(({ node }) => ({ node, reason: "it did not answer" })),

@@ -7,7 +7,7 @@ import type { Api } from "../../contract/api.ts";
 const ALLOWED = "open";
 const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
 const REFUSED_SHARED_SECRET = "this creates a secret that stacks share. Declare the stack's secrets in its Compose file";
-const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
+export const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
 
 /** Either ALLOWED, or the end of the sentence that refuses the request. */
 const ENDPOINT_RULES: Readonly<Record<keyof Api, string>> = {

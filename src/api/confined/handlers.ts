@@ -3,13 +3,15 @@
 import { confinementOfScopes } from "../../auth/roles.ts";
 import type { Contract } from "../../contract/api.ts";
 import { resolveService } from "../../core/commands/resolve.ts";
-import { nameHider } from "../../core/confinement/visible-state.ts";
+import { addressFilter, filteredError, textFilter } from "../../core/confinement/hidden-texts.ts";
+import { missingImageGrants } from "../../core/confinement/missing-grants.ts";
 import { patternsOverlap } from "../../core/model/stack-name.ts";
 import type { Handlers } from "../bind.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { explainView } from "../explain.ts";
 import { grantViews } from "../grants.ts";
+import { imageHandlers } from "../images.ts";
 import { confinedBackend } from "./backend.ts";
 
 type AllHandlers = Handlers<Contract>;
@@ -32,10 +34,22 @@ export function handlersByCaller(
     if (known !== undefined) return known.handlers;
     for (const [id, entry] of byToken) if (deps.streams.tokenErrorOf(entry.actor) !== undefined) byToken.delete(id);
     const confined = { ...deps, backend: confinedBackend(deps.backend, { token: actor.name, pattern }, changeCount) };
-    const handlers = { ...createHandlers(confined), ...wholeStateHandlers(deps, confined, pattern) };
+    const handlers = withoutAddressesInErrors(deps, pattern, { ...createHandlers(confined), ...wholeStateHandlers(deps, confined, pattern) });
     byToken.set(actor.id, { actor, handlers });
     return handlers;
   };
+}
+
+/** An error about a node that does not answer, or about a transfer between nodes, can name their addresses. */
+function withoutAddressesInErrors({ backend }: ApiDependencies, pattern: string, handlers: AllHandlers): AllHandlers {
+  const wrap = (handle: (input: never) => unknown) => async (input: never) => {
+    try {
+      return await handle(input);
+    } catch (error) {
+      throw filteredError(error, addressFilter(backend.world().state, pattern));
+    }
+  };
+  return Object.fromEntries(Object.entries(handlers).map(([route, handle]) => [route, wrap(handle)])) as AllHandlers;
 }
 
 /** These answers would be wrong without the other stacks, so they are computed from the whole state and then reduced. */
@@ -44,8 +58,21 @@ function wholeStateHandlers({ backend }: ApiDependencies, confined: ApiDependenc
     "GET /v1/services/{ref}/explain": ({ params }) => {
       const service = resolveService(confined.backend.world().state, params.ref);
       const world = backend.world();
-      return nameHider(world.state, pattern)(explainView(world, backend.nowMs(), service));
+      const view = textFilter(world.state, pattern)(explainView(world, backend.nowMs(), service));
+      // The scores tell how busy a node is, and how many tasks other stacks have there.
+      return { ...view, nodes: view.nodes.map((node) => ({ ...node, scores: [] })) };
     },
+    "GET /v1/image-checks": imageHandlers({
+      ...confined,
+      backend: {
+        ...confined.backend,
+        // The nodes would ask the registry with the cluster's login.
+        resolveImage: async (node, image) => {
+          const [grant] = missingImageGrants(backend.world().state, pattern, image);
+          return grant === undefined ? await backend.resolveImage(node, image) : { reason: `the stack lacks the grant ${grant}` };
+        },
+      },
+    })["GET /v1/image-checks"],
     "GET /v1/grants": () =>
       grantViews(backend.world().state, backend.nowMs()).filter(({ stack }) => patternsOverlap(pattern, stack)),
   } satisfies Partial<AllHandlers>;

@@ -27,7 +27,8 @@ import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { BackupRun, BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
 import type { State, World } from "../../core/model/world.ts";
-import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
+import { type Handlers, mutate, refuseIfConfined, requireStackAccess } from "../bind.ts";
+import { REFUSED_OTHER_BACKUPS } from "../confined/endpoints.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { toIsoTime, optionalField } from "../view-helpers.ts";
@@ -121,6 +122,7 @@ async function resolveSourceSnapshots(
   action: string,
   { ref, from, node }: { readonly ref: string; readonly from: BackupSourceRequest; readonly node?: string | undefined },
 ): Promise<{ readonly source: BackupSource; readonly snapshots: readonly Snapshot[]; readonly volume?: Volume }> {
+  refuseIfConfined(deps, actor, { action, subject: ref, reason: REFUSED_OTHER_BACKUPS });
   requireStackAccess(deps, actor, action, undefined);
   const world = deps.backend.world();
   const volume = [...world.state.volume.values()].find(({ id, name }) => id === ref || name === ref);

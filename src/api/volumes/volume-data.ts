@@ -148,9 +148,11 @@ async function exportVolume(
   requireStackAccess(deps, actor, "volume.export", volume.stack);
   const headers = { "content-type": "application/x-tar", "cache-control": "no-store" };
   if (isHeadRequest) return new Response(null, { headers });
+  // This reads nothing yet, but refuses a confined token that lacks grants.
+  const data = backend.readVolume(node.id, volume);
   await writeAuditEntry(deps, actor, "volume.export", volume.name, `from ${node.name}`);
   const release = nodeStreamLimits.acquire(actor, node);
-  const chunks = readVolume(backend, node.id, volume);
+  const chunks = withFailureEvent(backend, volume, data);
   try {
     const first = await chunks.next();
     const register = (end: OpenStream["end"]): (() => void) => {
@@ -169,9 +171,9 @@ async function exportVolume(
  * Reads a volume. If reading fails, the failure is recorded as a cluster event, because a response that has already
  * started cannot carry an error.
  */
-async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void> {
+async function* withFailureEvent(backend: Backend, volume: Volume, data: AsyncGenerator<Uint8Array, void>): AsyncGenerator<Uint8Array, void> {
   try {
-    yield* backend.readVolume(nodeId, volume);
+    yield* data;
   } catch (error) {
     const { id, name } = volume;
     const message = `cannot export ${name}: ${reasonOf(error)}`;

@@ -5,7 +5,11 @@ import type { VersionSource } from "../../contract/service-spec.ts";
 import type { NextRunTime } from "../model/job.ts";
 import type { IdSource } from "../model/ids.ts";
 import type { AuditDraft, Change, EventDraft, RecordKind } from "../model/records.ts";
+import type { Secret } from "../model/secret.ts";
+import type { StackSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
+
+export type SecretSettings = Pick<Secret, "name" | "labels">;
 
 /** The inputs of a command other than the state. */
 export type CommandContext = {
@@ -30,6 +34,11 @@ export type CommandContext = {
    * version's digest.
    */
   readonly digests?: DigestSource;
+  /**
+   * Set for a confined token. Throws `forbidden` if the stack, or a secret that is sent with it, lacks a grant. A
+   * command calls it before its other checks, because their errors describe the objects that the stack refers to.
+   */
+  readonly authorizeStack?: (spec: StackSpec, secrets: readonly SecretSettings[]) => void;
 };
 
 /**

@@ -1,10 +1,12 @@
 // Confines a command to the stacks of a token. The command runs as it does for everybody, and then its changes are
 // checked, inside the same commit. So the rules hold for every way in which a specification arrives or comes back,
-// also for commands that are added later. Pure.
+// also for commands that are added later. A request with a stack is also checked first, so that no other error can
+// describe what the stack has no grant for. Pure.
 
-import type { Command } from "../commands/command.ts";
+import type { Command, CommandContext } from "../commands/command.ts";
+import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { renderGrants } from "../model/grants.ts";
+import { opensNode, renderGrants } from "../model/grants.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
@@ -12,15 +14,16 @@ import {
   grantsFor,
   replacedVersionViolations,
   stackViolations,
-  findMissingGrants,
+  networkViolations,
+  requestViolations,
+  secretViolations,
+  storedRepositoryViolations,
   versionViolations,
   type Violation,
   volumeViolations,
 } from "./missing-grants.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
-import { networkRule } from "./spec-rules.ts";
 import { StackScope } from "./stack-scope.ts";
-import { requireGrant } from "./field-rules.ts";
 
 /** A confined token's name, and the name or pattern of its stacks. */
 export type Confinement = { readonly token: string; readonly pattern: string };
@@ -43,7 +46,11 @@ const CHECKED_KINDS: ReadonlySet<RecordKind> = new Set([
 /** Wraps a command so that it throws `forbidden` unless all its changes are allowed. */
 export function confine<Result>(confinement: Confinement, command: Command<Result>): Command<Result> {
   return (before, context) => {
-    const outcome = command(before, context);
+    const authorizeStack: CommandContext["authorizeStack"] = (spec, secrets) => {
+      const scope = scopeOf(confinement, before, spec.name);
+      throwIfAny(confinement, before, scope, requestViolations(scope, spec, secrets));
+    };
+    const outcome = command(before, { ...context, authorizeStack });
     if (outcome.changes.length === 0) return outcome;
     const after = copyState(before);
     applyChanges(after, outcome.changes);
@@ -51,10 +58,10 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     const flaggedVersions = [...changesByStack].flatMap(([stack, changes]) => {
       if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
-      throwIfAny(confinement, stack, [
+      throwIfAny(confinement, before, scope, [
         ...stackViolations(after, scope),
         ...replacedVersionViolations(before, after, scope),
-        ...changes.flatMap((change) => changeViolations(after, scope, change)),
+        ...changes.flatMap((change) => changeViolations(before, after, scope, change)),
       ]);
       return flagVersionsWithoutGrants(after, scope);
     });
@@ -67,13 +74,20 @@ export function checkTaskAccess(confinement: Confinement, state: State, task: Ta
   const version = task && state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
   const scope = scopeOf(confinement, state, version?.spec.stack);
   const own = version === undefined ? [] : versionViolations(scope, version);
-  throwIfAny(confinement, scope.stack, [...stackViolations(state, scope), ...own]);
+  throwIfAny(confinement, state, scope, [...stackViolations(state, scope), ...own]);
 }
 
-/** Throws `forbidden` unless the token may read and write the volume's data and backups. */
+/** Throws `forbidden` unless the token may read and write the volume's data. */
 export function checkVolumeAccess(confinement: Confinement, state: State, volume: Volume): void {
   const scope = scopeOf(confinement, state, volume.stack);
-  throwIfAny(confinement, scope.stack, [...stackViolations(state, scope), ...volumeViolations(state, scope, volume)]);
+  throwIfAny(confinement, state, scope, [...stackViolations(state, scope), ...volumeViolations(scope, volume)]);
+}
+
+/** Throws `forbidden` unless the token may read the volume's backups. */
+export function checkBackupAccess(confinement: Confinement, state: State, volume: Volume): void {
+  checkVolumeAccess(confinement, state, volume);
+  const scope = scopeOf(confinement, state, volume.stack);
+  throwIfAny(confinement, state, scope, storedRepositoryViolations(state, scope, volume));
 }
 
 function scopeOf(confinement: Confinement, state: State, stack: string | undefined): StackScope {
@@ -130,20 +144,25 @@ function isStop(before: Service | undefined, after: Service): boolean {
 }
 
 /** Checks what `stackViolations` does not reach: records that no service of the stack uses. */
-function changeViolations(after: State, scope: StackScope, change: Change): readonly Violation[] {
+function changeViolations(before: State, after: State, scope: StackScope, change: Change): readonly Violation[] {
   if (change.op === "delete") return [];
-  const ofVolume = (id: string): readonly Violation[] => {
-    const volume = after.volume.get(id);
-    return volume === undefined ? [] : volumeViolations(after, scope, volume);
-  };
-  if (change.kind === "volumeTransfer") return change.record.volumeIds.flatMap(ofVolume);
-  if (change.kind === "network")
-    return findMissingGrants(scope, `network ${change.record.name}`, networkRule(change.record, scope));
-  if (change.kind !== "secret") return ofVolume(change.record.id);
-  const { name } = change.record;
-  return scope.owns("secret", name)
-    ? []
-    : findMissingGrants(scope, `secret ${name}`, requireGrant("is not the stack's own", "secret", name));
+  if (change.kind === "network") return networkViolations(scope, change.record);
+  if (change.kind === "secret") return secretViolations(scope, change.record);
+  const ids = change.kind === "volumeTransfer" ? change.record.volumeIds : [change.record.id];
+  return ids
+    .flatMap((id) => after.volume.get(id) ?? [])
+    .flatMap((volume) => [
+      ...volumeViolations(scope, volume),
+      ...(usesRepository(before, change) ? storedRepositoryViolations(after, scope, volume) : []),
+    ]);
+}
+
+/** Whether the change names a repository, or requests a backup, a verification or a restore. */
+function usesRepository(before: State, change: Change): boolean {
+  if (change.op !== "put" || change.kind !== "volumeBackup") return false;
+  const { id, repository, run } = change.record;
+  const stored = before.volumeBackup.get(id);
+  return repository !== stored?.repository || (run !== undefined && !deepEqual(run, stored?.run));
 }
 
 /**
@@ -169,24 +188,35 @@ function outsideError({ token, pattern }: Confinement, subject: string): DavitEr
   );
 }
 
-function throwIfAny({ token }: Confinement, stack: string, violations: readonly Violation[]): void {
+/** `state` is the state before the request. */
+function throwIfAny({ token }: Confinement, state: State, scope: StackScope, violations: readonly Violation[]): void {
   const unique = [...new Map(violations.map((one) => [`${one.where} ${one.what}`, one])).values()];
   const [first] = unique;
   if (first === undefined) return;
   const listed = unique.slice(0, MAX_LISTED);
-  const grants = grantsFor(listed);
-  const isInEarlierVersion = listed.some((violation) => violation.isInEarlierVersion === true);
-  const remedies = [
-    isInEarlierVersion ? "remove the service with davit service rm before you deploy" : "deploy without this",
-    ...(grants.length === 0 ? [] : [`ask an admin for: davit grant add ${stack} ${renderGrants(grants)}`]),
-  ];
-  const reason =
-    unique.length === 1 ? `${first.where} ${first.what}` : `${unique.length} settings of ${stack} are not granted`;
+  const isSingle = unique.length === 1;
+  const reason = isSingle
+    ? `${first.where} ${first.what}`
+    : `${unique.length} settings of ${scope.stack} are not granted`;
   throw new DavitError("forbidden", `permission denied: the token '${token}' is confined, and ${reason}`, {
-    hint: remedies.join(", or "),
-    details:
-      unique.length === 1
-        ? []
-        : listed.map(({ where, what, grant }) => ({ where, message: `${what} (${grant ?? "no grant allows this"})` })),
+    hint: refusalHint(state, scope, listed),
+    details: listed.map(({ where, what, grant }) => ({
+      // The command line finds the place in the Compose file by this form, such as volumes.shop_data.
+      where: where.replace(" ", "s."),
+      message: isSingle ? what : `${what} (${grant ?? "no grant allows this"})`,
+    })),
   });
+}
+
+function refusalHint(state: State, scope: StackScope, violations: readonly Violation[]): string {
+  // A token cannot replace a version that may control its node, so deploying without the setting is not enough.
+  const deployed = new Set(grantsFor(stackViolations(state, scope)).filter(opensNode));
+  const remedyOf = ({ remedy, grant = "", isInEarlierVersion }: Violation): string =>
+    isInEarlierVersion === true || deployed.has(grant)
+      ? "remove the service with davit service rm before you deploy without this"
+      : (remedy ?? "deploy without this");
+  const remedies = [...new Set(violations.map(remedyOf))].join(", and ");
+  const grants = grantsFor(violations);
+  if (grants.length === 0) return remedies;
+  return `${remedies}, or ask an admin for: davit grant add ${scope.stack} ${renderGrants(grants)}`;
 }

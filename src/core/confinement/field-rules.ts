@@ -13,6 +13,8 @@ export type RequiredGrant = {
   readonly grant?: string;
   /** Set if a grant with a `*` is not enough. */
   readonly isExact?: true;
+  /** What the user can do instead of asking for the grant. Default: deploy without the setting. */
+  readonly remedy?: string;
 };
 
 export type Rule<Value> = (value: Value, scope: StackScope) => readonly RequiredGrant[];

@@ -1,13 +1,17 @@
 // Finds the settings of a stack that need a grant which the stack lacks. The stack is checked as a whole, because its
 // services share volumes, secrets and networks: whoever can change one of them can affect the others. Pure.
 
+import type { SecretSettings } from "../commands/command.ts";
 import { hasTerminated } from "../facts/tasks.ts";
 import { isGranted, opensNode } from "../model/grants.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
+import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
+import { matchesStack } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";
-import type { StackScope } from "./stack-scope.ts";
-import type { RequiredGrant } from "./field-rules.ts";
+import { labelRule } from "./container-rules.ts";
+import { declaredNameRule, networkRule, repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";
+import { StackScope } from "./stack-scope.ts";
+import { type RequiredGrant, requireGrant } from "./field-rules.ts";
 
 /** A required grant that the stack lacks. `where` names the service, volume, network or secret. */
 export type Violation = RequiredGrant & {
@@ -26,14 +30,52 @@ export function versionViolations(scope: StackScope, { spec }: ServiceVersion): 
   return findMissingGrants(scope, spec.name, serviceRule(spec, scope));
 }
 
-export function volumeViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
-  // `davit volume backup --to` stores a repository outside the volume's settings, and so does each backup.
+export function volumeViolations(scope: StackScope, volume: VolumeSpec): readonly Violation[] {
+  return findMissingGrants(scope, `volume ${volume.name}`, volumeRule(volume, scope));
+}
+
+/**
+ * `davit volume backup --to` stores a repository outside the volume's settings, and so does each backup. It matters only
+ * to requests that use it, so the token can still export and move the volume after it has lost the grant.
+ */
+export function storedRepositoryViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const { repository, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
   const repositories = volume.backup === undefined ? [repository ?? usedSettings?.repository ?? []].flat() : [];
-  return findMissingGrants(scope, `volume ${volume.name}`, [
-    ...volumeRule(volume, scope),
-    ...repositories.flatMap(repositoryRule),
-  ]);
+  const remedy = `back it up to a granted repository with davit volume backup ${volume.name} --to PLACE`;
+  const required = repositories.flatMap(repositoryRule).map((one) => ({ ...one, remedy }));
+  return findMissingGrants(scope, `volume ${volume.name}`, required);
+}
+
+export function secretViolations(scope: StackScope, { name, labels = {} }: SecretSettings): readonly Violation[] {
+  return findMissingGrants(scope, `secret ${name}`, [...declaredNameRule("secret", name, scope), ...labelRule(labels)]);
+}
+
+export function networkViolations(scope: StackScope, network: NetworkSpec): readonly Violation[] {
+  return findMissingGrants(scope, `network ${network.name}`, networkRule(network, scope));
+}
+
+/** Checks a stack as a request describes it, before it is deployed. */
+export function requestViolations(
+  scope: StackScope,
+  { services, volumes, networks }: StackSpec,
+  secrets: readonly SecretSettings[],
+): readonly Violation[] {
+  const declared = [
+    ...volumes.flatMap((volume) => requestedVolumeViolations(scope, volume)),
+    ...networks.flatMap((network) => networkViolations(scope, network)),
+    ...secrets.flatMap((secret) => secretViolations(scope, secret)),
+  ];
+  // A name that is refused where the file declares it is not listed again for each service that uses it.
+  const refusedNames = new Set(declared.map(({ where }) => where.replace(" ", "=")));
+  const ofServices = services.flatMap((spec) => findMissingGrants(scope, spec.name, serviceRule(spec, scope)));
+  return [...ofServices.filter(({ grant = "" }) => !refusedNames.has(grant)), ...declared];
+}
+
+/** A file can declare an existing volume as external. A deployment then leaves most of its settings as they are. */
+function requestedVolumeViolations(scope: StackScope, volume: VolumeSpec): readonly Violation[] {
+  const { name, external } = volume;
+  if (!external) return volumeViolations(scope, volume);
+  return findMissingGrants(scope, `volume ${name}`, scope.owns("volume", name) ? [] : requireGrant("is not the stack's own", "volume", name));
 }
 
 /** Checks the stack's services, the volumes that they mount, and what tasks of earlier versions can do on their nodes. */
@@ -49,9 +91,13 @@ export function stackViolations(state: State, scope: StackScope): readonly Viola
   // The settings of another stack's volume are that stack's business. Mounting it needs a grant of its own.
   const volumes = [...state.volume.values()].filter(({ name, stack }) => stack === scope.stack && mounted.has(name));
   return [
-    ...versions.flatMap((version) => versionViolations(scope, version)),
-    ...volumes.flatMap((volume) => volumeViolations(state, scope, volume).filter(isNotOnlyStored(volume))),
-    ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) => earlierVersionViolations(scope, one)),
+    ...versions.flatMap((version) => {
+      // The temporary service of `davit run` has a name that the user has never seen.
+      const source = state.service.get(state.service.get(version.serviceId)?.oneOffSourceId ?? "");
+      return versionViolations(scope, version).map((one) => ({ ...one, where: source?.name ?? one.where }));
+    }),
+    ...volumes.flatMap((volume) => volumeViolations(scope, volume)),
+    ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) => earlierVersionViolations(scope, one, "earlier")),
   ];
 }
 
@@ -62,19 +108,14 @@ export function replacedVersionViolations(before: State, after: State, scope: St
       ({ id, stack, version }) => stack === scope.stack && (after.service.get(id)?.version ?? version) !== version,
     )
     .flatMap(({ id, version }) => before.serviceVersion.get(versionKey(id, version)) ?? [])
-    .flatMap((version) => earlierVersionViolations(scope, version));
+    .flatMap((version) => earlierVersionViolations(scope, version, "deployed"));
 }
 
 /** Only control over a node counts, so that a deployment can drop a port or a secret that is no longer granted. */
-function earlierVersionViolations(scope: StackScope, version: ServiceVersion): readonly Violation[] {
+function earlierVersionViolations(scope: StackScope, version: ServiceVersion, adjective: "deployed" | "earlier"): readonly Violation[] {
   return versionViolations(scope, version)
     .filter(({ grant }) => grant !== undefined && opensNode(grant))
-    .map((one) => ({ ...one, what: `${one.what} in its earlier version ${version.version}`, isInEarlierVersion: true }));
-}
-
-/** A repository that an admin has used once matters to commands for that volume, but must not block deployments. */
-function isNotOnlyStored({ backup }: Volume): (violation: Violation) => boolean {
-  return ({ grant }) => backup !== undefined || grant?.startsWith("backup=") !== true;
+    .map((one) => ({ ...one, what: `${one.what} in its ${adjective} version ${version.version}`, isInEarlierVersion: true }));
 }
 
 function earlierVersionsInUse(state: State, stack: string, current: ReadonlySet<ServiceVersion>): ServiceVersion[] {
@@ -90,6 +131,16 @@ function earlierVersionsInUse(state: State, stack: string, current: ReadonlySet<
 function hasEnded(state: State, taskId: string, desired: string): boolean {
   const status = state.taskStatus.get(taskId);
   return hasTerminated(status) && (desired !== "running" || status?.exhausted === true);
+}
+
+/** Returns the grants for an image that the stacks of the pattern lack, although their services use it. */
+export function missingImageGrants(state: State, pattern: string, image: string): readonly string[] {
+  const violations = [...state.service.values()].flatMap(({ id, version, stack = "" }) => {
+    const current = state.serviceVersion.get(versionKey(id, version));
+    if (!matchesStack(pattern, stack) || current?.spec.template.container.image !== image) return [];
+    return versionViolations(new StackScope(state, stack), current);
+  });
+  return grantsFor(violations).filter((grant) => grant.startsWith("image="));
 }
 
 /** Returns the grants that would remove these violations, without duplicates. */

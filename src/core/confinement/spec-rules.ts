@@ -9,16 +9,18 @@ import type {
   BackupSpec,
   HealthSpec,
   JobSchedule,
+  NetworkSpec,
   PlacementSpec,
   PortSpec,
   Probe,
   ServiceMode,
   ServiceSpec,
   TaskTemplate,
+  VolumeSpec,
 } from "../model/service-spec.ts";
 import type { UpdatePolicy } from "../model/update-policy.ts";
 import { containerRule, labelRule, own } from "./container-rules.ts";
-import type { StackScope } from "./stack-scope.ts";
+import type { NamedKind, StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 
 /** restic runs as root on the node, and other variables, such as RESTIC_PASSWORD_COMMAND, make it start programs. */
@@ -46,7 +48,7 @@ const healthRule = fields<HealthSpec>({
     none: {},
     command: { argv: "allowed" },
     shell: { command: "allowed" },
-    // The agent appends the path to the container's address. Without a slash, it could change the URL's host.
+    // Agents of earlier releases append the path to the container's address. Without a slash, it could change the host.
     http: { port: "allowed", path: (path) => (path.startsWith("/") ? [] : refused("checks a path without a first /")) },
     tcp: { port: "allowed" },
     grpc: { port: "allowed", service: "allowed" },
@@ -93,7 +95,8 @@ const templateRule = fields<TaskTemplate>({
 function hostRule(host: string, scope: StackScope): readonly RequiredGrant[] {
   if (!scope.isHostShared(host)) return requireGrant(`serves the host name ${host}`, "host", host);
   const what = `serves the host name ${host}, which is also used outside the stack`;
-  return host.startsWith("*") ? refused(what) : [{ what, grant: grantOf("host", host), isExact: true }];
+  const remedy = "choose another host name, unless both sites are yours";
+  return host.startsWith("*") ? refused(what) : [{ what, grant: grantOf("host", host), isExact: true, remedy }];
 }
 
 const routeRule = fields<IngressSpec>({
@@ -142,7 +145,7 @@ const policyRule = fields<UpdatePolicy>({
 export const serviceRule = fields<ServiceSpec>({
   name: (name, scope) => (scope.owns("service", name) ? [] : refused("has a name that is not the stack's own")),
   stack: "allowed",
-  labels: "allowed",
+  labels: labelRule,
   mode: kinds<ServiceMode>({
     replicated: { replicas: "allowed" },
     global: {},
@@ -167,8 +170,7 @@ export const serviceRule = fields<ServiceSpec>({
     endpointMode: "allowed",
     balance: "allowed",
     drainMs: "allowed",
-    // A policy only restricts who may connect to this service.
-    policy: each(fields({ from: "allowed", ports: each(fields({ port: "allowed", protocol: "allowed" })) })),
+    policy: each(fields({ from: own("service"), ports: each(fields({ port: "allowed", protocol: "allowed" })) })),
   }),
   update: policyRule,
   rollback: policyRule,
@@ -179,7 +181,7 @@ export const serviceRule = fields<ServiceSpec>({
 });
 
 export function repositoryRule(repository: string): readonly RequiredGrant[] {
-  return requireGrant(`has its backups in ${repository}`, "backup", repository);
+  return requireGrant(`uses the backup repository ${repository}`, "backup", repository);
 }
 
 const backupRule = fields<BackupSpec>({
@@ -199,10 +201,21 @@ const backupRule = fields<BackupSpec>({
   sshKey: own("secret"),
 });
 
-export const volumeRule = fields<Volume>({
+/** The rule for the name of a volume, network or secret that the stack creates itself. */
+export function declaredNameRule(kind: NamedKind, name: string, scope: StackScope): readonly RequiredGrant[] {
+  if (scope.owns(kind, name)) return [];
+  const remedy = `give the ${kind} another name`;
+  if (scope.isTaken(kind, name)) return [{ what: "has a name that is taken outside the stack", remedy }];
+  const what = name.startsWith(`${scope.stack}_`)
+    ? "has a name that is reserved outside the stack"
+    : `has a name that does not start with ${scope.stack}_`;
+  return [{ what, grant: grantOf(kind, name), remedy }];
+}
+
+export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
   // A volume that is created as external was made by somebody else, whatever its name.
   name: (name, scope, { external }) =>
-    !external && scope.owns("volume", name) ? [] : requireGrant("is not the stack's own", "volume", name),
+    external ? requireGrant("is not the stack's own", "volume", name) : declaredNameRule("volume", name, scope),
   stack: "allowed",
   driver: (name) => (name === "local" ? [] : requireGrant(`has the driver ${name}`, "volume-driver", name)),
   driverOpts: (options, _scope, { driver }) =>
@@ -226,13 +239,16 @@ export const volumeRule = fields<Volume>({
   isDeclaredExternal: "allowed",
 });
 
-export const networkRule = fields<Network>({
-  name: (name, scope) => (scope.owns("network", name) ? [] : requireGrant("is not the stack's own", "network", name)),
+export const networkRule = fields<NetworkSpec & Partial<Network>>({
+  name: (name, scope, { external }) =>
+    external && !scope.owns("network", name)
+      ? requireGrant("is not the stack's own", "network", name)
+      : declaredNameRule("network", name, scope),
   stack: "allowed",
-  // Nodes get neither the driver nor its options nor the labels, because all networks are rules on one bridge.
+  // Nodes get neither the driver nor its options, because all networks are rules on one bridge.
   driver: "allowed",
   driverOpts: "allowed",
-  labels: "allowed",
+  labels: labelRule,
   internal: "allowed",
   external: "allowed",
   id: "allowed",

@@ -3,8 +3,10 @@
 
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { dashboardOf } from "../model/dashboard.ts";
+import type { StackGrants } from "../model/grants.ts";
 import { coversHost } from "../model/ingress.ts";
-import { matchesStack } from "../model/stack-name.ts";
+import type { Cluster } from "../model/records.ts";
+import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 
 export type NamedKind = "service" | "volume" | "network" | "secret";
@@ -16,6 +18,7 @@ export class StackScope {
   readonly #owners = new Map<NamedKind, ReadonlyMap<string, string | undefined>>();
   /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
   readonly #longerPrefixes: readonly string[];
+  #otherRoutes: readonly { readonly host: string }[] | undefined;
 
   /** `state` is the state before the change that is checked, so that a change cannot make something its own. */
   constructor(state: State, stack: string) {
@@ -34,6 +37,11 @@ export class StackScope {
     return name.startsWith(`${this.stack}_`) && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
   }
 
+  /** Whether an object of this name exists that the stack cannot declare, whatever its grants. */
+  isTaken(kind: NamedKind, name: string): boolean {
+    return [...this.#state[kind].values()].some((record) => record.name === name && record.stack !== this.stack);
+  }
+
   /** Whether the image was pushed for this stack. After a restore, only the nodes may still have it. */
   ownsImage(reference: string): boolean {
     const [cluster] = this.#state.cluster.values();
@@ -50,10 +58,10 @@ export class StackScope {
   /** Whether a route at this host name could get requests that another stack or the dashboard serves now. */
   isHostShared(host: string): boolean {
     const state = this.#state;
-    const otherRoutes = [...state.service.values()]
+    this.#otherRoutes ??= [...state.service.values()]
       .filter(({ stack }) => stack !== this.stack)
       .flatMap(({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec.ingress ?? []);
-    return [...otherRoutes, dashboardOf(state) ?? []].flat().some((route) => coversHost(host, route.host));
+    return [...this.#otherRoutes, dashboardOf(state) ?? []].flat().some((route) => coversHost(host, route.host));
   }
 
   #ownersOf(kind: NamedKind): ReadonlyMap<string, string | undefined> {
@@ -66,6 +74,11 @@ export class StackScope {
 export function grantsOf(state: State, stack: string): readonly string[] {
   const [cluster] = state.cluster.values();
   return (cluster?.stackGrants ?? []).flatMap((entry) => (matchesStack(entry.stack, stack) ? entry.grants : []));
+}
+
+/** Returns the grants of the stacks that a token with this pattern can use. */
+export function visibleGrants({ stackGrants = [] }: Cluster, pattern: string): readonly StackGrants[] {
+  return stackGrants.filter(({ stack }) => patternsOverlap(pattern, stack));
 }
 
 /** Returns the names and patterns of the stacks that have an object or a token. */

@@ -1,20 +1,18 @@
 // Builds the state as a confined token sees it: its own records, and the nodes without their addresses. Views that are
-// built from it cannot show anything else. Texts that davit wrote about the whole cluster lose the names of others. Pure.
+// built from it cannot show anything else. Pure.
 
 import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
 import type { Cluster, Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
-import { emptyState, RECORD_KINDS, type State } from "../model/world.ts";
+import { emptyState, type MutableState, RECORD_KINDS, type State } from "../model/world.ts";
+import { textFilter } from "./hidden-texts.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
-
-const HIDDEN_NAME = "(hidden)";
-/** A name, without the suffix of a task or a replica's volume. */
-const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
+import { grantsOf, visibleGrants } from "./stack-scope.ts";
 
 export function visibleState(state: State, pattern: string): State {
   const visible = emptyState();
-  const hide = nameHider(state, pattern);
+  const hide = textFilter(state, pattern);
   const add = <Kind extends RecordKind>(kind: Kind, records: Iterable<RecordKinds[Kind]>): void => {
     for (const record of records) (visible[kind] as Map<string, unknown>).set(record.id, record);
   };
@@ -25,6 +23,7 @@ export function visibleState(state: State, pattern: string): State {
       stacksOf(record as never, [state]).every((stack) => matchesStack(pattern, stack));
     add(kind, [...state[kind].values()].filter(isOwn));
   }
+  removeUngrantedVolumes(visible, state);
   // The planner's reasons name the services that hold a port or a volume.
   for (const kind of ["task", "rollout", "run"] as const) add(kind, [...visible[kind].values()].map(hide));
   add(
@@ -50,34 +49,23 @@ export function visibleState(state: State, pattern: string): State {
   return visible;
 }
 
-/** Returns a function that hides the names of other stacks and of their objects, in all texts of a JSON value. */
-export function nameHider(state: State, pattern: string): <Value>(value: Value) => Value {
-  const grants = [...state.cluster.values()]
-    .flatMap((cluster) => visibleGrants(cluster, pattern))
-    .flatMap((entry) => entry.grants);
-  const others = (["service", "volume", "network", "secret"] as const).flatMap((kind) =>
-    [...state[kind].values()].filter(
-      ({ stack, name }) => !matchesStack(pattern, stack) && !isGranted(grants, `${kind}=${name}`),
-    ),
-  );
-  // A name without an underscore may be an ordinary word of the sentence.
-  const names = new Set(others.map(({ name }) => name).filter((name) => name.includes("_")));
-  const stacks = new Set(others.map(({ stack }) => stack));
-  const hideIn = (text: string): string =>
-    text.replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
-      names.has(name) || (prefix !== undefined && stacks.has(name)) ? `${prefix ?? ""}${HIDDEN_NAME}` : match,
-    );
-  const hide = (value: unknown): unknown => {
-    if (typeof value === "string") return hideIn(value);
-    if (Array.isArray(value)) return value.map(hide);
-    if (typeof value !== "object" || value === null) return value;
-    return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, hide(field)]));
-  };
-  return <Value>(value: Value) => hide(value) as Value;
+/** The `stack` of an external volume is only the first stack that referred to it, and that may have lost its grant. */
+function removeUngrantedVolumes(visible: MutableState, state: State): void {
+  for (const { id, name, external, stack = "" } of visible.volume.values()) {
+    if (!external || isGranted(grantsOf(state, stack), `volume=${name}`)) continue;
+    for (const kind of ["volume", "volumePin", "volumeBackup", "volumeReplica"] as const) visible[kind].delete(id);
+    for (const transfer of visible.volumeTransfer.values())
+      if (transfer.volumeIds.includes(id)) visible.volumeTransfer.delete(transfer.id);
+  }
 }
 
-function visibleGrants({ stackGrants = [] }: Cluster, pattern: string): NonNullable<Cluster["stackGrants"]> {
-  return stackGrants.filter(({ stack }) => patternsOverlap(pattern, stack));
+/** Returns the whole state, but without the programs that listen on the nodes, so that no error can name them. */
+export function withoutProgramNames(state: State): State {
+  const statuses = [...state.nodeStatus].map(([id, status]) => {
+    const listeners = status.listeners?.map(({ process: _process, ...listener }) => listener);
+    return [id, { ...status, ...(listeners && { listeners }) }] as const;
+  });
+  return { ...state, nodeStatus: new Map(statuses) };
 }
 
 function visibleCluster(cluster: Cluster, pattern: string): Cluster {

@@ -86,8 +86,10 @@ async function runProbe(context: ProbeContext): Promise<ProbeResult> {
 
 async function probeHttp(target: ProbeTarget, port: number, path: string): Promise<ProbeResult> {
   const { timeoutMs } = target.health;
+  // Without a slash after the port, the path could change the URL's port or host.
+  const url = `http://${target.address}:${port}/${path.replace(/^\//, "")}`;
   try {
-    const response = await fetch(`http://${target.address}:${port}${path}`, {
+    const response = await fetch(url, {
       redirect: "manual",
       signal: AbortSignal.timeout(timeoutMs),
       headers: { "user-agent": "davit-probe" },

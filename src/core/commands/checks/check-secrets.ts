@@ -5,6 +5,7 @@ import { closestMatch } from "../../model/closest-match.ts";
 import type { Secret, SecretValue } from "../../model/secret.ts";
 import { secretUses } from "../../model/secret.ts";
 import type { Labels, ServiceSpec } from "../../model/service-spec.ts";
+import { matchesStack } from "../../model/stack-name.ts";
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 import { itemsMissingAfterRestore } from "../restore.ts";
@@ -113,7 +114,7 @@ function validateSecretChange(
   if (existing === undefined) return [];
   // A secret is abandoned if its stack no longer uses it. Another stack may then take it over.
   const isAbandoned = existing.stack !== undefined && ownerOfSecret(state, existing) === undefined;
-  if (existing.stack !== stack && !isAbandoned) return nameTakenErrors(existing);
+  if (existing.stack !== stack && !isAbandoned) return nameTakenErrors(state, existing);
   const encryptedVolumes = [...state.volume.values()].filter((volume) =>
     hasBackupsEncryptedWith(state, volume, existing.name),
   );
@@ -127,14 +128,19 @@ function validateSecretChange(
   return [error];
 }
 
-function nameTakenErrors(existing: Secret): readonly ValidationError[] {
+function nameTakenErrors(state: State, existing: Secret): readonly ValidationError[] {
+  const hasConfinedOwner = [...state.userToken.values()].some(
+    ({ confined, stack = "" }) => confined === true && matchesStack(stack, existing.stack),
+  );
   const owner =
     existing.stack === undefined ? "is shared, and belongs to no stack" : `belongs to stack ${existing.stack}`;
   const error = {
     code: "already_exists",
     where: `secrets.${existing.name}`,
     message: `the name is taken: that secret ${owner}`,
-    hint: "write 'external: true' to use that secret, or give yours another name",
+    hint: hasConfinedOwner
+      ? "give yours another name. A confined token of that stack can read and change that secret"
+      : "write 'external: true' to use that secret, or give yours another name",
   } as const;
   return [error];
 }

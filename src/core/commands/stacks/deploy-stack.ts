@@ -201,6 +201,7 @@ function resolveStack(
   const spec = resolveFolderVolumes(state, desired, context.hash);
   checkAnonymousVolumeNames(state, spec, context.hash);
   const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
+  context.authorizeStack?.({ ...spec, services }, secrets);
   return { ...spec, services: resolveSecrets(state, spec.name, services, secrets) };
 }
 

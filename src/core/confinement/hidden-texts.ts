@@ -1,0 +1,107 @@
+// Filters the texts that davit wrote with the whole cluster in view, such as errors, warnings and events, for a confined
+// token. They lose the names of other stacks and of their objects, and the addresses of nodes. Pure.
+
+import { deepEqual } from "../model/canonical.ts";
+import { DavitError } from "../model/errors.ts";
+import { isGranted } from "../model/grants.ts";
+import { matchesStack } from "../model/stack-name.ts";
+import type { State } from "../model/world.ts";
+import { visibleGrants } from "./stack-scope.ts";
+
+/** Changes all texts of a JSON value. */
+export type TextFilter = <Value>(value: Value) => Value;
+
+const HIDDEN = "(hidden)";
+/** A name, without the suffix of a task or a replica's volume. */
+const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
+const SUGGESTION = /; did you mean (\S+(?: or \S+)*)\?/g;
+const LIST_OF_USERS = /(?<=because it is used by ).*/;
+const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
+const ADMIN_COMMAND = /davit (standby add|node (add|update)|secret create|certificate add|upgrade)|--from PLACE/;
+
+/** Returns the filter that hides what the token must not see. */
+export function textFilter(state: State, pattern: string): TextFilter {
+  const grants = grantsOfPattern(state, pattern);
+  const objects = (["service", "volume", "network", "secret"] as const).flatMap((kind) =>
+    [...state[kind].values()].map(({ name, stack }) => {
+      const isVisible = matchesStack(pattern, stack) || isGranted(grants, `${kind}=${name}`);
+      return { name, stack, isVisible };
+    }),
+  );
+  const visibleNames = new Set(objects.filter(({ isVisible }) => isVisible).map(({ name }) => name));
+  const otherNames = new Set(objects.filter(({ isVisible }) => !isVisible).map(({ name }) => name));
+  const otherStacks = new Set(objects.map(({ stack }) => stack).filter((stack) => !matchesStack(pattern, stack)));
+  const addresses = new Set(nodeAddresses(state));
+  // A suggestion is left out entirely, because even a hidden one tells that a similar name exists.
+  const isHiddenSuggestion = (name: string): boolean =>
+    otherNames.has(name) ||
+    addresses.has(name) ||
+    (state.certificate.has(name) && !isGranted(grants, `certificate=${name}`));
+  const hideUser = (name: string): string => (matchesStack(pattern, name) || visibleNames.has(name) ? name : HIDDEN);
+  // A name without an underscore may be an ordinary word of the sentence.
+  const isHiddenName = (name: string, prefix: string | undefined): boolean =>
+    (name.includes("_") && otherNames.has(name)) || (prefix !== undefined && otherStacks.has(name));
+  const hideAddresses = addressHider(state, grants);
+  return filterOf((text) =>
+    hideAddresses(
+      text
+        .replaceAll(SUGGESTION, (match, names: string) => (names.split(" or ").some(isHiddenSuggestion) ? "" : match))
+        .replace(LIST_OF_USERS, (list) => list.split(", ").map(hideUser).join(", "))
+        .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
+          isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
+        ),
+    ),
+  );
+}
+
+/** Returns the filter that hides only the addresses of nodes, for texts that name no objects of other stacks. */
+export function addressFilter(state: State, pattern: string): TextFilter {
+  return filterOf(addressHider(state, grantsOfPattern(state, pattern)));
+}
+
+/** Adds a note to each text that recommends a command which a confined token cannot run. */
+export const withAdminNotes: TextFilter = filterOf((text) =>
+  ADMIN_COMMAND.test(text) ? `${text} (ask an admin: a confined token cannot do this)` : text,
+);
+
+function grantsOfPattern(state: State, pattern: string): readonly string[] {
+  return [...state.cluster.values()].flatMap((cluster) => visibleGrants(cluster, pattern)).flatMap((one) => one.grants);
+}
+
+function nodeAddresses(state: State): readonly string[] {
+  return [...state.node.values()].flatMap(({ address, meshEndpoint, jump }) =>
+    [address, meshEndpoint, ...jump].flatMap((endpoint) => endpoint?.host ?? []),
+  );
+}
+
+function addressHider(state: State, grants: readonly string[]): (text: string) => string {
+  const nodeNames = new Set([...state.node.values()].map(({ name }) => name));
+  // A host name without a dot may be an ordinary word. The token knows the names of nodes, and its own host names.
+  const hidden = nodeAddresses(state)
+    .filter((host) => /[.:]/.test(host) && !LOOPBACK_ADDRESS.test(host))
+    .filter((host) => !nodeNames.has(host) && !isGranted(grants, `host=${host}`));
+  if (hidden.length === 0) return (text) => text;
+  const alternatives = hidden.map((host) => host.replaceAll(/\W/g, "\\$&")).join("|");
+  // An address before a path is the registry in the name of the stack's own image.
+  const address = new RegExp(String.raw`(?<![\w.-])(?:${alternatives})(?![\w-]|\.\w|(?::\d+)?/)`, "g");
+  return (text) => text.replaceAll(address, HIDDEN);
+}
+
+function filterOf(change: (text: string) => string): TextFilter {
+  const filter = (value: unknown): unknown => {
+    if (typeof value === "string") return change(value);
+    if (Array.isArray(value)) return value.map(filter);
+    if (typeof value !== "object" || value === null) return value;
+    return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, filter(field)]));
+  };
+  return <Value>(value: Value) => filter(value) as Value;
+}
+
+/** Returns the error with filtered texts. An error that the filter does not change keeps its class. */
+export function filteredError(error: unknown, filter: TextFilter): unknown {
+  if (!(error instanceof DavitError)) return error;
+  const texts = { message: error.message, hint: error.hint, details: error.details };
+  const filtered = filter(texts);
+  if (deepEqual(texts, filtered)) return error;
+  return new DavitError(error.code, filtered.message, { ...filtered, kind: error.kind });
+}
