@@ -193,12 +193,17 @@ export function requireStackAccess(
   throw new DavitError(
     "forbidden",
     `permission denied: the token '${actor.name}' is for the stack ${ownStack}, but ${target}`,
-    { hint: stack === undefined && action.startsWith("image.") ? imageStackHint(ownStack) : otherTokenHint(actor, stack) },
+    {
+      hint:
+        stack === undefined && action.startsWith("image.") ? imageStackHint(ownStack) : otherTokenHint(actor, stack),
+    },
   );
 }
 
 function imageStackHint(pattern: string): string {
-  return pattern.endsWith("*") ? `add --stack with the name of one stack, such as ${pattern.replace("*", "1")}` : `add --stack ${pattern}`;
+  return pattern.endsWith("*")
+    ? `add --stack with the name of one stack, such as ${pattern.replace("*", "1")}`
+    : `add --stack ${pattern}`;
 }
 
 function otherTokenHint(actor: Actor, stack: string | undefined): string {
@@ -221,7 +226,10 @@ function auditAndCreateForbiddenError(
     "forbidden",
     `permission denied: the token '${actor.name}' is not allowed to do this, because its role is ${roleOfScopes(actor.scopes)}`,
     {
-      hint: confinementOfScopes(actor.scopes) === undefined ? "use a token with another role: `davit token create --role …`" : "ask an admin",
+      hint:
+        confinementOfScopes(actor.scopes) === undefined
+          ? "use a token with another role: `davit token create --role …`"
+          : "ask an admin",
     },
   );
 }

@@ -32,7 +32,10 @@ const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
     printResult(this, `nodes now log in to ${view.host} as ${view.username}`);
     // Confined tokens now need a grant for the registry's images. An earlier coordinator has no grants.
     const grants = await client("GET /v1/grants").catch(() => []);
-    warnOfMissingGrants(this, grants.filter(({ missing }) => missing.some((grant) => grant.startsWith("image="))));
+    warnOfMissingGrants(
+      this,
+      grants.filter(({ missing }) => missing.some((grant) => grant.startsWith("image="))),
+    );
   },
 });
 

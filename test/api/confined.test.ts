@@ -361,6 +361,47 @@ describe("names", () => {
     expect(await forbidden(deploy(ci, stack({ volumes: ["a_b:/d"] }, { volumes: { a_b: {} } })))).toContain("ci_a_b");
   });
 
+  test("a volume cannot use the backups that a removed stack may have made under its name", async () => {
+    const serving = await setUp();
+    const { ci, backend } = serving;
+    backend.volumeSnapshots = async () => [];
+    await grant(serving, "ci", "backup=/b", "backup=/c");
+    const withBackups = (repository: string): StackSpec => {
+      const settings = { "x-davit": { backup: { repository } } };
+      return stack({ volumes: ["a_d:/a", "d:/d"] }, { volumes: { a_d: settings, d: settings } });
+    };
+    await deploy(ci, withBackups("/b"));
+    backend.run(10_000);
+    const list = (ref: string) => ci("GET /v1/volumes/{ref}/snapshots", { ref });
+    const restore = (ref: string) => ci("POST /v1/volumes/{ref}/restore", { ref, body: {} });
+    const force = (ref: string) => ci("POST /v1/volumes/{ref}/backup", { ref, body: { force: true } });
+    for (const act of [list, force, restore]) {
+      expect(await forbidden(act("ci_a_d"))).toMatch(/may be another stack's[^]*grant add ci volume=ci_a_d$/);
+      await act("ci_d");
+    }
+    await ci("POST /v1/volumes/{ref}/backup", { ref: "ci_a_d", body: {} });
+    const { volumeBackup } = backend.model.state;
+    for (const [id, record] of volumeBackup) volumeBackup.set(id, { ...record, ownedRepositories: ["/b"] });
+    await list("ci_a_d");
+    await restore("ci_a_d");
+    expect(await forbidden(deploy(ci, withBackups("/c")))).toContain("has made no backup in /c");
+    await grant(serving, "ci", "volume=ci_a_d");
+    await deploy(ci, withBackups("/c"));
+  });
+
+  test("an access log has no lines from before the service was created", async () => {
+    const serving = await setUp();
+    const { ci, backend, url, token } = serving;
+    await grant(serving, "ci", "host=ci.test");
+    await deploy(ci, stack(route("ci.test", { access_log: true })));
+    const lineAt = (offsetMs: number, text: string) =>
+      ({ stream: "stdout", at: new Date(backend.nowMs() + offsetMs).toISOString(), text }) as const;
+    backend.accessLinesOf = () => [lineAt(-60_000, "GET /theirs"), lineAt(1_000, "GET /ours")];
+    const headers = { authorization: `Bearer ${token}` };
+    const text = await (await fetch(`${url}/v1/services/ci_x/access-log`, { headers })).text();
+    expect(new Set(text.match(/GET \/\w+/g))).toEqual(new Set(["GET /ours"]));
+  });
+
   test("a volume or network cannot be put into another stack or into none", async () => {
     const { ci } = await setUp();
     const [{ stack: _stack, ...volume } = expect.fail("no volume")] = WITH_DATA.volumes;
@@ -494,6 +535,7 @@ describe("what errors and warnings tell a confined token", () => {
       [(certificate) => stack(route("ci.test", { tls: { certificate } })), "mine", "mint"],
       [secret, "shared", "shares"],
       [(from) => stack({ "x-davit": { policy: [{ from, ports: [80] }] } }), "shop_web", "shop_wet"],
+      [(name) => stack({ "x-davit": { affinity: [name] } }), "shop_web", "shop_wet"],
       [(name) => stack({ "x-davit": { with: name } }), "shop_seed", "shop_seen"],
     ];
     for (const [specOf, existing, absent] of cases) {
@@ -530,7 +572,9 @@ describe("what errors and warnings tell a confined token", () => {
     await deploy(ci, WITH_DATA);
     backend.run(10_000);
     const [host] = [...backend.model.state.node.values()].map(({ address }) => address.host);
-    backend.readFailure = new DavitError("unavailable", `cannot connect to ${host}:22`);
+    backend.readVolume = () => {
+      throw new DavitError("unavailable", `cannot connect to ${host}:22`);
+    };
     const { message } = await refusal(Array.fromAsync(ci.exportVolume("ci_data", {})));
     expect(message).toContain("cannot connect to (hidden):22");
     expect(JSON.stringify(await Array.fromAsync(ci.events({ past: true })))).not.toContain(host);
@@ -568,7 +612,10 @@ describe("what errors and warnings tell a confined token", () => {
       () => ci("PATCH /v1/nodes/{ref}", { ref: "n1", body: { name: "first" } }),
       () => ci("POST /v1/volumes/{ref}/restore", { ref: "ci_data", body: { from: { repository: "/b" } } }),
     ])
-      expect(await refusal(act())).toMatchObject({ message: expect.stringContaining("confined"), hint: "ask an admin" });
+      expect(await refusal(act())).toMatchObject({
+        message: expect.stringContaining("confined"),
+        hint: "ask an admin",
+      });
     expect((await refusal(deploy(ci, secret("ci_none")))).hint).toContain("ask an admin");
   });
 
@@ -597,7 +644,8 @@ describe("nodes and removed grants", () => {
     const { ci, backend } = await setUp();
     const node = { id: "id", name: "n1", cpus: 2, memoryTotalBytes: 9 };
     const usage = await backend.usage.currentUsage();
-    backend.usage.currentUsage = async () => ({ ...usage, nodes: [{ ...node, cpuCores: 1, memoryBytes: 5 }] });
+    const nodes = [{ ...node, cpuCores: 1, memoryBytes: 5 }];
+    Object.assign(backend.usage, { currentUsage: async () => ({ ...usage, nodes }) });
     expect((await ci("GET /v1/usage")).nodes).toEqual([node]);
   });
 
@@ -631,7 +679,8 @@ describe("nodes and removed grants", () => {
       expect(await forbidden(act())).toMatch(/--to PLACE, or ask an admin for: davit grant add ci backup=\/b$/);
     const { volumeBackup } = backend.model.state;
     for (const [id, { run: _run, ...record }] of volumeBackup) volumeBackup.set(id, record);
-    for (const body of [{}, { repository: "/c" }]) await forbidden(ci("POST /v1/volumes/{ref}/backup", { ...data, body }));
+    for (const body of [{}, { repository: "/c" }])
+      await forbidden(ci("POST /v1/volumes/{ref}/backup", { ...data, body }));
   });
 
   test("no registry is asked with the cluster's login about an image without a grant", async () => {

@@ -61,7 +61,9 @@ test("a refused deployment prints the command that grants it, and the daily comm
 
 test("a refused deployment says that the token is confined, and where the file has the setting", async () => {
   const { ci } = await (await setUp()).confinedTo("shop");
-  expect((await ci("deploy")).stderr).toMatch(/is confined, and .*\n  - .*compose.yaml:3:3 services.web: publishes port/);
+  expect((await ci("deploy")).stderr).toMatch(
+    /is confined, and .*\n  - .*compose.yaml:3:3 services.web: publishes port/,
+  );
 });
 
 test("a registry login warns of the stacks that now lack a grant for their image", async () => {
@@ -69,7 +71,9 @@ test("a registry login warns of the stacks that now lack a grant for their image
   await confinedTo("shop");
   await admin("deploy");
   await admin("service update shop_web --image registry.test/web:v1");
-  expect((await admin("registry login registry.test -u me --password-stdin")).stderr).toContain("image=registry.test/web");
+  expect((await admin("registry login registry.test -u me --password-stdin")).stderr).toContain(
+    "image=registry.test/web",
+  );
 });
 
 test("a function needs a token for its own stack, and a grant for its host name", async () => {

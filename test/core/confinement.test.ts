@@ -30,17 +30,17 @@ test("a health check cannot send the agent to another host", () => {
 });
 
 test("a service cannot share the namespace of another container", () => {
-  expect(requiredGrantsOf({ container: { ...container, runtime: { pidMode: "container:blog" } } })).toEqual(["privileged"]);
+  expect(requiredGrantsOf({ container: { ...container, runtime: { pidMode: "container:blog" } } })).toEqual([
+    "privileged",
+  ]);
 });
 
 test("each reference to a service of another stack needs a grant", () => {
   const rules = [{ service: "blog_a", required: true }];
   const links = [{ name: "db", service: "blog_c" }];
-  expect(requiredGrantsOf({ placement: { ...placement, antiAffinity: rules, with: "blog_b" } }, { links }).toSorted()).toEqual([
-    "service=blog_a",
-    "service=blog_b",
-    "service=blog_c",
-  ]);
+  expect(
+    requiredGrantsOf({ placement: { ...placement, antiAffinity: rules, with: "blog_b" } }, { links }).toSorted(),
+  ).toEqual(["service=blog_a", "service=blog_b", "service=blog_c"]);
 });
 
 test("docs/security.md describes every kind of grant", () => {

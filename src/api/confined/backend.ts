@@ -3,7 +3,13 @@
 
 import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
 import { withinLimits } from "../../core/commands/limits.ts";
-import { checkBackupAccess, checkTaskAccess, checkVolumeAccess, confine, type Confinement } from "../../core/confinement/confine.ts";
+import {
+  checkBackupAccess,
+  checkTaskAccess,
+  checkVolumeAccess,
+  confine,
+  type Confinement,
+} from "../../core/confinement/confine.ts";
 import { filteredError, type TextFilter, textFilter, withAdminNotes } from "../../core/confinement/hidden-texts.ts";
 import { visibleState, withoutProgramNames } from "../../core/confinement/visible-state.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -11,7 +17,7 @@ import type { TaskId } from "../../core/model/ids.ts";
 import type { DavitEvent, Volume } from "../../core/model/records.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 import type { State } from "../../core/model/world.ts";
-import type { Backend, EventPage } from "../backend.ts";
+import type { Backend, EventPage, TaskLogLine } from "../backend.ts";
 import type { UsageBackend } from "../usage-backend.ts";
 
 /** The number of events that are read at once in the search for a stack's own. */
@@ -36,6 +42,14 @@ export function confinedBackend(backend: Backend, confinement: Confinement, chan
     listLogs: async (id, request) => {
       const response = await backend.listLogs(id, request);
       return { ...response, logs: response.logs.filter(({ stack }) => matchesStack(pattern, stack)) };
+    },
+    // Nodes keep access logs by the service's name, which a service of another stack may have had before.
+    accessLog: (id, name, options, onLine, signal) => {
+      const onOwnLine = (line: TaskLogLine): void => {
+        const service = [...ownState().service.values()].find((candidate) => candidate.name === name);
+        if (service !== undefined && Date.parse(line.at) >= service.createdAtMs) onLine(line);
+      };
+      return backend.accessLog(id, name, options, onOwnLine, signal);
     },
     nodeSessionStatus: () => ({ message: "", needsUpgrade: false, routesLagMs: 0 }),
     joiningHosts: () => [],
@@ -78,7 +92,8 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     openTaskStream: async (id, request) => await backend.openTaskStream(task(id), request),
     readVolume: (id, record) => backend.readVolume(id, volume(record)),
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
-    volumeSnapshots: async (record, ...rest) => await backend.volumeSnapshots(volume(record, checkBackupAccess), ...rest),
+    volumeSnapshots: async (record, ...rest) =>
+      await backend.volumeSnapshots(volume(record, checkBackupAccess), ...rest),
   } satisfies Partial<Backend>;
 }
 

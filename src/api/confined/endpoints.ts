@@ -6,7 +6,8 @@ import type { Api } from "../../contract/api.ts";
 
 const ALLOWED = "open";
 const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
-const REFUSED_SHARED_SECRET = "this creates a secret that stacks share. Declare the stack's secrets in its Compose file";
+const REFUSED_SHARED_SECRET =
+  "this creates a secret that stacks share. Declare the stack's secrets in its Compose file";
 export const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
 
 /** Either ALLOWED, or the end of the sentence that refuses the request. */

@@ -34,7 +34,10 @@ export function handlersByCaller(
     if (known !== undefined) return known.handlers;
     for (const [id, entry] of byToken) if (deps.streams.tokenErrorOf(entry.actor) !== undefined) byToken.delete(id);
     const confined = { ...deps, backend: confinedBackend(deps.backend, { token: actor.name, pattern }, changeCount) };
-    const handlers = withoutAddressesInErrors(deps, pattern, { ...createHandlers(confined), ...wholeStateHandlers(deps, confined, pattern) });
+    const handlers = withoutAddressesInErrors(deps, pattern, {
+      ...createHandlers(confined),
+      ...wholeStateHandlers(deps, confined, pattern),
+    });
     byToken.set(actor.id, { actor, handlers });
     return handlers;
   };
@@ -69,7 +72,9 @@ function wholeStateHandlers({ backend }: ApiDependencies, confined: ApiDependenc
         // The nodes would ask the registry with the cluster's login.
         resolveImage: async (node, image) => {
           const [grant] = missingImageGrants(backend.world().state, pattern, image);
-          return grant === undefined ? await backend.resolveImage(node, image) : { reason: `the stack lacks the grant ${grant}` };
+          return grant === undefined
+            ? await backend.resolveImage(node, image)
+            : { reason: `the stack lacks the grant ${grant}` };
         },
       },
     })["GET /v1/image-checks"],

@@ -148,11 +148,9 @@ async function exportVolume(
   requireStackAccess(deps, actor, "volume.export", volume.stack);
   const headers = { "content-type": "application/x-tar", "cache-control": "no-store" };
   if (isHeadRequest) return new Response(null, { headers });
-  // This reads nothing yet, but refuses a confined token that lacks grants.
-  const data = backend.readVolume(node.id, volume);
   await writeAuditEntry(deps, actor, "volume.export", volume.name, `from ${node.name}`);
   const release = nodeStreamLimits.acquire(actor, node);
-  const chunks = withFailureEvent(backend, volume, data);
+  const chunks = readVolume(backend, node.id, volume);
   try {
     const first = await chunks.next();
     const register = (end: OpenStream["end"]): (() => void) => {
@@ -171,10 +169,12 @@ async function exportVolume(
  * Reads a volume. If reading fails, the failure is recorded as a cluster event, because a response that has already
  * started cannot carry an error.
  */
-async function* withFailureEvent(backend: Backend, volume: Volume, data: AsyncGenerator<Uint8Array, void>): AsyncGenerator<Uint8Array, void> {
+async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): AsyncGenerator<Uint8Array, void> {
   try {
-    yield* data;
+    yield* backend.readVolume(nodeId, volume);
   } catch (error) {
+    // A confined token is refused before anything is read.
+    if (error instanceof DavitError && error.code === "forbidden") throw error;
     const { id, name } = volume;
     const message = `cannot export ${name}: ${reasonOf(error)}`;
     const changeSet = new ChangeSet();

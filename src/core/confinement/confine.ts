@@ -14,6 +14,7 @@ import {
   grantsFor,
   replacedVersionViolations,
   stackViolations,
+  earlierBackupViolations,
   networkViolations,
   requestViolations,
   secretViolations,
@@ -87,7 +88,10 @@ export function checkVolumeAccess(confinement: Confinement, state: State, volume
 export function checkBackupAccess(confinement: Confinement, state: State, volume: Volume): void {
   checkVolumeAccess(confinement, state, volume);
   const scope = scopeOf(confinement, state, volume.stack);
-  throwIfAny(confinement, state, scope, storedRepositoryViolations(state, scope, volume));
+  throwIfAny(confinement, state, scope, [
+    ...storedRepositoryViolations(state, scope, volume),
+    ...earlierBackupViolations(state, scope, volume),
+  ]);
 }
 
 function scopeOf(confinement: Confinement, state: State, stack: string | undefined): StackScope {
@@ -154,7 +158,16 @@ function changeViolations(before: State, after: State, scope: StackScope, change
     .flatMap((volume) => [
       ...volumeViolations(scope, volume),
       ...(usesRepository(before, change) ? storedRepositoryViolations(after, scope, volume) : []),
+      ...pendingRunViolations(after, scope, volume),
     ]);
+}
+
+/** Every change of the volume counts, because a deployment could give a waiting restore another repository. */
+function pendingRunViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
+  const run = state.volumeBackup.get(volume.id)?.run;
+  // Only unconfined tokens can name a source. A backup without --force stops by itself if it finds earlier ones.
+  if (run === undefined || run.source !== undefined || (run.kind === "backup" && run.isForced !== true)) return [];
+  return earlierBackupViolations(state, scope, volume);
 }
 
 /** Whether the change names a repository, or requests a backup, a verification or a restore. */

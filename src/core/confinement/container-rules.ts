@@ -66,7 +66,9 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   const stored = isClusterImage(image);
   const name = normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");
   if (stored)
-    return scope.ownsImage(image) ? [] : requireGrant(`uses the image ${name}, which was not pushed for it`, "image", name);
+    return scope.ownsImage(image)
+      ? []
+      : requireGrant(`uses the image ${name}, which was not pushed for it`, "image", name);
   // Another spelling of the host could still name a stored image on a node.
   const registry = registryOf(image);
   if (registry.startsWith("davit.invalid")) return refused(`uses the image ${image}`);
@@ -87,11 +89,13 @@ const mountRule = kinds<Mount>({
   },
   bind: {
     // A grant names one exact path. Below a granted folder, a container could create a link to anywhere and mount that.
-    source: (path, _scope, { readOnly }) => requireGrant(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
+    source: (path, _scope, { readOnly }) =>
+      requireGrant(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
     target: "allowed",
     readOnly: "allowed",
     createSource: "allowed",
-    propagation: (mode) => (/^r?(private|slave)$/.test(mode) ? [] : requireGrant(`sets propagation ${mode}`, "privileged")),
+    propagation: (mode) =>
+      /^r?(private|slave)$/.test(mode) ? [] : requireGrant(`sets propagation ${mode}`, "privileged"),
   },
   // The contents of configs and folders must be sent with the stack, so an ID cannot select those of another stack.
   config: { config: "allowed", name: "allowed", target: "allowed", mode: fileMode, uid: "allowed", gid: "allowed" },
@@ -122,7 +126,8 @@ const hookRule = fields<Hook>({
 });
 
 const rateRule = each(fields<{ path: string; rate: number }>({ path: "allowed", rate: "allowed" }));
-const blockIoWeight = (weight: number): readonly RequiredGrant[] => precedence("blkio_config", weight > DEFAULT_BLOCK_IO_WEIGHT);
+const blockIoWeight = (weight: number): readonly RequiredGrant[] =>
+  precedence("blkio_config", weight > DEFAULT_BLOCK_IO_WEIGHT);
 
 const runtimeRule = fields<RuntimeOptions>({
   capAdd: each((text) => {
@@ -132,7 +137,9 @@ const runtimeRule = fields<RuntimeOptions>({
   capDrop: "allowed",
   privileged: (isSet) => (isSet ? requireGrant("is privileged", "privileged") : []),
   securityOpt: each((option) =>
-    /^no-new-privileges([:=]true)?$/.test(option) ? [] : requireGrant(`sets security_opt ${option}`, "security-opt", option),
+    /^no-new-privileges([:=]true)?$/.test(option)
+      ? []
+      : requireGrant(`sets security_opt ${option}`, "security-opt", option),
   ),
   sysctls: (values) => Object.keys(values).flatMap((name) => requireGrant(`sets the sysctl ${name}`, "sysctl", name)),
   ulimits: each(
@@ -216,7 +223,8 @@ export const containerRule = fields<ContainerSpec>({
   openStdin: "allowed",
   readOnly: "allowed",
   logging: fields({
-    driver: (name) => (LOCAL_LOG_DRIVERS.test(name) ? [] : requireGrant(`uses the log driver ${name}`, "log-driver", name)),
+    driver: (name) =>
+      LOCAL_LOG_DRIVERS.test(name) ? [] : requireGrant(`uses the log driver ${name}`, "log-driver", name),
     options: "allowed",
   }),
   networkMode: namespace("network"),

@@ -27,7 +27,9 @@ type Allowed<Value> = [Value] extends [Scalar | readonly Scalar[]]
     ? "allowed"
     : never;
 
-type FieldRule<Value, Parent> = Allowed<Value> | ((value: Value, scope: StackScope, parent: Parent) => readonly RequiredGrant[]);
+type FieldRule<Value, Parent> =
+  | Allowed<Value>
+  | ((value: Value, scope: StackScope, parent: Parent) => readonly RequiredGrant[]);
 type FieldRules<Parent> = { readonly [Key in keyof Parent]-?: FieldRule<NonNullable<Parent[Key]>, Parent> };
 
 export function requireGrant(what: string, kind: GrantKind, value?: string): readonly RequiredGrant[] {

@@ -2,8 +2,10 @@
 // services share volumes, secrets and networks: whoever can change one of them can affect the others. Pure.
 
 import type { SecretSettings } from "../commands/command.ts";
+import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
+import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups.ts";
 import { hasTerminated } from "../facts/tasks.ts";
-import { isGranted, opensNode } from "../model/grants.ts";
+import { grantOf, isGranted, opensNode } from "../model/grants.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import { matchesStack } from "../model/stack-name.ts";
@@ -20,7 +22,11 @@ export type Violation = RequiredGrant & {
   readonly isInEarlierVersion?: true;
 };
 
-export function findMissingGrants(scope: StackScope, where: string, required: readonly RequiredGrant[]): readonly Violation[] {
+export function findMissingGrants(
+  scope: StackScope,
+  where: string,
+  required: readonly RequiredGrant[],
+): readonly Violation[] {
   const isPresent = ({ grant, isExact }: RequiredGrant): boolean =>
     grant !== undefined && (isExact === true ? scope.grants.includes(grant) : isGranted(scope.grants, grant));
   return required.filter((one) => !isPresent(one)).map((one) => ({ ...one, where }));
@@ -44,6 +50,21 @@ export function storedRepositoryViolations(state: State, scope: StackScope, volu
   const remedy = `back it up to a granted repository with davit volume backup ${volume.name} --to PLACE`;
   const required = repositories.flatMap(repositoryRule).map((one) => ({ ...one, remedy }));
   return findMissingGrants(scope, `volume ${volume.name}`, required);
+}
+
+/**
+ * A repository finds backups by the volume's name only, and a name such as `shop_a_data` fits two stacks. So the backups
+ * that such a volume has not made itself may be those of a removed stack.
+ */
+export function earlierBackupViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
+  const record = backupRecordOf(state, volume.id);
+  const repository = repositoryOf(volume, record);
+  const fitsOneStack = volume.name.split("_").length <= 2;
+  if (repository === undefined || fitsOneStack) return [];
+  if (ownsRepository(record, repository) || record.usedSettings?.repository === repository) return [];
+  const what = `has made no backup in ${repository} yet, and earlier backups of that name may be another stack's`;
+  const remedy = `make its first backup with davit volume backup ${volume.name}, without --force`;
+  return findMissingGrants(scope, `volume ${volume.name}`, [{ what, grant: grantOf("volume", volume.name), remedy }]);
 }
 
 export function secretViolations(scope: StackScope, { name, labels = {} }: SecretSettings): readonly Violation[] {
@@ -75,7 +96,11 @@ export function requestViolations(
 function requestedVolumeViolations(scope: StackScope, volume: VolumeSpec): readonly Violation[] {
   const { name, external } = volume;
   if (!external) return volumeViolations(scope, volume);
-  return findMissingGrants(scope, `volume ${name}`, scope.owns("volume", name) ? [] : requireGrant("is not the stack's own", "volume", name));
+  return findMissingGrants(
+    scope,
+    `volume ${name}`,
+    scope.owns("volume", name) ? [] : requireGrant("is not the stack's own", "volume", name),
+  );
 }
 
 /** Checks the stack's services, the volumes that they mount, and what tasks of earlier versions can do on their nodes. */
@@ -97,7 +122,9 @@ export function stackViolations(state: State, scope: StackScope): readonly Viola
       return versionViolations(scope, version).map((one) => ({ ...one, where: source?.name ?? one.where }));
     }),
     ...volumes.flatMap((volume) => volumeViolations(scope, volume)),
-    ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) => earlierVersionViolations(scope, one, "earlier")),
+    ...earlierVersionsInUse(state, scope.stack, new Set(versions)).flatMap((one) =>
+      earlierVersionViolations(scope, one, "earlier"),
+    ),
   ];
 }
 
@@ -112,10 +139,18 @@ export function replacedVersionViolations(before: State, after: State, scope: St
 }
 
 /** Only control over a node counts, so that a deployment can drop a port or a secret that is no longer granted. */
-function earlierVersionViolations(scope: StackScope, version: ServiceVersion, adjective: "deployed" | "earlier"): readonly Violation[] {
+function earlierVersionViolations(
+  scope: StackScope,
+  version: ServiceVersion,
+  adjective: "deployed" | "earlier",
+): readonly Violation[] {
   return versionViolations(scope, version)
     .filter(({ grant }) => grant !== undefined && opensNode(grant))
-    .map((one) => ({ ...one, what: `${one.what} in its ${adjective} version ${version.version}`, isInEarlierVersion: true }));
+    .map((one) => ({
+      ...one,
+      what: `${one.what} in its ${adjective} version ${version.version}`,
+      isInEarlierVersion: true,
+    }));
 }
 
 function earlierVersionsInUse(state: State, stack: string, current: ReadonlySet<ServiceVersion>): ServiceVersion[] {

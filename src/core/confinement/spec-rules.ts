@@ -79,7 +79,8 @@ const templateRule = fields<TaskTemplate>({
     reservations: fields({
       cpus: "allowed",
       memoryBytes: "allowed",
-      generic: (amounts) => Object.keys(amounts).flatMap((name) => requireGrant(`reserves the resource ${name}`, "gpu")),
+      generic: (amounts) =>
+        Object.keys(amounts).flatMap((name) => requireGrant(`reserves the resource ${name}`, "gpu")),
     }),
   }),
   placement: placementRule,
@@ -104,7 +105,9 @@ const routeRule = fields<IngressSpec>({
   path: "allowed",
   port: "allowed",
   tls: (tls) =>
-    typeof tls === "string" ? [] : requireGrant(`uses the certificate ${tls.certificate}`, "certificate", tls.certificate),
+    typeof tls === "string"
+      ? []
+      : requireGrant(`uses the certificate ${tls.certificate}`, "certificate", tls.certificate),
   plainHttp: "allowed",
   protocol: "allowed",
   sticky: "allowed",
@@ -195,7 +198,9 @@ const backupRule = fields<BackupSpec>({
   password: own("secret"),
   secretEnv: (secrets, scope) =>
     Object.entries(secrets).flatMap(([variable, secret]) => [
-      ...(STORAGE_VARIABLES.test(variable) ? [] : requireGrant(`sets the variable ${variable} for restic`, "privileged")),
+      ...(STORAGE_VARIABLES.test(variable)
+        ? []
+        : requireGrant(`sets the variable ${variable} for restic`, "privileged")),
       ...own("secret")(secret, scope),
     ]),
   sshKey: own("secret"),
