@@ -97,7 +97,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
   } satisfies Partial<Backend>;
 }
 
-/** A command sees the whole state, so its errors and warnings can describe the nodes and the objects of other stacks. */
+/** A command sees the whole state, so its errors and warnings can describe nodes and objects of other stacks. */
 function withFilteredTexts<Result>(pattern: string, command: Command<Result>): Command<Result> {
   return (state, context) => {
     const filter: TextFilter = (value) => withAdminNotes(textFilter(state, pattern)(value));

@@ -1,5 +1,5 @@
-// Filters the texts that davit wrote with the whole cluster in view, such as errors, warnings and events, for a confined
-// token. They lose the names of other stacks and of their objects, and the addresses of nodes. Pure.
+// Filters the texts that davit wrote with the whole cluster in view, such as errors, warnings and events, for a
+// confined token. They lose the names of other stacks and of their objects, and the addresses of nodes. Pure.
 
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";

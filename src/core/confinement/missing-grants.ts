@@ -41,8 +41,8 @@ export function volumeViolations(scope: StackScope, volume: VolumeSpec): readonl
 }
 
 /**
- * `davit volume backup --to` stores a repository outside the volume's settings, and so does each backup. It matters only
- * to requests that use it, so the token can still export and move the volume after it has lost the grant.
+ * `davit volume backup --to` stores a repository outside the volume's settings, and so does each backup. It matters
+ * only to requests that use it, so the token can still export and move the volume after it has lost the grant.
  */
 export function storedRepositoryViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const { repository, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
@@ -53,8 +53,8 @@ export function storedRepositoryViolations(state: State, scope: StackScope, volu
 }
 
 /**
- * A repository finds backups by the volume's name only, and a name such as `shop_a_data` fits two stacks. So the backups
- * that such a volume has not made itself may be those of a removed stack.
+ * A repository finds backups by the volume's name only, and a name such as `shop_a_data` fits two stacks. So the
+ * backups that such a volume has not made itself may be those of a removed stack.
  */
 export function earlierBackupViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const record = backupRecordOf(state, volume.id);
