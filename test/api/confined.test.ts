@@ -389,6 +389,48 @@ describe("names", () => {
     await deploy(ci, withBackups("/c"));
   });
 
+  test("a volume cannot take over the driver options that a removed one has left on a node", async () => {
+    const { ci, client, backend } = await setUp();
+    const plain = stack(MOUNTS_D, { volumes: { d: {} } });
+    const onNode = stack(MOUNTS_D, { volumes: { d: { driver_opts: { type: "none", o: "bind", device: "/srv" } } } });
+    const leaveVolume = async (): Promise<void> => {
+      await deploy(client, onNode);
+      backend.run(10_000);
+      await ci("DELETE /v1/services/{ref}", X);
+      backend.run(30_000);
+    };
+    const keepingData = { ref: "ci_d", data: false };
+    await leaveVolume();
+    expect(await forbidden(ci("DELETE /v1/volumes/{ref}", keepingData))).toContain("without --keep-data");
+    await client("DELETE /v1/volumes/{ref}", keepingData);
+    expect(await forbidden(deploy(ci, plain))).toContain("driver settings are still on a node");
+    await leaveVolume();
+    await ci("DELETE /v1/volumes/{ref}", { ref: "ci_d", data: true });
+  });
+
+  test("a grant with a * takes no name from another stack's wildcard, and a deployed route stays allowed", async () => {
+    const serving = await setUp();
+    const { ci, client } = serving;
+    const routeAt = (host: string, name = "ci"): StackSpec => stack(route(host, { tls: "internal" }), {}, name);
+    await grant(serving, "ci", "host=c*.wild.test", "host=*.ci.test");
+    await deploy(client, routeAt("*.wild.test", "blog"));
+    expect(await forbidden(deploy(ci, routeAt("ci.wild.test")))).toContain("also used outside the stack");
+    await deploy(ci, routeAt("*.ci.test"));
+    await deploy(client, routeAt("blog.ci.test", "blog"));
+    await ci("POST /v1/services/{ref}/restart", X);
+    await forbidden(deploy(ci, stack(route("*.ci.test", { tls: "internal", path: "/new" }))));
+  });
+
+  test("an event does not name the service that preempted a task, also after that was removed", async () => {
+    const { ci, backend } = await setUp();
+    const subject = { kind: "stack", id: "ci", name: "ci" };
+    const events = [{ type: "task.stopped", subject, message: "preempted by gone_vip.1 of priority 9" }];
+    await backend.mutate(() => ({ changes: [], preconditions: [], events, audit: [], result: undefined }));
+    expect(await Array.fromAsync(ci.events({ past: true }))).toMatchObject([
+      { message: "preempted by (hidden).1 of priority 9" },
+    ]);
+  });
+
   test("an access log has no lines from before the service was created", async () => {
     const serving = await setUp();
     const { ci, backend, url, token } = serving;
@@ -510,7 +552,8 @@ describe("a stack that an admin has made privileged", () => {
       update_config: { failure_action: "rollback" },
       placement: { constraints: ["node.labels.a==b"] },
     };
-    await deploy(ci, stack({ deploy: settings }));
+    const { warnings } = await deploy(ci, stack({ deploy: settings }));
+    expect(warnings.join()).toContain("cannot return to version 1, which needs the grants secret=shared");
     backend.run(15 * 60_000);
     expect(await ci("GET /v1/services/{ref}", X)).toMatchObject({ version: 2, rolloutState: "paused" });
   });

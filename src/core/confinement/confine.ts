@@ -6,7 +6,7 @@
 import type { Command, CommandContext } from "../commands/command.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { opensNode, renderGrants } from "../model/grants.ts";
+import { grantOf, opensNode, renderGrants } from "../model/grants.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
@@ -57,8 +57,9 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     applyChanges(after, outcome.changes);
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
     const flaggedVersions = [...changesByStack].flatMap(([stack, changes]) => {
-      if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
+      throwIfAny(confinement, before, scope, changes.flatMap((change) => keptVolumeViolations(before, after, scope, change)));
+      if (!requiresGrantCheck(before, changes)) return [];
       throwIfAny(confinement, before, scope, [
         ...stackViolations(after, scope),
         ...replacedVersionViolations(before, after, scope),
@@ -66,7 +67,8 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
       ]);
       return flagVersionsWithoutGrants(after, scope);
     });
-    return { ...outcome, changes: [...outcome.changes, ...flaggedVersions] };
+    const result = withWarnings(outcome.result, flaggedVersions.flatMap((change) => rollbackWarnings(before, change)));
+    return { ...outcome, result, changes: [...outcome.changes, ...flaggedVersions] };
   };
 }
 
@@ -170,6 +172,15 @@ function pendingRunViolations(state: State, scope: StackScope, volume: Volume): 
   return earlierBackupViolations(state, scope, volume);
 }
 
+/** Docker keeps the driver settings of a volume that is removed without its data, for the next volume of that name. */
+function keptVolumeViolations(before: State, after: State, scope: StackScope, change: Change): readonly Violation[] {
+  const volume = change.op === "delete" && change.kind === "volume" ? before.volume.get(change.id) : undefined;
+  if (volume === undefined || volume.external || after.volumeDeletion.has(volume.name)) return [];
+  return volumeViolations(scope, volume)
+    .filter(({ grant }) => grant !== undefined && grant === grantOf("volume-driver", volume.driver))
+    .map((one) => ({ ...one, remedy: "remove the volume without --keep-data" }));
+}
+
 /** Whether the change names a repository, or requests a backup, a verification or a restore. */
 function usesRepository(before: State, change: Change): boolean {
   if (change.op !== "put" || change.kind !== "volumeBackup") return false;
@@ -187,6 +198,21 @@ function flagVersionsWithoutGrants(after: State, scope: StackScope): readonly Ch
     .filter(({ spec, lacksGrants }) => spec.stack === scope.stack && lacksGrants !== true)
     .filter((version) => grantsFor(versionViolations(scope, version)).length > 0)
     .map((version) => ({ op: "put", kind: "serviceVersion", record: { ...version, lacksGrants: true } }));
+}
+
+/** Warns if the change flags the version that was deployed until now. */
+function rollbackWarnings(before: State, change: Change): readonly string[] {
+  if (change.op !== "put" || change.kind !== "serviceVersion") return [];
+  const { serviceId, version, spec } = change.record;
+  if (before.service.get(serviceId)?.version !== version) return [];
+  const grants = grantsFor(versionViolations(new StackScope(before, spec.stack ?? ""), change.record));
+  return [`${spec.name}: if this update fails, it cannot return to version ${version}, which needs the grants ${renderGrants(grants)}`];
+}
+
+/** Only the results of deployments have warnings. */
+function withWarnings<Result>(result: Result, warnings: readonly string[]): Result {
+  if (typeof result !== "object" || result === null || !("warnings" in result) || !Array.isArray(result.warnings)) return result;
+  return { ...result, warnings: [...(result.warnings as readonly string[]), ...warnings] };
 }
 
 function describeRecord(change: Change): string {

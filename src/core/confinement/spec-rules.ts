@@ -1,6 +1,7 @@
 // Gives every setting of a service, a volume and a network its rule for confined tokens. The settings of containers
 // are in container-rules.ts. Pure.
 
+import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
 import { grantOf } from "../model/grants.ts";
 import type { IngressSpec } from "../model/ingress.ts";
 import type { Network, Volume } from "../model/records.ts";
@@ -93,8 +94,8 @@ const templateRule = fields<TaskTemplate>({
   leaseMs: "allowed",
 });
 
-function hostRule(host: string, scope: StackScope): readonly RequiredGrant[] {
-  if (!scope.isHostShared(host)) return requireGrant(`serves the host name ${host}`, "host", host);
+function hostRule(host: string, scope: StackScope, route: IngressSpec): readonly RequiredGrant[] {
+  if (!scope.takesOthersRequests(route)) return requireGrant(`serves the host name ${host}`, "host", host);
   const what = `serves the host name ${host}, which is also used outside the stack`;
   const remedy = "choose another host name, unless both sites are yours";
   return host.startsWith("*") ? refused(what) : [{ what, grant: grantOf("host", host), isExact: true, remedy }];
@@ -217,10 +218,17 @@ export function declaredNameRule(kind: NamedKind, name: string, scope: StackScop
   return [{ what, grant: grantOf(kind, name), remedy }];
 }
 
-export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
+function volumeNameRule(name: string, scope: StackScope, volume: VolumeSpec): readonly RequiredGrant[] {
   // A volume that is created as external was made by somebody else, whatever its name.
-  name: (name, scope, { external }) =>
-    external ? requireGrant("is not the stack's own", "volume", name) : declaredNameRule("volume", name, scope),
+  if (volume.external) return requireGrant("is not the stack's own", "volume", name);
+  // Docker would ignore the new settings, and mount what the removed volume has mounted.
+  if (!hasDriverSettings(volume) && scope.hasLeftoverDriver(name))
+    return [{ what: "has the name of a removed volume whose driver settings are still on a node", remedy: "give the volume another name" }];
+  return declaredNameRule("volume", name, scope);
+}
+
+export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
+  name: volumeNameRule,
   stack: "allowed",
   driver: (name) => (name === "local" ? [] : requireGrant(`has the driver ${name}`, "volume-driver", name)),
   driverOpts: (options, _scope, { driver }) =>

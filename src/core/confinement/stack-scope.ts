@@ -4,12 +4,14 @@
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { dashboardOf } from "../model/dashboard.ts";
 import type { StackGrants } from "../model/grants.ts";
-import { coversHost } from "../model/ingress.ts";
+import { coversHost, type IngressSpec } from "../model/ingress.ts";
 import type { Cluster } from "../model/records.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 
 export type NamedKind = "service" | "volume" | "network" | "secret";
+
+type DeployedRoutes = { readonly own: readonly IngressSpec[]; readonly others: readonly { readonly host: string }[] };
 
 export class StackScope {
   readonly stack: string;
@@ -18,7 +20,7 @@ export class StackScope {
   readonly #owners = new Map<NamedKind, ReadonlyMap<string, string | undefined>>();
   /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
   readonly #longerPrefixes: readonly string[];
-  #otherRoutes: readonly { readonly host: string }[] | undefined;
+  #routes: DeployedRoutes | undefined;
 
   /** `state` is the state before the change that is checked, so that a change cannot make something its own. */
   constructor(state: State, stack: string) {
@@ -55,13 +57,22 @@ export class StackScope {
     return this.#state.registryLogin.has(registry);
   }
 
-  /** Whether a route at this host name could get requests that another stack or the dashboard serves now. */
-  isHostShared(host: string): boolean {
-    const state = this.#state;
-    this.#otherRoutes ??= [...state.service.values()]
-      .filter(({ stack }) => stack !== this.stack)
-      .flatMap(({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec.ingress ?? []);
-    return [...this.#otherRoutes, dashboardOf(state) ?? []].flat().some((route) => coversHost(host, route.host));
+  /** Whether a removed volume of this name, or of one of its replicas, has left driver settings on a node. */
+  hasLeftoverDriver(name: string): boolean {
+    const [cluster] = this.#state.cluster.values();
+    return (cluster?.removedVolumesWithData ?? []).some(
+      (left) => left.hasDriverSettings === true && [left.name, left.name.replace(/\.\d+$/, "")].includes(name),
+    );
+  }
+
+  /**
+   * Whether the route could get requests that another stack or the dashboard serves now. A route that is already
+   * deployed takes nothing, so a later deployment of another stack does not lock this one.
+   */
+  takesOthersRequests({ host, path, protocol }: IngressSpec): boolean {
+    const { own, others } = (this.#routes ??= deployedRoutes(this.#state, this.stack));
+    if (own.some((route) => route.host === host && route.path === path && route.protocol === protocol)) return false;
+    return others.some((route) => coversHost(host, route.host) || coversHost(route.host, host));
   }
 
   #ownersOf(kind: NamedKind): ReadonlyMap<string, string | undefined> {
@@ -69,6 +80,14 @@ export class StackScope {
     this.#owners.set(kind, owners);
     return owners;
   }
+}
+
+function deployedRoutes(state: State, stack: string): DeployedRoutes {
+  const routesOf = (isOwn: boolean): readonly IngressSpec[] =>
+    [...state.service.values()]
+      .filter((service) => (service.stack === stack) === isOwn)
+      .flatMap(({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec.ingress ?? []);
+  return { own: routesOf(true), others: [...routesOf(false), dashboardOf(state) ?? []].flat() };
 }
 
 export function grantsOf(state: State, stack: string): readonly string[] {

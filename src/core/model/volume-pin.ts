@@ -92,4 +92,6 @@ export type RemovedVolumeWithData = {
   readonly name: string;
   readonly stack?: string;
   readonly nodeIds: readonly NodeId[];
+  /** Set if it had a driver or driver options. Docker keeps them, whatever a later volume of that name declares. */
+  readonly hasDriverSettings?: true;
 };

@@ -4,7 +4,7 @@
 import { clusterOf } from "../../facts/nodes.ts";
 import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";
 import type { Change, Volume } from "../../model/records.ts";
-import type { ServiceSpec } from "../../model/service-spec.ts";
+import type { ServiceSpec, VolumeSpec } from "../../model/service-spec.ts";
 import type { RemovedVolumeWithData } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volume-history/inventory.ts";
@@ -12,17 +12,24 @@ import { nodeName, volumeExists } from "./volume-deletions.ts";
 
 /** Call it with the state from before the removal of the volumes. */
 export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {
-  const added = volumes.flatMap(({ id, name, stack, external }) => {
+  const added = volumes.flatMap((volume) => {
+    const { id, name, stack, external } = volume;
     const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
     const owner = stack === undefined || external ? {} : { stack };
+    const driver = hasDriverSettings(volume) ? ({ hasDriverSettings: true } as const) : {};
     return nodeIds.length + staleNodeIds.length === 0
       ? []
-      : [{ name, ...owner, nodeIds: [...nodeIds, ...staleNodeIds] }];
+      : [{ name, ...owner, ...driver, nodeIds: [...nodeIds, ...staleNodeIds] }];
   });
   if (added.length === 0) return [];
   const cluster = clusterOf(state);
   const others = (cluster.removedVolumesWithData ?? []).filter(({ name }) => !added.some((kept) => kept.name === name));
   return [{ op: "put", kind: "cluster", record: { ...cluster, removedVolumesWithData: [...others, ...added] } }];
+}
+
+/** Whether the volume is more than a folder of Docker's, such as a mount of a node's folder or of a file server. */
+export function hasDriverSettings({ driver, driverOpts }: Pick<VolumeSpec, "driver" | "driverOpts">): boolean {
+  return driver !== "local" || Object.keys(driverOpts).length > 0;
 }
 
 /** Returns the removed volumes whose name has not been reused, and whose data may still exist. */
