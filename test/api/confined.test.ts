@@ -7,7 +7,9 @@ import { createClient } from "../../src/client/client.ts";
 import type { DavitClient } from "../../src/client/types.ts";
 import { ENDPOINTS } from "../../src/contract/api.ts";
 import type { StackSpec } from "../../src/contract/service-spec.ts";
+import { unclaimedVolume } from "../../src/core/commands/volumes/backup-sources.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
+import { asId } from "../../src/core/model/ids.ts";
 import { load } from "../compose/harness.ts";
 import { NodeLogs } from "../fakes/node-logs.ts";
 import { populateCluster } from "./populate-cluster.ts";
@@ -429,6 +431,30 @@ describe("names", () => {
     expect(await Array.fromAsync(ci.events({ past: true }))).toMatchObject([
       { message: "preempted by (hidden).1 of priority 9" },
     ]);
+  });
+
+  test("the failure of a backup does not name another stack's volume in the same repository", async () => {
+    const { ci, backend } = await setUp();
+    await deploy(ci, WITH_DATA);
+    const { id } = await ci("GET /v1/volumes/{ref}", { ref: "ci_data" });
+    const failure = { atMs: 0, message: "/b no longer has the backups of shop_data" };
+    const record = { id: asId<"volume">(id), repository: "/b", lastFailures: { backup: failure } };
+    const changes = [{ op: "put", kind: "volumeBackup", record }] as const;
+    await backend.mutate(() => ({ changes, preconditions: [], events: [], audit: [], result: undefined }));
+    const text = JSON.stringify([await ci("GET /v1/volumes"), await ci("GET /v1/status")]);
+    expect(text).toContain("no longer has the backups of (hidden)");
+    expect(text).not.toContain("shop");
+  });
+
+  test("the refusals of a restored volume and of a backup password's short name say what to do", async () => {
+    const serving = await setUp();
+    const { ci, backend } = serving;
+    await grant(serving, "ci", "backup=/b");
+    const withPassword = stack(MOUNTS_D, backup({ repository: "/b", password: "key" }));
+    expect(await forbidden(deploy(ci, withPassword))).toContain("such as ci_key");
+    const volume = { ...unclaimedVolume("ci_data", asId("restored"), 0), index: 1 };
+    backend.model.state.volume.set(volume.id, volume);
+    expect((await refusal(deploy(ci, WITH_DATA))).hint).toBe("ask an admin to deploy the stack once");
   });
 
   test("an access log has no lines from before the service was created", async () => {

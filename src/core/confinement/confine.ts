@@ -216,6 +216,7 @@ function withWarnings<Result>(result: Result, warnings: readonly string[]): Resu
 }
 
 function describeRecord(change: Change): string {
+  if (change.kind === "volumeTransfer") return "the place of a volume";
   return change.op === "put" && "name" in change.record ? `the ${change.kind} ${change.record.name}` : "something";
 }
 
@@ -223,7 +224,7 @@ function outsideError({ token, pattern }: Confinement, subject: string): DavitEr
   return new DavitError(
     "forbidden",
     `permission denied: the token '${token}' is confined to the stack ${pattern}, but this changes ${subject} outside it`,
-    { hint: "use the stack's own names, and set backups and copies only for its own volumes" },
+    { hint: "use the stack's own names, and set backups and copies only for its own volumes. If another stack mounts one of them, ask an admin" },
   );
 }
 

@@ -188,6 +188,12 @@ export function repositoryRule(repository: string): readonly RequiredGrant[] {
   return requireGrant(`uses the backup repository ${repository}`, "backup", repository);
 }
 
+/** Backup settings name a secret by its full name, unlike services. */
+function backupSecretRule(name: string, scope: StackScope): readonly RequiredGrant[] {
+  const remedy = `write the full name of a secret that a service of the stack uses, such as ${scope.stack}_${name}`;
+  return own("secret")(name, scope).map((one) => ({ ...one, remedy }));
+}
+
 const backupRule = fields<BackupSpec>({
   repository: repositoryRule,
   schedule: scheduleRule,
@@ -196,15 +202,15 @@ const backupRule = fields<BackupSpec>({
   service: (name, scope) => (scope.owns("service", name) ? [] : refused(`runs backup commands in ${name}`)),
   before: "allowed",
   after: "allowed",
-  password: own("secret"),
+  password: backupSecretRule,
   secretEnv: (secrets, scope) =>
     Object.entries(secrets).flatMap(([variable, secret]) => [
       ...(STORAGE_VARIABLES.test(variable)
         ? []
         : requireGrant(`sets the variable ${variable} for restic`, "privileged")),
-      ...own("secret")(secret, scope),
+      ...backupSecretRule(secret, scope),
     ]),
-  sshKey: own("secret"),
+  sshKey: backupSecretRule,
 });
 
 /** The rule for the name of a volume, network or secret that the stack creates itself. */
@@ -221,6 +227,8 @@ export function declaredNameRule(kind: NamedKind, name: string, scope: StackScop
 function volumeNameRule(name: string, scope: StackScope, volume: VolumeSpec): readonly RequiredGrant[] {
   // A volume that is created as external was made by somebody else, whatever its name.
   if (volume.external) return requireGrant("is not the stack's own", "volume", name);
+  if (name.startsWith(`${scope.stack}_`) && scope.isUnclaimedVolume(name))
+    return [{ what: "belongs to no stack since a restore", remedy: "ask an admin to deploy the stack once" }];
   // Docker would ignore the new settings, and mount what the removed volume has mounted.
   if (!hasDriverSettings(volume) && scope.hasLeftoverDriver(name))
     return [{ what: "has the name of a removed volume whose driver settings are still on a node", remedy: "give the volume another name" }];

@@ -44,6 +44,11 @@ export class StackScope {
     return [...this.#state[kind].values()].some((record) => record.name === name && record.stack !== this.stack);
   }
 
+  /** Whether a restore has found or created this volume, and no stack has been deployed with it since. */
+  isUnclaimedVolume(name: string): boolean {
+    return [...this.#state.volume.values()].some((volume) => volume.name === name && volume.isUnclaimed === true);
+  }
+
   /** Whether the image was pushed for this stack. After a restore, only the nodes may still have it. */
   ownsImage(reference: string): boolean {
     const [cluster] = this.#state.cluster.values();

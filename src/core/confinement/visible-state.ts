@@ -5,8 +5,9 @@ import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
 import type { Cluster, Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
+import type { VolumeBackup } from "../model/volume-backup.ts";
 import { emptyState, type MutableState, RECORD_KINDS, type State } from "../model/world.ts";
-import { textFilter } from "./hidden-texts.ts";
+import { type TextFilter, textFilter } from "./hidden-texts.ts";
 import { STACKS_OF_RECORD } from "./record-stacks.ts";
 import { grantsOf, visibleGrants } from "./stack-scope.ts";
 
@@ -26,6 +27,9 @@ export function visibleState(state: State, pattern: string): State {
   removeUngrantedVolumes(visible, state);
   // The planner's reasons name the services that hold a port or a volume.
   for (const kind of ["task", "rollout", "run"] as const) add(kind, [...visible[kind].values()].map(hide));
+  // The failures of backups and copies can name nodes' addresses, and other volumes in the same repository.
+  for (const kind of ["volumeReplica", "volumeTransfer"] as const) add(kind, [...visible[kind].values()].map(hide));
+  add("volumeBackup", [...visible.volumeBackup.values()].map((record) => withFilteredFailures(record, hide)));
   add(
     "taskStatus",
     [...visible.taskStatus.values()].map((status) => ({ ...status, reason: hide(status.reason) })),
@@ -66,6 +70,16 @@ export function withoutProgramNames(state: State): State {
     return [id, { ...status, ...(listeners && { listeners }) }] as const;
   });
   return { ...state, nodeStatus: new Map(statuses) };
+}
+
+function withFilteredFailures(record: VolumeBackup, filter: TextFilter): VolumeBackup {
+  const { run, lastFailures, repositoryCheck } = record;
+  return {
+    ...record,
+    ...(run && { run: filter(run) }),
+    ...(lastFailures && { lastFailures: filter(lastFailures) }),
+    ...(repositoryCheck && { repositoryCheck: { ...filter(repositoryCheck), settingsKey: repositoryCheck.settingsKey } }),
+  };
 }
 
 function visibleCluster(cluster: Cluster, pattern: string): Cluster {
