@@ -3,9 +3,12 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { checkForeignBackups } from "../../src/core/commands/volumes/backup-ownership.ts";
+import { textFilter } from "../../src/core/confinement/hidden-texts.ts";
 import { serviceRule } from "../../src/core/confinement/spec-rules.ts";
 import { StackScope } from "../../src/core/confinement/stack-scope.ts";
 import { GRANT_KINDS } from "../../src/core/model/grants.ts";
+import { asId } from "../../src/core/model/ids.ts";
 import { initialState } from "../fakes/world-model.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 
@@ -41,6 +44,12 @@ test("each reference to a service of another stack needs a grant", () => {
   expect(
     requiredGrantsOf({ placement: { ...placement, antiAffinity: rules, with: "blog_b" } }, { links }).toSorted(),
   ).toEqual(["service=blog_a", "service=blog_b", "service=blog_c"]);
+});
+
+test("a refused backup advises a confined token to restore without --from", () => {
+  const target = { volume: "shop_data", repository: "n2:/b" };
+  const message = checkForeignBackups({ id: asId("volume") }, target, [{ id: "a", atMs: 0 }]);
+  expect(textFilter(initialState(), "shop")(message)).toContain("davit volume restore shop_data. If");
 });
 
 test("docs/security.md describes every kind of grant", () => {

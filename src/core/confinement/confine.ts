@@ -58,7 +58,12 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
     const flaggedVersions = [...changesByStack].flatMap(([stack, changes]) => {
       const scope = new StackScope(before, stack);
-      throwIfAny(confinement, before, scope, changes.flatMap((change) => keptVolumeViolations(before, after, scope, change)));
+      throwIfAny(
+        confinement,
+        before,
+        scope,
+        changes.flatMap((change) => keptVolumeViolations(before, after, scope, change)),
+      );
       if (!requiresGrantCheck(before, changes)) return [];
       throwIfAny(confinement, before, scope, [
         ...stackViolations(after, scope),
@@ -67,7 +72,10 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
       ]);
       return flagVersionsWithoutGrants(after, scope);
     });
-    const result = withWarnings(outcome.result, flaggedVersions.flatMap((change) => rollbackWarnings(before, change)));
+    const result = withWarnings(
+      outcome.result,
+      flaggedVersions.flatMap((change) => rollbackWarnings(before, change)),
+    );
     return { ...outcome, result, changes: [...outcome.changes, ...flaggedVersions] };
   };
 }
@@ -206,12 +214,15 @@ function rollbackWarnings(before: State, change: Change): readonly string[] {
   const { serviceId, version, spec } = change.record;
   if (before.service.get(serviceId)?.version !== version) return [];
   const grants = grantsFor(versionViolations(new StackScope(before, spec.stack ?? ""), change.record));
-  return [`${spec.name}: if this update fails, it cannot return to version ${version}, which needs the grants ${renderGrants(grants)}`];
+  return [
+    `${spec.name}: if this update fails, it cannot return to version ${version}, which needs the grants ${renderGrants(grants)}`,
+  ];
 }
 
 /** Only the results of deployments have warnings. */
 function withWarnings<Result>(result: Result, warnings: readonly string[]): Result {
-  if (typeof result !== "object" || result === null || !("warnings" in result) || !Array.isArray(result.warnings)) return result;
+  if (typeof result !== "object" || result === null || !("warnings" in result) || !Array.isArray(result.warnings))
+    return result;
   return { ...result, warnings: [...(result.warnings as readonly string[]), ...warnings] };
 }
 
@@ -224,7 +235,9 @@ function outsideError({ token, pattern }: Confinement, subject: string): DavitEr
   return new DavitError(
     "forbidden",
     `permission denied: the token '${token}' is confined to the stack ${pattern}, but this changes ${subject} outside it`,
-    { hint: "use the stack's own names, and set backups and copies only for its own volumes. If another stack mounts one of them, ask an admin" },
+    {
+      hint: "use the stack's own names, and set backups and copies only for its own volumes. If another stack mounts one of them, ask an admin",
+    },
   );
 }
 

@@ -17,7 +17,10 @@ const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
 const SUGGESTION = /; did you mean (\S+(?: or \S+)*)\?/g;
 const LIST_OF_USERS = /(?<=because it is used by ).*/;
 /** The places where a stored text names another service or volume. The text stays after that is removed. */
-const OTHER_OBJECT = /(?<=(?:preempted|taken) by |no longer has the backups of )[\w-]+_[\w-]+|[\w-]+_[\w-]+(?=, which anti-affinity)/g;
+const OTHER_OBJECT =
+  /(?<=(?:preempted|taken) by |no longer has the backups of )[\w-]+_[\w-]+|[\w-]+_[\w-]+(?=, which anti-affinity)/g;
+/** A refused backup advises a restore from the volume's own repository. That works without the refused flag. */
+const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume restore \S+) --from \S+(?=\. )/;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 const ADMIN_COMMAND = /davit (standby add|node (add|update)|secret create|certificate add|upgrade)|--from PLACE/;
 
@@ -49,6 +52,7 @@ export function textFilter(state: State, pattern: string): TextFilter {
       text
         .replaceAll(SUGGESTION, (match, names: string) => (names.split(" or ").some(isHiddenSuggestion) ? "" : match))
         .replace(LIST_OF_USERS, (list) => list.split(", ").map(hideUser).join(", "))
+        .replace(FROM_OWN_REPOSITORY, "")
         .replaceAll(OTHER_OBJECT, (name) => (visibleNames.has(name) ? name : HIDDEN))
         .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
           isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,

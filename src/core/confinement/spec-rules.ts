@@ -231,7 +231,12 @@ function volumeNameRule(name: string, scope: StackScope, volume: VolumeSpec): re
     return [{ what: "belongs to no stack since a restore", remedy: "ask an admin to deploy the stack once" }];
   // Docker would ignore the new settings, and mount what the removed volume has mounted.
   if (!hasDriverSettings(volume) && scope.hasLeftoverDriver(name))
-    return [{ what: "has the name of a removed volume whose driver settings are still on a node", remedy: "give the volume another name" }];
+    return [
+      {
+        what: "has the name of a removed volume whose driver settings are still on a node",
+        remedy: "give the volume another name",
+      },
+    ];
   return declaredNameRule("volume", name, scope);
 }
 

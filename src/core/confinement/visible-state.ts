@@ -29,7 +29,10 @@ export function visibleState(state: State, pattern: string): State {
   for (const kind of ["task", "rollout", "run"] as const) add(kind, [...visible[kind].values()].map(hide));
   // The failures of backups and copies can name nodes' addresses, and other volumes in the same repository.
   for (const kind of ["volumeReplica", "volumeTransfer"] as const) add(kind, [...visible[kind].values()].map(hide));
-  add("volumeBackup", [...visible.volumeBackup.values()].map((record) => withFilteredFailures(record, hide)));
+  add(
+    "volumeBackup",
+    [...visible.volumeBackup.values()].map((record) => withFilteredFailures(record, hide)),
+  );
   add(
     "taskStatus",
     [...visible.taskStatus.values()].map((status) => ({ ...status, reason: hide(status.reason) })),
@@ -78,7 +81,9 @@ function withFilteredFailures(record: VolumeBackup, filter: TextFilter): VolumeB
     ...record,
     ...(run && { run: filter(run) }),
     ...(lastFailures && { lastFailures: filter(lastFailures) }),
-    ...(repositoryCheck && { repositoryCheck: { ...filter(repositoryCheck), settingsKey: repositoryCheck.settingsKey } }),
+    ...(repositoryCheck && {
+      repositoryCheck: { ...filter(repositoryCheck), settingsKey: repositoryCheck.settingsKey },
+    }),
   };
 }
 
