@@ -1,6 +1,6 @@
 // Runs the suites and adds up what they counted. The last line is the sum alone: "N passed, N failed, N skipped".
 // A tool counts as one check. A suite that ran nothing, or that ended without a report, is a failure; a missing lab too.
-// Usage: node scripts/test.mjs check|all|long|kernel|standby|tutorial [file…]   (files: only these of the tests, no tools)
+// Usage: node scripts/test.mjs check|all|long|kernel|standby|swarm|tutorial [file…]   (files: only these of the tests, no tools)
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -33,6 +33,7 @@ const SUITES = [
   { name: "long lab", config: "vitest.long-lab.config.ts", folder: "test/lab/long", runsWith: ["long"] },
   { name: "kernel", config: "vitest.kernel.config.ts", folder: "test/lab/kernel", runsWith: ["kernel"] },
   { name: "standby", config: "vitest.standby.config.ts", folder: "test/lab/standby", runsWith: ["standby"] },
+  { name: "swarm", config: "vitest.swarm.config.ts", folder: "test/lab/swarm", runsWith: ["swarm"] },
   { name: "tutorial", config: "vitest.tutorial.config.ts", folder: "test/lab/tutorial", runsWith: ["tutorial"] },
 ];
 /** These unit tests mount file systems or change the owners of files. Other users than root run the rest. */
@@ -125,8 +126,8 @@ function suiteOf(file) {
 
 async function main() {
   const [what = "all", ...files] = process.argv.slice(2);
-  if (!["check", "all", "long", "kernel", "standby", "tutorial"].includes(what)) {
-    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel|standby|tutorial [file…]\n");
+  if (!["check", "all", "long", "kernel", "standby", "swarm", "tutorial"].includes(what)) {
+    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel|standby|swarm|tutorial [file…]\n");
     return 2;
   }
   const leftOut = what === "check" && files.length === 0 && process.getuid() !== 0 ? NEED_ROOT : [];
