@@ -240,6 +240,8 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     name: node.name,
     address: formatAddress(node.address),
     availability: node.availability,
+    role: node.isManager === true ? "manager" : "worker",
+    ...(node.defaultManager === undefined ? {} : { isDefaultManager: true as const }),
     ...optionalField("drainUntil", node.drainUntilMs === undefined ? undefined : toIsoTime(node.drainUntilMs)),
     presence: presenceOf(world, node),
     message: prependConditionTexts(

@@ -142,3 +142,6 @@ export type LimitName = (typeof LIMIT_NAMES)[number];
 
 /** Starts the IDs of configs that a viewer sees. Unlike the real IDs, they cannot be computed from the contents. */
 export const REDACTED_ID_PREFIX = "keyed:";
+
+/** The values of `node.role` in placement constraints. A role has no other effect. */
+export const NODE_ROLES = ["manager", "worker"] as const;

@@ -2,7 +2,7 @@
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
-import { NODE_CONDITIONS } from "./constants.ts";
+import { NODE_CONDITIONS, NODE_ROLES } from "./constants.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { patchMap, shortText } from "./fields.ts";
 import { resourceAmountsSchema, labelsSchema } from "./service-spec.ts";
@@ -24,6 +24,10 @@ const nodeSchema = z
     name: text,
     address: text,
     availability,
+    /** `manager` if a user has promoted the node. Coordinators before 0.3.0 omit it. */
+    role: optional(z.enum(NODE_ROLES)),
+    /** Set on the worker that also meets `node.role == manager`, because no node is promoted. */
+    isDefaultManager: optional(z.literal(true)),
     /** For a draining node: the deadline at which its remaining tasks are stopped. */
     drainUntil: optional(timestamp),
     presence: z.enum(["ready", "silent", "lost", "joining", "confirmed dead"]),
@@ -247,6 +251,8 @@ const nodePatchSchema = z
   .strictObject({
     name: optional(z.string()),
     availability: optional(z.enum(["active", "pause", "drain"])),
+    /** Decides which `node.role` constraints the node meets. Tasks that no longer meet theirs move. */
+    role: optional(z.enum(NODE_ROLES)),
     /**
      * With availability `drain`: after this time the node's remaining tasks are stopped, even if they have no
      * replacement.
@@ -315,7 +321,8 @@ export const getNode = endpoint("GET /v1/nodes/{ref}", {
 });
 
 export const updateNode = endpoint("PATCH /v1/nodes/{ref}", {
-  summary: "Changes name, availability, labels or address. Setting the availability to `active` undoes confirm-dead",
+  summary:
+    "Changes name, availability, role, labels or address. Setting the availability to `active` undoes confirm-dead",
   access: "admin",
   ifMatch: true,
   body: nodePatchSchema,

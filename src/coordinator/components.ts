@@ -28,6 +28,7 @@ import { initialRecords, signerFactory, newIssuerKey } from "./keys/start-up.ts"
 import { ensureRecoveryKey } from "./keys/recovery-key.ts";
 import { finalizeSecretKey, loadSecretKey } from "./keys/secret-key.ts";
 import { createAgentBinaryProvider } from "./nodes/agent-binary.ts";
+import { DefaultManagerController } from "./nodes/default-manager-controller.ts";
 import { createHostOperations, openSshConnections } from "./host-operations.ts";
 import { NotificationController } from "./notifications/notification-controller.ts";
 import { createSender } from "./notifications/sender.ts";
@@ -198,7 +199,8 @@ export function createComponents(input: ComponentsInput) {
   });
   const { storage, notifications, problemLog } = createMonitoring(input, context, () => backend);
   const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });
-  const hostControllers = [dashboard, ...hostOperations.controllers, recovery.controller];
+  const defaultManager = new DefaultManagerController(context, THIS_MACHINE.nodeId);
+  const hostControllers = [dashboard, defaultManager, ...hostOperations.controllers, recovery.controller];
   const runner = new ControllerRunner(
     [...controllers, auditLog, usage, storage, certificates, ...hostControllers, problemLog, notifications],
     adapters.log,

@@ -208,7 +208,9 @@ describe("commands that change the cluster", () => {
     const first = await client("GET /v1/nodes/{ref}", { ref: "first" });
     expect([first.address, first.availability]).toEqual(["10.0.0.99:2222", "active"]);
     expect(await cli.run("node", "update", "first")).toBe(2);
-    expect(cli.stderr).toContain("nothing to change: give --address, --host-key, --endpoint, --name or --generic");
+    expect(cli.stderr).toContain(
+      "nothing to change: give --address, --host-key, --endpoint, --name, --role or --generic",
+    );
   });
 
   test("`node drain` waits until the node is empty", async () => {

@@ -163,6 +163,18 @@ describe("scheduling", () => {
     expect((await client("GET /v1/nodes/{ref}", { ref: "n1" })).resources.generic).toEqual({});
   });
 
+  test("`node update --role` promotes and demotes a node, and refuses other roles", async () => {
+    const { client, cli } = await shop();
+    const role = async () => (await client("GET /v1/nodes/{ref}", { ref: "n1" })).role;
+    expect(await role()).toBe("worker");
+    expect(await cli.run("node", "update", "n1", "--role", "manager")).toBe(0);
+    expect(cli.stdout).toContain("n1 is a manager");
+    expect(await role()).toBe("manager");
+    expect(await cli.run("node", "update", "n1", "--role", "leader")).toBe(2);
+    expect(await cli.run("node", "update", "n1", "--role", "worker")).toBe(0);
+    expect(await role()).toBe("worker");
+  });
+
   test("a node shows the IDs of its generic resources, such as GPUs, and each ID is assigned to only one task", async () => {
     const { backend, client, cli } = await shop();
     expect(await cli.run("node", "update", "n1", "--generic", "gpu=GPU-a,GPU-b")).toBe(0);

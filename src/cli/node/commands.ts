@@ -2,6 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
+import { NODE_ROLES } from "../../contract/constants.ts";
 import type { JoiningHostView, NodePatch, NodeView, RemovedNodeView } from "../../contract/nodes.ts";
 import { conditionLabels } from "../../core/model/node-conditions.ts";
 import type { VersionView } from "../../contract/system.ts";
@@ -209,13 +210,14 @@ type UpdateFlags = {
   readonly address?: string;
   readonly hostKey?: string;
   readonly name?: string;
+  readonly role?: NonNullable<NodePatch["role"]>;
   readonly endpoint?: string;
   readonly generic?: readonly string[];
 };
 
 /** davit node update NODE --address host[:port] --endpoint host[:port] --name NAME --generic gpu=2 */
 const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
-  docs: { brief: "change a node's address, host key, endpoint, name or generic resources" },
+  docs: { brief: "change a node's address, host key, endpoint, name, role or generic resources" },
   parameters: {
     positional: NODE_REF,
     flags: {
@@ -234,6 +236,12 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
         placeholder: "SHA256:…",
       },
       name: { kind: "parsed", parse: String, optional: true, brief: "its new name", placeholder: "NAME" },
+      role: {
+        kind: "enum",
+        values: NODE_ROLES,
+        optional: true,
+        brief: "the value of node.role in placement constraints; it has no other effect",
+      },
       endpoint: {
         kind: "parsed",
         parse: String,
@@ -255,10 +263,11 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     if (Object.values(flags).every((flag) => flag === undefined))
       throw new DavitError(
         "invalid_input",
-        "nothing to change: give --address, --host-key, --endpoint, --name or --generic",
+        "nothing to change: give --address, --host-key, --endpoint, --name, --role or --generic",
       );
     const patch: NodePatch = {
       ...(flags.name === undefined ? {} : { name: flags.name }),
+      ...(flags.role === undefined ? {} : { role: flags.role }),
       ...(flags.hostKey === undefined ? {} : { hostKeyFingerprint: flags.hostKey }),
       ...(flags.generic === undefined ? {} : { generic: parseGenericResources(flags.generic) }),
       ...(flags.endpoint === undefined
@@ -275,10 +284,17 @@ const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       this,
       `${node.name} is at ${node.address}${flags.hostKey === undefined ? "" : `, with the host key ${flags.hostKey}`}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
     );
+    if (flags.role !== undefined) printResult(this, describeRole(node));
     if (flags.address !== undefined && flags.hostKey === undefined)
       printInfo(this, "davit has not tried this address yet; davit node ls shows whether the node connects");
   },
 });
+
+function describeRole({ name, role, isDefaultManager }: NodeView): string {
+  if (role === "manager") return `${name} is a manager, and no longer meets node.role == worker`;
+  if (isDefaultManager === true) return `${name} is a worker, and also counts as a manager until you promote a node`;
+  return `${name} is a worker`;
+}
 
 /**
  * Parses generic resources: "gpu=2" is a count, "gpu=GPU-1,GPU-2" is a list of IDs, and "gpu-" becomes null, which

@@ -8,7 +8,9 @@ import { type MeshEndpoint, meshEndpointProblem } from "../model/mesh-endpoint.t
 import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
-import { type Command, unchanged } from "./command.ts";
+import type { State } from "../model/world.ts";
+import { requiresManager } from "../place/constraint.ts";
+import { type Command, type CommandOutcome, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";
 import { findByNameOrId } from "./resolve.ts";
@@ -28,7 +30,7 @@ const MAX_LABEL_VALUE_CHARS = 1_024;
 const GENERIC_RESOURCE_ID = /^[a-zA-Z0-9_./:=@+-]{1,128}$/;
 const GENERIC_RESOURCE_KIND = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 
-/** Changes a node's name, availability, labels, address or host keys. Availability `active` also undoes `confirm-dead`. */
+/** Changes a node's name, availability, role, labels, address or host keys. Availability `active` also undoes `confirm-dead`. */
 export function updateNode(input: {
   readonly ref: string;
   readonly patch: NodePatch;
@@ -48,7 +50,7 @@ export function updateNode(input: {
     const generic = patchedGenericResources(node, patch);
     const isStillDead = confirmedDeadAtMs !== undefined && patch.availability !== "active";
     const next: Unindexed<"node"> = {
-      ...rest,
+      ...withRole(rest, patch.role),
       ...input.hostKeys,
       name: patch.name ?? node.name,
       availability: patch.availability ?? node.availability,
@@ -64,8 +66,44 @@ export function updateNode(input: {
     const changeSet = new ChangeSet();
     const record = changeSet.replace("node", node, next);
     changeSet.addEvent(nodeEvent("node.updated", record, describeNodeChange(node, record, nowMs)));
+    if (patch.role === "manager") unmarkDefaultManager(changeSet, state, node.id);
     return changeSet.finish(record);
   };
+}
+
+function withRole<Fields extends Pick<Node, "isManager" | "defaultManager">>(node: Fields, role: NodePatch["role"]) {
+  const { isManager, defaultManager, ...rest } = node;
+  if (role === "manager" || (role === undefined && isManager === true)) return { ...rest, isManager: true as const };
+  return defaultManager === undefined ? rest : { ...rest, defaultManager };
+}
+
+/**
+ * While no node is promoted, lets `node.role == manager` mean the coordinator's host. The choice is final once a service
+ * asks for a manager: such a service often has data on that node, so it must not move after a takeover.
+ */
+export function chooseDefaultManager(state: State, coordinatorNodeId: string | undefined): CommandOutcome<void> {
+  const nodes = [...state.node.values()];
+  if (nodes.some((node) => node.isManager === true || node.defaultManager === "fixed")) return unchanged(undefined);
+  const isNeeded = [...state.serviceVersion.values()].some(({ spec }) =>
+    spec.template.placement.constraints.some(requiresManager),
+  );
+  const marked = nodes.find((node) => node.defaultManager !== undefined);
+  const chosen = (isNeeded ? marked : undefined) ?? state.node.get(coordinatorNodeId ?? "");
+  if (chosen === marked && (chosen === undefined || !isNeeded)) return unchanged(undefined);
+  const changeSet = new ChangeSet();
+  unmarkDefaultManager(changeSet, state, chosen?.id);
+  if (chosen === undefined) return changeSet.finish(undefined);
+  const record = changeSet.replace("node", chosen, { ...chosen, defaultManager: isNeeded ? "fixed" : "provisional" });
+  if (isNeeded)
+    changeSet.addEvent(nodeEvent("node.updated", record, "it meets node.role == manager until a node is promoted"));
+  return changeSet.finish(undefined);
+}
+
+function unmarkDefaultManager(changeSet: ChangeSet, state: State, exceptId: NodeId | undefined): void {
+  for (const node of state.node.values()) {
+    const { defaultManager, ...rest } = node;
+    if (defaultManager !== undefined && node.id !== exceptId) changeSet.replace("node", node, rest);
+  }
 }
 
 function patchedMeshEndpoint(
@@ -244,6 +282,7 @@ function describeNodeChange(before: Node, after: Node, nowMs: number): string {
   const descriptions = [
     before.name === after.name ? "" : `renamed from ${before.name}`,
     before.availability === after.availability ? "" : `availability ${before.availability} → ${after.availability}`,
+    before.isManager === after.isManager ? "" : `role ${after.isManager === true ? "manager" : "worker"}`,
     ...labels.map((key) =>
       after.labels[key] === undefined ? `label ${key} removed` : `label ${key}=${after.labels[key]}`,
     ),

@@ -379,6 +379,13 @@ export type Node = {
     readonly hostKey: string;
   }[];
   readonly labels: Labels;
+  /** Set if a user has promoted the node. The role only decides which `node.role` constraints the node meets. */
+  readonly isManager?: true;
+  /**
+   * Set on at most one node, and only while no node is promoted. That node meets the constraints of both roles. The
+   * mark is `provisional`, and moves with the coordinator, until a service asks for a manager.
+   */
+  readonly defaultManager?: "provisional" | "fixed";
   readonly availability: Availability;
   /**
    * The drain deadline. Tasks still on the node at that time are stopped, even without a replacement. Absent if there

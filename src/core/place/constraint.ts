@@ -3,6 +3,7 @@
 // are user input, so matching must stay fast: its worst-case time is proportional to the pattern's length multiplied by
 // the value's length. Pure.
 
+import { NODE_ROLES } from "../../contract/constants.ts";
 import { assertNever } from "../model/invariant.ts";
 import { closestMatch } from "../model/closest-match.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
@@ -22,12 +23,24 @@ const PREDICATE_CACHE = new WeakMap<Constraint, Predicate>();
  * numeric comparisons are false.
  */
 export function meetsConstraint(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
+  const predicate = predicateOf(constraint);
+  if (node.defaultManager !== undefined && constraint.attribute === "node.role" && predicate("manager")) return true;
+  return predicate(attributeOf(node, status, constraint.attribute));
+}
+
+/** Whether only a manager meets the constraint. */
+export function requiresManager(constraint: Constraint): boolean {
+  const predicate = predicateOf(constraint);
+  return constraint.attribute === "node.role" && predicate("manager") && !predicate("worker");
+}
+
+function predicateOf(constraint: Constraint): Predicate {
   let predicate = PREDICATE_CACHE.get(constraint);
   if (predicate === undefined) {
     predicate = compilePredicate(constraint);
     PREDICATE_CACHE.set(constraint, predicate);
   }
-  return predicate(attributeOf(node, status, constraint.attribute));
+  return predicate;
 }
 
 function compilePredicate({ attribute, operator, value }: Constraint): Predicate {
@@ -206,14 +219,15 @@ export function constraintProblem(constraint: Constraint): string | undefined {
   }
 }
 
-/**
- * Rejects role constraints that no node can meet. Files written for Swarm may ask for a manager, but the coordinator is
- * not a node.
- */
+/** Rejects a mistyped role after `==`. Earlier releases accepted one after the other operators, so these still do. */
 function roleProblem(constraint: Constraint): string | undefined {
   const { attribute, operator, value } = constraint;
-  if (attribute !== "node.role" || (operator === "==") === (value.toLowerCase() === "worker")) return undefined;
-  return `'${renderConstraint(constraint)}' fits no node: the coordinator runs no tasks, and every node is a worker. Label one node (davit node label n1 main=1) and write node.labels.main == 1`;
+  if (attribute !== "node.role" || operator !== "==" || NODE_ROLES.some(predicateOf(constraint))) return undefined;
+  return `'${renderConstraint(constraint)}': ${describeUnknownRole(value)}`;
+}
+
+function describeUnknownRole(value: string): string {
+  return `'${value}' is not a role: write ${NODE_ROLES.join(" or ")}`;
 }
 
 const FIXED_ATTRIBUTES = [
@@ -239,7 +253,7 @@ export function attributeOf(node: Node, status: NodeStatus | undefined, attribut
     case "node.ip":
       return node.address.host;
     case "node.role":
-      return "worker";
+      return node.isManager === true ? "manager" : "worker";
     case "node.platform.os":
       return status?.platform.os;
     case "node.platform.arch":
@@ -273,12 +287,8 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
   if (pattern === "") return "its value is empty";
   if (/(^|[^\\])(\\\\)*\\$/.test(pattern))
     return `'${pattern}' ends in the middle of an escape: write \\\\ for a backslash`;
-  if (
-    attribute === "node.role" &&
-    !isPattern(pattern) &&
-    closestMatch(pattern.toLowerCase(), ["worker", "manager"]) === undefined
-  )
-    return `'${pattern}' is not a role: every node is a worker`;
+  if (attribute === "node.role" && !isPattern(pattern) && closestMatch(pattern.toLowerCase(), NODE_ROLES) === undefined)
+    return describeUnknownRole(pattern);
   if (attribute !== "node.ip" || !pattern.includes("/")) return undefined;
   return tryParseCidr(pattern) === undefined ? `'${pattern}' is not an IPv4 network: write 10.0.0.0/8` : undefined;
 }

@@ -99,9 +99,8 @@ describe("constraint parsing", () => {
     ["node.labels.disk == a\\", /ends in the middle of an escape/],
     ["node.ip == 10.0.0.0/33", /is not an IPv4 network: write 10\.0\.0\.0\/8/],
     ["node.ip in (10.0.0.1, 10.0/8)", /'10\.0\/8' is not an IPv4 network/],
-    ["node.role == wrker", /fits no node|is a worker/],
+    ["node.role == wrker", /'wrker' is not a role: write manager or worker/],
     ["node.role == leader", /'leader' is not a role/],
-    ["node.role == manager", /fits no node: the coordinator runs no tasks/],
     ["node.role", /is not a constraint: write node\.labels\.disk == ssd/],
     ["", /is not a constraint/],
   ])("the invalid constraint '%s' is rejected with an explanation", (text, expected) => {

@@ -5,7 +5,13 @@ import { closestMatch } from "../../model/closest-match.ts";
 import type { Node } from "../../model/records.ts";
 import type { Constraint, ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
-import { attributeOf, meetsConstraint, renderConstraint, supportsAnyPlatform } from "../../place/constraint.ts";
+import {
+  attributeOf,
+  meetsConstraint,
+  renderConstraint,
+  requiresManager,
+  supportsAnyPlatform,
+} from "../../place/constraint.ts";
 import { genericCapacityOf } from "../../place/node-usage.ts";
 
 /** Returns the warnings for all services, or none while the cluster has no nodes. */
@@ -51,7 +57,9 @@ function labelName(attribute: string): string {
 }
 
 /** Suggests the closest value that nodes have for the attribute, or the closest label if no node has the attribute. */
-function constraintHint(state: State, nodes: readonly Node[], { attribute, value }: Constraint): string {
+function constraintHint(state: State, nodes: readonly Node[], constraint: Constraint): string {
+  if (requiresManager(constraint)) return ": davit node update NODE --role manager";
+  const { attribute, value } = constraint;
   const values = nodes.flatMap((node) => attributeOf(node, state.nodeStatus.get(node.id), attribute) ?? []);
   if (values.length === 0) return labelHint(nodes, attribute);
   const suggestion = closestMatch(value, values);
