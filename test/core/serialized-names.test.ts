@@ -29,6 +29,10 @@ test("the record that pins a volume to a node is stored with the field names of 
   expect(serializeRecord("volumePin", pin)).toBe(stored);
 });
 
+test("a pin that was stored with a single node for its history is read with a list of that node", () => {
+  expect(parseRecord("volumePin", '{"id":"v","historyNodeId":"a"}')).toEqual({ id: "v", historyNodeIds: ["a"] });
+});
+
 test.each<[RecordKind, object, object]>([
   ["acmeAccount", { encryptedKey: 1 }, { sealedKey: 1 }],
   ["authority", { encryptedKey: 1 }, { sealedKey: 1 }],

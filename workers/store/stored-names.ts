@@ -120,6 +120,12 @@ export function serializeRecord<Kind extends RecordKind>(kind: Kind, record: Rec
 }
 
 export function parseRecord<Kind extends RecordKind>(kind: Kind, text: string): RecordKinds[Kind] {
-  const json: unknown = JSON.parse(text);
+  const stored = JSON.parse(text) as object;
+  const json = kind === "volumePin" ? withHistoryNodeList(stored) : stored;
   return (TRANSLATORS.get(kind)?.fromSerialized(json) ?? json) as RecordKinds[Kind];
+}
+
+/** Early builds of 0.3.0 stored a single node as `historyNodeId`. */
+function withHistoryNodeList({ historyNodeId, ...pin }: { readonly historyNodeId?: string }): object {
+  return historyNodeId === undefined ? pin : { historyNodeIds: [historyNodeId], ...pin };
 }
