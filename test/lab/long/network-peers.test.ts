@@ -102,8 +102,12 @@ describe("an agent that hangs for ten seconds", () => {
       clients.every((client) => client.since(Date.now() - 1_000).length > 0),
     );
     for (const client of clients) expect(client.since(stoppedMs).length).toBeGreaterThan(5);
-    expect(await lastFailureMs(clients)).toBe(0);
+    const failures = (await Promise.all(clients.map((client) => client.stop()))).flatMap((requests, client) =>
+      requests.filter(({ host }) => host === undefined).map(({ atMs }) => ({ client, afterMs: atMs - stoppedMs })),
+    );
     const told = (await events()).filter(({ at }) => Date.parse(at) > stoppedMs);
+    const history = told.map(({ at, message }) => `${Date.parse(at) - stoppedMs} ms: ${message}`);
+    expect(failures, [`the agent of ${node} hung`, ...history].join("\n")).toEqual([]);
     expect(told.some(({ type, subject }) => type === "node.lost" && subject.name === node)).toBe(true);
     await web.untilHealthy("web", 3);
     await only.remove();
