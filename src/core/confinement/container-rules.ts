@@ -26,8 +26,12 @@ const IMAGE_ID = /^(sha256:.*|[0-9a-f]+)$/;
 
 /** Returns the rule for the name of an object that must be the stack's own, or granted. */
 export function own(kind: NamedKind): Rule<string> {
-  return (name, scope) =>
-    scope.owns(kind, name) ? [] : requireGrant(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
+  return (name, scope) => {
+    if (scope.owns(kind, name)) return [];
+    // In a grant, the `*` would be a pattern that covers the objects of other stacks.
+    if (name.includes("*")) return refused(`uses the ${kind} ${name}, but a name cannot contain '*'`);
+    return requireGrant(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
+  };
 }
 
 /** Agents recognise their containers and volumes by labels that start with `davit.`. */
@@ -86,7 +90,8 @@ const mountRule = kinds<Mount>({
     target: "allowed",
     readOnly: "allowed",
     noCopy: "allowed",
-    subpath: "allowed",
+    // Docker refuses such a path too, but confinement does not rely on that.
+    subpath: (path) => (path.split("/").includes("..") ? refused(`mounts ${path}, which is outside its volume`) : []),
     perReplica: "allowed",
   },
   bind: {

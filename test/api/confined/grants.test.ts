@@ -77,6 +77,12 @@ const INSUFFICIENT: readonly Case[] = [
   ["privileged", { deploy: { labels: { "davit.stack": "shop" } } }],
   ["privileged", { networks: ["n"] }, { networks: { n: { labels: { "davit.stack": "shop" } } } }],
   ["image=a*", { image: "abcd" }],
+  [
+    "privileged",
+    { volumes: [{ type: "volume", source: "d", target: "/d", volume: { subpath: "../other" } }] },
+    { volumes: { d: {} } },
+  ],
+  ["secret=sh*", { secrets: ["s"] }, { secrets: { s: { external: true, name: "sh*" } } }],
 ];
 
 describe("grants", () => {
