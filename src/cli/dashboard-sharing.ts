@@ -13,7 +13,7 @@ import { parseDuration } from "./durations.ts";
 import { waitForOperation } from "./poll.ts";
 import { singleRefArgument } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
-import { describeRole, parseLifetimeSeconds } from "./token.ts";
+import { describeRole, parseLifetimeSeconds, warnOfUnconfinedDeployer } from "./token.ts";
 
 const STATUS_COMMAND = "davit dashboard status";
 const ENABLE_HINT = "run davit dashboard enable HOST, with a host name that points to the nodes";
@@ -142,7 +142,7 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
         kind: "parsed",
         parse: String,
         optional: true,
-        brief: "limit a new deployer to this stack",
+        brief: "the only stack that a new token can deploy; see also --confined",
         placeholder: "NAME",
       },
       confined: { kind: "boolean", brief: "a new token sees only its stack, and needs grants", default: false },
@@ -178,6 +178,7 @@ const dashboardInvite = buildCommand<InviteFlags, [string], CliContext>({
     printInfo(this, `${isNew ? "created" : "using the existing"} token ${describeToken(token)}`);
     printInfo(this, `this link logs in one browser, once, until ${invitation.expiresAt}:`);
     printResult(this, invitation.url);
+    warnOfUnconfinedDeployer(this, token);
   },
 });
 

@@ -8,7 +8,7 @@ import { DavitError } from "../core/model/errors.ts";
 import { limited } from "../images/streams.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { ClusterSelection } from "./clusters/cluster-selection.ts";
-import { connectTo, type CoordinatorAddress, parseHosts } from "./connect.ts";
+import { connectTo, type CoordinatorAddress, needsToken, parseHosts } from "./connect.ts";
 import type { CliContext, StreamName, Terminal } from "./context.ts";
 
 /** The size to assume if a terminal does not report one. */
@@ -16,6 +16,9 @@ const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
 
 /** The size limit of a Compose file. Secrets, passwords and tokens are smaller. */
 const MAX_STDIN_BYTES = 2 * 1024 * 1024;
+
+const UNUSED_TOKEN_WARNING =
+  "warning: DAVIT_TOKEN is not used: through the coordinator's socket you are an admin. To use the token, set DAVIT_HOST to an http, https or ssh+token address";
 
 /** Writes to standard output, and resolves once the data is written. Never rejects. */
 export type WriteOut = (data: string | Uint8Array) => Promise<void>;
@@ -27,8 +30,11 @@ export function createProcessContext(
 ): CliContext {
   const cluster = new ClusterSelection(flags, process.env);
   const addresses = (): readonly CoordinatorAddress[] => parseHosts(cluster.current.host, process.env);
-  const connect = (to: readonly CoordinatorAddress[]): Promise<DavitClient> =>
-    connectTo(to, process.env, cluster.current.token, (message) => void process.stderr.write(`${message}\n`));
+  const inform = (message: string): void => void process.stderr.write(`${message}\n`);
+  const connect = (to: readonly CoordinatorAddress[]): Promise<DavitClient> => {
+    if (process.env["DAVIT_TOKEN"] && !to.some(needsToken)) inform(UNUSED_TOKEN_WARNING);
+    return connectTo(to, process.env, cluster.current.token, inform);
+  };
   let client: Promise<DavitClient> | undefined;
   const isTerminal = process.stderr.isTTY && process.env["TERM"] !== "dumb";
   return {

@@ -72,11 +72,7 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
       `created token ${createdToken.name} (${describeRole(createdToken)}), valid until ${createdToken.expiresAt}; store it now, it is not shown again`,
     );
     printResult(this, createdToken.token);
-    if (role === "deployer" && !confined)
-      printInfo(
-        this,
-        "warning: this token can become root on the nodes, and read the secrets and data of all stacks. To prevent that, create one with --stack NAME --confined",
-      );
+    warnOfUnconfinedDeployer(this, createdToken);
     if (role === "deployer" && confined) {
       const views = await client("GET /v1/grants");
       warnOfMissingGrants(
@@ -86,6 +82,15 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
     }
   },
 });
+
+/** Users expect that of an admin, but not of a deployer for one stack. */
+export function warnOfUnconfinedDeployer(context: CliContext, { role, confined }: TokenView): void {
+  if (role === "deployer" && confined !== true)
+    printInfo(
+      context,
+      "warning: this token can become root on the nodes, and read the secrets and data of all stacks. To prevent that, create one with --stack NAME --confined",
+    );
+}
 
 export function describeRole({ role, stack, confined }: TokenView): string {
   return `${confined === true ? "confined " : ""}${role}${stack === undefined ? "" : ` of ${stack}`}`;

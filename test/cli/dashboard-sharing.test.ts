@@ -101,6 +101,7 @@ test("davit dashboard invite creates a token or uses the existing one, but never
   expect((await run("invite", "ann", ...flags)).stdout).toMatch(/^https:\/\/davit\.test\/#invitation=\w{48}\n$/);
   for (const same of [[], flags])
     expect((await run("invite", "ann", ...same)).stderr).toContain("using the existing token ann (deployer of shop)");
+  expect((await run("invite", "ann")).stderr).toContain("can become root");
   for (const other of [["--role", "viewer"], flags.slice(0, 2), ["--expires", "1h"]])
     expect((await run("invite", "ann", ...other)).stderr).toContain("there is already a token ann (deployer of shop)");
 });

@@ -76,6 +76,13 @@ test("the CLI exits with 2 for an invalid DAVIT_HOST, and with 5 when the coordi
   expect(shell("$DAVIT node ls", cwd, { DAVIT_HOST: "http://127.0.0.1:1" }).stderr).toContain("set DAVIT_TOKEN");
 });
 
+test("the CLI warns that DAVIT_TOKEN is not used for the coordinator's socket", () => {
+  const cwd = mkdtempSync(join(tmpdir(), "davit-process-"));
+  const stderrWith = (env: Record<string, string>) => shell("$DAVIT node ls", cwd, env).stderr;
+  expect(stderrWith({ DAVIT_TOKEN: "t" })).toContain("warning: DAVIT_TOKEN is not used");
+  expect(stderrWith({ DAVIT_TOKEN: "t", DAVIT_HOST: "http://127.0.0.1:1" })).not.toContain("warning");
+});
+
 test("`davit up` suggests `davit deploy` when given docker compose arguments, and `davit up --check` reports whether its options are valid", () => {
   const cwd = folderWithLargeFile();
   for (const words of ["-d", "compose.yaml"]) {
