@@ -45,3 +45,16 @@ test("a kernel change triggers a firewall check, and when a monitor process exit
   watch.close();
   expect(looks).toBe(2);
 });
+
+test("a monitor that keeps failing without output is restarted after longer and longer delays", async () => {
+  const delays: number[] = [];
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const clock = createSystemClock();
+  const after: typeof clock.after = (delayMs, run) => (delays.push(delayMs), clock.after(0, run));
+  const monitor = { argv: ["false"], isRelevant: () => false } as const;
+  const watch = new KernelWatch(monitor, { ...clock, after }, () => void (delays.length === 3 && resolve()));
+  watch.start();
+  await promise;
+  watch.close();
+  expect(delays).toEqual([1_000, 2_000, 4_000]);
+});

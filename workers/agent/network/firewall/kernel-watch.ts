@@ -3,6 +3,7 @@
 // while idle. It only signals that a check is needed, not what changed.
 
 import { type ChildProcess, spawn } from "node:child_process";
+import { backoffMs } from "../../../../src/core/facts/restarts.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { FIREWALL_TABLE } from "./names.ts";
@@ -13,7 +14,10 @@ import { FIREWALL_TABLE } from "./names.ts";
  */
 const DEBOUNCE_MS = 100;
 const MAX_DELAY_MS = 500;
-/** Delay before restarting a monitor that exited, for example because a burst of events overflowed its buffer. */
+/**
+ * Delay before restarting a monitor that exited, for example because a burst of events overflowed its buffer. It grows
+ * while the monitor exits without any output, because each restart causes a check of the network.
+ */
 const RESTART_DELAY_MS = 1_000;
 
 /** A command that prints one line per change, and a filter for the relevant lines. */
@@ -59,6 +63,7 @@ export class KernelWatch {
   #pendingSinceMs: number | undefined;
   #isClosed = false;
   #changeCount = 0;
+  #exitsSinceOutput = 0;
 
   constructor(monitor: Monitor, clock: Clock, onChange: () => void) {
     this.#monitor = monitor;
@@ -79,6 +84,7 @@ export class KernelWatch {
     this.#changeCount += 1;
     let partialLine = "";
     process.stdout.setEncoding("utf8").on("data", (text: string) => {
+      this.#exitsSinceOutput = 0;
       const lines = (partialLine + text).split("\n");
       partialLine = lines.pop() ?? "";
       if (lines.some(this.#monitor.isCounted ?? (() => true))) this.#changeCount += 1;
@@ -87,7 +93,7 @@ export class KernelWatch {
     process.on("error", () => undefined);
     process.on("close", () => {
       this.#process = undefined;
-      if (!this.#isClosed) this.#notifyAfter(RESTART_DELAY_MS);
+      if (!this.#isClosed) this.#notifyAfter(backoffMs(RESTART_DELAY_MS, ++this.#exitsSinceOutput));
     });
   }
 

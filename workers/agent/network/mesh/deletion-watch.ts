@@ -17,7 +17,8 @@ const ROUTING_DELETIONS: Monitor = {
 };
 
 const TABLE_DELETIONS: Monitor = {
-  argv: ["nft", "monitor", "destroy", "tables"],
+  // nft 1.1.3 rejects `monitor destroy tables` as a syntax error, so this also reports new tables.
+  argv: ["nft", "monitor", "tables"],
   isRelevant: (line) => line.startsWith(`delete table ip ${MESH_NFT_TABLE}`),
 };
 
