@@ -19,7 +19,14 @@ function serving(fetch: NonNullable<Handlers["fetch"]>) {
     return () => void timers.delete(run);
   };
   const background = new BackgroundTasks(logError);
-  const handle = createHandler({ handlers: { fetch }, background, timeoutMs: 2_000, logError, setTimer });
+  const handle = createHandler({
+    handlers: { fetch },
+    background,
+    timeoutMs: 2_000,
+    maxBodyBytes: 100,
+    logError,
+    setTimer,
+  });
   const call = (headers: Record<string, string> = {}) =>
     handle(new Request("http://a.test/pay?card=1", { headers }), {});
   return { lines, timers, background, call };
@@ -77,8 +84,9 @@ test.each([
 ])(
   "a function's requestIP trusts the X-Forwarded-For header only if the request comes from a node (request from %s)",
   (_, address, expected) => {
-    const request = new Request("http://a.test/", { headers: { "x-forwarded-for": "203.0.113.9" } });
-    expect(clientAddressOf(request, { address, family: "IPv4", port: 4_000 }, "10.210.0.0/16")?.address).toBe(expected);
+    expect(clientAddressOf("203.0.113.9", { address, family: "IPv4", port: 4_000 }, "10.210.0.0/16")?.address).toBe(
+      expected,
+    );
   },
 );
 

@@ -151,6 +151,7 @@ test.each([
   ["--secret", "key"],
   ["--env-file", "gone.env"],
   ["--request-timeout", "0s"],
+  ["--max-body", "0"],
   ["--name", "A_B"],
 ])("`function deploy` rejects the option %s %s with an error that names the flag", async (flag, value) => {
   const cli = new Harness({ cwd: project({ "a.ts": HELLO }) });

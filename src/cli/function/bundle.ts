@@ -1,13 +1,23 @@
 // Bundles the source file of a davit function (a TypeScript file that runs as a service) and all its imports, using the
 // bundler built into the davit binary. Bundling never runs the function's code on this machine.
 
-import { realpathSync } from "node:fs";
+import { readFileSync, realpathSync } from "node:fs";
 import { basename, dirname, relative, resolve } from "node:path";
 import { textOfFile } from "../../compose/tree/disk.ts";
 import type { Bundle, BundleMessage } from "../../compose/x-davit/function.ts";
-import { BUNDLE_FOLDER, BUNDLE_MAIN, MAX_BUNDLE_BYTES, COMPRESSED_SUFFIX } from "../../core/model/function.ts";
+import {
+  BUNDLE_FOLDER,
+  BUNDLE_MAIN,
+  COMPRESSED_SUFFIX,
+  DENO_MEMBERS,
+  MAX_BUNDLE_BYTES,
+  RUNTIME_GLOBAL,
+} from "../../core/model/function.ts";
 import { readDiskFile } from "../compose-disk.ts";
+import { buildWithImports, VIRTUAL_NAMESPACE } from "./imports.ts";
 import { makePortable, type SourceMap } from "./portable.ts";
+import { isFolder, readProject, SOURCE_FILE_PATTERN } from "./project.ts";
+import { findUnsupported, mayServe, messageAt, type SourceText } from "./unsupported.ts";
 
 /** `sources` lists the absolute paths of the files that were read. It may be incomplete. */
 export type BundleResult = Bundle & { readonly sources: readonly string[] };
@@ -18,79 +28,118 @@ export type BundleResult = Bundle & { readonly sources: readonly string[] };
  */
 const WITHOUT_MACROS = { macros: false } as const;
 
+const NO_ENTRY =
+  "has no entry file, such as index.ts or server.js: name the file, or set main in package.json or in the Wrangler file";
+const NO_HANDLER =
+  'has no default export and starts no HTTP server: write export default { fetch: (request) => new Response("hello") }';
+
 /**
- * `path` is absolute. Messages name files relative to `cwd`. Errors in the source files are returned as problems, never
- * thrown.
+ * `path` is an absolute path of a file or of a project's folder. Messages name files relative to `cwd`. Errors in the
+ * source files are returned as problems, never thrown.
  */
 export async function bundleFunction(path: string, cwd: string): Promise<BundleResult> {
-  const failure = (problem: string, sources = [path]): BundleResult => {
-    return {
-      files: new Map(),
-      problems: [{ message: `${relative(cwd, path) || "."} ${problem}` }],
-      warnings: [],
-      sources,
-    };
+  const { entry, wrangler, problems, warnings, sources } = readProject(path, cwd);
+  const bundle =
+    entry === undefined
+      ? failure(path, cwd, NO_ENTRY)
+      : await bundleEntry(entry, cwd, { isWorker: wrangler !== undefined, isFolder: isFolder(path) });
+  const allProblems = entry === undefined && problems.length > 0 ? problems : [...problems, ...bundle.problems];
+  return {
+    files: allProblems.length === 0 ? bundle.files : new Map(),
+    problems: allProblems,
+    warnings: [...warnings, ...bundle.warnings],
+    sources: [...bundle.sources, ...sources],
+    ...(wrangler === undefined ? {} : { worker: wrangler.defaults }),
   };
+}
+
+function failure(path: string, cwd: string, problem: string, sources = [path]): BundleResult {
+  const message = `${relative(cwd, path) || "."} ${problem}`;
+  return { files: new Map(), problems: [{ message }], warnings: [], sources };
+}
+
+type EntryOptions = { readonly isWorker: boolean; readonly isFolder: boolean };
+
+async function bundleEntry(path: string, cwd: string, options: EntryOptions): Promise<BundleResult> {
   const problem = validateSourceFile(path);
-  if (problem !== undefined) return failure(problem);
+  if (problem !== undefined) return failure(path, cwd, problem);
   const entry = realpathSync(path);
-  const output = await build(entry);
+  const { output, importProblems } = await buildWithImports(options.isWorker, (plugin) => build(entry, plugin));
   const { success, logs, metafile } = output;
   const messagesOfLevel = (level: string): readonly BundleMessage[] =>
     logs.filter((log) => log.level === level).map((log) => toBundleMessage(log, cwd));
-  const inputs = Object.keys(metafile?.inputs ?? {});
+  const inputs = Object.keys(metafile?.inputs ?? {}).filter((name) => !name.startsWith(`${VIRTUAL_NAMESPACE}:`));
   const sources = [
     entry,
     ...[...inputs, ...logs.flatMap(({ position }) => position?.file ?? [])].map((name) => resolve(name)),
   ];
-  if (!success) return { files: new Map(), problems: messagesOfLevel("error"), warnings: [], sources };
-  if (!Object.values(metafile?.outputs ?? {}).some(({ exports }) => exports.includes("default")))
-    return failure(
-      'has no default export: write export default { fetch: (request) => new Response("hello") }',
-      sources,
-    );
+  const refused = (problems: readonly BundleMessage[]): BundleResult => {
+    return { files: new Map(), problems, warnings: [], sources };
+  };
+  if (!success || importProblems.length > 0)
+    return refused([
+      ...messagesOfLevel("error"),
+      ...importProblems.map(({ file, text, message }) => messageAt(readSource(file, cwd), text, message)),
+    ]);
   const nativeAddon = inputs.find((name) => name.endsWith(".node"));
-  if (nativeAddon !== undefined)
-    return failure(
-      `needs the native addon ${basename(nativeAddon)}: use a package without one, or deploy a container image instead`,
-      sources,
-    );
-  const { files, sourceMapJson } = await collectOutputFiles(output, dirname(entry));
+  if (nativeAddon !== undefined) {
+    const remedy = "use a package without one, or deploy a container image instead";
+    return failure(path, cwd, `needs the native addon ${basename(nativeAddon)}: ${remedy}`, sources);
+  }
+  const exportNames = Object.values(metafile?.outputs ?? {})[0]?.exports ?? [];
+  // In a program that exports its handler, `import.meta.main` guards code for the command line.
+  const { code, files, sourceMapJson } = await collectOutputFiles(output, entry, !exportNames.includes("default"));
+  const ownSources = [...new Set(sources)]
+    .filter((file) => SOURCE_FILE_PATTERN.test(file) && !file.includes("/node_modules/"))
+    .map((file) => readSource(file, cwd));
+  const unsupported = findUnsupported(ownSources, code);
+  // davit 0.2.0 deployed any file with a default export, so for such a file these are only warnings.
+  const onlyWarns = !options.isFolder && exportNames.includes("default");
+  if (!onlyWarns && unsupported.problems.length > 0) return refused(unsupported.problems);
+  if (!mayServe(exportNames, code)) return failure(path, cwd, NO_HANDLER, sources);
   const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
-  if (bytes > MAX_BUNDLE_BYTES)
-    return failure(
-      `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}: import less, or deploy a container image instead`,
-      sources,
-    );
+  if (bytes > MAX_BUNDLE_BYTES) {
+    const sizes = `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}`;
+    return failure(path, cwd, `${sizes}: import less, or deploy a container image instead`, sources);
+  }
   const compressedFiles = [...files, [`${BUNDLE_MAIN}.map`, sourceMapJson] as const].map(
     ([name, content]) => [`${name}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(content)] as const,
   );
-  return { files: new Map(compressedFiles), problems: [], warnings: messagesOfLevel("warning"), sources };
+  const warnings = [...messagesOfLevel("warning"), ...unsupported.problems, ...unsupported.warnings];
+  return { files: new Map(compressedFiles), problems: [], warnings, sources };
+}
+
+function readSource(path: string, cwd: string): SourceText {
+  return { file: relative(cwd, path), text: readFileSync(path, "utf8") };
 }
 
 function validateSourceFile(path: string): string | undefined {
   const content = readDiskFile(path);
   const result = textOfFile(content);
   if ("error" in result && content.kind !== "tooLarge") return result.error;
-  return /\.([cm]?[jt]s|[jt]sx)$/.test(path) ? undefined : "is not a TypeScript or JavaScript file";
+  return SOURCE_FILE_PATTERN.test(path) ? undefined : "is not a TypeScript or JavaScript file";
 }
 
 /**
  * Runs the bundler. The output is not minified, because programs and stack traces use the names of classes and
  * functions.
  */
-function build(entry: string): Promise<Bun.BuildOutput> {
+function build(entry: string, plugin: Bun.BunPlugin): Promise<Bun.BuildOutput> {
   return Bun.build({
     ...WITHOUT_MACROS,
     entrypoints: [entry],
     target: "bun",
     format: "esm",
     sourcemap: "external",
+    plugins: [plugin],
+    // Imported pages are entries too. Their names must be unique, because a bundle has no folders.
+    naming: { entry: "[name]-[hash].[ext]" },
     // Without these definitions, the bundler would inline this machine's values.
     define: {
       "process.env.NODE_ENV": '"production"',
       __dirname: `"${BUNDLE_FOLDER}"`,
       __filename: `"${BUNDLE_FOLDER}/${BUNDLE_MAIN}"`,
+      ...Object.fromEntries(DENO_MEMBERS.map((name) => [`Deno.${name}`, `${RUNTIME_GLOBAL}.Deno.${name}`])),
     },
     jsx: { development: false },
     metafile: true,
@@ -100,25 +149,32 @@ function build(entry: string): Promise<Bun.BuildOutput> {
 
 async function collectOutputFiles(
   { outputs, metafile }: Bun.BuildOutput,
-  folder: string,
-): Promise<{ readonly files: ReadonlyMap<string, Uint8Array>; readonly sourceMapJson: string }> {
+  entry: string,
+  isMain: boolean,
+): Promise<{ readonly code: string; readonly files: ReadonlyMap<string, Uint8Array>; readonly sourceMapJson: string }> {
   const main = outputs.find(({ kind }) => kind === "entry-point");
-  const sourceMap = (await outputs.find(({ kind }) => kind === "sourcemap")?.json()) as SourceMap;
+  const sourceMap = (await outputs.find(({ path }) => path === `${main?.path}.map`)?.json()) as SourceMap;
+  const text = (await main?.text()) ?? "";
   const { code, map: sourceMapJson } = await makePortable(
-    (await main?.text()) ?? "",
+    // The bundler has replaced it in all other files. The length stays, so that the source map still fits.
+    isMain ? text.replaceAll("import.meta.main", (name) => "true".padEnd(name.length)) : text,
     sourceMap,
     Object.keys(metafile?.inputs ?? {}),
-    folder,
+    dirname(entry),
   );
   const files = new Map<string, Uint8Array>([[BUNDLE_MAIN, Buffer.from(code)]]);
   for (const output of outputs)
     if (output !== main && output.kind !== "sourcemap")
       files.set(basename(output.path), new Uint8Array(await output.arrayBuffer()));
-  return { files, sourceMapJson };
+  return { code, files, sourceMapJson };
 }
 
 function toBundleMessage({ message: text, position }: BuildMessage | ResolveMessage, cwd: string): BundleMessage {
   const message = text
+    .replace(/^No matching export in ".*cloudflare:workers" for import "(.*)"$/, (_, name: string) => {
+      return `${name} does not exist. Of cloudflare:workers there are only env, waitUntil and WorkerEntrypoint`;
+    })
+    .replace(/^Could not resolve: "(cloudflare:\w+)".*/, "$1 does not exist: use the modules of Node.js or Bun")
     .replace('Maybe you need to "bun install"?', "Install the package first, for example with npm install")
     .replace(
       /^Macros are disabled$/,

@@ -1,7 +1,7 @@
 // Defines the `davit function` commands: `deploy`, `dev`, `ls`, `logs` and `rm`. A function is a TypeScript file that
 // runs as a service, so `davit service` and `davit rollout` cover everything else.
 
-import { dirname, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
 import { FUNCTION_PORT, functionStackName, isServerlessFunction, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
@@ -15,13 +15,13 @@ import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "./find.ts";
 import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
 import { loadFunction } from "./load.ts";
+import { isFolder } from "./project.ts";
+import type { ServiceView } from "../../contract/services.ts";
+import type { StackSpec } from "../../core/model/service-spec.ts";
 import type { DavitClient } from "../../client/types.ts";
 import { findRemovedLogTarget } from "../logs/removed.ts";
 
-const FILE_ARGUMENT = singleRefArgument(
-  "FILE",
-  "TypeScript or JavaScript file whose default export has fetch(request)",
-);
+const FILE_ARGUMENT = singleRefArgument("FILE", "TypeScript or JavaScript file, or the folder of its project");
 const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
 
 type DeployFlags = FunctionFlags & WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
@@ -44,10 +44,12 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
   },
   async func(flags, file) {
     const path = resolve(this.cwd, file);
-    const name = resolveFunctionName(path, flags.name);
+    // A folder gives its name, as it does to its index file.
+    const sourcePath = isFolder(path) ? join(path, "index.ts") : path;
+    const name = resolveFunctionName(sourcePath, flags.name);
     const loadResult = await loadFunction(this, { name, path, flags });
-    await checkSafeToDeploy(this, name, flags);
-    await deployStack(this, { ...loadResult, directory: dirname(path) }, flags);
+    await checkSafeToDeploy(this, name, flags, loadResult.stack);
+    await deployStack(this, { ...loadResult, directory: dirname(sourcePath) }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
   },
 });
@@ -56,7 +58,12 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
  * Rejects a deployment that would remove other services, or that would make the function unreachable because flags such
  * as --host were forgotten.
  */
-async function checkSafeToDeploy(context: CliContext, name: string, flags: FunctionFlags): Promise<void> {
+async function checkSafeToDeploy(
+  context: CliContext,
+  name: string,
+  flags: FunctionFlags,
+  spec: StackSpec,
+): Promise<void> {
   const client = await context.client();
   const stack = functionStackName(name);
   const serviceName = `${stack}_${name}`;
@@ -74,9 +81,17 @@ async function checkSafeToDeploy(context: CliContext, name: string, flags: Funct
       },
     );
   if ((flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
+  const hasSchedule = spec.services.some(({ job }) => job !== undefined);
+  // A Wrangler file may bring the schedule. It must not hide a forgotten --host of a function that has one.
+  if (hasSchedule && !(await hasAddress(client, services))) return;
   throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
     hint: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again`,
   });
+}
+
+async function hasAddress(client: DavitClient, services: readonly ServiceView[]): Promise<boolean> {
+  const routes = await client("GET /v1/ingress");
+  return services.some(({ name, ports }) => ports.length > 0 || routes.some(({ service }) => service === name));
 }
 
 async function printAddresses(context: CliContext, name: string, { publish }: FunctionFlags): Promise<void> {

@@ -12,12 +12,15 @@ import { EXIT } from "../exit-codes.ts";
 import { renderError } from "../render/error.ts";
 import type { BundleResult } from "./bundle.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
+import { projectFolderOf } from "./project.ts";
 
 /** Interval for checking files for changes. Polling works with every editor and on shared folders. */
 const POLL_INTERVAL_MS = 150;
+/** How long a version may take to close its WebSockets and finish its requests. A reload must not feel slow. */
+const STOP_TIMEOUT_MS = 500;
 
 type Variables = Readonly<Record<string, string>>;
-type FunctionVersion = { readonly files: BundleResult["files"]; readonly env: Variables };
+type FunctionVersion = { readonly files: BundleResult["files"]; readonly env: Variables; readonly cron: string };
 
 /** With `isScheduled`, runs the function once, as a schedule would. Otherwise serves it on `port` until Ctrl-C. */
 export async function runFunctionLocally(
@@ -32,7 +35,11 @@ export async function runFunctionLocally(
   try {
     const version = await localFunction.load();
     if (isScheduled) {
-      const child = await localFunction.start(version, { [RUNTIME_VARIABLES.dueAtMs]: String(context.nowMs()) });
+      const child = await localFunction.start(version, {
+        [RUNTIME_VARIABLES.dueAtMs]: String(context.nowMs()),
+        [RUNTIME_VARIABLES.cron]: version.cron,
+        [RUNTIME_VARIABLES.localPort]: String(port),
+      });
       abortController.signal.addEventListener("abort", () => child.kill("SIGKILL"));
       if ((await child.exited) !== 0) context.process.exitCode = EXIT.failed;
       return;
@@ -90,13 +97,18 @@ class LocalFunction {
     for (const file of [path, ...this.#changeTimes.keys()]) this.#changeTimes.set(file, changeTimeOf(file));
     try {
       const { stack } = await loadFunction(this.#context, this.#source, bundles);
-      return { files: bundles.get(path)?.files ?? new Map(), env: stack.services[0]?.template.container.env ?? {} };
+      const [service, job] = stack.services;
+      return {
+        files: bundles.get(path)?.files ?? new Map(),
+        env: service?.template.container.env ?? {},
+        cron: job?.job?.schedule?.cron ?? "",
+      };
     } finally {
       const sources = bundles.get(path)?.sources ?? [];
       const envFiles = (flags.envFile ?? []).map((file) => resolve(this.#context.cwd, file));
       const projectFiles = sources.filter((file) => !file.includes("/node_modules/"));
       // Folders are watched too, because they change when a missing file or package appears.
-      const packageFolders = [this.#context.cwd, dirname(path)].map((folder) => join(folder, "node_modules"));
+      const packageFolders = [this.#context.cwd, projectFolderOf(path)].map((folder) => join(folder, "node_modules"));
       for (const file of [...projectFiles, ...projectFiles.map(dirname), ...packageFolders, ...envFiles])
         if (!this.#changeTimes.has(file)) this.#changeTimes.set(file, changeTimeOf(file));
     }
@@ -148,8 +160,11 @@ class LocalFunction {
   }
 
   async #stop(): Promise<void> {
-    this.#child?.kill("SIGKILL");
-    await this.#child?.exited;
+    const child = this.#child;
+    child?.kill("SIGTERM");
+    const cancelKill = this.#context.setTimer(STOP_TIMEOUT_MS, () => child?.kill("SIGKILL"));
+    await child?.exited;
+    cancelKill();
     this.#child = undefined;
     this.#runningVersion = undefined;
   }

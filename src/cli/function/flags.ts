@@ -16,6 +16,7 @@ export const RUN_FLAGS = {
   env: repeatableFlag("NAME=VALUE", "set an environment variable"),
   envFile: repeatableFlag("FILE", "read environment variables from this file"),
   requestTimeout: stringFlag("TIME", "answer with status 504 if the function takes longer (default: 30s)"),
+  maxBody: stringFlag("SIZE", "answer with status 413 if a request's body is larger (default: 128m)"),
 } as const;
 
 export const FUNCTION_FLAGS = {
@@ -23,7 +24,10 @@ export const FUNCTION_FLAGS = {
     "NAME",
     "serve it over HTTPS under this host name, such as hello.example.org or example.org/hello",
   ),
-  name: stringFlag("NAME", "the function's name (default: the file name; for index.ts, the project directory's name)"),
+  name: stringFlag(
+    "NAME",
+    "the function's name (default: the name of the file or folder; for index.ts, the project directory's name)",
+  ),
   publish: stringFlag("PORT", "serve it over HTTP on this port of every node"),
   ...RUN_FLAGS,
   secret: repeatableFlag(
@@ -63,6 +67,7 @@ const FLAG_BY_KEY: Readonly<Record<string, string>> = {
   environment: "--env",
   env_file: "--env-file",
   "x-davit.function.timeout": "--request-timeout",
+  "x-davit.function.max_body": "--max-body",
   "x-davit.secret_env": "--secret",
   networks: "--network",
   scale: "--replicas",
@@ -103,7 +108,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
     mem_limit: flags.memory,
     cpus: flags.cpus,
     "x-davit": {
-      function: { file: path, timeout: flags.requestTimeout },
+      function: { file: path, timeout: flags.requestTimeout, max_body: flags.maxBody },
       ingress: flags.host?.map(parseRoute),
       secret_env: Object.fromEntries(secrets),
       scale: idle === undefined ? undefined : { min: 0, idle },

@@ -1,7 +1,8 @@
 // Builds the stack of one function (a TypeScript file that runs as a service) from its source file and flags, or throws
 // one error that lists all problems.
 
-import { relative } from "node:path";
+import { existsSync } from "node:fs";
+import { dirname, join, relative } from "node:path";
 import type { LoadResult } from "../../compose/load.ts";
 import { locationKey } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -12,6 +13,7 @@ import { formatProblemCount, loadWithBundles, readShellVariables } from "../comp
 import { type CliContext, printInfo } from "../context.ts";
 import type { BundleResult } from "./bundle.ts";
 import { generateComposeFile, toErrorDetail, FLAGS_FILE, type FunctionFlags } from "./flags.ts";
+import { isFolder, projectFolderOf, SOURCE_FILE_PATTERN } from "./project.ts";
 
 export type FunctionSource = { readonly name: string; readonly path: string; readonly flags: FunctionFlags };
 
@@ -37,6 +39,8 @@ export async function loadFunction(
   const { stack, merged, problems, warnings } = await loadWithBundles(context, input, bundles);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
+  const entry = bundles.get(path)?.sources[0];
+  if (stack !== undefined && entry !== undefined) describeProject(context, { name, path, flags }, entry);
   // Empty the parsed Compose tree, so that the coordinator's errors do not point to lines of the generated
   // Compose file, which the user has never seen.
   if (stack !== undefined && merged !== undefined) return { stack, merged: { ...merged, entries: new Map() } };
@@ -47,4 +51,17 @@ export async function loadFunction(
       details: problems.map(toErrorDetail),
     },
   );
+}
+
+/** Says which file of a folder runs, and names a file of variables that the user may expect to be read. */
+function describeProject(context: CliContext, { path, flags }: FunctionSource, entry: string): void {
+  if (isFolder(path) && SOURCE_FILE_PATTERN.test(entry))
+    printInfo(context, `the function's entry is ${relative(context.cwd, entry)}`);
+  if (flags.envFile !== undefined) return;
+  const file = [projectFolderOf(path), isFolder(path) ? path : dirname(path)]
+    .flatMap((folder) => [".env", ".dev.vars"].map((name) => join(folder, name)))
+    .find((candidate) => existsSync(candidate));
+  if (file === undefined) return;
+  const name = relative(context.cwd, file);
+  printInfo(context, `${name} is not read. To give the function its variables, add --env-file ${name}`);
 }

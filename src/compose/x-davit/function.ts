@@ -5,7 +5,8 @@
 
 import { posix } from "node:path";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
-import { BUNDLE_FOLDER, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { BUNDLE_FOLDER, FUNCTION_PORT, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
+import { DEFAULT_RESPONSE_TIMEOUT_MS } from "../../core/model/ingress.ts";
 import type { FolderMount } from "../../core/model/mounts.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY } from "../../core/model/update-policy.ts";
@@ -14,20 +15,24 @@ import type { ServiceContext } from "../spec/service.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { nodeAt } from "./function-defaults.ts";
+import { type WorkerDefaults, withWorkerSchedule, workerVariables } from "./function-worker.ts";
 import { hasJobKeys, DEFAULT_JOB_RESTART_POLICY, type JobKeys, readJobKeys, readJob, readJobMode } from "./job.ts";
 
 const FUNCTION_KEY_PATH = "services.*.x-davit.function";
 const TIMEOUT_RANGE_MS = { min: 100, max: 3_600_000 } as const;
+/** A route waits this much longer than its function, so that the function answers and logs a timeout itself. */
+const ROUTE_TIMEOUT_MARGIN_MS = 5_000;
 /** The default timeout of a scheduled run. Without it, one hanging run would make davit skip all later ones. */
 const RUN_TIMEOUT_MS = 900_000;
 
 export const FUNCTION_KEYS: KeyTable = {
   [FUNCTION_KEY_PATH]: keyRow(
     "davit",
-    "a TypeScript or JavaScript file that runs instead of an image: [functions.md](functions.md)",
+    "a TypeScript or JavaScript file, or its project's folder, that runs instead of an image: [functions.md](functions.md)",
   ),
   [`${FUNCTION_KEY_PATH}.file`]: keyRow("davit"),
   [`${FUNCTION_KEY_PATH}.timeout`]: keyRow("davit", "requests that take longer get status 504; default: 30s"),
+  [`${FUNCTION_KEY_PATH}.max_body`]: keyRow("davit", "larger request bodies get status 413; default: 128m"),
 };
 
 /** An error or warning from the bundler. `at` is its location in a source file. */
@@ -38,6 +43,8 @@ export type Bundle = {
   readonly files: ReadonlyMap<string, Uint8Array>;
   readonly problems: readonly BundleMessage[];
   readonly warnings: readonly BundleMessage[];
+  /** Set for a project with a Wrangler file. */
+  readonly worker?: WorkerDefaults;
 };
 
 /** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
@@ -58,8 +65,17 @@ export function withFunctions(
     const node = nodeAt(extension, "function");
     if (node === undefined || extension?.kind !== "map") return [spec];
     const path = `services.${key}`;
-    const specWithCode = withCode(context, spec, node, `${path}.x-davit.function`);
-    const keys = readJobKeys(context.reader, extension, path);
+    const functionPath = `${path}.x-davit.function`;
+    const worker = findBundleOf(context, node)?.worker;
+    const specWithCode = withRouteTimeouts(
+      context,
+      withVariables(withCode(context, spec, node, functionPath), workerVariables(worker, spec.template.container)),
+      extension,
+      path,
+    );
+    const extensionWithSchedule =
+      spec.job === undefined ? withWorkerSchedule(context.reader, extension, worker, functionPath) : extension;
+    const keys = readJobKeys(context.reader, extensionWithSchedule, path);
     if (spec.job !== undefined || !hasJobKeys(keys)) return [specWithCode];
     const job = scheduledJob(context, specWithCode, keys, path);
     if (specs.some(({ name }) => name === job.name))
@@ -68,7 +84,7 @@ export function withFunctions(
         path,
         `needs the name ${key}${SCHEDULED_SUFFIX} for its scheduled job: rename the service that has this name`,
       );
-    return [withVariable(specWithCode, RUNTIME_VARIABLES.hasSchedule, "1"), job];
+    return [withVariables(specWithCode, { [RUNTIME_VARIABLES.hasSchedule]: "1" }), job];
   });
   const scheduledFunctionNames = new Set(
     groups.flatMap(([service, job]) => (job === undefined ? [] : (service?.name ?? []))),
@@ -83,6 +99,9 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const timeoutMs = reader.duration(get(map, "timeout"), `${path}.timeout`);
   if (timeoutMs !== undefined && (timeoutMs < TIMEOUT_RANGE_MS.min || timeoutMs > TIMEOUT_RANGE_MS.max))
     reader.reportProblem(node.at, `${path}.timeout`, "must be between 100ms and 1h");
+  const maxBodyBytes = reader.bytes(get(map, "max_body"), `${path}.max_body`);
+  if (maxBodyBytes !== undefined && maxBodyBytes < 1)
+    reader.reportProblem(node.at, `${path}.max_body`, "must be at least 1 byte");
   const { template } = spec;
   const { mounts } = template.container;
   if (mounts.some(({ target }) => `${target}/`.startsWith(`${BUNDLE_FOLDER}/`)))
@@ -98,10 +117,50 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   if (codeMount === undefined) return spec;
   const tmpMounts = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
   const container = { ...template.container, mounts: [codeMount, ...tmpMounts, ...mounts] };
-  const specWithCode = { ...spec, template: { ...template, container } };
-  return timeoutMs === undefined
-    ? specWithCode
-    : withVariable(specWithCode, RUNTIME_VARIABLES.timeoutMs, String(timeoutMs));
+  return withVariables(
+    { ...spec, template: { ...template, container } },
+    {
+      ...(timeoutMs === undefined ? {} : { [RUNTIME_VARIABLES.timeoutMs]: String(timeoutMs) }),
+      ...(maxBodyBytes === undefined ? {} : { [RUNTIME_VARIABLES.maxBodyBytes]: String(maxBodyBytes) }),
+    },
+  );
+}
+
+function findBundleOf({ findBundle, directory, environment }: Context, node: ComposeNode): Bundle | undefined {
+  const file = node.kind === "map" ? nodeAt(node, "file") : node;
+  if (file?.kind !== "scalar" || file.text === "") return undefined;
+  return findBundle?.(absolutePath(file.text, directory, environment["HOME"]));
+}
+
+/** Raises the timeout of each route to the function's, unless the route has its own. */
+function withRouteTimeouts({ reader }: Context, spec: ServiceSpec, extension: MapNode, path: string): ServiceSpec {
+  const timeoutMs = Number(spec.template.container.env[RUNTIME_VARIABLES.timeoutMs] ?? 0);
+  const routes = nodeAt(extension, "ingress");
+  if (spec.ingress === undefined || routes?.kind !== "list") return spec;
+  const ingress = spec.ingress.map((route) => {
+    if (route.port !== FUNCTION_PORT || route.protocol === "tcp") return route;
+    // The specification omits a timeout of 60s, so only the file tells whether the route has one.
+    const ownTimeout = routes.items
+      .filter(
+        (item) => textAt(item, "host")?.toLowerCase() === route.host && (textAt(item, "path") ?? "/") === route.path,
+      )
+      .map((item) => nodeAt(item, "timeout"))[0];
+    if (ownTimeout !== undefined && (route.responseTimeoutMs ?? DEFAULT_RESPONSE_TIMEOUT_MS) < timeoutMs)
+      reader.reportWarning(
+        ownTimeout.at,
+        `${path}.x-davit.ingress`,
+        `the route's timeout is shorter than the function's, so ${route.host} ends requests earlier: remove it`,
+      );
+    const hasOwnTimeout = ownTimeout !== undefined || route.responseTimeoutMs !== undefined;
+    if (hasOwnTimeout || timeoutMs < DEFAULT_RESPONSE_TIMEOUT_MS) return route;
+    return { ...route, responseTimeoutMs: timeoutMs + ROUTE_TIMEOUT_MARGIN_MS };
+  });
+  return { ...spec, ingress };
+}
+
+function textAt(root: ComposeNode, path: string): string | undefined {
+  const node = nodeAt(root, path);
+  return node?.kind === "scalar" ? node.text : undefined;
 }
 
 function bundleMount(context: Context, file: string, at: SourceLocation, path: string): FolderMount | undefined {
@@ -121,9 +180,9 @@ function bundleMount(context: Context, file: string, at: SourceLocation, path: s
   return parts === undefined ? undefined : { kind: "folder", name, target: BUNDLE_FOLDER, parts };
 }
 
-function withVariable(spec: ServiceSpec, name: string, value: string): ServiceSpec {
+function withVariables(spec: ServiceSpec, variables: Readonly<Record<string, string>>): ServiceSpec {
   const { template } = spec;
-  const container = { ...template.container, env: { ...template.container.env, [name]: value } };
+  const container = { ...template.container, env: { ...template.container.env, ...variables } };
   return { ...spec, template: { ...template, container } };
 }
 

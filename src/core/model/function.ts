@@ -16,6 +16,8 @@ export const MAX_BUNDLE_BYTES = 5 * 1024 * 1024;
  * function's log.
  */
 export const DEFAULT_REQUEST_TIMEOUT_MS = 30_000;
+/** The default limit of a request's body. It is also Bun's. */
+export const DEFAULT_MAX_BODY_BYTES = 128 * 1024 * 1024;
 /** The job that calls the `scheduled` handler is named after the function, plus this suffix. */
 export const SCHEDULED_SUFFIX = "-scheduled";
 /**
@@ -27,6 +29,9 @@ export const RUNTIME_SUBCOMMAND = "run-function";
 /** Environment variables that configure the runtime. */
 export const RUNTIME_VARIABLES = {
   timeoutMs: "DAVIT_FUNCTION_TIMEOUT_MS",
+  maxBodyBytes: "DAVIT_FUNCTION_MAX_BODY_BYTES",
+  /** Set for a project with a Wrangler file: its WorkerSettings as JSON. */
+  worker: "DAVIT_FUNCTION_WORKER",
   /** Set for the task that serves HTTP requests, if the function also has a job that calls its `scheduled` handler. */
   hasSchedule: "DAVIT_FUNCTION_HAS_SCHEDULE",
   /** Set for a job's task: the runtime calls `scheduled` with this time, then exits. */
@@ -38,11 +43,33 @@ export const RUNTIME_VARIABLES = {
   localPort: "DAVIT_FUNCTION_LOCAL_PORT",
 } as const;
 
+/** What the runtime must know about a Cloudflare Worker. */
+export type WorkerSettings = {
+  /** The variables whose values are JSON. The Worker gets them parsed. */
+  readonly jsonVariables: readonly string[];
+};
+
+/** The global object through which bundled code reaches the runtime's `Deno` and `cloudflare:workers`. */
+export const RUNTIME_GLOBAL = "davitFunctionRuntime";
+/** The members of `Deno` that the runtime has. */
+export const DENO_MEMBERS = [
+  "serve",
+  "upgradeWebSocket",
+  "env",
+  "readFile",
+  "readTextFile",
+  "readTextFileSync",
+  "cwd",
+  "exit",
+] as const;
+/** A program may export a handler under each of these names. */
+export const HTTP_METHODS: readonly string[] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+
 /**
  * The revision of the runtime's code in workers/agent/function. Increase it after changing that code, so that running
  * functions are restarted with the new runtime.
  */
-const RUNTIME_REVISION = 1;
+const RUNTIME_REVISION = 2;
 
 /** Identifies the runtime version. When it changes on the nodes, the tasks of all functions are replaced. */
 export function runtimeVersion(bunVersion: string): string {

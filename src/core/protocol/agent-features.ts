@@ -2,7 +2,7 @@
 // support it, so that a cluster keeps working while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/constants.ts";
-import { isServerlessFunction } from "../model/function.ts";
+import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import { isClusterImage } from "../model/image.ts";
 import { secretUses } from "../model/secret.ts";
 import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
@@ -36,6 +36,9 @@ export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
 /** The first protocol version whose agents install the watchdog for tasks with a lease. */
 const FIRST_PROTOCOL_WITH_WATCHDOG = 6;
 
+/** The first protocol version whose function runtime knows `max_body` and the settings of a Wrangler file. */
+const FIRST_PROTOCOL_WITH_FUNCTION_SETTINGS = 6;
+
 /** The first protocol version whose agents prove that they have accepted another coordinator. */
 export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 6;
 
@@ -46,6 +49,10 @@ export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>
     isServerlessFunction(container) ? { protocol: FIRST_PROTOCOL_WITH_FUNCTIONS, feature: "functions" } : undefined,
+  ({ container }) =>
+    (container.env[RUNTIME_VARIABLES.maxBodyBytes] ?? container.env[RUNTIME_VARIABLES.worker]) === undefined
+      ? undefined
+      : { protocol: FIRST_PROTOCOL_WITH_FUNCTION_SETTINGS, feature: "functions with max_body or a Wrangler file" },
   ({ health: { probe } }) => {
     // Data from a newer davit may contain probe kinds that this version does not support either.
     const protocol = firstProtocolWithProbe(probe.kind) ?? Infinity;

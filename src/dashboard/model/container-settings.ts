@@ -112,7 +112,11 @@ export const containerSettings = describeFields<ContainerSpec>({
 
 /** davit passes a function's own settings as variables, which the user did not write under `environment`. */
 function variableSettings(name: string, value: string): readonly Setting[] {
-  if (name === RUNTIME_VARIABLES.hasSchedule) return [];
+  if (name === RUNTIME_VARIABLES.hasSchedule || name === RUNTIME_VARIABLES.worker) return [];
+  if (name === RUNTIME_VARIABLES.maxBodyBytes)
+    return Number(value) > 0
+      ? settingsAt("x-davit.function.max_body", formatComposeSize(Number(value)))
+      : [maskedSetting("x-davit.function.max_body", value)];
   if (name !== RUNTIME_VARIABLES.timeoutMs) return [maskedSetting(`environment.${name}`, value)];
   // viewers get a placeholder instead of the number
   const key = "x-davit.function.timeout";

@@ -10,12 +10,18 @@ export type CallContext = {
 };
 export type ScheduledEvent = { readonly scheduledTime: number; readonly cron: string };
 
-/** The default export of a function. */
+export type FetchHandler = (request: Request, env: object, context: CallContext) => unknown;
+
+/** The handlers of a program that answers a Request with a Response. All but `scheduled` are options of Bun.serve. */
 export type Handlers = {
-  readonly fetch?: (request: Request, env: object, context: CallContext) => unknown;
-  readonly scheduled?: (event: ScheduledEvent, env: object, context: CallContext) => unknown;
-  readonly websocket?: Bun.WebSocketHandler<unknown>;
+  readonly fetch?: FetchHandler | undefined;
+  readonly scheduled?: ((event: ScheduledEvent, env: object, context: CallContext) => unknown) | undefined;
+  readonly websocket?: Bun.WebSocketHandler<unknown> | undefined;
+  readonly routes?: Readonly<Record<string, unknown>> | undefined;
+  readonly error?: ((error: unknown) => unknown) | undefined;
 };
+
+export type ModuleExports = Readonly<Record<string, unknown>>;
 
 /** Decompresses the bundle's files into a new temporary folder and returns its path. */
 export function unpackBundle(bundleFolder: string): string {
@@ -29,8 +35,7 @@ export function unpackBundle(bundleFolder: string): string {
 }
 
 /** Imports the bundle, which runs the top level of the user's code. */
-export async function loadHandlers(folder: string): Promise<Handlers> {
+export async function loadBundle(folder: string): Promise<ModuleExports> {
   const path = [folder, BUNDLE_MAIN].join("/");
-  const loaded = (await import(path)) as { readonly default?: Handlers | null };
-  return loaded.default ?? {};
+  return (await import(path)) as ModuleExports;
 }

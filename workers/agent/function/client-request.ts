@@ -9,13 +9,19 @@ const originalRequests = new WeakMap<Request, Request>();
 
 /**
  * Returns the request with the URL that the client used, which links and redirects need. A new Request is built, so
- * that its clones have that URL too.
+ * that its clones have that URL too. `replacementBody` takes the place of the request's body.
  */
-export function withClientUrl(request: Request): Request {
+export function withClientUrl(request: Request, replacementBody?: ReadableStream): Request {
   const { url, method, headers, signal } = request;
-  if (headers.get("x-forwarded-proto") !== "https") return request;
-  const body = method === "GET" || method === "HEAD" ? null : request.body;
-  const clientRequest = new Request(url.replace(/^http:/, "https:"), { method, headers, body, signal });
+  const isHttps = headers.get("x-forwarded-proto") === "https";
+  if (!isHttps && replacementBody === undefined) return request;
+  const body = method === "GET" || method === "HEAD" ? null : (replacementBody ?? request.body);
+  const clientUrl = isHttps ? url.replace(/^http:/, "https:") : url;
+  const clientRequest = new Request(clientUrl, { method, headers, body, signal });
+  // Bun adds these properties to the requests of `routes`.
+  if ("params" in request)
+    for (const name of ["params", "cookies"])
+      Object.defineProperty(clientRequest, name, { configurable: true, get: () => Reflect.get(request, name) });
   originalRequests.set(clientRequest, request);
   return clientRequest;
 }
@@ -29,11 +35,11 @@ export function originalRequestOf(request: Request): Request {
  * is a node, because anyone else could forge it. The port is then 0, because the ingress does not forward it.
  */
 export function clientAddressOf(
-  request: Request,
+  forwardedFor: string | null | undefined,
   peer: Bun.SocketAddress | null,
   addressPool: string | undefined,
 ): Bun.SocketAddress | null {
-  const address = request.headers.get("x-forwarded-for") ?? "";
+  const address = forwardedFor ?? "";
   if (peer === null || isIP(address) === 0 || !isNodeAddress(peer.address, addressPool)) return peer;
   return { address, family: isIPv4(address) ? "IPv4" : "IPv6", port: 0 };
 }

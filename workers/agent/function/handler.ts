@@ -7,45 +7,96 @@ import { withClientUrl } from "./client-request.ts";
 /** Writes a log line. */
 export type LogError = (text: string, ...errors: readonly unknown[]) => void;
 
-export type HandlerInput = {
+export type RequestLimits = { readonly timeoutMs: number; readonly maxBodyBytes: number };
+
+export type HandlerInput = RequestLimits & {
   readonly handlers: Handlers;
   readonly background: BackgroundTasks;
-  readonly timeoutMs: number;
   readonly logError: LogError;
   /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   readonly setTimer: (delayMs: number, run: () => void) => () => void;
 };
 
+/** The client gets `status` and `body`, and the log gets `reason`. */
+export type RequestFailure = { readonly status: number; readonly body: string; readonly reason: string };
+
 const TIMED_OUT = Symbol("timed out");
+
+export function handlerFailure(reason: string): RequestFailure {
+  return { status: 500, body: "The function failed.\n", reason };
+}
+
+export function timeoutFailure(handlerName: string, timeoutMs: number): RequestFailure {
+  const reason = `${handlerName} did not answer within ${timeoutMs / 1_000} s`;
+  return { status: 504, body: "The function did not answer in time.\n", reason };
+}
+
+export function bodyFailure(maxBodyBytes: number): RequestFailure {
+  return {
+    status: 413,
+    body: `The request's body is larger than ${maxBodyBytes} bytes.\n`,
+    reason: `the body is larger than ${maxBodyBytes} bytes. Raise the limit with --max-body or x-davit.function.max_body`,
+  };
+}
+
+/** Returns the log line of a failed request. It omits the query, which may contain secrets. */
+export function describeFailure(method: string, url: string, { status, reason }: RequestFailure): string {
+  return `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}: ${status}, ${reason}`;
+}
 
 /**
  * Creates the request handler. The handler never rejects. It resolves with undefined if the request was upgraded to a
  * WebSocket.
  */
 export function createHandler(input: HandlerInput): (request: Request, env: object) => Promise<Response | undefined> {
-  const { handlers, background, timeoutMs, logError } = input;
+  const { handlers, timeoutMs, maxBodyBytes, logError } = input;
   return async (request, env) => {
     if (handlers.fetch === undefined) return new Response("The function has no fetch handler.\n", { status: 501 });
     const { method, url, headers } = request;
     const mayUpgrade = handlers.websocket !== undefined && headers.has("upgrade");
-    // omit the query, which may contain secrets
-    const describeRequest = (): string => `${method} ${URL.parse(url, "http://function")?.pathname ?? ""}`;
+    const fail = (failure: RequestFailure, ...errors: readonly unknown[]): Response => {
+      logError(describeFailure(method, url, failure), ...errors);
+      return new Response(failure.body, { status: failure.status });
+    };
+    if (Number(headers.get("content-length")) > maxBodyBytes) return fail(bodyFailure(maxBodyBytes));
+    const body = headers.has("transfer-encoding") ? limitBody(request.body, maxBodyBytes) : undefined;
     try {
-      const result = await withTimeout(input, handlers.fetch(withClientUrl(request), env, background.context));
+      const result = await withTimeout(input, callFetch(input, withClientUrl(request, body?.stream), env));
+      if (body?.isTooLarge() === true) return fail(bodyFailure(maxBodyBytes));
       if (result instanceof Response) return result;
       if (result === undefined && mayUpgrade) return undefined;
-      if (result === TIMED_OUT) {
-        logError(`${describeRequest()}: 504, fetch did not answer within ${timeoutMs / 1_000} s`);
-        return new Response("The function did not answer in time.\n", { status: 504 });
-      }
-      logError(
-        `${describeRequest()}: 500, fetch must return a Response, not ${result === null ? "null" : typeof result}`,
-      );
+      if (result === TIMED_OUT) return fail(timeoutFailure("fetch", timeoutMs));
+      return fail(handlerFailure(`fetch must return a Response, not ${result === null ? "null" : typeof result}`));
     } catch (error) {
-      logError(`${describeRequest()}: 500, fetch failed`, error);
+      return body?.isTooLarge() === true
+        ? fail(bodyFailure(maxBodyBytes))
+        : fail(handlerFailure("fetch failed"), error);
     }
-    return new Response("The function failed.\n", { status: 500 });
   };
+}
+
+/** Calls `fetch`. If it throws, the program's `error` handler may answer instead. */
+function callFetch({ handlers, background }: HandlerInput, request: Request, env: object): unknown {
+  const call = (): unknown => handlers.fetch?.(request, env, background.context);
+  if (handlers.error === undefined) return call();
+  return Promise.try(call).catch(async (error: unknown) => (await handlers.error?.(error)) ?? Promise.reject(error));
+}
+
+/** Wraps a body of unknown length in a stream that fails at the limit. */
+function limitBody(
+  body: ReadableStream<Uint8Array> | null,
+  maxBytes: number,
+): { readonly stream: ReadableStream; readonly isTooLarge: () => boolean } | undefined {
+  if (body === null) return undefined;
+  let bytes = 0;
+  const counter = new TransformStream<Uint8Array, Uint8Array>({
+    transform(chunk, controller) {
+      bytes += chunk.length;
+      if (bytes > maxBytes) throw new RangeError(bodyFailure(maxBytes).reason);
+      controller.enqueue(chunk);
+    },
+  });
+  return { stream: body.pipeThrough(counter), isTooLarge: () => bytes > maxBytes };
 }
 
 function withTimeout({ setTimer, timeoutMs }: HandlerInput, result: unknown): unknown {

@@ -39,7 +39,7 @@ export function findKillReason(
     body: "The function did not answer in time.\n",
     logLine: isLoaded
       ? `the function has blocked its thread for ${timeoutMs / 1_000} s and is stopped. Look for an endless loop`
-      : `the function cannot start: its top-level code did not finish within ${loadTimeoutMs / 1_000} s`,
+      : `the function cannot start: its top-level code did not finish, or started no HTTP server, within ${loadTimeoutMs / 1_000} s`,
   };
 }
 

@@ -1,20 +1,30 @@
-// Implements the runtime for serverless functions: `davit run-function FOLDER` loads a bundle, then serves its `fetch`
-// handler or calls its `scheduled` handler once. It is PID 1 in a function's container, and `davit function dev` runs
-// it on the user's machine.
+// Implements the runtime for serverless functions: `davit run-function FOLDER` loads a bundle, then serves its requests
+// or calls its `scheduled` handler once. It is PID 1 in a function's container, and `davit function dev` runs it on the
+// user's machine.
 
-import { DEFAULT_REQUEST_TIMEOUT_MS, FUNCTION_PORT, RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
-import { type Handlers, loadHandlers, unpackBundle } from "./bundle.ts";
-import { BackgroundTasks, createHandler, type LogError } from "./handler.ts";
+import {
+  DEFAULT_MAX_BODY_BYTES,
+  DEFAULT_REQUEST_TIMEOUT_MS,
+  FUNCTION_PORT,
+  RUNTIME_VARIABLES,
+  type WorkerSettings,
+} from "../../../src/core/model/function.ts";
+import { type Handlers, loadBundle, type ModuleExports, unpackBundle } from "./bundle.ts";
+import { SERVING_FOREVER_EVENT } from "./deno.ts";
+import { type FunctionServer, serveHandlers, serveOwnServer, type ServerInput } from "./fetch-server.ts";
+import { installGlobals, readVariables } from "./globals.ts";
+import { BackgroundTasks, type LogError } from "./handler.ts";
+import { type OwnServer, OwnServers } from "./own-servers.ts";
+import { exportsFetch, findHandlers, findIgnoredOptions, findNodeApp, type NodeApp } from "./program.ts";
 import { WatchdogSharedState } from "./watchdog-shared-state.ts";
-import { clientAddressOf, originalRequestOf } from "./client-request.ts";
 
 /**
  * Timeout for loading the bundle. It must be under one minute, because after a minute davit treats a task as ready even
  * if it is not listening on its port.
  */
 const LOAD_TIMEOUT_MS = 30_000;
-/** Options of Bun.serve that a default export may contain. davit ignores them and uses its own values. */
-const SERVER_OPTIONS = ["port", "hostname", "tls", "unix", "routes", "error", "idleTimeout", "maxRequestBodySize"];
+/** How long a program's own SIGTERM listener may work after the last request. It is half the default grace period. */
+const CLEANUP_TIMEOUT_MS = 5_000;
 /**
  * Matches the lines to remove from an error's text: stack frames inside davit, and the code excerpt (its line numbers
  * refer to the bundle).
@@ -50,13 +60,29 @@ function runtimeVariable(name: keyof typeof RUNTIME_VARIABLES): string | undefin
   return process.env[RUNTIME_VARIABLES[name]];
 }
 
+function workerSettings(): WorkerSettings | undefined {
+  const json = runtimeVariable("worker");
+  return json === undefined ? undefined : (JSON.parse(json) as WorkerSettings);
+}
+
+/** Runs the program's top-level code. */
+function loadProgram(folder: string, background: BackgroundTasks): Promise<ModuleExports> {
+  installGlobals(folder, workerSettings(), background.context);
+  const servingForever = new Promise<ModuleExports>((resolve) => {
+    process.once(SERVING_FOREVER_EVENT, () => setImmediate(resolve, {}));
+  });
+  return Promise.race([loadBundle(folder), servingForever]);
+}
+
 async function runScheduled(folder: string, logError: LogError): Promise<number> {
-  const handlers = await loadHandlers(folder);
-  if (!hasRequiredHandler(handlers, true, logError)) return 1;
   const background = new BackgroundTasks(logError);
+  // `davit function dev --scheduled` must not open the program's servers to the network
+  if (runtimeVariable("localPort") !== undefined) OwnServers.record(FUNCTION_PORT, true, logError);
+  const handlers = findHandlers(await loadProgram(folder, background));
+  if (!hasScheduledHandler(handlers, logError)) return 1;
   const event = { scheduledTime: Number(runtimeVariable("dueAtMs")), cron: runtimeVariable("cron") ?? "" };
   try {
-    await handlers.scheduled?.(event, { ...process.env }, background.context);
+    await handlers.scheduled?.(event, readVariables(workerSettings()), background.context);
   } catch (error) {
     logError("scheduled failed", error);
     return 1;
@@ -65,70 +91,111 @@ async function runScheduled(folder: string, logError: LogError): Promise<number>
 }
 
 async function serve(folder: string, logError: LogError, stopped: Promise<void>): Promise<number> {
-  const timeoutMs = Number(runtimeVariable("timeoutMs") ?? DEFAULT_REQUEST_TIMEOUT_MS);
-  const localPort = runtimeVariable("localPort");
-  const port = Number(localPort ?? FUNCTION_PORT);
+  const input = startServerInput(logError);
+  const { port, timeoutMs, watchdog, background } = input;
+  const isLocal = runtimeVariable("localPort") !== undefined;
   // exit if the parent process, `davit function dev`, is killed
-  if (localPort !== undefined) process.once("disconnect", () => process.exit(0));
-  const watchdog = WatchdogSharedState.startWatchdog({ port, timeoutMs, loadTimeoutMs: LOAD_TIMEOUT_MS });
-  const handlers = await loadHandlers(folder);
+  if (isLocal) process.once("disconnect", () => process.exit(0));
+  process.channel?.unref();
+  const ownServers = OwnServers.record(port, isLocal, logError);
+  const exports = await loadProgram(folder, background);
+  const handlers = findHandlers(exports);
   const hasSchedule = runtimeVariable("hasSchedule") !== undefined;
-  if (!hasRequiredHandler(handlers, hasSchedule, logError)) return 1;
+  if (hasSchedule && !hasScheduledHandler(handlers, logError)) return 1;
   if (handlers.scheduled !== undefined && !hasSchedule)
     logError("the 'scheduled' handler is not called: there is no schedule");
-  // Skip array values. An app of the Hono framework has its own `routes` array, which is not a server option.
-  const ignoredOptions = Object.entries(handlers).filter(
-    ([key, value]) => SERVER_OPTIONS.includes(key) && !Array.isArray(value),
-  );
-  for (const [key] of ignoredOptions) logError(`'${key}' of the default export has no effect`);
+  const server = await startServer(input, exports, handlers, ownServers);
+  if (server === undefined) {
+    logError(
+      "the function cannot start: it exports no handler and starts no HTTP server. Write export default { fetch(request) { … } }",
+    );
+    return 1;
+  }
   // one unhandled error must not abort the requests of other clients
   process.on("unhandledRejection", (error) => logError("a promise was rejected and not handled", error));
   process.on("uncaughtException", (error) => logError("an error was not caught", error));
-  const background = new BackgroundTasks(logError);
-  const setTimer = (delayMs: number, run: () => void): (() => void) => {
-    const timer = setTimeout(run, delayMs);
-    return () => clearTimeout(timer);
-  };
-  const handle = createHandler({ handlers, background, timeoutMs, logError, setTimer });
-  const server: Bun.Server<unknown> = Bun.serve<unknown>({
-    hostname: localPort === undefined ? "0.0.0.0" : "127.0.0.1",
-    port,
-    development: false,
-    reusePort: false,
-    // Only clients close idle connections. If the server closed one, it could lose a request that is in transit.
-    idleTimeout: 0,
-    websocket: handlers.websocket ?? { message: () => undefined },
-    fetch: (request) => watchdog.trackRequest(server.requestIP(request), () => handle(request, env)),
-  });
-  const env = createFetchEnv(server);
   watchdog.startHeartbeat(timeoutMs);
-  process.send?.(server.port);
+  process.send?.(port);
+  const hasOwnCleanup = Promise.withResolvers<boolean>();
+  process.prependOnceListener("SIGTERM", () => hasOwnCleanup.resolve(process.listenerCount("SIGTERM") > 1));
   await stopped;
   await server.stop();
   await background.finish();
+  ownServers.unref();
+  if (await Promise.race([hasOwnCleanup.promise, false]))
+    await untilIdleOr(watchdog, new Promise((resolve) => setTimeout(resolve, CLEANUP_TIMEOUT_MS).unref()));
   return 0;
 }
 
-function hasRequiredHandler(handlers: Handlers, hasSchedule: boolean, logError: LogError): boolean {
-  const name = hasSchedule ? "scheduled" : "fetch";
-  if (typeof handlers[name] === "function") return true;
-  const example = hasSchedule ? "scheduled(event) { … }" : "fetch(request) { … }";
-  logError(`the function cannot start: its default export has no ${name} handler. Write export default { ${example} }`);
-  return false;
+/** Reads the settings, and starts the watchdog. */
+function startServerInput(logError: LogError): ServerInput {
+  const timeoutMs = Number(runtimeVariable("timeoutMs") ?? DEFAULT_REQUEST_TIMEOUT_MS);
+  const localPort = runtimeVariable("localPort");
+  const port = Number(localPort ?? FUNCTION_PORT);
+  return {
+    hostname: localPort === undefined ? "0.0.0.0" : "127.0.0.1",
+    port,
+    timeoutMs,
+    maxBodyBytes: Number(runtimeVariable("maxBodyBytes") ?? DEFAULT_MAX_BODY_BYTES),
+    addressPool: runtimeVariable("addressPool"),
+    isWorker: workerSettings() !== undefined,
+    watchdog: WatchdogSharedState.startWatchdog({ port, timeoutMs, loadTimeoutMs: LOAD_TIMEOUT_MS }),
+    background: new BackgroundTasks(logError),
+    logError,
+    setTimer: (delayMs, run) => {
+      const timer = setTimeout(run, delayMs);
+      return () => clearTimeout(timer);
+    },
+  };
 }
 
 /**
- * Builds the second argument of the `fetch` handler. Code for Cloudflare Workers expects environment variables there,
- * and code for Bun expects the server. The object therefore has both the variables and server methods.
+ * Listens on the function's port. Requests go to the first of these that exists: `fetch` of the default export, a
+ * server that the program has started, another exported handler, and a server that the program starts later. Returns
+ * undefined if the program ends without any.
  */
-function createFetchEnv(server: Bun.Server<unknown>): object {
-  const methods: Pick<typeof server, "upgrade" | "requestIP" | "publish"> = {
-    upgrade: (request, ...options) => server.upgrade(originalRequestOf(request), ...options),
-    requestIP: (request) =>
-      clientAddressOf(request, server.requestIP(originalRequestOf(request)), runtimeVariable("addressPool")),
-    publish: server.publish.bind(server),
-  };
-  // the methods are not enumerable, so that `env` still lists only variables
-  const properties = Object.entries(methods).map(([name, value]) => [name, { value }]);
-  return Object.defineProperties({ ...process.env }, Object.fromEntries(properties));
+async function startServer(
+  input: ServerInput,
+  exports: ModuleExports,
+  handlers: Handlers,
+  ownServers: OwnServers,
+): Promise<FunctionServer | undefined> {
+  const own = exportsFetch(exports) ? undefined : ownServers.choose();
+  if (own !== undefined) return await startForOwnServer(input, own);
+  if ((handlers.fetch ?? handlers.routes) === undefined) {
+    const nodeApp = await findNodeApp(exports);
+    if (nodeApp !== undefined) return await startForNodeApp(input, nodeApp);
+  }
+  if ((handlers.fetch ?? handlers.routes ?? runtimeVariable("hasSchedule")) !== undefined) {
+    for (const key of findIgnoredOptions(exports)) input.logError(`'${key}' of the default export has no effect`);
+    return serveHandlers(input, handlers, readVariables(workerSettings()));
+  }
+  await untilIdleOr(input.watchdog, ownServers.firstStart);
+  const lateServer = ownServers.choose();
+  return lateServer === undefined ? undefined : await startForOwnServer(input, lateServer);
+}
+
+async function startForOwnServer(input: ServerInput, own: OwnServer): Promise<FunctionServer> {
+  if (own.nodeServer !== undefined) return await startForNodeApp(input, await own.nodeServer);
+  const maxBodyBytes = Number(runtimeVariable("maxBodyBytes") ?? own.options.maxRequestBodySize ?? input.maxBodyBytes);
+  return serveOwnServer({ ...input, maxBodyBytes }, own);
+}
+
+async function startForNodeApp(input: ServerInput, app: NodeApp): Promise<FunctionServer> {
+  const { serveNodeApp } = await import("./node-server.ts");
+  return await serveNodeApp(input, app);
+}
+
+/** Waits until `event` resolves, or until the program has nothing left to do. */
+async function untilIdleOr(watchdog: WatchdogSharedState, event: Promise<unknown>): Promise<void> {
+  const idle = new Promise((resolve) => void process.once("beforeExit", resolve));
+  await watchdog.whileUnreferenced(() => Promise.race([event, idle]));
+}
+
+function hasScheduledHandler({ scheduled }: Handlers, logError: LogError): boolean {
+  if (scheduled === undefined)
+    logError(
+      "the function cannot start: its default export has no scheduled handler. Write export default { scheduled(event) { … } }",
+    );
+  return scheduled !== undefined;
 }

@@ -21,9 +21,11 @@ export function heartbeatIntervalMs(timeoutMs: number): number {
 
 export class WatchdogSharedState {
   readonly #cells: Int32Array;
+  readonly #thread: Worker | undefined;
 
-  constructor(memory: SharedArrayBuffer) {
+  constructor(memory: SharedArrayBuffer, thread?: Worker) {
     this.#cells = new Int32Array(memory);
+    this.#thread = thread;
   }
 
   /** Creates the shared memory and starts the watchdog thread, which has its own entry point in the binary. */
@@ -33,12 +35,22 @@ export class WatchdogSharedState {
     const watchdog = new Worker(new URL(path, import.meta.url), { smol: true });
     watchdog.addEventListener("error", ({ message }) => console.error(`davit: the watchdog failed: ${message}`));
     watchdog.postMessage({ ...limits, memory } satisfies WatchdogInput, []);
-    return new WatchdogSharedState(memory);
+    return new WatchdogSharedState(memory, watchdog);
   }
 
   startHeartbeat(timeoutMs: number): void {
     Atomics.add(this.#cells, HEARTBEAT_CELL, 1);
-    setInterval(() => Atomics.add(this.#cells, HEARTBEAT_CELL, 1), heartbeatIntervalMs(timeoutMs));
+    setInterval(() => Atomics.add(this.#cells, HEARTBEAT_CELL, 1), heartbeatIntervalMs(timeoutMs)).unref();
+  }
+
+  /** Runs `wait`. Meanwhile the watchdog does not keep the event loop alive, so `beforeExit` can occur. */
+  async whileUnreferenced<Result>(wait: () => Promise<Result>): Promise<Result> {
+    this.#thread?.unref();
+    try {
+      return await wait();
+    } finally {
+      this.#thread?.ref();
+    }
   }
 
   /** The number of heartbeats so far. It is 0 while the function is loading. */

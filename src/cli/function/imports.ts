@@ -1,0 +1,117 @@
+// Teaches the bundler the imports of other runtimes: Deno's `npm:` and `jsr:`, `cloudflare:workers`, and the forms in
+// which Cloudflare imports HTML, WebAssembly and binary files. Packages come only from node_modules: nothing is
+// downloaded.
+
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { RUNTIME_GLOBAL } from "../../core/model/function.ts";
+
+/** An import that cannot work. `text` occurs in the file, and gives the line. */
+type ImportProblem = { readonly file: string; readonly text: string; readonly message: string };
+
+export const VIRTUAL_NAMESPACE = "davit";
+const VIRTUAL_MODULES: Readonly<Record<string, string>> = {
+  "cloudflare:workers": `export const { env, waitUntil } = ${RUNTIME_GLOBAL};
+    export class WorkerEntrypoint { constructor(ctx, env) { this.ctx = ctx; this.env = env; } }`,
+  types: "",
+};
+/** Matches `npm:NAME@RANGE/PATH`. The range and the path are optional. */
+const PACKAGE_SPECIFIER = /^(npm|jsr):\/?((?:@[^/@]+\/)?[^/@]+)(?:@([^/]+))?(\/.*)?$/;
+
+/** What the plugin has found. `pages` are the specifiers of HTML files that are served as one of Bun's `routes`. */
+type Findings = { readonly problems: ImportProblem[]; readonly pages: Set<string> };
+
+/** Runs `build` with the plugin for these imports. */
+export async function buildWithImports(
+  isWorker: boolean,
+  build: (plugin: Bun.BunPlugin) => Promise<Bun.BuildOutput>,
+): Promise<{ readonly output: Bun.BuildOutput; readonly importProblems: readonly ImportProblem[] }> {
+  const findings: Findings = { problems: [], pages: new Set() };
+  const output = await build(createPlugin(isWorker, findings));
+  if (findings.pages.size === 0 || findings.problems.length > 0) return { output, importProblems: findings.problems };
+  // Bun bundles a page only if no plugin has seen its import, so that needs a second build.
+  return { output: await build(createPlugin(isWorker, findings)), importProblems: findings.problems };
+}
+
+function createPlugin(isWorker: boolean, { problems, pages }: Findings): Bun.BunPlugin {
+  const exceptPages = [...pages].map((page) => `(?!${RegExp.escape(page)}$)`).join("");
+  return {
+    name: "imports of other runtimes",
+    setup(builder) {
+      const refuse = ({ path, importer }: Bun.OnResolveArgs, message: string): Bun.OnResolveResult => {
+        problems.push({ file: importer, text: path, message });
+        return { path, external: true };
+      };
+      builder.onResolve({ filter: /^(?:npm|jsr):/ }, (args) => {
+        if (args.path.endsWith(".d.ts")) return { path: "types", namespace: VIRTUAL_NAMESPACE };
+        const result = resolvePackage(args.path, dirname(args.importer));
+        return "path" in result ? result : refuse(args, result.problem);
+      });
+      builder.onResolve({ filter: /^cloudflare:workers$/ }, ({ path }) => ({ path, namespace: VIRTUAL_NAMESPACE }));
+      builder.onLoad({ filter: /./, namespace: VIRTUAL_NAMESPACE }, ({ path }) => ({
+        contents: VIRTUAL_MODULES[path] ?? "",
+        loader: "js",
+      }));
+      builder.onResolve({ filter: /\.wasm\?module$/ }, ({ path, importer }) => ({
+        path: Bun.resolveSync(path.replace("?module", ""), dirname(importer)),
+      }));
+      const textFiles = new Set<string>();
+      builder.onResolve({ filter: new RegExp(`^${exceptPages}\\..*\\.html$`) }, ({ path, importer }) => {
+        if (!isWorker && isUsedAsPage(path, readFileSync(importer, "utf8"))) pages.add(path);
+        textFiles.add(resolve(dirname(importer), path));
+        return undefined;
+      });
+      builder.onLoad({ filter: /\.html$/ }, ({ path, loader }) =>
+        loader === "html" && textFiles.has(path) ? { contents: readFileSync(path), loader: "text" } : undefined,
+      );
+      if (!isWorker) return;
+      builder.onLoad({ filter: /\.sql$/ }, ({ path }) => ({ contents: readFileSync(path), loader: "text" }));
+      builder.onLoad({ filter: /\.bin$/ }, ({ path }) => ({
+        contents: `export default Uint8Array.fromBase64("${readFileSync(path, "base64")}").buffer;`,
+        loader: "js",
+      }));
+    },
+  };
+}
+
+/**
+ * Whether the importer serves an HTML file as one of Bun's `routes`. Bun then bundles the page's scripts and styles.
+ * Anywhere else that object would become "[object Object]", so the import is the file's text.
+ */
+function isUsedAsPage(specifier: string, source: string): boolean {
+  const name = new RegExp(`import\\s+([\\w$]+)\\s+from\\s*["']${RegExp.escape(specifier)}["']`).exec(source)?.[1];
+  if (name === undefined) return false;
+  const identifier = RegExp.escape(name);
+  const asRoute = new RegExp(`["'\`]/[^"'\`]*["'\`]\\s*[:,]\\s*${identifier}\\s*[,})\\n]`);
+  return (
+    (/\b(?:routes|static|Elysia)\b/.test(source) && asRoute.test(source)) ||
+    new RegExp(`(?<![\\w$./])${identifier}\\.(?:index|files)\\b`).test(source)
+  );
+}
+
+function resolvePackage(specifier: string, folder: string): { readonly path: string } | { readonly problem: string } {
+  const [, registry, name = "", range, subpath = ""] = PACKAGE_SPECIFIER.exec(specifier) ?? [];
+  if (registry === undefined) return { problem: `'${specifier}' does not name a package` };
+  const command = `${registry === "npm" ? "npm install" : "npx jsr add"} ${name}${range === undefined ? "" : `@${range}`}`;
+  // JSR's packages are installed under their own name, or under the one that they have in its npm registry.
+  const names = registry === "npm" ? [name] : [`@jsr/${name.slice(1).replace("/", "__")}`, name];
+  for (const installedName of names) {
+    const version = installedVersion(installedName, folder);
+    if (version === undefined) continue;
+    // a range that starts with a letter is a tag, such as `latest`
+    if (range !== undefined && !/^[a-z]/i.test(range) && !Bun.semver.satisfies(version, range))
+      return { problem: `'${specifier}' does not allow the installed version ${version}: run ${command}` };
+    try {
+      return { path: Bun.resolveSync(`${installedName}${subpath}`, folder) };
+    } catch {
+      return { problem: `${name} ${version} does not export '.${subpath}'` };
+    }
+  }
+  return { problem: `'${specifier}' is not installed, and davit downloads no packages: run ${command}` };
+}
+
+function installedVersion(name: string, folder: string): string | undefined {
+  const path = join(folder, "node_modules", name, "package.json");
+  if (existsSync(path)) return (JSON.parse(readFileSync(path, "utf8")) as { readonly version?: string }).version ?? "";
+  return folder === dirname(folder) ? undefined : installedVersion(name, dirname(folder));
+}

@@ -1,0 +1,118 @@
+// Tests that each kind of server in a function gets the same limits, client address, error responses and shutdown.
+
+import { once } from "node:events";
+import { expect, test } from "vitest";
+import { type RunningFunction, start, stopFunctionsAfterEach } from "./running.ts";
+
+stopFunctionsAfterEach();
+
+const FETCH_HANDLER = `async (request, server) => {
+  const { pathname, protocol } = new URL(request.url);
+  if (pathname === "/socket") return void server.upgrade(request);
+  if (pathname === "/throw") throw new Error("no stock");
+  if (pathname === "/hang") await new Promise(() => {});
+  while (pathname === "/loop");
+  if (pathname === "/stop") await untilStopped();
+  if (request.method === "POST") return new Response(String((await request.bytes()).length));
+  return new Response(protocol + server.requestIP(request).address);
+}`;
+const WEBSOCKET = "{ open: (socket) => socket.send(socket.remoteAddress), message() {} }";
+/** Resolves a little after SIGTERM, when a server that does not wait for requests has ended. */
+const UNTIL_STOPPED = `const untilStopped = () => new Promise((resolve) => {
+  process.once("SIGTERM", () => setTimeout(resolve, 50));
+  console.log("waiting");
+});`;
+const SERVERS = [
+  ["a default export", `${UNTIL_STOPPED} export default { fetch: ${FETCH_HANDLER}, websocket: ${WEBSOCKET} };`],
+  [
+    "Bun.serve",
+    `${UNTIL_STOPPED} const server = Bun.serve({ port: 0, routes: { "/*": ${FETCH_HANDLER} }, websocket: ${WEBSOCKET} });
+    process.on("SIGTERM", () => server.stop().then(() => process.exit(0)));`,
+  ],
+  [
+    "Deno.serve",
+    `${UNTIL_STOPPED} const handler = ${FETCH_HANDLER};
+    Deno.serve({ port: 0 }, (request, { remoteAddr }) => {
+      if (!request.headers.has("upgrade")) return handler(request, { requestIP: () => ({ address: remoteAddr.hostname }) });
+      const { socket, response } = Deno.upgradeWebSocket(request);
+      socket.onopen = () => socket.send(remoteAddr.hostname);
+      return response;
+    });`,
+  ],
+  [
+    "node:http",
+    `import { createServer } from "node:http"; import { WebSocketServer } from "ws"; ${UNTIL_STOPPED}
+    const server = createServer(async (req, res) => {
+      if (req.url === "/throw") throw new Error("no stock");
+      if (req.url === "/hang") return;
+      while (req.url === "/loop");
+      if (req.url === "/stop") await untilStopped();
+      if (req.method === "POST") return res.end(String(Buffer.concat(await Array.fromAsync(req)).length));
+      res.end((req.socket.encrypted ? "https:" : "http:") + req.socket.remoteAddress);
+    }).listen(0);
+    new WebSocketServer({ server }).on("connection", (socket, req) => socket.send(req.socket.remoteAddress));
+    process.on("SIGTERM", () => server.close(() => process.exit(0)));`,
+  ],
+] as const;
+
+function from(address: string): { readonly headers: Record<string, string> } {
+  return { headers: { "x-forwarded-for": address, "x-forwarded-proto": "https" } };
+}
+
+function post(running: RunningFunction, bytes: number, isStreamed: boolean): Promise<string> {
+  const body = new Uint8Array(bytes);
+  async function* parts(): AsyncGenerator<Uint8Array> {
+    yield body.slice(0, 500);
+    yield body.slice(500);
+  }
+  return running.ask("/upload", { method: "POST", body: isStreamed ? parts() : body, keepalive: false });
+}
+
+test.each(SERVERS)(
+  "a function with %s sees its client, limits bodies, reports errors, and closes WebSockets before it stops",
+  async (_, program) => {
+    const running = await start(program, { maxBody: "1k" });
+    expect(await running.ask("/", from("203.0.113.9"))).toBe("200 https:203.0.113.9");
+    expect(await running.ask("/")).toBe("200 http:127.0.0.1");
+    for (const isStreamed of [false, true]) {
+      expect(await post(running, 1_024, isStreamed)).toBe("200 1024");
+      expect(await post(running, 1_025, isStreamed)).toBe("413 The request's body is larger than 1024 bytes.");
+    }
+    await running.untilLogged("POST /upload: 413, the body is larger than 1024 bytes. Raise the limit with --max-body");
+    expect(await running.ask("/throw")).toBe("500 The function failed.");
+    await running.untilLogged("no stock");
+
+    const socket = new WebSocket(`ws://127.0.0.1:${running.port}/socket`, from("203.0.113.7"));
+    expect(((await once(socket, "message"))[0] as MessageEvent).data).toBe("203.0.113.7");
+    const [closed, lastAnswer] = [once(socket, "close"), running.ask("/stop")];
+    await running.untilLogged("waiting");
+    running.child.kill("SIGTERM");
+    expect(((await closed)[0] as CloseEvent).code).toBe(1_001);
+    expect(await lastAnswer).toBe("200 http:127.0.0.1");
+    expect(await running.child.exited).toBe(0);
+  },
+);
+
+test.each([
+  ["does not answer", "/hang", "GET /hang: 504, the server did not answer within 1 s"],
+  ["blocks its thread", "/loop", "has blocked its thread"],
+])("the client of a node:http server that %s gets 504 at the timeout", async (_, path, line) => {
+  const running = await start(SERVERS[3][1], { requestTimeout: "1s" });
+  expect(await running.ask(path)).toBe("504 The function did not answer in time.");
+  await running.untilLogged(line);
+});
+
+test("work after a response of node:http keeps its own client, although the next one uses the same connection", async () => {
+  const running = await start(`import { createServer } from "node:http";
+    const requests = [];
+    createServer((req, res) => { requests.push(req); res.end(requests.map(({ socket }) => socket.remoteAddress).join()); }).listen(0);`);
+  await running.ask("/", from("203.0.113.1"));
+  expect(await running.ask("/", from("203.0.113.2"))).toBe("200 203.0.113.1,203.0.113.2");
+});
+
+test("a program's own SIGTERM listener may finish its work after the last request", async () => {
+  const running = await start(`Bun.serve({ port: 0, fetch: () => new Response("") });
+    process.on("SIGTERM", () => setTimeout(() => { console.log("saved"); process.exit(7); }, 50));`);
+  running.child.kill("SIGTERM");
+  expect(await running.child.exited).toBe(7);
+});
