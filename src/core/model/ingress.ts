@@ -65,7 +65,8 @@ export function pathProblem(path: string): string | undefined {
     : `'${truncated}' is not a valid path: use letters, digits and -._~!$&()+,;=:@ without a query`;
 }
 
-const IPV4_OR_CIDR = /^(\d{1,3}\.){3}\d{1,3}(\/\d{1,2})?$/;
+/** HAProxy rejects an address with leading zeros. */
+const IPV4_OR_CIDR = /^((0|[1-9]\d{0,2})\.){3}(0|[1-9]\d{0,2})(\/\d{1,2})?$/;
 const HEADER_NAME = /^[A-Za-z0-9_-]{1,128}$/;
 /** Headers that the proxy depends on, so users may not set them. */
 const RESERVED_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;
@@ -74,6 +75,7 @@ const CRYPT_HASH = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
 const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 // eslint-disable-next-line no-control-regex -- the pattern must match control characters
 const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;
+const HOUR_MS = 3_600_000;
 const DAY_MS = 86_400_000;
 /** The maximum tunnel timeout. The proxy stores timeouts as 31-bit milliseconds. */
 const MAX_TUNNEL_TIMEOUT_MS = 24 * DAY_MS;
@@ -92,9 +94,9 @@ export function optionsProblems(options: IngressOptions): readonly string[] {
             `users: '${name}' must be NAME:HASH, with a hash from \`openssl passwd -6\` (in Compose files, write each $ twice)`,
           ],
     ),
-    ...rangeProblems("timeout", options.responseTimeoutMs, 10, DAY_MS),
-    ...rangeProblems("tunnel_timeout", options.tunnelTimeoutMs, 10, MAX_TUNNEL_TIMEOUT_MS),
-    ...rangeProblems("rate_limit.per", options.rateLimit?.perMs, 100, DAY_MS),
+    ...durationProblems("timeout", options.responseTimeoutMs, 10, DAY_MS),
+    ...durationProblems("tunnel_timeout", options.tunnelTimeoutMs, 10, MAX_TUNNEL_TIMEOUT_MS),
+    ...durationProblems("rate_limit.per", options.rateLimit?.perMs, 100, DAY_MS),
     ...rangeProblems("rate_limit.requests", options.rateLimit?.requests, 1, 1_000_000),
     ...rangeProblems("max_body", options.maxBodyBytes, 0, Number.MAX_SAFE_INTEGER),
     ...pageProblems(options),
@@ -156,6 +158,11 @@ function headerProblems(key: string, headers: Readonly<Record<string, string>> |
 function rangeProblems(key: string, value: number | undefined, min: number, max: number): readonly string[] {
   const isValid = value === undefined || (value >= min && value <= max);
   return isValid ? [] : [`${key}: ${value} is not from ${min} to ${max}`];
+}
+
+function durationProblems(key: string, ms: number | undefined, minMs: number, maxMs: number): readonly string[] {
+  const isValid = ms === undefined || (ms >= minMs && ms <= maxMs);
+  return isValid ? [] : [`${key}: must be from ${minMs}ms to ${maxMs / HOUR_MS}h`];
 }
 
 function pageProblems({ maintenancePage, errorPages }: IngressOptions): readonly string[] {

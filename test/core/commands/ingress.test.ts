@@ -42,13 +42,14 @@ describe("ingress routes", () => {
     [{ requestHeaders: { "X-A": "a\r\nb" } }, "X-A has a value with several lines"],
     [{ users: [{ name: "ann", hash: "secret" }] }, "users: 'ann' must be NAME:HASH"],
     [{ deny: ["10.0.0.256"] }, "is not an IPv4 address"],
+    [{ allow: ["010.0.0.09/8"] }, "is not an IPv4 address"],
     [{ errorPages: { "503": "x".repeat(9_000) } }, "a page has at most"],
     [{ errorPages: { "503": "é".repeat(8_000) } }, "in 15000 bytes"],
     [{ maintenancePage: "" }, "the page is empty"],
     [{ protocol: "tcp" }, "protocol tcp needs the containers to handle TLS"],
     [{ protocol: "tcp", tls: "off", path: "/a" }, "routed by host name only"],
     [{ protocol: "tcp", tls: "off", maxBodyBytes: 1 }, "not possible with 'max_body'"],
-    [{ tunnelTimeoutMs: 2_592_000_000 }, "tunnel_timeout: 2592000000 is not from 10 to 2073600000"],
+    [{ tunnelTimeoutMs: 2_592_000_000 }, "tunnel_timeout: must be from 10ms to 576h"],
     [{ rateLimit: { requests: 0, perMs: 1_000 } }, "rate_limit.requests: 0"],
   ] as const)("the ingress route %o is rejected with a clear message", (route, fault) => {
     expect(messagesOf(validateIngress(spec("web", [route]))).join()).toContain(fault);
