@@ -43,9 +43,9 @@ const volumeSchema = z
     oldOn: optional(z.array(text)),
     /**
      * For each node with stale data, when a task last used that data. If several nodes have conflicting data, the
-     * volume's current node is listed too.
+     * volume's current node is listed too. `isInUse` means that a task still runs with that data.
      */
-    lastUsed: optional(z.array(z.object({ node: text, at: z.iso.datetime() }))),
+    lastUsed: optional(z.array(z.object({ node: text, at: z.iso.datetime(), isInUse: optional(z.literal(true)) }))),
     /**
      * Set while the volume is blocked because davit cannot tell which node has the newest data. No new task may use the
      * volume, but running tasks continue.

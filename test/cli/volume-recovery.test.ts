@@ -1,5 +1,6 @@
 // Tests the commands that choose which data a volume's services use, and what davit says about second copies.
 
+import { selectForPrune } from "../../src/cli/volume/prune-selection.ts";
 import { expect, test, vi } from "vitest";
 import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import {
@@ -477,13 +478,30 @@ test("a restore to another node warns of a newer second copy, and of the service
     stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
   );
   backend.run(60_000);
-  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+  state.volumeReplica.set(id, { id, volumeIds: [...state.volume.keys()], nodeId: N2, snapshotAtMs: nowMs });
   const cli = new Harness({ client, answers: ["n", "n"] });
   await cli.run("volume", "restore", "shop_data", "--node", "n1");
   expect(cli.stderr).not.toContain("warning");
   await cli.run("volume", "restore", "shop_data", "--node", "n2");
   expect(cli.stderr).toContain("warning: the second copy on n2 is newer than the last backup");
   expect(cli.stderr).toContain("warning: shop_store also mounts shop_logs, which stays on n1");
+  expect(cli.stderr).toContain("Its second copy on n2 becomes an old copy");
+});
+
+test("`volume prune` keeps the old copies of all volumes of a service if one of them may be all that is left", async () => {
+  const { client } = await serveShop();
+  const [[data = expect.fail("no volume")], nodes] = await Promise.all([
+    client("GET /v1/volumes"),
+    client("GET /v1/nodes"),
+  ]);
+  const logs = { ...data, name: "shop_logs", isMissing: true as const };
+  const other = { ...data, name: "blog_data", services: ["blog_db"] };
+  const selection = selectForPrune(
+    { volumes: [data, logs, other], sizes: [], nodes, nowMs: 0 },
+    { all: false, force: true },
+  );
+  expect(selection.withStaleData).toEqual([other]);
+  expect(selection.notes.join()).toContain("shop_data: shop_store needs it to use the old copy of shop_logs");
 });
 
 test("the advice for a lost volume names the newest old copy first, and says if the backups are on the lost node", async () => {

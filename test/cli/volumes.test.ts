@@ -411,6 +411,16 @@ test.each(["adopt", "forget"])(
   },
 );
 
+test("`volume adopt` says that the volume's backups pause", async () => {
+  const { backend, client } = await serveShop();
+  const { state, nowMs } = backend.model;
+  for (const { id } of state.volume.values())
+    state.volumeBackup.set(id, { id, repository: "/b", lastBackup: { atMs: nowMs, snapshot: "1a", bytes: 5 } });
+  const cli = new Harness({ client });
+  await cli.run("volume", "adopt", "shop_data", "--node", "n1");
+  expect(cli.stderr).toContain("backups of shop_data pause");
+});
+
 test("`volume adopt` without --node is refused, so that it cannot start an empty volume", async () => {
   const { client } = await serveShop();
   const cli = new Harness({ client });

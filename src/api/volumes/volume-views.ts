@@ -12,6 +12,7 @@ import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
 import type { Network, Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
+import { nodesUsingVolume } from "../../core/volume-history/inventory.ts";
 import type { NetworkView, VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
@@ -87,7 +88,9 @@ function dataStateFields(
   } = state.volumePin.get(volume.id) ?? {};
   const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...staleNodeIds].flatMap((nodeId) => {
     const atMs = staleUsedAtMs[nodeId];
-    return atMs === undefined ? [] : [{ node: nodeName(state, nodeId), at: toIsoTime(atMs) }];
+    if (atMs === undefined) return [];
+    const isInUse = conflict !== undefined && nodesUsingVolume(state, volume).includes(nodeId);
+    return [{ node: nodeName(state, nodeId), at: toIsoTime(atMs), ...(isInUse && { isInUse }) }];
   });
   return {
     ...(lastUsed.length === 0 ? {} : { lastUsed }),

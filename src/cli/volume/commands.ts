@@ -119,7 +119,8 @@ function withNotes(label: string, ...notes: readonly (string | undefined)[]): st
 }
 
 function renderLastUse(lastUsed: VolumeView["lastUsed"], node: string, nowMs: number): string | undefined {
-  const at = lastUsed?.find((entry) => entry.node === node)?.at;
+  const { at, isInUse } = lastUsed?.find((entry) => entry.node === node) ?? {};
+  if (isInUse === true) return "in use";
   return at === undefined ? undefined : `used ${formatAge(at, nowMs)} ago`;
 }
 
@@ -358,6 +359,11 @@ async function abandonData(this: CliContext, { node }: { readonly node?: string 
     return printResult(
       this,
       `the global service starts on ${node} with whatever ${name} holds there; the other nodes keep their data`,
+    );
+  if (node !== undefined && before.backup?.lastAt !== undefined)
+    printInfo(
+      this,
+      `davit cannot tell whether the data now in use is that of the earlier backups, so backups of ${name} pause. If the data is right, run davit volume backup ${name} --force`,
     );
   if (node !== undefined)
     for (const target of volume.tiedTo ?? volume.nodes) warnIfNoKnownData(this, before, deletions, target);

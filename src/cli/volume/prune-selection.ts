@@ -39,6 +39,11 @@ export function selectForPrune(input: PruneInput, { all, force }: PruneOptions):
     const reason = unavailableDataReason(input, volume) ?? (force ? undefined : emptiedDataReason(input, volume));
     if (reason !== undefined) keepReasons.set(volume.name, reason);
   }
+  const keptVolumes = withOldData.filter(({ name }) => keepReasons.has(name));
+  for (const volume of withOldData) {
+    const reason = keepReasons.get(volume.name) ?? neededByServiceReason(volume, keptVolumes);
+    if (reason !== undefined) keepReasons.set(volume.name, reason);
+  }
   return {
     unused: candidates.filter(({ replaced }) => !keepReasons.has(replaced?.volume ?? "")),
     // `isForgotten` is set by `davit volume forget`. Deleting the outdated copies clears it, even if there are none.
@@ -47,6 +52,16 @@ export function selectForPrune(input: PruneInput, { all, force }: PruneOptions):
     ),
     notes: [...keepReasons].map(([name, reason]) => `keeping the old data of ${name}: ${reason}`),
   };
+}
+
+/** A service can go back to an old copy only if all its volumes have one on that node. */
+function neededByServiceReason(volume: VolumeView, keptVolumes: readonly VolumeView[]): string | undefined {
+  for (const kept of keptVolumes) {
+    const service = kept.services?.find((name) => volume.services?.includes(name));
+    if (service !== undefined && kept.oldOn?.some((node) => volume.oldOn?.includes(node)) === true)
+      return `${service} needs it to use the old copy of ${kept.name}`;
+  }
+  return undefined;
 }
 
 /** Whether `selection` deletes the same data as `listed`, and the volumes' current data is on the same nodes. */

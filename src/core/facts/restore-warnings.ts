@@ -27,7 +27,8 @@ export function restoreDataWarnings(
     const nodes = [...(other.tiedTo ?? other.nodes), ...(other.removedNodes ?? [])];
     if (other.id === volume.id || service === undefined || isOfOtherReplica) return [];
     if (nodes.length === 0 || nodes.includes(node)) return [];
-    return `${service} also mounts ${other.name}, which stays on ${nodes.join(", ")}. The service cannot start until that volume is on ${node} too`;
+    const copyNote = other.copy?.at === undefined ? "" : `. Its second copy on ${other.copy.node} becomes an old copy`;
+    return `${service} also mounts ${other.name}, which stays on ${nodes.join(", ")}. The service cannot start until that volume is on ${node} too${copyNote}`;
   });
   if (copy?.at === undefined || copy.at <= (backup?.lastAt ?? "")) return warnings;
   return [

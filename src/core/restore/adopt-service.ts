@@ -326,7 +326,7 @@ function describeAdoption(
     mode.kind === "replicated" && existing.mode.kind === "replicated" && mode.replicas !== existing.mode.replicas
       ? `; it has ${mode.replicas} replicas, as on the nodes, and not ${existing.mode.replicas}`
       : "";
-  return `${name}: ${count} on ${nodeNames} started after the backup was made, and go${newerTasks.length === 1 ? "es" : ""} on${replicas}`;
+  return `${name}: ${count} on ${nodeNames} started after the backup was made, and go${newerTasks.length === 1 ? "es" : ""} on unless an older task still runs in the same slot${replicas}`;
 }
 
 function newestAssignment(tasks: readonly ReportedTask[]): TaskAssignment {

@@ -234,6 +234,10 @@ function applyChoice(
     return { ...next, createdOnNodeIds: [nodeId] };
   }
   const nodes = choice.kind === "missing" ? choice.nodes : choice.nodeIds.map((id) => nodeName(state, id)).sort();
+  // A replica that was promoted after the coordinator's backup is no replica any more, but one of the conflicting copies.
+  const replica = volumeReplicaOf(state, volume.id);
+  if (replica && copies.some(({ nodeId, history }) => nodeId === replica.nodeId && history?.role === "primary"))
+    changeSet.addChange({ op: "delete", kind: "volumeReplica", id: replica.id });
   if (pin.conflict?.kind !== choice.kind) {
     const message = `volume ${volume.name} is blocked, because davit cannot tell which copy of its data is the newest: see davit status`;
     changeSet.addEvent({ type: "volume.conflict", subject, message });

@@ -115,10 +115,24 @@ test("when two copies of a volume were both written to, davit shows both, waits,
   await cluster.wait(RENEWAL_TURN_MS);
   expect(cluster.view().hold?.reason).toContain("the copies on n1 and n2");
   expect(cluster.view().lastUsed?.map(({ node }) => node)).toEqual(["n1", "n2"]);
+  expect(cluster.view().lastUsed?.map(({ isInUse }) => isInUse)).toEqual([true, undefined]);
   await expect(cluster.run(removeStaleData("data"))).rejects.toThrow("may each have writes");
   await cluster.use("data", "n1");
   expect(cluster.view().hold).toBeUndefined();
   expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "on n2"]);
+});
+
+test("a second copy that was promoted after the coordinator's backup is not listed as a second copy in a conflict", async () => {
+  const cluster = await started(COPY);
+  // This backup has the task on n1, which still runs after the restore.
+  const backup = copyState(cluster.shop.world.state);
+  cluster.setReady("n1", false);
+  await promote(cluster);
+  await cluster.write("on n2");
+  cluster.setReady("n1", true);
+  await cluster.restore(backup);
+  expect(cluster.view()).toMatchObject({ hold: expect.anything(), oldOn: ["n2"] });
+  expect(cluster.view().copy).toBeUndefined();
 });
 
 test("after a volume replica is promoted, a returning node's outdated data is used again only if the user selects it with a command", async () => {
