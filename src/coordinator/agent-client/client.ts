@@ -41,7 +41,7 @@ export type AgentClientInput = {
  * other failures, they reject with `unavailable`.
  */
 export type AgentClient = {
-  /** `timeoutMs` limits the whole exchange. Without it, the request ends only with the response or the connection. */
+  /** `timeoutMs` includes the time to connect. Without it, the request ends only with the response or the connection. */
   requestJson<Name extends EndpointWithFormat<"json">>(
     node: Node,
     name: Name,
@@ -91,12 +91,18 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
       request: AnyRequest,
       timeoutMs?: number,
     ) => {
-      const connection = await connect(input, node, name);
+      const connecting = connect(input, node, name);
+      let hasEnded = false;
+      const exchange = async (): Promise<string> => {
+        const connection = await connecting;
+        // A request whose caller has been told of the timeout must not be sent any more.
+        return hasEnded ? "" : await readText(node, (await send(connection, request)).response);
+      };
       try {
-        const text = send(connection, request).then(({ response }) => readText(node, response));
-        return JSON.parse(await withTimeout(node, timeoutMs, text)) as AgentResponse<Name>;
+        return JSON.parse(await withTimeout(node, timeoutMs, exchange())) as AgentResponse<Name>;
       } finally {
-        connection.socket.destroy();
+        hasEnded = true;
+        connecting.then(({ socket }) => socket.destroy()).catch(() => undefined);
       }
     },
     streamLines: async (node, name, request, onLine, signal) => {

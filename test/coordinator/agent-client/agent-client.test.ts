@@ -155,3 +155,14 @@ test.each([
     await expect(discardOutput(stream(node, ["bash", "-c", "script"]))).rejects.toMatchObject({ message });
   },
 );
+
+test("a request times out while its node is still connecting, and is not sent afterwards", async () => {
+  const dial = Promise.withResolvers<Duplex>();
+  const slow = createAgentClient({ dial: () => dial.promise, createToken: async () => "" });
+  await expect(slow.requestJson(node, "state", {}, 1)).rejects.toThrow("n1: no answer within");
+  const written: unknown[] = [];
+  const socket = new Duplex({ read: () => undefined, write: (bytes) => void written.push(bytes) });
+  dial.resolve(socket);
+  await new Promise((resolve) => socket.once("close", resolve));
+  expect(written).toEqual([]);
+});
