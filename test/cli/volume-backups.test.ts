@@ -114,6 +114,18 @@ test("`volume snapshots` lists backups, and `volume restore` asks for confirmati
   expect(backend.model.state.volumeBackup.get(id)?.run).toMatchObject({ kind: "restore", snapshot: "1a2b3c4d" });
 });
 
+test("before a volume's first backup, `volume snapshots` says how to make one instead of quoting restic", async () => {
+  const { backend, client } = await shop();
+  const { volume, volumeBackup } = backend.model.state;
+  for (const { id } of volume.values()) volumeBackup.set(id, { id, repository: "/mnt/nas" });
+  backend.snapshotsOf = () => {
+    throw new DavitError("unavailable", "unable to open config file");
+  };
+  const cli = new Harness({ client });
+  expect(await cli.run("volume", "snapshots", "shop_data")).toBe(3);
+  expect(cli.stderr).toMatch(/has no backups of shop_data yet\n.*davit volume backup shop_data/);
+});
+
 test("when one volume's backup repository cannot be read, `volume snapshots` names that volume and still lists the backups of the others", async () => {
   const { backend, client } = await shop();
   const { volume, volumeBackup } = backend.model.state;

@@ -20,9 +20,8 @@ import {
   verifyBackup,
 } from "../../core/commands/volumes/volume-backups.ts";
 import { backupSettingsErrors } from "../../core/facts/backup-settings-errors.ts";
-import { isSameSnapshot } from "../../core/facts/volume-backups.ts";
-import { backupFailureCauseOf } from "../../core/facts/volume-backups.ts";
-import { DavitError } from "../../core/model/errors.ts";
+import { backupFailureCauseOf, isRepositoryMissing, isSameSnapshot } from "../../core/facts/volume-backups.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import type { BackupRun, BackupSource, Snapshot } from "../../core/model/volume-backup.ts";
@@ -104,7 +103,8 @@ async function listSnapshots(
   const world = backend.world();
   const volume = findByNameOrId("volume", world.state.volume.values(), ref);
   const record = backupRecordOf(world.state, volume.id);
-  if (repositoryOf(withLastUsedBackupSettings(volume, record), record) === undefined) return [];
+  const repository = repositoryOf(withLastUsedBackupSettings(volume, record), record);
+  if (repository === undefined) return [];
   const node = readerNodeOf(world, volume.name, volume, nodeRef);
   const mayInstall = isAllowed(actor.scopes, "api:deploy", volume.configuredByStack ?? volume.stack);
   if (!mayInstall && node.id !== chooseReaderNode(world, volume.id)?.id)
@@ -113,9 +113,17 @@ async function listSnapshots(
       `permission denied: the token '${actor.name}' may only read ${volume.name}, so it cannot choose the node that gets the password of its backups`,
       { hint: "leave out --node" },
     );
-  return await nodeQueries.run(actor, `snapshots on ${node.id}`, volume.id, () =>
-    nodeStreamLimits.during(actor, node, () => backend.volumeSnapshots(volume, node.id, { mayInstall })),
-  );
+  try {
+    return await nodeQueries.run(actor, `snapshots on ${node.id}`, volume.id, () =>
+      nodeStreamLimits.during(actor, node, () => backend.volumeSnapshots(volume, node.id, { mayInstall })),
+    );
+  } catch (error) {
+    if (record.lastBackup !== undefined || !isRepositoryMissing(reasonOf(error))) throw error;
+    throw new DavitError("not_found", `${repository} has no backups of ${volume.name} yet`, {
+      hint: `make one with davit volume backup ${volume.name}. If you expect backups there, check that their disk is mounted`,
+      cause: error,
+    });
+  }
 }
 
 /**
