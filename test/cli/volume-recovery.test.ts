@@ -478,7 +478,12 @@ test("a restore to another node warns of a newer second copy, and of the service
     stackOf("shop", [{ ...store, template: { ...store.template, container: { ...container, mounts } } }]),
   );
   backend.run(60_000);
-  state.volumeReplica.set(id, { id, volumeIds: [...state.volume.keys()], nodeId: N2, snapshotAtMs: nowMs });
+  state.volumeReplica.set(id, {
+    id,
+    volumeIds: [...state.volume.values()].map((one) => one.id),
+    nodeId: N2,
+    snapshotAtMs: nowMs,
+  });
   const cli = new Harness({ client, answers: ["n", "n"] });
   await cli.run("volume", "restore", "shop_data", "--node", "n1");
   expect(cli.stderr).not.toContain("warning");

@@ -58,7 +58,7 @@ const ls = buildCommand<{ readonly json: boolean }, [], CliContext>({
     if (images.length === 0)
       return printResult(
         this,
-        "the cluster stores no images yet; send one with davit image push or davit deploy --build",
+        "there are no stored images to show; send one with davit image push or davit deploy --build",
       );
     const rows = images.map((image) => [
       shortReference(image.reference),

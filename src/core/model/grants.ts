@@ -35,7 +35,11 @@ const GRANT_RULES = {
   },
   port: { example: "port=8080, port=8000-8099 or port=53/udp", isValid: isPortRange, includes: coversPorts },
   certificate: named("certificate=shop"),
-  image: named("image=registry.example.com/shop/*"),
+  image: {
+    example: "image=registry.example.com/shop/web without a tag, or image=registry.example.com/*",
+    isValid: (value) => matching(/^[^\s*@]+\*?$/)(value) && !/:[^/*]*$/.test(value),
+    includes: coversImage,
+  },
   secret: named("secret=smtp_password"),
   volume: named("volume=uploads"),
   network: named("network=proxy"),
@@ -119,6 +123,12 @@ function splitGrant(text: string): { kind: string; value: string | undefined; ru
 
 function startsAlike(granted: string, needed: string): boolean {
   return granted.endsWith("*") && needed.startsWith(granted.slice(0, -1));
+}
+
+/** Docker Hub's names are compared without `docker.io/`. In the name of a stored image, `-` precedes a registry's port. */
+function coversImage(granted: string, needed: string): boolean {
+  const spellings = [granted.replace(/^docker\.io\/(?!\*)/, ""), granted.replace(/:(?=\d+\/)/, "-")];
+  return spellings.some((name) => name === needed || startsAlike(name, needed));
 }
 
 /** A `*` stands for any characters within the first label of a host name. */

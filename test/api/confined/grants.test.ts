@@ -1,6 +1,7 @@
 // Tests through the API how confined tokens are created, and which settings need a grant.
 
 import { describe, expect, test } from "vitest";
+import { isGranted } from "../../../src/core/model/grants.ts";
 import { scopesOfRole } from "../../../src/auth/roles.ts";
 import { deploy, refusal, serve } from "../serving.ts";
 import { backup, confinedTo, forbidden, grant, MOUNTS_D, route, setUp, stack, X } from "./set-up.ts";
@@ -159,6 +160,13 @@ describe("grants", () => {
     expect((await ci("GET /v1/grants")).length).toBe(1);
   });
 
+  test("an image grant covers the name as the user wrote it, also for a stored image and for Docker Hub", () => {
+    expect(isGranted(["image=registry.test:5000/*"], "image=registry.test-5000/web")).toBe(true);
+    expect(isGranted(["image=registry.test:5000/web"], "image=registry.test-5001/web")).toBe(false);
+    expect(isGranted(["image=docker.io/acme/web"], "image=acme/web")).toBe(true);
+    expect(isGranted(["image=docker.io/*"], "image=registry.test/web")).toBe(false);
+  });
+
   test("only an admin changes grants, and a mistyped or absent grant is refused", async () => {
     const serving = await setUp();
     const change = (body: object, client = serving.client) => client("PATCH /v1/grants/{name}", { name: "ci", body });
@@ -173,6 +181,8 @@ describe("grants", () => {
       "bind=srv",
       "host=A.test",
       "image=*",
+      "image=registry.test:5000",
+      "image=registry.test/web:1",
       "backup=x",
     ])
       expect([text, (await refusal(change({ add: [text] }))).code]).toEqual([text, "invalid_input"]);
