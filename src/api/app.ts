@@ -37,6 +37,8 @@ import { standbyHandlers } from "./standby.ts";
 import { statusHandlers } from "./status.ts";
 import { systemHandlers } from "./system.ts";
 import { taskStreamHandlers } from "./task-streams.ts";
+import { configHandlers } from "./configs.ts";
+import { networkHandlers } from "./networks.ts";
 import { taskHandlers } from "./tasks.ts";
 import { UploadQuotas } from "./upload-quotas.ts";
 import { usageHandlers } from "./usage.ts";
@@ -98,6 +100,8 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...systemHandlers(deps),
     ...statusHandlers(deps),
     ...nodeHandlers(deps),
+    ...networkHandlers(deps),
+    ...configHandlers(deps),
     ...standbyHandlers(deps),
     ...serviceHandlers(deps),
     ...jobHandlers(deps),

@@ -32,10 +32,18 @@ export function secretHandlers(deps: ApiDependencies): Handlers<typeof contract>
     "GET /v1/secrets/{name}": ({ params }) => secretView(backend.world().state, findSecret(params.name)),
     "PUT /v1/secrets/{name}": async ({ params: { name }, body, actor, ifMatch }) => {
       requireStackAccess(deps, actor, "secret.create", undefined);
-      const { data, replace = ifMatch !== undefined } = body;
-      throwIfInvalid(`create secret ${name}`, validateValue({ name, data }));
-      const putCommand = putSecret(toEncryptedSecret(backend, { name, data }), replace);
+      const { replace = ifMatch !== undefined, ...secret } = body;
+      throwIfInvalid(`create secret ${name}`, validateValue({ ...secret, name }));
+      const putCommand = putSecret(toEncryptedSecret(backend, { ...secret, name }), replace);
       const command = ifUnchanged(`secret ${name}`, ifMatch, (state) => findSecretByName(state, name), putCommand);
+      const { result } = await mutate(deps, actor, "secret.create", command);
+      return secretView(backend.world().state, result);
+    },
+    "POST /v1/stacks/{name}/secrets": async ({ params: { name: stack }, body, actor }) => {
+      requireStackAccess(deps, actor, "secret.create", stack);
+      const { replace = false, ...secret } = body;
+      throwIfInvalid(`create secret ${secret.name}`, validateValue(secret));
+      const command = putSecret(toEncryptedSecret(backend, secret), replace, stack);
       const { result } = await mutate(deps, actor, "secret.create", command);
       return secretView(backend.world().state, result);
     },

@@ -1,6 +1,10 @@
 // Handles the API endpoints for services and builds their views. A service's view shows its desired state beside its
 // actual state.
 
+import type { Command } from "../core/commands/command.ts";
+import { deployOneService } from "../core/commands/deploy-one-service.ts";
+import type { DeployResult } from "../core/commands/stacks/deploy-stack.ts";
+import { withLifetime } from "../core/commands/stacks/previews.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import {
   removeService,
@@ -26,12 +30,14 @@ import {
 import type {
   EndpointsView,
   ServiceDetailView,
+  ServiceRequest,
   ServiceVersionView,
   ServiceView,
   UpdateStatusView,
 } from "../contract/services.ts";
 import { publishedPortsOf } from "../core/model/published-port.ts";
 import type { Service, ServiceVersion, Task } from "../core/model/records.ts";
+import type { Rollout } from "../core/model/rollout.ts";
 import { desiredReplicas } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
@@ -53,7 +59,7 @@ import { compareTasks, taskView } from "./tasks.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
 
 export function serviceHandlers(deps: ApiDependencies): Handlers<typeof contract> {
-  return { ...readHandlers(deps), ...writeHandlers(deps) };
+  return { ...readHandlers(deps), ...writeHandlers(deps), ...wholeSpecHandlers(deps) };
 }
 
 function findService({ backend }: ApiDependencies, ref: string): Service {
@@ -150,6 +156,35 @@ function writeHandlers(deps: ApiDependencies) {
       const viewBeforeRemoval = toView(deps, findService(deps, ref));
       await mutate(deps, actor, "service.remove", removeService({ ref, ifMatch }));
       return viewBeforeRemoval;
+    },
+  } satisfies Partial<Handlers<typeof contract>>;
+}
+
+function wholeSpecHandlers(deps: ApiDependencies) {
+  const apply = async (
+    actor: Actor,
+    action: string,
+    request: ServiceRequest,
+    change: Command<DeployResult>,
+    pull = false,
+  ) => {
+    const { spec, volumes = [] } = request;
+    requireStackAccess(deps, actor, action, spec.stack);
+    // A new service of a preview expires with it.
+    const withExpiry =
+      spec.stack === undefined ? change : withLifetime({ name: spec.stack, volumes }, undefined, change);
+    const resolved = await withImageDigests(deps.backend, withExpiry, pull);
+    const { result } = await mutate(deps, actor, action, resolved.command, spec.name);
+    const warnings = [...result.warnings, ...resolved.warnings];
+    return { ...toView(deps, findService(deps, spec.name)), ...(warnings.length > 0 && { warnings }) };
+  };
+  return {
+    "POST /v1/services": ({ query, body, actor }) =>
+      apply(actor, "service.create", body, deployOneService(body), query.pull),
+    "PUT /v1/services/{ref}": ({ params, query, body, actor, ifMatch }) => {
+      const ref = authorizeService(deps, actor, "service.update", params.ref);
+      const command = deployOneService(body, { ref, ifMatch, force: query.force === true });
+      return apply(actor, "service.update", body, command, query.pull);
     },
   } satisfies Partial<Handlers<typeof contract>>;
 }
@@ -278,6 +313,7 @@ export function serviceView(
             status.completedAtMs === undefined ? undefined : toIsoTime(status.completedAtMs),
           ),
           message: status.message,
+          ...(isRolloutOutdated(service, rollout) ? { isOutdated: true as const } : {}),
         };
   const problem = serviceProblem(world, nowMs, summary, usage);
   const publishedPorts = publishedPortsOf(version.spec.template.ports, service.ports ?? []);
@@ -309,6 +345,12 @@ export function serviceView(
     createdAt: toIsoTime(service.createdAtMs),
     updatedAt: toIsoTime(service.updatedAtMs),
   };
+}
+
+/** Whether the planner has yet to react to the service's last change, or to a request to resume. */
+function isRolloutOutdated({ version, forceUpdateCount, rolloutRequest }: Service, rollout?: Rollout): boolean {
+  if (rollout?.toVersion !== version || rollout.forceUpdateCount !== forceUpdateCount) return true;
+  return rollout.state === "paused" && (rolloutRequest?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0);
 }
 
 /**

@@ -8,6 +8,7 @@ import { engineDownCondition, isLost, nodesWithOutdatedRoutes } from "../core/fa
 import {
   failureCauseOf,
   hasTerminated,
+  isTaskUpToDate,
   isUnreachableWithoutFailover,
   isDesiredOrNotTerminated,
   displayStateOf,
@@ -96,6 +97,7 @@ export function taskView(world: World, task: Task): TaskView {
   const { state } = world;
   const service = state.service.get(task.serviceId);
   const spec = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion))?.spec;
+  const current = service && state.serviceVersion.get(versionKey(service.id, service.version));
   const status = state.taskStatus.get(task.id);
   const nodeId = task.nodeId ?? task.boundNodeId;
   const lastSeenAtMs = task.nodeId === undefined ? undefined : state.nodeStatus.get(task.nodeId)?.lastSeenAtMs;
@@ -108,6 +110,9 @@ export function taskView(world: World, task: Task): TaskView {
     slot: task.slot,
     ...optionalField("run", task.run),
     specVersion: task.specVersion,
+    ...(service === undefined || current === undefined || isTaskUpToDate(state, service, current, task)
+      ? {}
+      : { isOutdated: true as const }),
     image: spec?.template.container.image ?? "",
     desired: task.desired,
     desiredReason: task.desiredReason,

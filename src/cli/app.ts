@@ -8,6 +8,7 @@ import { CERTIFICATE_COMMANDS } from "./certificate.ts";
 import { CONTEXT_COMMANDS } from "./clusters/commands.ts";
 import type { CliContext, Commands } from "./context.ts";
 import { dashboard } from "./dashboard.ts";
+import { docker } from "./docker/commands.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import { FUNCTION_COMMANDS } from "./function/commands.ts";
 import { GRANT_COMMANDS } from "./grant.ts";
@@ -71,6 +72,12 @@ const ROOT_DESCRIPTION = [
   "To use a coordinator on another machine, set --host or DAVIT_HOST: ssh://user@host, https://host or ssh+token://user@host with a token in DAVIT_TOKEN, or the path of its socket. For a primary and its standby, write both with a comma between them. davit context add saves such an address under a name.",
 ].join("\n");
 
+const ROOT_DOCS = {
+  brief: "run containers on a few Linux hosts",
+  fullDescription: ROOT_DESCRIPTION,
+  hideRoute: { standbyHost: true },
+};
+
 export function buildCli({ withStackTraces, asJson, args = [] }: AppOptions): Application<CliContext> {
   const render = (error: unknown): string => (asJson ? renderErrorAsJson(error) : renderError(error, withStackTraces));
   const root = rootRoutes();
@@ -122,6 +129,7 @@ function rootRoutes() {
       down,
       top,
       dashboard,
+      docker,
       lookup,
       node: commandGroup("manage nodes: add, drain, remove", NODE_COMMANDS),
       standby: commandGroup("keep a second coordinator that takes over: add, ls, switch, rm", STANDBY_COMMANDS),
@@ -154,10 +162,6 @@ function rootRoutes() {
       version,
       completion,
     },
-    docs: {
-      brief: "run containers on a few Linux hosts",
-      fullDescription: ROOT_DESCRIPTION,
-      hideRoute: { standbyHost: true },
-    },
+    docs: ROOT_DOCS,
   });
 }

@@ -1,5 +1,5 @@
 // Preprocesses the command line before the parser runs: extracts --host and --context, detects --json (for error
-// output), rewrites `help`, and marks where davit's own flags end in `exec` and `run`. Pure.
+// output), rewrites `help`, and marks where davit's own flags end in `exec`, `run` and `docker`. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
@@ -21,7 +21,7 @@ const FLAGS_WITH_VALUE = new Set(
 
 /** Throws `invalid_input` if --host or --context has no value, or for a flag that only Docker Compose has. */
 export function prepareArguments(argv: readonly string[]): PreparedArguments {
-  const { flags, rest } = extractClusterFlags(insertExecSeparator(withoutComposePrefix(argv)));
+  const { flags, rest } = extractClusterFlags(insertDockerSeparator(insertExecSeparator(withoutComposePrefix(argv))));
   const args = moveGlobalFlags(rest);
   const davitArgs = argsBeforeSeparator(args);
   rejectUnsupportedFlags(davitArgs);
@@ -94,6 +94,16 @@ function insertExecSeparator(argv: readonly string[]): readonly string[] {
   const index = skipFlags(argv, commandIndex + words.length);
   if (index + 1 >= argv.length || argv[index] === "--" || argv[index + 1] === "--") return argv;
   return [...argv.slice(0, index + 1), "--", ...argv.slice(index + 1)];
+}
+
+/** All arguments after `docker` are for the docker command, unless they name one of davit's own subcommands. */
+function insertDockerSeparator(argv: readonly string[]): readonly string[] {
+  const index = skipFlags(argv, 0);
+  if (argv[index] !== "docker") return argv;
+  if (argv.length === index + 1) return [...argv, "--help"];
+  const start = index + (argv[index + 1] === "command" ? 2 : 1);
+  const isOwn = ["serve", "--help", "-h", "--"].includes(argv[start] ?? "");
+  return isOwn ? argv : [...argv.slice(0, index + 1), "command", "--", ...argv.slice(start)];
 }
 
 /** Returns the index of the first argument that is neither a flag nor a flag's value. The search begins at `start`. */

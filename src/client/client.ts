@@ -54,6 +54,8 @@ const MEMBERS_TIMEOUT_MS = 70_000;
 
 const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["PUT /v1/stacks/{name}", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["POST /v1/services", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["PUT /v1/services/{ref}", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/update", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/restart", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/images", LAYER_COPY_TIMEOUT_MS],

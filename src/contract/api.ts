@@ -3,6 +3,7 @@
 import type { z } from "@hono/zod-openapi";
 import * as access from "./access.ts";
 import * as backups from "./backups.ts";
+import * as configs from "./configs.ts";
 import * as dashboard from "./dashboard.ts";
 import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
 import * as grants from "./grants.ts";
@@ -11,6 +12,7 @@ import * as ingress from "./ingress.ts";
 import * as jobs from "./jobs.ts";
 import * as limits from "./limits.ts";
 import * as logRetention from "./log-retention.ts";
+import * as networks from "./networks.ts";
 import * as nodes from "./nodes.ts";
 import * as notifications from "./notifications.ts";
 import type { Infer } from "./infer.ts";
@@ -47,7 +49,9 @@ const CONTRACT = {
   ...dashboard,
   ...volumes,
   ...backups,
+  ...networks,
   ...secrets,
+  ...configs,
   ...notifications,
   ...usage,
   ...watch,

@@ -30,6 +30,8 @@ const secretRequestSchema = z
   .strictObject({
     /** The value in base64, less than 500 KB. */
     data: secretInputSchema.shape.data,
+    /** The secret's labels. If absent, an existing secret keeps its labels. */
+    labels: secretInputSchema.shape.labels,
     /** Replace the value if the secret already exists. */
     replace: optional(z.boolean()),
   })
@@ -55,6 +57,13 @@ export const putSecret = endpoint("PUT /v1/secrets/{name}", {
   body: secretRequestSchema,
   answer: secretSchema,
   etag: true,
+});
+
+export const putStackSecret = endpoint("POST /v1/stacks/{name}/secrets", {
+  summary: "Creates a secret of a stack, or changes its value and updates the stack's services that use it",
+  access: "deploy",
+  body: secretInputSchema.extend({ replace: optional(z.boolean()) }).openapi("StackSecretRequest"),
+  answer: secretSchema,
 });
 
 export const removeSecret = endpoint("DELETE /v1/secrets/{name}", {

@@ -308,7 +308,7 @@ const backupSpecSchema = z.strictObject({
 });
 export type BackupSpec = Infer<typeof backupSpecSchema>;
 
-const volumeSpecSchema = z.strictObject({
+export const volumeSpecSchema = z.strictObject({
   /** Full name in the cluster and on the engine: `<stack>_<volume>` unless named or external. */
   name: text,
   stack: optional(text),

@@ -3,8 +3,8 @@
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
-import { patchMap } from "./fields.ts";
-import { modeSchema, portSchema, serviceSpecSchema } from "./service-spec.ts";
+import { MAX_ITEMS, patchMap } from "./fields.ts";
+import { modeSchema, portSchema, serviceSpecSchema, volumeSpecSchema } from "./service-spec.ts";
 import { hostPortSchema, logQuery, taskSchema } from "./tasks.ts";
 import { policyPatchSchema } from "./update-policy.ts";
 import { ROLLOUT_STATES } from "./constants.ts";
@@ -101,6 +101,8 @@ const updateStatusSchema = z.object({
   startedAt: timestamp,
   completedAt: optional(timestamp),
   message: text,
+  /** Set if the service has changed again, and the status does not describe that change yet. */
+  isOutdated: optional(z.literal(true)),
 });
 export type UpdateStatusView = Infer<typeof updateStatusSchema>;
 
@@ -205,6 +207,18 @@ const servicePatchSchema = z
  */
 export type ServicePatch = Infer<typeof servicePatchSchema>;
 
+const serviceRequestSchema = z
+  .strictObject({
+    /** Its networks and secrets must exist. A mount of a config has the ID of a named config, or stays as it is. */
+    spec: serviceSpecSchema,
+    /** The volumes to create if they do not exist. Existing volumes are not changed. */
+    volumes: optional(z.array(volumeSpecSchema).max(MAX_ITEMS)),
+  })
+  .openapi("ServiceRequest");
+export type ServiceRequest = Infer<typeof serviceRequestSchema>;
+
+const pullParam = booleanParam("look for a newer image of the tag in its registry");
+
 const rollbackSchema = z.strictObject({ to: optional(z.int().min(1)) }).openapi("Rollback");
 
 export const listServices = endpoint("GET /v1/services", {
@@ -213,6 +227,26 @@ export const listServices = endpoint("GET /v1/services", {
   query: z.strictObject({ stack: z.exactOptional(z.string()) }),
   answer: z.array(serviceSchema),
   isCached: true,
+});
+
+export const createService = endpoint("POST /v1/services", {
+  summary: "Creates one service, which needs no stack",
+  access: "deploy",
+  query: z.strictObject({ pull: pullParam }),
+  body: serviceRequestSchema,
+  answer: changedServiceSchema,
+  status: 201,
+  etag: true,
+});
+
+export const replaceService = endpoint("PUT /v1/services/{ref}", {
+  summary: "Replaces the whole specification of a service. An equal one changes nothing",
+  access: "deploy",
+  ifMatch: true,
+  query: z.strictObject({ pull: pullParam, force: booleanParam("replace the tasks even if nothing changes") }),
+  body: serviceRequestSchema,
+  answer: changedServiceSchema,
+  etag: true,
 });
 
 export const getService = endpoint("GET /v1/services/{ref}", {

@@ -31,6 +31,8 @@ export const taskSchema = z
     /** The number of the job run that the task belongs to. */
     run: optional(integer),
     specVersion: integer,
+    /** Set if the task does not have the current settings of its service, or was created before a restart. */
+    isOutdated: optional(z.literal(true)),
     image: text,
     desired: z.enum(["running", "shutdown", "remove"]),
     /** Why the task has its `desired` state. */

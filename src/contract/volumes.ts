@@ -170,11 +170,6 @@ export type VolumeDeletionView = Infer<typeof volumeDeletionSchema>;
 
 const forgetVolumeSchema = z.strictObject({ node: optional(shortText) }).openapi("ForgetVolumeRequest");
 
-const networkSchema = z
-  .object({ id: text, name: text, stack: optional(text), driver: text, external: z.boolean() })
-  .openapi("Network");
-export type NetworkView = Infer<typeof networkSchema>;
-
 export const listVolumes = endpoint("GET /v1/volumes", {
   summary: "All volumes, sorted by name",
   access: "read",
@@ -291,10 +286,4 @@ export const listVolumeDeletions = endpoint("GET /v1/volume-deletions", {
   summary: "Removed volumes whose data is still to be deleted on some nodes",
   access: "read",
   answer: z.array(volumeDeletionSchema),
-});
-
-export const listNetworks = endpoint("GET /v1/networks", {
-  summary: "All networks, sorted by name",
-  access: "read",
-  answer: z.array(networkSchema),
 });

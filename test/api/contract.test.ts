@@ -56,6 +56,7 @@ describe("API responses", () => {
   test("every GET endpoint responds with exactly the fields of its contract", async () => {
     const serving = await serve();
     await populateCluster(serving);
+    await serving.client("PUT /v1/configs/{name}", { name: "site", body: { data: "eA==" } });
     const refs: Readonly<Record<string, string>> = {
       nodes: "n1",
       services: "shop_web",
@@ -65,6 +66,7 @@ describe("API responses", () => {
       stacks: "shop",
       volumes: "shop_data",
       secrets: "shared",
+      configs: "site",
     };
     for (const { path: pattern, answer } of reads) {
       const path = pattern.replace(/\{\w+\}/, () => refs[pattern.split("/")[2] ?? ""] ?? "");

@@ -148,6 +148,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["DELETE", "/v1/certificates/other"],
     ["POST", "/v1/certificates/auto.example.com/renew"],
     ["GET", "/v1/networks"],
+    ...SINGLE_OBJECT_REQUESTS,
     ["GET", "/v1/volumes"],
     ["GET", "/v1/volumes/shop_data"],
     ["GET", "/v1/volume-sizes?volume=shop_data"],
@@ -172,6 +173,18 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["POST", "/v1/nodes/n1/upgrade", {}],
   ];
 }
+
+const SINGLE_OBJECT_REQUESTS = [
+  ["POST", "/v1/networks", { name: "front" }],
+  ["DELETE", "/v1/networks/front"],
+  ["PUT", "/v1/configs/site", { data: "eA==" }],
+  ["GET", "/v1/configs"],
+  ["GET", "/v1/configs/site"],
+  ["DELETE", "/v1/configs/site"],
+  ["POST", "/v1/stacks/blog/secrets", { name: "blog_key", data: "eA==" }],
+  ["POST", "/v1/services", { spec: serviceOf("blog", "web") }],
+  ["PUT", "/v1/services/blog_web?force=1", { spec: serviceOf("blog", "web") }],
+] as const;
 
 const JOIN = { user: "root", host: "h", port: 22, identities: [], jump: [], knownHosts: [], acceptNewHostKey: true };
 

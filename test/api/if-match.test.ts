@@ -17,6 +17,7 @@ async function serveWithRecords(): Promise<Serving> {
   await deploy(client, { ...SHOP, services: [...SHOP.services, seed] });
   await client("POST /v1/tokens", { body: { name: "ci", role: "viewer" } });
   await client("PUT /v1/secrets/{name}", { name: "token", body: { data: "eA==" } });
+  await client("PUT /v1/configs/{name}", { name: "site", body: { data: "eA==" } });
   await client("PUT /v1/registries/{host}", { host: "registry.example.com", body: { username: "ann", password: "x" } });
   backend.model.state.certificate.set("mine", { id: "mine", index: 3, source: "own", hosts: ["a.example.com"] });
   return serving;
@@ -25,6 +26,8 @@ async function serveWithRecords(): Promise<Serving> {
 const REFS: Readonly<Record<string, string>> = {
   "unknown-hosts": "n9",
   certificates: "mine",
+  configs: "site",
+  networks: "front",
   grants: "shop",
   jobs: "shop_seed",
   nodes: "n1",
@@ -66,6 +69,11 @@ const BODIES: Readonly<Record<string, unknown>> = {
   putCertificate: { certificatePem: "x", keyPem: "x" },
   putRegistry: { username: "ann", password: "y" },
   putSecret: { data: "eQ==" },
+  putStackSecret: { name: "shop_key", data: "eQ==" },
+  putConfig: { data: "eQ==" },
+  createNetwork: { name: "front" },
+  createService: { spec: serviceOf("shop", "new") },
+  replaceService: { spec: serviceOf("shop", "web") },
   findMissingBlobs: { digests: [] },
   addImage: { name: "app", config: `sha256:${"0".repeat(64)}` },
   rebalanceNodes: {},
@@ -121,6 +129,8 @@ describe("If-Match", () => {
       "checkNode",
       "confirmUnknownHostDead",
       "createInvitation",
+      "createNetwork",
+      "createService",
       "createToken",
       "disableDashboard",
       "dismissRestoreWarnings",
@@ -128,8 +138,10 @@ describe("If-Match", () => {
       "findMissingBlobs",
       "joinNode",
       "putBlob",
+      "putStackSecret",
       "rebalanceNodes",
       "removeImage",
+      "removeNetwork",
       "removeNotificationChannel",
       "removeStandby",
       "searchSnapshots",

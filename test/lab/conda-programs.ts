@@ -1,14 +1,14 @@
-// Provides programs that Debian 12 lacks or has too old: restic 0.18, and an rclone that can be an S3 server. They are
-// static binaries from conda-forge, kept in the cache that all labs share.
+// Provides programs that Debian 12 lacks or has too old: restic 0.18, an rclone that can be an S3 server, and the newest
+// docker command. They are static binaries from conda-forge, kept in the cache that all labs share.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { runCommand } from "./run-command.ts";
 
 const CACHE = process.env["CACHE"] ?? "/var/lib/davit-lab/cache";
-const PACKAGES = { restic: "restic=0.18", rclone: "rclone>=1.65" } as const;
+const PACKAGES = { restic: "restic=0.18", rclone: "rclone>=1.65", docker: "docker-cli>=29" } as const;
 
-/** Returns the path of the program. LAB_RESTIC and LAB_RCLONE can point to existing binaries. */
+/** Returns the path of the program. LAB_RESTIC, LAB_RCLONE and LAB_DOCKER can point to existing binaries. */
 export async function condaProgram(name: keyof typeof PACKAGES): Promise<string> {
   const variable = `LAB_${name.toUpperCase()}`;
   const given = process.env[variable];

@@ -309,6 +309,13 @@ export class Lab {
     await copyFile(path, target);
   }
 
+  /** Returns the path on this machine of a running host's file. */
+  pathOf(host: string, path: string): string {
+    const pid = this.#initPid(host);
+    if (pid === undefined) throw new Error(`${host} is off: its files cannot be read`);
+    return `/proc/${pid}/root${path}`;
+  }
+
   /** Runs a script on a host and returns its output. Throws unless the exit code is 0. */
   async on(host: string, script: string): Promise<string> {
     const result = await this.shell(host, script);

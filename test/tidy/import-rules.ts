@@ -26,7 +26,7 @@ export const IMPORT_RULES: Readonly<Record<string, readonly string[]>> = {
   images: BELOW_ADAPTERS,
   disk: BELOW_ADAPTERS,
   kubernetes: ["core/model"],
-  "docker-api": [...BELOW_ADAPTERS, "client"],
+  "docker-api": [...BELOW_ADAPTERS, "client", "compose"],
   api: [...BELOW_ADAPTERS, "auth", "contract", "images"],
   client: BELOW_ADAPTERS,
   dashboard: [...BELOW_ADAPTERS, "client", "compose"],
@@ -49,6 +49,8 @@ const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|encryption)\.ts$/;
 const CONSTANTS = "src/contract/constants.ts";
 /** The dashboard may import this file to format sizes and times as the CLI does. */
 const UNITS = "src/cli/render/units.ts";
+/** The Docker API may import this file to protect its socket as the coordinator does. */
+const PRIVATE_SOCKET = "src/api/private-socket.ts";
 /** The only file that imports pages of the manual. */
 const MANUAL = "src/cli/manual/pages.ts";
 /** Modules that must not import any package. */
@@ -89,6 +91,7 @@ function violationOf(path: string, module: string, allowed: readonly string[], s
   if (!specifier.startsWith(".")) return PURE_MODULES.has(module) ? `${module} is pure and uses no package` : undefined;
   const target = normalize(join(dirname(path), specifier));
   if (COMMON.has(target) || target === CONSTANTS || (module === "dashboard" && target === UNITS)) return undefined;
+  if (module === "docker-api" && target === PRIVATE_SOCKET) return undefined;
   if (path === MANUAL && target.startsWith("docs/")) return undefined;
   if (ADAPTERS.test(target) && module !== moduleOf(target))
     return ROOTS.has(path) ? undefined : "only composition roots construct adapters";

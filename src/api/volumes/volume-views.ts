@@ -10,10 +10,10 @@ import { transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
-import type { Network, Volume } from "../../core/model/records.ts";
+import type { Volume } from "../../core/model/records.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { nodesUsingVolume } from "../../core/volume-history/inventory.ts";
-import type { NetworkView, VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { toIsoTime, optionalField } from "../view-helpers.ts";
@@ -221,8 +221,4 @@ function deletionDelayReason(world: World, volume: string, target: PendingDataDe
     case undefined:
       return target.failure ?? "";
   }
-}
-
-export function networkView({ id, name, stack, driver, external }: Network): NetworkView {
-  return { id, name, ...optionalField("stack", stack), driver, external };
 }

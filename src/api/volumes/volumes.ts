@@ -10,7 +10,7 @@ import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { volumeDataHandlers } from "./volume-data.ts";
 import { recoveryHandlers } from "./volume-recovery.ts";
-import { networkView, volumeDeletionViews, volumeSizes, volumeView } from "./volume-views.ts";
+import { volumeDeletionViews, volumeSizes, volumeView } from "./volume-views.ts";
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }): number => (a.name < b.name ? -1 : 1);
 
@@ -56,6 +56,5 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
     ...recoveryHandlers(deps),
     ...volumeDataHandlers(deps),
     "GET /v1/volume-deletions": () => volumeDeletionViews(backend.world()),
-    "GET /v1/networks": () => [...backend.world().state.network.values()].map(networkView).sort(byName),
   };
 }

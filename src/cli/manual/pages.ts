@@ -10,6 +10,7 @@ import commands from "../../../docs/commands.md" with { type: "text" };
 import compose from "../../../docs/compose.md" with { type: "text" };
 import concepts from "../../../docs/concepts.md" with { type: "text" };
 import dashboard from "../../../docs/dashboard.md" with { type: "text" };
+import dockerCli from "../../../docs/docker-cli.md" with { type: "text" };
 import functions from "../../../docs/functions.md" with { type: "text" };
 import images from "../../../docs/images.md" with { type: "text" };
 import ingress from "../../../docs/ingress.md" with { type: "text" };
@@ -47,6 +48,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     compose,
     concepts,
     dashboard,
+    "docker-cli": dockerCli,
     functions,
     images,
     ingress,

@@ -15,7 +15,7 @@ import { readProbe } from "../x-davit/health.ts";
  * Docker's defaults, except for a shorter interval between probes while a task starts. A starting task serves no
  * traffic yet, so one probe per second costs little.
  */
-const HEALTHCHECK_DEFAULTS = {
+export const HEALTHCHECK_DEFAULTS = {
   intervalMs: 30_000,
   timeoutMs: 30_000,
   retries: 3,

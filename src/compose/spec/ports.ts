@@ -52,6 +52,11 @@ export function readPorts(reader: ComposeReader, node: ComposeNode | undefined, 
   return [...new Map(ports.map((port) => [JSON.stringify(port), port])).values()];
 }
 
+/** The order of a service's ports. It is part of the specification's hash, so it must not change. */
+export function comparePorts(a: PortSpec, b: PortSpec): number {
+  return a.target - b.target || a.published.from - b.published.from || (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1);
+}
+
 function readShortSyntax(reader: ComposeReader, node: ComposeNode, path: string): ParsedPort | undefined {
   const text = reader.text(node, path) ?? "";
   const parts = parsePortText(text);

@@ -38,7 +38,7 @@ import { readHooks } from "./hooks.ts";
 import type { LocalMounts } from "./local-mounts.ts";
 import { readMounts, readTmpfs } from "./mounts.ts";
 import { readAttachments, readNetworkMode } from "./networks.ts";
-import { readPorts } from "./ports.ts";
+import { comparePorts, readPorts } from "./ports.ts";
 import type { ComposeReader } from "./reader.ts";
 import type { Secrets } from "./secrets.ts";
 import { readRuntime } from "./runtime.ts";
@@ -46,7 +46,7 @@ import type { AnonymousVolumes } from "./anonymous-volumes.ts";
 import { parsePortRange } from "./values.ts";
 import type { DeclaredVolumes } from "./volumes.ts";
 
-const DEFAULT_STOP_GRACE_MS = 10_000;
+export const DEFAULT_STOP_GRACE_MS = 10_000;
 const SERVICE_KEY_PATTERN = "services.*";
 
 export type ServiceContext = {
@@ -201,8 +201,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
     restart: readRestart(reader, map, deploy, path, isJob ? DEFAULT_JOB_RESTART_POLICY : undefined),
     health,
     ports: (container.networkMode === undefined ? readPorts(reader, get(map, "ports"), `${path}.ports`) : []).toSorted(
-      (a, b) =>
-        a.target - b.target || a.published.from - b.published.from || (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1),
+      comparePorts,
     ),
     networks:
       container.networkMode === undefined

@@ -36,8 +36,14 @@ const COMPLETIONS_RANGE = { min: 1, max: 10_000, integerOnly: true } as const;
 const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, integerOnly: true } as const;
 
 /** The default limit on how late a scheduled run may start. A nightly run is still useful if it starts an hour late. */
-const DEFAULT_STARTING_DEADLINE_MS = 3_600_000;
-const DEFAULT_RUN_HISTORY_LIMIT = 10;
+/** The settings of a job that sets none. */
+export const DEFAULT_JOB: JobSpec = {
+  after: [],
+  overlap: "forbid",
+  startingDeadlineMs: 3_600_000,
+  timeoutMs: 0,
+  keptRuns: 10,
+};
 const DEFAULT_TIMEZONE = "UTC";
 /** The default restart policy of jobs. A task that still fails after five restarts is unlikely to succeed. */
 export const DEFAULT_JOB_RESTART_POLICY: RestartPolicy = {
@@ -100,12 +106,14 @@ export function readJob(context: JobContext, keys: JobKeys, path: string): JobSp
     );
   return {
     after: reader.textList(keys.after, `${keyPath}.after`).map(fullServiceNameOf).toSorted(),
-    overlap: reader.oneOf(get(job, "overlap"), `${keyPath}.job.overlap`, ["forbid", "allow", "replace"]) ?? "forbid",
+    overlap:
+      reader.oneOf(get(job, "overlap"), `${keyPath}.job.overlap`, ["forbid", "allow", "replace"]) ??
+      DEFAULT_JOB.overlap,
     startingDeadlineMs:
       reader.duration(get(job, "starting_deadline"), `${keyPath}.job.starting_deadline`) ??
-      DEFAULT_STARTING_DEADLINE_MS,
-    timeoutMs: reader.duration(get(job, "timeout"), `${keyPath}.job.timeout`) ?? 0,
-    keptRuns: reader.number(get(job, "history"), `${keyPath}.job.history`, HISTORY_RANGE) ?? DEFAULT_RUN_HISTORY_LIMIT,
+      DEFAULT_JOB.startingDeadlineMs,
+    timeoutMs: reader.duration(get(job, "timeout"), `${keyPath}.job.timeout`) ?? DEFAULT_JOB.timeoutMs,
+    keptRuns: reader.number(get(job, "history"), `${keyPath}.job.history`, HISTORY_RANGE) ?? DEFAULT_JOB.keptRuns,
     ...(schedule === undefined ? {} : { schedule }),
   };
 }

@@ -22,7 +22,7 @@ type UsedPort = HostPortBinding & { readonly usedByText: string; readonly node?:
  */
 export function assignPublishedPorts(
   state: State,
-  stack: string,
+  stack: string | undefined,
   specs: readonly ServiceSpec[],
   { isConfined = false }: Pick<CommandContext, "isConfined"> = {},
 ): ReadonlyMap<string, readonly PublishedPort[]> {
@@ -62,7 +62,7 @@ function usedByService(port: PublishedPort, name: string): UsedPort {
   return { ...port, usedByText: `already published by ${name}` };
 }
 
-function otherStacksPorts(state: State, stack: string): readonly UsedPort[] {
+function otherStacksPorts(state: State, stack: string | undefined): readonly UsedPort[] {
   const others = [...state.service.values()].filter((service) => service.stack !== stack);
   const names = new Map(others.map((service) => [service.id, service.name]));
   const taskPorts = [...state.task.values()].flatMap((task): readonly UsedPort[] => {

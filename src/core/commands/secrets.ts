@@ -1,12 +1,18 @@
-// Defines the commands for secrets that are shared between stacks. Changing a value creates a new version of every
-// service that uses it. Pure.
+// Defines the commands for single secrets, outside a deployment. Changing a value creates a new version of the services
+// that use it. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import { invariant } from "../model/invariant.ts";
 import type { MissingItem } from "../model/restore.ts";
 import { type Secret, secretUses } from "../model/secret.ts";
 import type { State } from "../model/world.ts";
-import { type IncomingSecret, validateSecretName, validateSecretVariables } from "./checks/check-secrets.ts";
+import { validateStackName } from "./checks/check-spec.ts";
+import {
+  type IncomingSecret,
+  nameTakenErrors,
+  validateSecretName,
+  validateSecretVariables,
+} from "./checks/check-secrets.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
@@ -18,14 +24,19 @@ import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } fr
 import { specOf } from "./versions.ts";
 
 /**
- * Creates a shared secret. With `replace`, changes the value of an existing one and updates the services that use it.
+ * Creates a secret, which is shared unless it has a `stack`. With `replace`, changes the value of an existing one and
+ * updates the services that use it. A stack's secret updates only the services of that stack.
  */
-export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<Secret> {
+export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: string): Command<Secret> {
   return (state, context) => {
     const { name } = newSecret;
-    throwIfInvalid(`create secret ${name}`, validateSecretName(name, name));
+    if (stack !== undefined)
+      context.authorizeStack?.({ name: stack, services: [], volumes: [], networks: [] }, [newSecret]);
+    throwIfInvalid(`create secret ${name}`, [...validateSecretName(name, name), ...validateStackName(stack)]);
     const existing = findSecretByName(state, name);
-    if (existing !== undefined && ownerOfSecret(state, existing) !== undefined)
+    if (existing !== undefined && stack !== undefined && existing.stack !== stack)
+      throwIfInvalid(`create secret ${name}`, nameTakenErrors(state, existing));
+    if (existing !== undefined && stack === undefined && ownerOfSecret(state, existing) !== undefined)
       throw new DavitError("conflict", `cannot create secret ${name}: it belongs to stack ${existing.stack}`, {
         hint: "change the file, variable or command that the Compose file reads it from, and deploy the stack; or choose another name",
       });
@@ -43,7 +54,8 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
         { hint: "create another secret, set x-davit.backup.password to its name, and use a new repository" },
       );
     const changeSet = new ChangeSet();
-    const plannedChange = storeSecret(state, newSecret, undefined, context, changeSet);
+    const labels = newSecret.labels ?? existing?.labels ?? {};
+    const plannedChange = storeSecret(state, { ...newSecret, labels }, stack, context, changeSet);
     const isThisSecret = (item: MissingItem): boolean => item.kind === "secret" && item.name === name;
     if (
       plannedChange.kind === "unchanged" &&
@@ -51,7 +63,7 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
       !itemsMissingAfterRestore(state).some(isThisSecret)
     )
       return unchanged(existing);
-    updateServices(state, newSecret, context, changeSet);
+    updateServices(state, newSecret, stack, context, changeSet);
     const outcome = changeSet.finish(undefined);
     const stored = outcome.changes.find((change) => change.op === "put" && change.kind === "secret");
     const result = (stored as { readonly record: Secret } | undefined)?.record ?? existing;
@@ -60,17 +72,25 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean): Command<
   };
 }
 
-function updateServices(state: State, newSecret: IncomingSecret, context: CommandContext, changeSet: ChangeSet): void {
+function updateServices(
+  state: State,
+  newSecret: IncomingSecret,
+  stack: string | undefined,
+  context: CommandContext,
+  changeSet: ChangeSet,
+): void {
   // After a restore of the coordinator, a service may already have this value, and newer values of other secrets.
   const isOutdated = (name: string): boolean =>
     name !== newSecret.name &&
     itemsMissingAfterRestore(state).some((item) => item.kind === "secret" && item.name === name);
   const storedValueOf = secretValueLookup(state, [newSecret]);
   const valueOf: typeof storedValueOf = (name) => (isOutdated(name) ? undefined : storedValueOf(name));
-  const servicesToUpdate = servicesUsingSecret(state, newSecret.name).filter((service) =>
-    secretUses(specOf(state, service).template.container).some(
-      ({ secret, value }) => secret === newSecret.name && value !== newSecret.value.id,
-    ),
+  const servicesToUpdate = servicesUsingSecret(state, newSecret.name).filter(
+    (service) =>
+      (stack === undefined || service.stack === stack) &&
+      secretUses(specOf(state, service).template.container).some(
+        ({ secret, value }) => secret === newSecret.name && value !== newSecret.value.id,
+      ),
   );
   throwIfInvalid(
     `change secret ${newSecret.name}`,

@@ -41,6 +41,12 @@ export function visibleState(state: State, pattern: string): State {
     "cluster",
     [...state.cluster.values()].map((cluster) => visibleCluster(cluster, pattern)),
   );
+  add(
+    "configFile",
+    [...visible.cluster.values()]
+      .flatMap(({ namedConfigs = [] }) => namedConfigs)
+      .flatMap(({ file }) => state.configFile.get(file) ?? []),
+  );
   add("node", [...state.node.values()].map(visibleNode));
   add("nodeStatus", [...state.nodeStatus.values()].map(visibleNodeStatus));
   add("authority", state.authority.values());
@@ -82,7 +88,17 @@ function visibleCluster(cluster: Cluster, pattern: string): Cluster {
   const { id, name, createdAtMs, addressPool, logRetention } = cluster;
   const stackGrants = visibleGrants(cluster, pattern);
   const limits = (cluster.limits ?? []).filter(({ stack }) => stack === undefined || patternsOverlap(pattern, stack));
-  return { id, name, createdAtMs, addressPool, stackGrants, limits, ...(logRetention && { logRetention }) };
+  const namedConfigs = (cluster.namedConfigs ?? []).filter(({ stack }) => matchesStack(pattern, stack));
+  return {
+    id,
+    name,
+    createdAtMs,
+    addressPool,
+    stackGrants,
+    limits,
+    namedConfigs,
+    ...(logRetention && { logRetention }),
+  };
 }
 
 function visibleNode({ meshEndpoint: _meshEndpoint, ...node }: Node): Node {

@@ -14,6 +14,7 @@ import type { RemovedNode, VolumeDeletion } from "./host-leftovers.ts";
 import type { MeshEndpoint } from "./mesh-endpoint.ts";
 import type { ConfigFile } from "./mounts.ts";
 import type { Move } from "./move.ts";
+import type { NamedConfig } from "./named-config.ts";
 import type { NodeConditions } from "./node-conditions.ts";
 import type { NotificationChannel } from "./notification-channel.ts";
 import type { PublishedPort } from "./published-port.ts";
@@ -91,6 +92,8 @@ export type Cluster = {
   readonly dashboard?: DashboardSettings;
   /** What confined tokens may use in each stack. Sorted by stack. */
   readonly stackGrants?: readonly StackGrants[];
+  /** Sorted by name. Read it with `namedConfigsOf`. */
+  readonly namedConfigs?: readonly NamedConfig[];
 };
 
 export const DEFAULT_MESH_PORT = 51_820;

@@ -3,6 +3,7 @@
 // only after every node, including disconnected ones, has removed it from its routes. Otherwise a node that returns
 // with old routes would send connections to the wrong service. Pure.
 
+import { namedConfigsOf } from "../model/named-config.ts";
 import { oldestAppliedGeneration } from "../facts/nodes.ts";
 import { hasReleasedResources } from "../facts/tasks.ts";
 import type { ServiceId } from "../model/ids.ts";
@@ -75,12 +76,13 @@ export function planRemovedService(
     builder.steps.push({ kind: "removeServiceRecords", serviceId, versions, runs });
 }
 
-/** Deletes config contents that no stored version mounts and no volume uses as its initial files. */
+/** Deletes config contents that no stored version mounts, and that no volume and no named config needs. */
 export function pruneConfigs(builder: PlanBuilder, state: State): void {
   if (state.configFile.size === 0) return;
   const mountedIds = usedConfigIds([...state.serviceVersion.values()].map((version) => version.spec.template));
-  const initialVolumeFiles = new Set([...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []));
-  const ids = [...state.configFile.keys()].filter((id) => !mountedIds.has(id) && !initialVolumeFiles.has(id)).sort();
+  const initialVolumeFiles = [...state.volume.values()].flatMap((volume) => volume.folder?.parts ?? []);
+  const neededIds = new Set([...initialVolumeFiles, ...namedConfigsOf(state).map(({ file }) => file)]);
+  const ids = [...state.configFile.keys()].filter((id) => !mountedIds.has(id) && !neededIds.has(id)).sort();
   if (ids.length > 0) builder.steps.push({ kind: "removeConfigs", ids });
 }
 

@@ -41,6 +41,8 @@ describe("what a confined token sees", () => {
       search: { from: {} },
       "run-templates": stack({}, {}, "shop"),
       "PUT /v1/stacks/{name}": stack({}, {}, "shop"),
+      "POST /v1/stacks/{name}/secrets": { name: "shop_key", data: btoa("y") },
+      "PUT /v1/services/{ref}": { spec: stack({}, {}, "shop").services[0] },
       "PUT /v1/secrets/{name}": { data: btoa("y"), replace: true },
     };
     const queries: Record<string, string> = {

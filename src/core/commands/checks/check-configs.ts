@@ -99,7 +99,7 @@ function folderProblem(parts: readonly string[], contents: ReadonlyMap<string, s
   }
 }
 
-function contentProblem(
+export function contentProblem(
   config: ConfigFile,
   bytes: Uint8Array,
   hashBytes: (bytes: Uint8Array) => string,

@@ -128,7 +128,7 @@ function validateSecretChange(
   return [error];
 }
 
-function nameTakenErrors(state: State, existing: Secret): readonly ValidationError[] {
+export function nameTakenErrors(state: State, existing: Secret): readonly ValidationError[] {
   const hasConfinedOwner = [...state.userToken.values()].some(
     ({ confined, stack = "" }) => confined === true && matchesStack(stack, existing.stack),
   );

@@ -49,9 +49,7 @@ export const VOLUME_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
  * services outside this stack.
  */
 export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[], context: CommandContext): void {
-  const errors: ValidationError[] = [];
-  if (!isStackName(spec.name))
-    errors.push(validationError("name", `'${spec.name}' is not a valid stack name: ${STACK_NAME_RULE}`));
+  const errors = [...validateStackName(spec.name)];
   if (spec.services.length > MAX_SERVICES)
     errors.push({
       code: "too_large",
@@ -82,6 +80,12 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
     ...validateVolumeReplicas(spec),
   );
   throwIfInvalid(`deploy ${spec.name}`, errors);
+}
+
+/** Undefined means no stack, which is valid. */
+export function validateStackName(name: string | undefined): readonly ValidationError[] {
+  if (name === undefined || isStackName(name)) return [];
+  return [validationError("name", `'${name}' is not a valid stack name: ${STACK_NAME_RULE}`)];
 }
 
 /** Like `checkStack`, but for a single service. */

@@ -29,7 +29,7 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
   if (existing !== undefined && existing.stack !== spec.stack) {
     throw nameTakenError("service", spec.name, existing.stack);
   }
-  checkPorts(spec, [...specsOutsideStack(state, deploy.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
+  checkPorts(spec, [...specsOutsideStack(state, spec.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
   if (existing === undefined) createService(deploy, spec);
   else if (!updateServiceIfChanged(deploy, existing, spec)) {
     deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
@@ -107,7 +107,8 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
     );
   }
   const modeChange = describeModeChange(service.mode, spec.mode);
-  const force = deploy.servicesToRestart.has(spec.name) && !isJobMode(spec.mode);
+  const followsDependency = deploy.servicesToRestart.has(spec.name) && !isJobMode(spec.mode);
+  const force = followsDependency || deploy.isForced === true;
   const imageDigest = nextImageDigest(current, spec, context, force);
   const isNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
   if (!isNewVersion && modeChange === undefined && !force && service.stopped !== true) return false;
@@ -115,7 +116,8 @@ function updateServiceIfChanged(deploy: DeployContext, service: Service, spec: S
     ...describeDigestChange(current, { spec, imageDigest }),
     ...(isNewVersion ? describeSpecChange(current.spec, spec) : []),
     ...(modeChange === undefined ? [] : [modeChange]),
-    ...(force ? ["restarted together with a service that it depends on"] : []),
+    ...(followsDependency ? ["restarted together with a service that it depends on"] : []),
+    ...(deploy.isForced === true ? ["all tasks replaced (--force)"] : []),
     ...(service.stopped === true ? ["started"] : []),
   ]);
   const change = { createsVersion: isNewVersion, force, reason: description };
@@ -168,7 +170,7 @@ export function removeServicesExcept(deploy: DeployContext, namesToKeep: Readonl
 }
 
 /** Returns the specifications of all services outside the stack. */
-export function specsOutsideStack(state: State, stack: string): readonly ServiceSpec[] {
+export function specsOutsideStack(state: State, stack: string | undefined): readonly ServiceSpec[] {
   return [...state.service.values()]
     .filter((service) => service.stack !== stack)
     .map((service) => specOf(state, service));

@@ -152,7 +152,7 @@ function sharedVolumeWarnings(state: State, spec: StackSpec, stackServices: read
   return spec.services.flatMap((service) => globalVolumeWarnings(state, service, services, spec.volumes));
 }
 
-function checkRoutes(state: State, { name, services }: StackSpec): void {
+export function checkRoutes(state: State, { name, services }: StackSpec): void {
   throwIfInvalid(`deploy ${name}`, [
     ...findDashboardConflicts(services, dashboardOf(state)),
     ...validateCertificateReferences(services, state),
@@ -160,7 +160,7 @@ function checkRoutes(state: State, { name, services }: StackSpec): void {
 }
 
 /** Like `checkStack`, but allows dependencies on services that are not deployed yet. */
-function checkPartOfStack(
+export function checkPartOfStack(
   spec: StackSpec,
   otherServices: readonly ServiceSpec[],
   outsideServices: readonly ServiceSpec[],

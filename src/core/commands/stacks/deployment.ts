@@ -19,6 +19,8 @@ export type DeployContext = {
   readonly stack: string;
   /** Services that restart because a dependency changes. */
   readonly servicesToRestart: ReadonlySet<string>;
+  /** Set if the user wants new tasks even for unchanged services. */
+  readonly isForced?: boolean;
   /** Allocates a virtual IP address for a service. */
   readonly allocateAddress: () => string;
   /** The published ports that were assigned to each service, by service name. */

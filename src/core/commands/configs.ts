@@ -1,0 +1,155 @@
+// Defines the commands for named configs. Changing the contents creates a new version of each service that mounts
+// them. Pure.
+
+import type { ConfigRequest } from "../../contract/configs.ts";
+import { deepEqual } from "../model/canonical.ts";
+import { DavitError } from "../model/errors.ts";
+import { invariant } from "../model/invariant.ts";
+import { MAX_STACK_CONFIG_BYTES, type Mount } from "../model/mounts.ts";
+import { type NamedConfig, namedConfigsOf } from "../model/named-config.ts";
+import type { Service } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+import { ChangeSet, checkRecordVersion, type IfMatch } from "./change-set.ts";
+import { contentProblem } from "./checks/check-configs.ts";
+import { validateStackName, VOLUME_NAME } from "./checks/check-spec.ts";
+import { throwIfInvalid, validationError } from "./checks/validation-error.ts";
+import { type Command, type CommandContext, unchanged } from "./command.ts";
+import { findByNameOrId } from "./resolve.ts";
+import { applySpec, restartDependents, serviceEvent } from "./services.ts";
+import { specOf } from "./versions.ts";
+
+/** The limits for each stack, and for the shared configs. Every change of a config rewrites the cluster's record. */
+const MAX_CONFIGS = 500;
+const MAX_LABEL_CHARS = 4_096;
+
+type ConfigInput = ConfigRequest & { readonly name: string; readonly ifMatch?: IfMatch | undefined };
+
+/** Creates a config. With `ifMatch`, changes an existing one. */
+export function putConfig(input: ConfigInput): Command<NamedConfig> {
+  return (state, context) => {
+    const { name, stack, data, labels = {}, ifMatch } = input;
+    const file = context.hashBytes(Buffer.from(data, "base64"));
+    checkInput(input, file, context);
+    const existing = namedConfigsOf(state).find((config) => config.name === name);
+    if (existing !== undefined && (ifMatch === undefined || existing.stack !== stack))
+      throw new DavitError("already_exists", `cannot create config ${name}: it exists`, {
+        hint: "choose another name, or remove that config first",
+      });
+    checkRecordVersion(`config ${name}`, existing, ifMatch);
+    if (existing?.file === file && deepEqual(existing.labels, labels)) return unchanged(existing);
+    const others = namedConfigsOf(state).filter((config) => config !== existing);
+    checkRoom(state, input, others);
+    const config: NamedConfig = {
+      id: existing?.id ?? context.newId<"config">(),
+      index: (existing?.index ?? 0) + 1,
+      name,
+      ...(stack === undefined ? {} : { stack }),
+      labels,
+      file,
+      createdAtMs: existing?.createdAtMs ?? context.nowMs,
+      updatedAtMs: context.nowMs,
+    };
+    const changeSet = new ChangeSet();
+    if (!state.configFile.has(file)) changeSet.addChange({ op: "put", kind: "configFile", record: { id: file, data } });
+    storeConfigs(state, changeSet, [...others, config]);
+    addEvent(changeSet, config, existing === undefined ? "created" : "updated");
+    if (existing !== undefined && existing.file !== file) updateServices(state, changeSet, existing, file, context);
+    return changeSet.finish(config);
+  };
+}
+
+/** Throws `in_use` while a service mounts the config. */
+export function removeConfig(ref: string, ifMatch: IfMatch | undefined): Command<undefined> {
+  return (state) => {
+    const config = findByNameOrId("config", namedConfigsOf(state), ref);
+    checkRecordVersion(`config ${config.name}`, config, ifMatch);
+    const users = servicesUsingConfig(state, config).map(({ name }) => name);
+    if (users.length > 0)
+      throw new DavitError("in_use", `cannot remove config ${config.name}: it is used by ${users.join(", ")}`, {
+        hint: "first remove the config from those services, or remove them",
+      });
+    const changeSet = new ChangeSet();
+    const others = namedConfigsOf(state).filter((other) => other !== config);
+    storeConfigs(state, changeSet, others);
+    addEvent(changeSet, config, "removed");
+    return changeSet.finish(undefined);
+  };
+}
+
+/** Returns the services that mount the config's current contents, sorted by name. */
+export function servicesUsingConfig(state: State, config: NamedConfig): readonly Service[] {
+  return [...state.service.values()]
+    .filter((service) => specOf(state, service).template.container.mounts.some((mount) => isMountOf(mount, config)))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+function isMountOf(mount: Mount, { name, file }: NamedConfig): boolean {
+  return mount.kind === "config" && mount.name === name && mount.config === file;
+}
+
+function checkInput({ name, stack, data, labels }: ConfigInput, id: string, context: CommandContext): void {
+  const contents = contentProblem({ id, data }, Buffer.from(data, "base64"), context.hashBytes);
+  const problems = [
+    !VOLUME_NAME.test(name) && "a name has 1–255 characters of [a-zA-Z0-9_.-], and starts with a letter or digit",
+    contents !== undefined && `its data ${contents}`,
+    JSON.stringify(labels ?? {}).length > MAX_LABEL_CHARS && `its labels have more than ${MAX_LABEL_CHARS} characters`,
+    // Otherwise a confined token could take the names that other stacks need.
+    context.isConfined === true && !name.startsWith(`${stack}_`) && `a confined token needs a name like ${stack}_NAME`,
+  ];
+  throwIfInvalid(`create config ${name}`, [
+    ...validateStackName(stack),
+    ...problems.flatMap((problem) => (problem === false ? [] : validationError(name, problem))),
+  ]);
+}
+
+function checkRoom(state: State, { name, stack, data }: ConfigInput, others: readonly NamedConfig[]): void {
+  const ofStack = others.filter((config) => config.stack === stack);
+  const chars = ofStack.reduce((sum, { file }) => sum + (state.configFile.get(file)?.data.length ?? 0), data.length);
+  if (ofStack.length < MAX_CONFIGS && (chars * 3) / 4 <= MAX_STACK_CONFIG_BYTES) return;
+  const owner = stack === undefined ? "the cluster can have" : `the stack ${stack} can have`;
+  throw new DavitError(
+    "too_large",
+    `cannot store config ${name}: ${owner} ${MAX_CONFIGS} configs, with ${MAX_STACK_CONFIG_BYTES / 1_048_576} MiB together`,
+    { hint: "remove configs that no service uses: davit docker config rm NAME" },
+  );
+}
+
+function storeConfigs(state: State, changeSet: ChangeSet, configs: readonly NamedConfig[]): void {
+  const [cluster] = state.cluster.values();
+  invariant(cluster !== undefined, "the cluster has no record");
+  const namedConfigs = configs.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, namedConfigs } });
+}
+
+function addEvent(changeSet: ChangeSet, { id, name, stack }: NamedConfig, verb: string): void {
+  changeSet.addEvent({
+    type: `config.${verb}`,
+    subject: { kind: "config", id, name },
+    ...(stack === undefined ? {} : { stack }),
+    message: `config ${name} ${verb}`,
+  });
+}
+
+/** A stack's config changes only that stack's services, because the caller may have no rights to others. */
+function updateServices(
+  state: State,
+  changeSet: ChangeSet,
+  before: NamedConfig,
+  file: string,
+  context: CommandContext,
+): void {
+  const reason = `config ${before.name} changed`;
+  const updated = servicesUsingConfig(state, before)
+    .filter(({ stack }) => before.stack === undefined || stack === before.stack)
+    .map((service) => {
+      const { template, ...rest } = specOf(state, service);
+      const mounts = template.container.mounts.map((mount) =>
+        isMountOf(mount, before) ? { ...mount, config: file } : mount,
+      );
+      const spec = { ...rest, template: { ...template, container: { ...template.container, mounts } } };
+      const next = applySpec(state, changeSet, service, spec, { createsVersion: true, force: false, reason }, context);
+      changeSet.addEvent(serviceEvent("service.updated", next, reason));
+      return next;
+    });
+  restartDependents(state, changeSet, updated, context);
+}

@@ -1,0 +1,156 @@
+// Creates or replaces one service from its whole specification. Unlike a deployment of a stack, it changes no existing
+// volume or network, takes its configs from the stored ones, and allows a service without a stack. Pure.
+
+import type { ServiceRequest } from "../../contract/services.ts";
+import { deepEqual } from "../model/canonical.ts";
+import { DavitError } from "../model/errors.ts";
+import type { Mount } from "../model/mounts.ts";
+import { namedConfigsOf } from "../model/named-config.ts";
+import type { Service } from "../model/records.ts";
+import type { ServiceSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
+import type { State } from "../model/world.ts";
+import { usedConfigIds } from "../assignments/assignments.ts";
+import { ChangeSet } from "./change-set.ts";
+import { globalVolumeWarnings } from "./checks/check-global-volumes.ts";
+import type { Command, CommandContext } from "./command.ts";
+import { withStoredImage } from "./images.ts";
+import { assignPublishedPorts } from "./published-ports.ts";
+import { withMissingItemsResolved } from "./restore.ts";
+import { createAddressAllocator } from "./service-address.ts";
+import { findServiceForUpdate, restartDependents, type ServiceRef } from "./services.ts";
+import { deployService } from "./stacks/deploy-services.ts";
+import { checkPartOfStack, checkRoutes, type DeployResult } from "./stacks/deploy-stack.ts";
+import { deployVolume } from "./stacks/deploy-volumes.ts";
+import { missingStandbyWarnings, serviceWarnings } from "./stacks/deploy-warnings.ts";
+import type { DeployContext } from "./stacks/deployment.ts";
+import { resolveSecrets } from "./stacks/stack-secrets.ts";
+import { specOf } from "./versions.ts";
+
+/** The checks need the name of a stack, also for a service without one. It appears in their messages. */
+const NO_STACK = "service";
+
+/** Creates the service, or replaces the specification of `target`. Throws like `deployStack`. */
+export function deployOneService(
+  request: ServiceRequest,
+  target?: ServiceRef & { readonly force: boolean },
+): Command<DeployResult> {
+  return (state, context) => {
+    const existing = target && findServiceForUpdate(state, "update", target);
+    const stack = request.spec.stack ?? NO_STACK;
+    const newVolumes = (request.volumes ?? []).filter(({ name }) => findVolume(state, name) === undefined);
+    const withImage = withStoredImage(state, `deploy ${request.spec.name}`, request.spec);
+    context.authorizeStack?.({ name: stack, services: [withImage], volumes: newVolumes, networks: [] }, []);
+    checkIdentity(state, request.spec, existing);
+    for (const volume of request.volumes ?? []) checkVolume(state, request.spec, volume);
+    const [spec = withImage] = resolveSecrets(state, stack, [resolveConfigs(state, withImage, existing, context)], []);
+    const others = [...state.service.values()].filter((one) => one !== existing).map((one) => specOf(state, one));
+    const siblings = others.filter((other) => other.stack === spec.stack);
+    const asStack = describeAsStack(state, stack, spec, newVolumes);
+    const outside = others.filter((other) => other.stack !== spec.stack);
+    checkPartOfStack(asStack, siblings, outside, context);
+    checkRoutes(state, asStack);
+    const deploy: DeployContext = {
+      state,
+      context,
+      changeSet: new ChangeSet(),
+      steps: [],
+      warnings: [
+        ...serviceWarnings(state, [spec]),
+        ...globalVolumeWarnings(state, spec, [...others, spec], asStack.volumes),
+        ...missingStandbyWarnings([spec], context),
+      ],
+      stack,
+      servicesToRestart: new Set(),
+      isForced: target?.force === true,
+      allocateAddress: createAddressAllocator(state),
+      ports: assignPublishedPorts(state, spec.stack, [...siblings, spec], context),
+    };
+    for (const volume of newVolumes) deployVolume(deploy, volume);
+    deployService(deploy, spec, [...siblings, spec]);
+    const step = deploy.steps.at(-1);
+    if (existing !== undefined && step?.eventType === "service.updated" && step.replacesTasks)
+      restartDependents(state, deploy.changeSet, [existing], context);
+    const outcome = deploy.changeSet.finish({ stack, steps: deploy.steps, warnings: deploy.warnings });
+    return withMissingItemsResolved(state, (item) => item.kind === "service" && item.name === spec.name, outcome);
+  };
+}
+
+function checkIdentity(state: State, { name, stack }: ServiceSpec, existing: Service | undefined): void {
+  if (existing === undefined && [...state.service.values()].some((service) => service.name === name))
+    throw new DavitError("already_exists", `cannot create service ${name}: it exists`, {
+      hint: "update that service, or choose another name",
+    });
+  if (existing !== undefined && (existing.name !== name || existing.stack !== stack))
+    throw new DavitError("invalid_input", `cannot update ${existing.name}: its name and its stack cannot change`, {
+      hint: "create a new service, and remove this one",
+    });
+}
+
+function findVolume(state: State, name: string): VolumeSpec | undefined {
+  return [...state.volume.values()].find((volume) => volume.name === name);
+}
+
+/** Throws unless the volume is new, or the existing one has the requested driver. */
+function checkVolume(state: State, service: ServiceSpec, volume: VolumeSpec): void {
+  const { name, stack, driver, driverOpts, backup, copy, folder } = volume;
+  if (stack !== service.stack || (backup ?? copy ?? folder) !== undefined)
+    throw new DavitError(
+      "invalid_input",
+      `cannot deploy ${service.name}: volume ${name} must be in the service's stack, without backups, copies or files`,
+      { hint: "deploy a Compose file instead" },
+    );
+  const existing = findVolume(state, name);
+  const isDefault = driver === "local" && Object.keys(driverOpts).length === 0;
+  if (existing === undefined || isDefault) return;
+  if (existing.driver !== driver || !deepEqual(existing.driverOpts, driverOpts))
+    throw new DavitError(
+      "conflict",
+      `cannot deploy ${service.name}: volume ${name} exists, and the driver and options of a volume cannot change`,
+      { hint: "give the new volume another name and copy the data" },
+    );
+}
+
+/**
+ * Replaces the IDs of named configs by those of their contents. Other contents must be mounted already, so that nobody
+ * can read the config of another stack by naming its hash.
+ */
+function resolveConfigs(
+  state: State,
+  spec: ServiceSpec,
+  existing: Service | undefined,
+  { isConfined }: CommandContext,
+): ServiceSpec {
+  const { template } = spec;
+  const mountedIds = usedConfigIds(existing === undefined ? [] : [specOf(state, existing).template]);
+  const named = namedConfigsOf(state).filter(({ stack }) => isConfined !== true || stack === spec.stack);
+  const mounts = template.container.mounts.map((mount): Mount => {
+    if (mount.kind !== "config" && mount.kind !== "folder") return mount;
+    if ((mount.kind === "config" ? [mount.config] : mount.parts).every((id) => mountedIds.has(id))) return mount;
+    const config = named.find(({ id }) => mount.kind === "config" && id === mount.config);
+    if (config !== undefined && mount.kind === "config") return { ...mount, name: config.name, config: config.file };
+    throw new DavitError("not_found", `cannot deploy ${spec.name}: there is no config '${mount.name}'`, {
+      hint: "list the configs: davit docker config ls",
+    });
+  });
+  return { ...spec, template: { ...template, container: { ...template.container, mounts } } };
+}
+
+/** Describes the service and the objects that it uses as a stack, so that the checks of a deployment apply. */
+function describeAsStack(state: State, stack: string, spec: ServiceSpec, newVolumes: readonly VolumeSpec[]): StackSpec {
+  const { container, networks } = spec.template;
+  const mounted = [...state.volume.values()].filter(({ name }) =>
+    container.mounts.some((mount) => mount.kind === "volume" && mount.volume === name),
+  );
+  return {
+    name: stack,
+    services: [{ ...spec, stack }],
+    volumes: [...mounted, ...newVolumes].map(({ backup: _backup, folder: _folder, ...volume }) => ({
+      ...volume,
+      stack,
+    })),
+    networks: [...state.network.values()]
+      .filter(({ name }) => networks.some(({ network }) => network === name))
+      .map((network) => ({ ...network, stack })),
+    configs: [...usedConfigIds([spec.template])].flatMap((id) => state.configFile.get(id) ?? []),
+  };
+}

@@ -1,0 +1,69 @@
+// Defines the commands that create and remove one network, outside a deployment. Pure.
+
+import type { NetworkRequest } from "../../contract/networks.ts";
+import { DavitError } from "../model/errors.ts";
+import type { Network } from "../model/records.ts";
+import { ChangeSet } from "./change-set.ts";
+import { validateStackName } from "./checks/check-spec.ts";
+import { validateNetworkNames } from "./checks/check-texts.ts";
+import { throwIfInvalid } from "./checks/validation-error.ts";
+import type { Command } from "./command.ts";
+import { findByNameOrId } from "./resolve.ts";
+import { specOf } from "./versions.ts";
+
+/** An external network has no owner, because stacks only refer to it. Creating it gives it one. */
+export function createNetwork(request: NetworkRequest): Command<Network> {
+  return (state, context) => {
+    const { name, stack, internal = false, labels = {} } = request;
+    const spec = {
+      name,
+      ...(stack === undefined ? {} : { stack }),
+      driver: "davit",
+      internal,
+      labels,
+      external: false,
+    };
+    if (stack !== undefined) context.authorizeStack?.({ name: stack, services: [], volumes: [], networks: [spec] }, []);
+    throwIfInvalid(`create network ${name}`, [...validateStackName(stack), ...validateNetworkNames([spec])]);
+    const [cluster] = state.cluster.values();
+    if (request.needsEncryption === true && cluster?.encryption === "off")
+      throw new DavitError("not_supported", `cannot create the encrypted network ${name}: the cluster encrypts none`, {
+        hint: "remove the option, or use a cluster that was created without --encryption off",
+      });
+    const existing = [...state.network.values()].find((network) => network.name === name);
+    if (existing !== undefined && !existing.external)
+      throw new DavitError("already_exists", `network with name ${name} already exists`, {
+        hint: "use that network, or choose another name",
+      });
+    const changeSet = new ChangeSet();
+    const id = existing?.id ?? context.newId<"network">();
+    const record = { ...spec, id, createdAtMs: existing?.createdAtMs ?? context.nowMs };
+    if (existing === undefined) changeSet.create("network", record);
+    else changeSet.replace("network", existing, record);
+    const subject = { kind: "network", id, name };
+    changeSet.addEvent({ type: "network.created", subject, message: `network ${name} created` });
+    return changeSet.finish({ ...record, index: (existing?.index ?? 0) + 1 });
+  };
+}
+
+/** Throws `in_use` while a service is on the network. */
+export function removeNetwork(ref: string): Command<undefined> {
+  return (state, { isConfined }) => {
+    const network = findByNameOrId("network", state.network.values(), ref);
+    const { id, name } = network;
+    const members = [...state.service.values()]
+      .filter((service) => specOf(state, service).template.networks.some((one) => one.network === name))
+      .map((service) => (isConfined === true && service.stack !== network.stack ? "another stack" : service.name));
+    if (members.length > 0)
+      throw new DavitError(
+        "in_use",
+        `cannot remove network ${name}: it is used by ${[...new Set(members)].sort().join(", ")}`,
+        { hint: "first remove the network from those services, or remove them" },
+      );
+    const changeSet = new ChangeSet();
+    changeSet.remove("network", network);
+    const subject = { kind: "network", id, name };
+    changeSet.addEvent({ type: "network.removed", subject, message: `network ${name} removed` });
+    return changeSet.finish(undefined);
+  };
+}

@@ -1,0 +1,56 @@
+// Handles the Docker API's requests about the server itself: ping, version and info.
+
+import { TASK_HISTORY_LIMIT } from "../core/model/records.ts";
+import type { Handlers } from "./handler.ts";
+import { toSwarmNode } from "./views.ts";
+
+/** Docker 29 refuses servers before 1.44. Older clients lower the version by themselves. */
+export const API_VERSION = "1.50";
+const MIN_API_VERSION = "1.24";
+
+export const SYSTEM_HANDLERS: Handlers = {
+  "GET /_ping": () => new Response("OK"),
+  "HEAD /_ping": () => new Response(null),
+  "GET /version": async ({ client }) => {
+    const { version } = await client("GET /v1/version");
+    const details = { ApiVersion: API_VERSION, MinAPIVersion: MIN_API_VERSION, Os: "linux" };
+    const Components = [{ Name: "davit", Version: version, Details: details }];
+    return Response.json({ Platform: { Name: "davit" }, Version: version, ...details, Components });
+  },
+  "GET /info": async ({ client, cluster, nowMs }) => {
+    const [{ version, clusterId, addressPool }, nodes] = await Promise.all([
+      client("GET /v1/version"),
+      cluster.nodes(),
+    ]);
+    const managers = nodes.map(toSwarmNode).filter(({ Spec }) => Spec.Role === "manager");
+    const sum = (amount: "cpus" | "memoryBytes"): number =>
+      Math.round(nodes.reduce((total, { resources }) => total + resources[amount], 0));
+    return Response.json({
+      ID: clusterId,
+      Name: "davit",
+      ServerVersion: version,
+      OperatingSystem: "davit",
+      OSType: "linux",
+      NCPU: sum("cpus"),
+      MemTotal: sum("memoryBytes"),
+      SystemTime: new Date(nowMs()).toISOString(),
+      Swarm: {
+        // The socket is on no node. `self` means the first manager, as it does for most users of Swarm.
+        NodeID: managers[0]?.ID ?? "",
+        NodeAddr: managers[0]?.Status.Addr ?? "",
+        LocalNodeState: "active",
+        ControlAvailable: true,
+        Error: "",
+        Nodes: nodes.length,
+        Managers: managers.length,
+        Cluster: {
+          ID: clusterId,
+          Spec: { Orchestration: { TaskHistoryRetentionLimit: TASK_HISTORY_LIMIT } },
+          DefaultAddrPool: [addressPool],
+          SubnetSize: 24,
+        },
+      },
+      Warnings: ["This server is a davit cluster. The fields about containers, images and Raft do not apply."],
+    });
+  },
+};
