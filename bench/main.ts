@@ -1,7 +1,7 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
 // [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [logs] [swarm] [takeover]
-// [standby] [volumes] [restore] [limits]]. It builds davit, unless DAVIT_BINARY names a binary.
+// [standby] [volumes] [restore] [limits] [blobs]]. It builds davit, unless DAVIT_BINARY names a binary.
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -11,6 +11,7 @@ import { cleanLab, type Cluster, startCluster } from "../test/lab/cluster.ts";
 import { BENCH_PLACE, Lab, placeFrom } from "../test/lab/lab.ts";
 import { runOrThrow } from "../test/lab/run-command.ts";
 import { measureApi } from "./api.ts";
+import { measureBlobs } from "./blobs.ts";
 import { measureCompose } from "./compose.ts";
 import { measureDashboard } from "./dashboard.ts";
 import { measureFunctions } from "./functions.ts";
@@ -54,6 +55,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   ingress: inCluster(measureIngress),
   waking: inCluster(measureWaking),
   functions: inCluster(measureFunctions),
+  blobs: inCluster(measureBlobs, 1),
   logs: inCluster(measureLogSearch, 1),
   swarm: inCluster(measureAgainstSwarm),
   takeover: measureTakeover,

@@ -81,7 +81,9 @@ function deployHandler(
     const guardedDeploy = ifStackUnchanged(
       name,
       ifMatch,
-      withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) => deploy(state, { ...context, source })),
+      withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) =>
+        deploy(state, { ...context, source, isDryRun: query.dryRun === true }),
+      ),
     );
     const { command, warnings } = await withImageDigests(backend, guardedDeploy, query.pull);
     if (query.dryRun === true) {

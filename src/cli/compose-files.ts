@@ -14,6 +14,7 @@ import type { Variables } from "../compose/tree/interpolate.ts";
 import type { MapNode, Problem } from "../compose/tree/node.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { StackSpec } from "../core/model/service-spec.ts";
+import type { PackedFolder } from "../core/model/stored-folder.ts";
 import { isStackName, STACK_NAME_RULE } from "../core/model/stack-name.ts";
 import { readContexts } from "./clusters/saved-contexts.ts";
 import { hashBytes, readDiskFile } from "./compose-disk.ts";
@@ -83,6 +84,7 @@ export type ComposeResult = {
   readonly stack: StackSpec;
   readonly merged: MapNode;
   readonly builds: readonly BuildSpec[];
+  readonly folders: readonly PackedFolder[];
   readonly secrets: readonly SecretSource[];
   /** The absolute project directory. */
   readonly directory: string;
@@ -105,9 +107,9 @@ export async function readCompose(
     import("../compose/diagnostics.ts"),
   ]);
   for (const warning of renderWarnings(loadResult.warnings)) printInfo(context, `warning: ${warning}`);
-  const { stack, merged, builds, secrets = [], problems, directory } = loadResult;
+  const { stack, merged, builds, folders = [], secrets = [], problems, directory } = loadResult;
   if (stack !== undefined && merged !== undefined && builds !== undefined)
-    return { stack, merged, builds, secrets, directory };
+    return { stack, merged, builds, folders, secrets, directory };
   const files = flags.file ?? [];
   throw new DavitError(
     "invalid_input",
@@ -260,8 +262,8 @@ export async function loadWithBundles(
   const findBundle = (path: string): BundleResult | undefined => bundles.get(path) ?? void unbundledPaths.add(path);
   const loadResult = loadStack({ ...input, findBundle });
   if (unbundledPaths.size === 0) return loadResult;
-  const { bundleFunction } = await import("./function/bundle.ts");
-  for (const path of unbundledPaths) bundles.set(path, await bundleFunction(path, cwd));
+  const { bundleWithFiles } = await import("./function/files-bundle.ts");
+  for (const path of unbundledPaths) bundles.set(path, await bundleWithFiles(path, cwd));
   return loadStack({ ...input, findBundle });
 }
 

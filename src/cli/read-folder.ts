@@ -12,10 +12,15 @@ import {
   MAX_FOLDER_ENTRIES,
   MAX_FOLDER_FILES,
 } from "../core/model/folder-contents.ts";
+import { type LocalEntry, MAX_MOUNTED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../core/model/stored-folder.ts";
 
 /** Placeholder files, whose only purpose is to keep an empty directory in a Git repository. */
 const PLACEHOLDERS: ReadonlySet<string> = new Set([".gitkeep", ".keep", ".gitignore"]);
 const PERMISSION_BITS = 0o777;
+
+type Limits = { readonly files: number; readonly bytes: number; readonly entries: number };
+const CONFIG_LIMITS: Limits = { files: MAX_FOLDER_FILES, bytes: MAX_FOLDER_BYTES, entries: MAX_FOLDER_ENTRIES };
+const STORED_LIMITS: Limits = { files: Infinity, bytes: MAX_MOUNTED_FOLDER_BYTES, entries: MAX_STORED_FOLDER_ENTRIES };
 
 type ScannedEntry = { readonly path: string; readonly stats: Stats };
 
@@ -24,6 +29,17 @@ type ScannedEntry = { readonly path: string; readonly stats: Stats };
  * "failed". Never throws.
  */
 export function readFolder(folder: string): FolderContents {
+  const contents = scanFolder(folder, CONFIG_LIMITS, (entry) => toFolderEntry(folder, entry));
+  const listLarge = (): FolderContents<LocalEntry> =>
+    scanFolder(folder, STORED_LIMITS, (entry) => toLocalEntry(folder, entry));
+  return contents.kind === "tooLarge" ? { ...contents, listLarge } : contents;
+}
+
+function scanFolder<Entry>(
+  folder: string,
+  limits: Limits,
+  toEntry: (entry: ScannedEntry) => Entry,
+): FolderContents<Entry> {
   // The path that is being read, for the error result.
   let currentPath = "";
   try {
@@ -45,7 +61,7 @@ export function readFolder(folder: string): FolderContents {
         if (stats.isDirectory()) pendingDirectories.push(currentPath);
         else totals.files++;
         if (stats.isFile()) totals.bytes += stats.size;
-        const exceededLimit = findExceededLimit(totals, scannedEntries.length);
+        const exceededLimit = findExceededLimit(limits, totals, scannedEntries.length);
         if (exceededLimit !== undefined) return { kind: "tooLarge", reason: exceededLimit };
       }
     }
@@ -55,7 +71,7 @@ export function readFolder(folder: string): FolderContents {
       : scannedEntries;
     const entries = includedEntries.map((entry) => {
       ({ path: currentPath } = entry);
-      return toFolderEntry(folder, entry);
+      return toEntry(entry);
     });
     const symlinkTarget = lstatSync(folder).isSymbolicLink() ? { symlinkTarget: realpathSync(folder) } : {};
     return { kind: "ok", entries, skippedPaths, ...symlinkTarget };
@@ -79,12 +95,13 @@ function listNames(folder: string): readonly string[] {
 }
 
 function findExceededLimit(
+  limits: Limits,
   { files, bytes }: { readonly files: number; readonly bytes: number },
   entryCount: number,
 ): string | undefined {
-  if (files > MAX_FOLDER_FILES) return `more than ${MAX_FOLDER_FILES} files`;
-  if (bytes > MAX_FOLDER_BYTES) return `more than ${MAX_FOLDER_BYTES / 1_048_576} MiB`;
-  return entryCount > MAX_FOLDER_ENTRIES ? `more than ${MAX_FOLDER_ENTRIES} files and folders` : undefined;
+  if (files > limits.files) return `more than ${limits.files} files`;
+  if (bytes > limits.bytes) return `more than ${limits.bytes / 1_048_576} MiB`;
+  return entryCount > limits.entries ? `more than ${limits.entries} files and folders` : undefined;
 }
 
 function toFolderEntry(folder: string, { path, stats }: ScannedEntry): FolderEntry {
@@ -93,4 +110,11 @@ function toFolderEntry(folder: string, { path, stats }: ScannedEntry): FolderEnt
   if (stats.isSymbolicLink()) return { kind: "link", path, to: readlinkSync(join(folder, path)) };
   if (stats.isDirectory()) return { kind: "directory", ...metadata };
   return { kind: "file", ...metadata, data: readFileSync(join(folder, path)).toString("base64") };
+}
+
+function toLocalEntry(folder: string, { path, stats }: ScannedEntry): LocalEntry {
+  const mode = stats.mode & PERMISSION_BITS;
+  if (stats.isSymbolicLink()) return { kind: "link", path, to: readlinkSync(join(folder, path)) };
+  if (stats.isDirectory()) return { kind: "directory", path, mode };
+  return { kind: "file", path, mode, sizeBytes: stats.size, read: () => readFileSync(join(folder, path)) };
 }

@@ -27,6 +27,8 @@ import type { ReadFile } from "./tree/disk.ts";
 import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
 import { SizeBudget, interpolateText, type Variables, type ProblemCauses } from "./tree/interpolate.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, type Problem, nonNull } from "./tree/node.ts";
+import type { PackedFolder } from "../core/model/stored-folder.ts";
+import { withSnapshotCommands } from "./x-davit/function-data.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 
@@ -64,6 +66,8 @@ export type LoadResult = {
   readonly stack?: StackSpec;
   /** The images to build. Absent when there are problems. */
   readonly builds?: readonly BuildSpec[];
+  /** The large folders that the stack's services mount. Absent when there are problems. */
+  readonly folders?: readonly PackedFolder[];
   /** The sources of the stack's non-external secrets. Absent when there are problems. */
   readonly secrets?: readonly SecretSource[];
   /** The value of `x-davit.context`: the only cluster that the files may be used with. */
@@ -108,13 +112,13 @@ export function loadStack(input: LoadInput): LoadResult {
   const activeServices = readActiveServices(reader, input, merged);
   const context = { reader, directory: input.directory, environment: project.variables.values };
   const secrets = new Secrets({ ...context, readFile: input.read }, merged, name);
-  const stack = readStack(reader, input, project, merged, name, activeServices, secrets);
+  const { stack, folders } = readStack(reader, input, project, merged, name, activeServices, secrets);
   const buildContext = { ...context, declaredSecrets: get(merged, "secrets") };
   const builds = activeServices.flatMap(([key, map]) => readBuild(buildContext, name, key, map) ?? []);
   return {
     ...toResult(reader, causes, merged, stack),
     ...(contextName === undefined ? {} : { contextName }),
-    ...(reader.problems.length > 0 ? {} : { builds, secrets: secrets.usedSources }),
+    ...(reader.problems.length > 0 ? {} : { builds, folders, secrets: secrets.usedSources }),
   };
 }
 
@@ -179,7 +183,7 @@ function readStack(
   name: string,
   activeServices: readonly (readonly [string, MapNode])[],
   secrets: Secrets,
-): StackSpec {
+): { readonly stack: StackSpec; readonly folders: readonly PackedFolder[] } {
   reader.checkKeys(merged, "", "");
   const environment = project.variables.values;
   const { read: readFile, hash, directory, hasVolume } = input;
@@ -187,7 +191,7 @@ function readStack(
   const declaredVolumes = [...volumes.values()];
   const networks = readNetworks(reader, merged, name, activeServices);
   const fileContext = { reader, readFile, hash, directory, environment };
-  const configs = new Configs(fileContext, merged);
+  const configs = new Configs(fileContext, merged, name);
   const usedNames = new Set(declaredVolumes.map(({ spec }) => spec.name));
   const writablePaths = [...writableSources(merged), ...declaredVolumes.flatMap(({ folder = [] }) => folder)];
   const localInput = { ...fileContext, home: environment["HOME"], stack: name, configs, usedNames, hasVolume };
@@ -220,13 +224,19 @@ function readStack(
   );
   if (reader.problems.length === 0) warnAboutOneShots(reader, activeServices, services);
   const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
-  return {
+  const allSpecs = withFunctions({ ...context, findBundle: input.findBundle }, services, activeServices);
+  const stack = {
     name,
-    services: withFunctions({ ...context, findBundle: input.findBundle }, services, activeServices),
-    volumes: [...nonFolderVolumes, ...localMounts.volumes, ...anonymousVolumes.volumes],
+    services: allSpecs,
+    volumes: [
+      ...nonFolderVolumes.map((volume) => withSnapshotCommands(volume, allSpecs)),
+      ...localMounts.volumes,
+      ...anonymousVolumes.volumes,
+    ],
     networks: neededNetworks([...new Set(networks.values())], services, name),
     ...(configs.usedConfigs.length === 0 ? {} : { configs: configs.usedConfigs }),
   };
+  return { stack, folders: configs.packedFolders };
 }
 
 /** Drops the default network if no service uses it. */

@@ -57,6 +57,8 @@ const folderMountSchema = z.strictObject({
    * core/model/folder-contents.ts).
    */
   parts: texts,
+  /** For a large folder: the reference of the stored image that holds its contents. `parts` is then empty. */
+  image: optional(text),
 });
 export type FolderMount = Infer<typeof folderMountSchema>;
 

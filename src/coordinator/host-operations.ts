@@ -24,6 +24,7 @@ import type { CommitQueue } from "./commit-queue.ts";
 import type { Controller } from "./controllers/controller.ts";
 import type { Coordinator } from "./coordinator.ts";
 import { DigestAdoptionController } from "./images/digest-adoption-controller.ts";
+import { BlobDeliveryController } from "./images/blob-delivery-controller.ts";
 import { ImageCleanupController } from "./images/image-cleanup-controller.ts";
 import { ImageDeliveryController } from "./images/image-delivery-controller.ts";
 import { createImageClient } from "./images/image-client.ts";
@@ -138,6 +139,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
       ...volumeControllers,
       new DigestAdoptionController(context, createAgentCalls(agents)),
       new ImageCleanupController(context, blobs),
+      new BlobDeliveryController(context, blobs, agents),
       new ImageDeliveryController(context, { blobs, imageClient: createImageClient(agents, blobs) }),
     ],
   };

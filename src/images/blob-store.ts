@@ -63,6 +63,18 @@ export class BlobStore implements BlobSource {
     throw new DavitError("storage_failed", `${this.#path(digest)} was damaged`, { hint: "push the image again" });
   }
 
+  /** Throws like `read` if the blob is damaged. */
+  async verify(blob: ImageBlob): Promise<void> {
+    const chunks = this.read(blob);
+    while ((await chunks.next()).done !== true);
+  }
+
+  /** Reads from `start` up to, but not including, `end`. It does not verify the digest. */
+  async *readPart({ digest }: ImageBlob, start: number, end: number): AsyncGenerator<Uint8Array> {
+    await using file = await open(this.#path(digest));
+    yield* readRange(file, start, end);
+  }
+
   /**
    * Returns the blobs that a push must upload. Updates the modification time of existing blobs, so that `deleteUnused` keeps
    * them for this push.

@@ -101,3 +101,19 @@ export async function* limited(bytes: ByteStream, maxBytes: number, tooLarge: ()
 export async function readAsText(bytes: ByteStream): Promise<string> {
   return Buffer.concat(await Array.fromAsync(bytes)).toString();
 }
+
+/** Runs `action` for the items, `count` at a time. After a failure it starts no more, and rejects when all have ended. */
+export async function forEachAtOnce<Item>(
+  items: readonly Item[],
+  count: number,
+  action: (item: Item) => Promise<void>,
+): Promise<void> {
+  const iterator = items.values();
+  const errors: unknown[] = [];
+  const work = async (): Promise<void> => {
+    for (const item of iterator)
+      if (errors.length === 0) await action(item).catch((error: unknown) => errors.push(error));
+  };
+  await Promise.all(Array.from({ length: count }, work));
+  if (errors.length > 0) throw errors[0];
+}

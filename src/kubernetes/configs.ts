@@ -40,11 +40,19 @@ export type FolderFile = {
  */
 export function folderFiles(
   { stack }: StackContext,
-  { name, parts }: Pick<FolderMount, "name" | "parts">,
+  { name, parts, image }: Pick<FolderMount, "name" | "parts" | "image">,
   note: AddNote,
 ): { readonly mapName: string; readonly files: readonly FolderFile[] } {
   const contents = new Map((stack.configs ?? []).map(({ id, data }) => [id, data]));
-  const mapName = configMapName({ name, config: parts.join("-") });
+  const mapName = configMapName({ name, config: parts.concat(image ?? []).join("-") });
+  if (image !== undefined) {
+    note(
+      "volumes",
+      `${name} is too large for a ConfigMap, so the container gets an empty folder`,
+      "put the folder into the image",
+    );
+    return { mapName, files: [] };
+  }
   const data = parts.flatMap((part) => contents.get(part) ?? []);
   if (data.length < parts.length) {
     note("volumes", `the stack does not contain the files of ${name}`, `create a ConfigMap named ${mapName}`);

@@ -2,18 +2,21 @@
 // only their workloads, variables and routes are exported, and a note tells the user which image to build. Pure.
 
 import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isServerlessFunction } from "../core/model/function.ts";
+import { FILES_FOLDER } from "../core/model/function-files.ts";
 import type { ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
 
-/** Removes each function's code bundle: its mount, and the configs that hold its chunks (`parts`). */
+/** Removes each function's code and files: their mounts, and the configs that hold their chunks (`parts`). */
 export function withoutBundles(stack: StackSpec): StackSpec {
   const bundleConfigIds = new Set<string>();
   const services = stack.services.map((spec): ServiceSpec => {
     const { container } = spec.template;
-    const bundle = container.mounts.find(({ target }) => target === BUNDLE_FOLDER);
-    if (!isServerlessFunction(container) || bundle?.kind !== "folder") return spec;
-    for (const part of bundle.parts) bundleConfigIds.add(part);
-    const mounts = container.mounts.filter((mount) => mount !== bundle);
+    if (!isServerlessFunction(container)) return spec;
+    const mounts = container.mounts.filter((mount) => {
+      if (mount.kind !== "folder" || ![BUNDLE_FOLDER, FILES_FOLDER].includes(mount.target)) return true;
+      for (const part of mount.parts) bundleConfigIds.add(part);
+      return false;
+    });
     return { ...spec, template: { ...spec.template, container: { ...container, mounts } } };
   });
   return { ...stack, services, configs: (stack.configs ?? []).filter(({ id }) => !bundleConfigIds.has(id)) };

@@ -86,10 +86,10 @@ test("a local folder counts as small enough to upload if it has at most 200 file
   writeFileSync(join(here, "0"), new Uint8Array(1_048_576));
   expect(entries()).toHaveLength(201);
   writeFileSync(join(here, "1"), "x");
-  expect(readFolder(here)).toEqual({ kind: "tooLarge", reason: "more than 1 MiB" });
+  expect(readFolder(here)).toMatchObject({ kind: "tooLarge", reason: "more than 1 MiB" });
   writeFileSync(join(here, "0"), "");
   writeFileSync(join(here, "more"), "");
-  expect(readFolder(here)).toEqual({ kind: "tooLarge", reason: "more than 200 files" });
+  expect(readFolder(here)).toMatchObject({ kind: "tooLarge", reason: "more than 200 files" });
 });
 
 test.each([
@@ -143,5 +143,5 @@ test("whatever paths an uploaded folder contains, they are either refused or wri
 test("the limit on the entries of a folder counts files and folders together", () => {
   for (let index = 0; index < 900; index++) mkdirSync(join(here, `folder-${index}`));
   for (let index = 0; index < 150; index++) writeFileSync(join(here, `file-${index}`), "");
-  expect(readFolder(here)).toEqual({ kind: "tooLarge", reason: "more than 1000 files and folders" });
+  expect(readFolder(here)).toMatchObject({ kind: "tooLarge", reason: "more than 1000 files and folders" });
 });

@@ -1,5 +1,6 @@
 // Loads Compose texts from an in-memory project directory. Used by all Compose tests.
 
+import type { FunctionProject } from "../../src/compose/x-davit/function-files.ts";
 import { createHash } from "node:crypto";
 import { posix } from "node:path";
 import { type LoadResult, loadStack } from "../../src/compose/load.ts";
@@ -43,11 +44,30 @@ export function load(texts: string | readonly string[], options: Options = {}): 
     read: diskOf(options.files ?? {}),
     hash: sha256,
     nextRunTime,
-    findBundle: (path) => ({ files: new Map([["source", Buffer.from(path)]]), problems: [], warnings: [] }),
+    findBundle: (path) => ({
+      files: new Map([["source", Buffer.from(path)]]),
+      problems: [],
+      warnings: [],
+      ...(path.endsWith("/site") && { project: SITE }),
+    }),
     ...(options.name === undefined ? {} : { name: options.name }),
     hasVolume: (_stack, folder) => options.known?.includes(folder) === true,
   });
 }
+
+/** The project of a function in a folder named `site`. Its only file lists what the loader has asked for. */
+const SITE: FunctionProject = {
+  root: "/site",
+  code: new Map(),
+  assets: undefined,
+  isEarlierForm: false,
+  collectedEntries: () => [],
+  collect: (request) => {
+    const read = (): Uint8Array => Buffer.from(JSON.stringify(request));
+    const page = { kind: "file", path: "index.html", mode: 0o444, sizeBytes: read().length, read } as const;
+    return { entries: [page], names: [page.path], assets: ".", problems: [], warnings: [] };
+  },
+};
 
 function diskOf(files: Readonly<Record<string, string | Uint8Array>>): (path: string) => FileContent {
   const byPath = new Map(

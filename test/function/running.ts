@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterEach } from "vitest";
 import type { BundleResult } from "../../src/cli/function/bundle.ts";
+import { codeOf, LocalFiles } from "../../src/cli/function/files-dev.ts";
 import type { FunctionFlags } from "../../src/cli/function/flags.ts";
 import { loadFunction } from "../../src/cli/function/load.ts";
 import { renderError } from "../../src/cli/render/error.ts";
@@ -64,7 +65,9 @@ export class RunningFunction {
 
   constructor(bundle: BundleResult | undefined, env: Readonly<Record<string, string>>) {
     const folder = mkdtempSync(join(tmpdir(), "bundle-"));
-    for (const [name, bytes] of bundle?.files ?? []) writeFileSync(join(folder, name), bytes);
+    for (const [name, bytes] of codeOf(bundle, env)) writeFileSync(join(folder, name), bytes);
+    const files = new LocalFiles(`${folder}-files`);
+    files.update(bundle?.project);
     const listener = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
     this.port = listener.port;
     listener.stop(true);
@@ -72,7 +75,7 @@ export class RunningFunction {
     this.child = Bun.spawn([process.execPath, join(ROOT, "src/main.ts"), RUNTIME_SUBCOMMAND, folder], {
       cwd: folder,
       env: {
-        ...env,
+        ...files.prepare(env),
         [RUNTIME_VARIABLES.localPort]: String(this.port),
         [RUNTIME_VARIABLES.addressPool]: LOOPBACK_POOL,
         TMPDIR: folder,

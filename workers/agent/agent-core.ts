@@ -157,6 +157,7 @@ export class AgentCore implements SharedSessionState {
       fence: this.#fence,
       containerNetwork: ports.containerNetwork,
       fetchImage: ports.fetchImage,
+      folders: ports.folders,
       checkAndRecordVolumeUse: ports.checkAndRecordVolumeUse,
       releaseTask: ports.releaseTask,
       logStore: ports.logStore,
@@ -478,6 +479,17 @@ export class AgentCore implements SharedSessionState {
     this.readNodeInfo()
       .then((node) => this.sendFrame({ type: "node", node }))
       .catch((error: unknown) => this.log.error("cannot report the node's facts", { reason: reasonOf(error) }));
+  }
+
+  hasConfig(id: string): boolean {
+    return this.#configs.storedIds.has(id);
+  }
+
+  /** Stores a config that arrived over the bulk connection, and ends its fetch over the control stream. */
+  async receiveConfig(id: string, bytes: Uint8Array): Promise<void> {
+    await this.#configs.save(id, bytes);
+    this.#session?.completeConfigFetch(id, bytes);
+    this.#reconciler.wake();
   }
 
   #configFetcher(): ((config: string) => Promise<Uint8Array>) | undefined {

@@ -19,6 +19,7 @@ import type { IssuerKeys } from "./session/issuer.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
 import type { ConcurrencyLimits, CreatePortOwnerLookup } from "./tasks/reconciler.ts";
 import type { LogStore } from "./tasks/log-saver.ts";
+import type { StoredFolders } from "./tasks/execute.ts";
 
 export type AgentPorts = {
   readonly engine: ContainerEngine;
@@ -44,6 +45,8 @@ export type AgentPorts = {
    * pulls such images from a registry.
    */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
+  /** Absent if the node cannot keep large folders. */
+  readonly folders?: StoredFolders | undefined;
   /** Returns the references of the images from the cluster's own image store that Docker has. */
   readonly listStoredImages?: (() => Promise<readonly string[]>) | undefined;
   /**

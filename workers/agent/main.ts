@@ -28,7 +28,8 @@ import { HostWatchdog } from "./fence/host-watchdog.ts";
 import { lowerPriority } from "./host/low-priority.ts";
 import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
 import { resolveImage } from "./http/images.ts";
-import { createNodeImages } from "./images/create-images.ts";
+import { createNodeImages, loadNodeFolders } from "./images/create-images.ts";
+import type { NodeFolders } from "./images/node-folders.ts";
 import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import { startDiskRecovery } from "./host/disk-recovery.ts";
@@ -138,7 +139,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   const volumeStore = createVolumeStore(volumes, config);
   const logArchive = createLogArchive(paths);
   const components = await createComponents(paths, config, volumeStore, logArchive);
-  const { core, facts, reporter, imagePruner, engine, ingress, images } = components;
+  const { core, facts, reporter, imagePruner, engine, ingress, images, folders } = components;
   const groupId = groupIdOf("davit");
   const controlServer = listenForControlStreams(`${paths.runtimeDir}/control.sock`, groupId, (stream) =>
     core.accept(stream),
@@ -152,7 +153,7 @@ async function serve(paths: AgentPaths): Promise<number> {
   };
   const proxyGroupId = (): number | undefined => groupIdOf("haproxy");
   const dashboard = new DashboardTunnel({ socketPath: DASHBOARD_SOCKET, proxyGroupId, ingress });
-  const httpContext = { core, dashboard, engine, ingress, images, volumes, volumeStore, logArchive };
+  const httpContext = { core, dashboard, engine, ingress, images, folders, volumes, volumeStore, logArchive };
   const httpServer = await serveHttpApi(`${paths.runtimeDir}/agent.sock`, groupId, {
     ...httpContext,
     ...lowerPriorityOption(core),
@@ -194,6 +195,7 @@ type AgentComponents = {
   readonly engine: DockerEngine;
   readonly ingress: IngressController;
   readonly images: NodeImages;
+  readonly folders: NodeFolders;
 };
 
 function createVolumeStore(volumes: DockerVolumes, { clusterId }: NodeConfig): VolumeStore {
@@ -238,6 +240,7 @@ async function createComponents(
   const conntrack = new Conntrack(runOnHost);
   const { controllers, ingress } = createNetworkControllers(paths, engine, () => core.isConnected);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
+  const folders = await loadNodeFolders(paths.stateDir, clock, createHasher(), () => core);
   const core: AgentCore = await AgentCore.load(
     {
       engine,
@@ -250,6 +253,7 @@ async function createComponents(
       verifier: createVerifier(() => issuerKeys.all),
       signer,
       fetchImage: (reference) => images.fetch(reference),
+      folders,
       listStoredImages: () => images.list(),
       checkAndRecordVolumeUse: (volumes) => volumeStore.admitTask(volumes),
       releaseTask: (volumes) => volumeStore.releaseTask(volumes),
@@ -272,7 +276,7 @@ async function createComponents(
   const reporter = new HostReporter(core, facts, paths.stateDir);
   const imagePruner = createImagePruner(core, engine, disk, () => diskBytes(facts.engineDataDir ?? paths.stateDir));
   const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
-  return { core, facts, reporter, imagePruner, engine, ingress, images };
+  return { core, facts, reporter, imagePruner, engine, ingress, images, folders };
 }
 
 function createImagePruner(

@@ -20,7 +20,17 @@ import { isFolder, readProject, SOURCE_FILE_PATTERN } from "./project.ts";
 import { findUnsupported, mayServe, messageAt, type SourceText } from "./unsupported.ts";
 
 /** `sources` lists the absolute paths of the files that were read. It may be incomplete. */
-export type BundleResult = Bundle & { readonly sources: readonly string[] };
+export type BundleResult = Bundle & {
+  readonly sources: readonly string[];
+  /** davit 0.2.0 could deploy it too. */
+  readonly isEarlierForm?: boolean;
+};
+
+/** Makes `__dirname` and `import.meta` name each module's own folder (files-bundle.ts). */
+export type ModulePaths = {
+  readonly define: Readonly<Record<string, string>>;
+  readonly rewrite: (code: string, inputs: readonly string[]) => string;
+};
 
 /**
  * Build option that disables macros, which would run with the user's permissions. Bun's type definitions lack this
@@ -37,14 +47,15 @@ const NO_HANDLER =
  * `path` is an absolute path of a file or of a project's folder. Messages name files relative to `cwd`. Errors in the
  * source files are returned as problems, never thrown.
  */
-export async function bundleFunction(path: string, cwd: string): Promise<BundleResult> {
+export async function bundleFunction(path: string, cwd: string, paths?: ModulePaths): Promise<BundleResult> {
   const { entry, wrangler, problems, warnings, sources } = readProject(path, cwd);
   const bundle =
     entry === undefined
       ? failure(path, cwd, NO_ENTRY)
-      : await bundleEntry(entry, cwd, { isWorker: wrangler !== undefined, isFolder: isFolder(path) });
+      : await bundleEntry(entry, cwd, { isWorker: wrangler !== undefined, isFolder: isFolder(path), paths });
   const allProblems = entry === undefined && problems.length > 0 ? problems : [...problems, ...bundle.problems];
   return {
+    ...bundle,
     files: allProblems.length === 0 ? bundle.files : new Map(),
     problems: allProblems,
     warnings: [...warnings, ...bundle.warnings],
@@ -58,13 +69,15 @@ function failure(path: string, cwd: string, problem: string, sources = [path]): 
   return { files: new Map(), problems: [{ message }], warnings: [], sources };
 }
 
-type EntryOptions = { readonly isWorker: boolean; readonly isFolder: boolean };
+type EntryOptions = { readonly isWorker: boolean; readonly isFolder: boolean; readonly paths: ModulePaths | undefined };
 
 async function bundleEntry(path: string, cwd: string, options: EntryOptions): Promise<BundleResult> {
   const problem = validateSourceFile(path);
   if (problem !== undefined) return failure(path, cwd, problem);
   const entry = realpathSync(path);
-  const { output, importProblems } = await buildWithImports(options.isWorker, (plugin) => build(entry, plugin));
+  const { output, importProblems } = await buildWithImports(options.isWorker, (plugin) =>
+    build(entry, plugin, options.paths),
+  );
   const { success, logs, metafile } = output;
   const messagesOfLevel = (level: string): readonly BundleMessage[] =>
     logs.filter((log) => log.level === level).map((log) => toBundleMessage(log, cwd));
@@ -88,7 +101,12 @@ async function bundleEntry(path: string, cwd: string, options: EntryOptions): Pr
   }
   const exportNames = Object.values(metafile?.outputs ?? {})[0]?.exports ?? [];
   // In a program that exports its handler, `import.meta.main` guards code for the command line.
-  const { code, files, sourceMapJson } = await collectOutputFiles(output, entry, !exportNames.includes("default"));
+  const { code, files, sourceMapJson } = await collectOutputFiles(
+    output,
+    entry,
+    !exportNames.includes("default"),
+    options.paths,
+  );
   const ownSources = [...new Set(sources)]
     .filter((file) => SOURCE_FILE_PATTERN.test(file) && !file.includes("/node_modules/"))
     .map((file) => readSource(file, cwd));
@@ -106,7 +124,7 @@ async function bundleEntry(path: string, cwd: string, options: EntryOptions): Pr
     ([name, content]) => [`${name}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(content)] as const,
   );
   const warnings = [...messagesOfLevel("warning"), ...unsupported.problems, ...unsupported.warnings];
-  return { files: new Map(compressedFiles), problems: [], warnings, sources };
+  return { files: new Map(compressedFiles), problems: [], warnings, sources, isEarlierForm: onlyWarns };
 }
 
 function readSource(path: string, cwd: string): SourceText {
@@ -124,7 +142,7 @@ function validateSourceFile(path: string): string | undefined {
  * Runs the bundler. The output is not minified, because programs and stack traces use the names of classes and
  * functions.
  */
-function build(entry: string, plugin: Bun.BunPlugin): Promise<Bun.BuildOutput> {
+function build(entry: string, plugin: Bun.BunPlugin, paths: ModulePaths | undefined): Promise<Bun.BuildOutput> {
   return Bun.build({
     ...WITHOUT_MACROS,
     entrypoints: [entry],
@@ -140,6 +158,7 @@ function build(entry: string, plugin: Bun.BunPlugin): Promise<Bun.BuildOutput> {
       __dirname: `"${BUNDLE_FOLDER}"`,
       __filename: `"${BUNDLE_FOLDER}/${BUNDLE_MAIN}"`,
       ...Object.fromEntries(DENO_MEMBERS.map((name) => [`Deno.${name}`, `${RUNTIME_GLOBAL}.Deno.${name}`])),
+      ...paths?.define,
     },
     jsx: { development: false },
     metafile: true,
@@ -151,10 +170,12 @@ async function collectOutputFiles(
   { outputs, metafile }: Bun.BuildOutput,
   entry: string,
   isMain: boolean,
+  paths: ModulePaths | undefined,
 ): Promise<{ readonly code: string; readonly files: ReadonlyMap<string, Uint8Array>; readonly sourceMapJson: string }> {
   const main = outputs.find(({ kind }) => kind === "entry-point");
   const sourceMap = (await outputs.find(({ path }) => path === `${main?.path}.map`)?.json()) as SourceMap;
-  const text = (await main?.text()) ?? "";
+  const bundled = (await main?.text()) ?? "";
+  const text = paths?.rewrite(bundled, Object.keys(metafile?.inputs ?? {})) ?? bundled;
   const { code, map: sourceMapJson } = await makePortable(
     // The bundler has replaced it in all other files. The length stays, so that the source map still fits.
     isMain ? text.replaceAll("import.meta.main", (name) => "true".padEnd(name.length)) : text,

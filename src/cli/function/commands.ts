@@ -12,16 +12,19 @@ import { HISTORY_HELP, LOG_ALIASES, LOG_FLAGS, type LogFlags, readsHistory } fro
 import { type OpenLogStream, printLogs } from "../logs/print.ts";
 import { deployStack } from "../stack/commands.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "../wait.ts";
+import { loadForDeployment } from "./files-deploy.ts";
 import { listFunctions, findFunction, type FunctionView, servicesOf } from "./find.ts";
 import { FUNCTION_FLAGS, type FunctionFlags, resolveFunctionName, RUN_FLAGS } from "./flags.ts";
-import { loadFunction } from "./load.ts";
 import { isFolder } from "./project.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";
 import type { DavitClient } from "../../client/types.ts";
 import { findRemovedLogTarget } from "../logs/removed.ts";
 
-const FILE_ARGUMENT = singleRefArgument("FILE", "TypeScript or JavaScript file, or the folder of its project");
+const FILE_ARGUMENT = singleRefArgument(
+  "FILE",
+  "TypeScript or JavaScript file, or the folder of its project or of a static site",
+);
 const functionNames = createCompleter(async (client) => (await listFunctions(client)).map(({ name }) => name));
 
 type DeployFlags = FunctionFlags & WaitFlags & { readonly dryRun: boolean; readonly json: boolean };
@@ -47,7 +50,7 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
     // A folder gives its name, as it does to its index file.
     const sourcePath = isFolder(path) ? join(path, "index.ts") : path;
     const name = resolveFunctionName(sourcePath, flags.name);
-    const loadResult = await loadFunction(this, { name, path, flags });
+    const loadResult = await loadForDeployment(this, { name, path, flags });
     await checkSafeToDeploy(this, name, flags, loadResult.stack);
     await deployStack(this, { ...loadResult, directory: dirname(sourcePath) }, flags);
     if (!flags.dryRun && !flags.json && !this.process.exitCode) await printAddresses(this, name, flags);
@@ -217,8 +220,10 @@ const rm = buildCommand<Omit<WaitFlags, "waitMonitor">, string[], CliContext>({
       const isWholeStack =
         functionView.service.stack === stack &&
         (await client("GET /v1/services", { stack })).length === services.length;
-      if (isWholeStack) await client("DELETE /v1/stacks/{name}", { name: stack, volumes: false });
-      else for (const { id } of services.toReversed()) await client("DELETE /v1/services/{ref}", { ref: id });
+      const plan = isWholeStack ? await client("DELETE /v1/stacks/{name}", { name: stack, volumes: false }) : undefined;
+      for (const warning of plan?.warnings ?? []) printInfo(this, `warning: ${warning}`);
+      if (!isWholeStack)
+        for (const { id } of services.toReversed()) await client("DELETE /v1/services/{ref}", { ref: id });
       printResult(this, `- function ${functionView.name}: its tasks stop`);
     }
     await waitUnlessDetached(this, functions.flatMap(servicesOf), { ...flags, waitMonitor: false });

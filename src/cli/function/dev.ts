@@ -11,6 +11,7 @@ import { type CliContext, printInfo, delay } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { renderError } from "../render/error.ts";
 import type { BundleResult } from "./bundle.ts";
+import { codeOf, LocalFiles } from "./files-dev.ts";
 import { type FunctionSource, loadFunction } from "./load.ts";
 import { projectFolderOf } from "./project.ts";
 
@@ -20,7 +21,13 @@ const POLL_INTERVAL_MS = 150;
 const STOP_TIMEOUT_MS = 500;
 
 type Variables = Readonly<Record<string, string>>;
-type FunctionVersion = { readonly files: BundleResult["files"]; readonly env: Variables; readonly cron: string };
+/** `mounts` changes with the files that come along. */
+type FunctionVersion = {
+  readonly files: BundleResult["files"];
+  readonly env: Variables;
+  readonly cron: string;
+  readonly mounts: unknown;
+};
 
 /** With `isScheduled`, runs the function once, as a schedule would. Otherwise serves it on `port` until Ctrl-C. */
 export async function runFunctionLocally(
@@ -80,6 +87,7 @@ class LocalFunction {
   readonly #context: CliContext;
   readonly #source: FunctionSource;
   readonly #tempDir = mkdtempSync(join(tmpdir(), "davit-function-"));
+  readonly #files = new LocalFiles(join(this.#tempDir, "files"));
   /** The last change time (ctime) of each watched path. */
   readonly #changeTimes = new Map<string, number | undefined>();
   #child: Bun.Subprocess | undefined;
@@ -98,9 +106,13 @@ class LocalFunction {
     try {
       const { stack } = await loadFunction(this.#context, this.#source, bundles);
       const [service, job] = stack.services;
+      const { env = {}, mounts } = service?.template.container ?? {};
+      for (const file of this.#files.update(bundles.get(path)?.project))
+        if (!this.#changeTimes.has(file)) this.#changeTimes.set(file, changeTimeOf(file));
       return {
-        files: bundles.get(path)?.files ?? new Map(),
-        env: service?.template.container.env ?? {},
+        files: codeOf(bundles.get(path), env),
+        env,
+        mounts,
         cron: job?.job?.schedule?.cron ?? "",
       };
     } finally {
@@ -146,7 +158,7 @@ class LocalFunction {
     this.#runningVersion = version;
     this.#child = Bun.spawn([...davitCommand, RUNTIME_SUBCOMMAND, folder], {
       cwd: folder,
-      env: { ...version.env, ...runtimeEnv, TMPDIR: folder },
+      env: { ...this.#files.prepare(version.env), ...runtimeEnv, TMPDIR: folder },
       stdio: ["ignore", "inherit", "inherit"],
       ipc: (port: unknown) =>
         printInfo(this.#context, `listening on http://127.0.0.1:${Number(port)}; changes reload it, Ctrl-C stops it`),
@@ -156,6 +168,7 @@ class LocalFunction {
 
   async close(): Promise<void> {
     await this.#stop();
+    this.#files.remove();
     rmSync(this.#tempDir, { recursive: true, force: true });
   }
 

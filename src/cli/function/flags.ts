@@ -5,6 +5,14 @@ import { basename, dirname, extname } from "node:path";
 import type { Problem } from "../../compose/tree/node.ts";
 import { DavitError, type ErrorDetail } from "../../core/model/errors.ts";
 import { FUNCTION_PORT } from "../../core/model/function.ts";
+import {
+  BACKUP_FLAGS,
+  dataVolumes,
+  FILE_FLAG_BY_KEY,
+  FILE_FLAGS,
+  type FileFlags,
+  functionFileKeys,
+} from "./files-flags.ts";
 
 const stringFlag = (placeholder: string, brief: string) =>
   ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
@@ -17,6 +25,7 @@ export const RUN_FLAGS = {
   envFile: repeatableFlag("FILE", "read environment variables from this file"),
   requestTimeout: stringFlag("TIME", "answer with status 504 if the function takes longer (default: 30s)"),
   maxBody: stringFlag("SIZE", "answer with status 413 if a request's body is larger (default: 128m)"),
+  ...FILE_FLAGS,
 } as const;
 
 export const FUNCTION_FLAGS = {
@@ -44,10 +53,13 @@ export const FUNCTION_FLAGS = {
   cpus: stringFlag("NUMBER", "CPU limit of each task, such as 0.5 (default: none)"),
   schedule: stringFlag("CRON", 'call its scheduled handler at these times, such as "0 3 * * *"'),
   timezone: stringFlag("ZONE", "time zone of the schedule, such as Europe/Berlin (default: UTC)"),
+  ...BACKUP_FLAGS,
 } as const;
 
-export type FunctionFlags = {
-  readonly [Name in keyof typeof FUNCTION_FLAGS]?: (typeof FUNCTION_FLAGS)[Name] extends { readonly variadic: true }
+export type FunctionFlags = FileFlags & {
+  readonly [Name in Exclude<keyof typeof FUNCTION_FLAGS, keyof FileFlags>]?: (typeof FUNCTION_FLAGS)[Name] extends {
+    readonly variadic: true;
+  }
     ? readonly string[]
     : string;
 };
@@ -75,6 +87,7 @@ const FLAG_BY_KEY: Readonly<Record<string, string>> = {
   mem_limit: "--memory",
   cpus: "--cpus",
   "x-davit.schedule": "--schedule",
+  ...FILE_FLAG_BY_KEY,
 };
 
 /**
@@ -108,7 +121,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
     mem_limit: flags.memory,
     cpus: flags.cpus,
     "x-davit": {
-      function: { file: path, timeout: flags.requestTimeout, max_body: flags.maxBody },
+      function: { file: path, timeout: flags.requestTimeout, max_body: flags.maxBody, ...functionFileKeys(flags) },
       ingress: flags.host?.map(parseRoute),
       secret_env: Object.fromEntries(secrets),
       scale: idle === undefined ? undefined : { min: 0, idle },
@@ -117,6 +130,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
   };
   const file = {
     services: { [name]: service },
+    volumes: dataVolumes(flags),
     networks: declareExternal(network),
     secrets: declareExternal(secrets.map(([, secret]) => secret)),
   };

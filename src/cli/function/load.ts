@@ -3,13 +3,11 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import type { LoadResult } from "../../compose/load.ts";
 import { locationKey } from "../../compose/tree/node.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { functionStackName } from "../../core/model/function.ts";
-import type { StackSpec } from "../../core/model/service-spec.ts";
 import { hashBytes, readDiskFile } from "../compose-disk.ts";
-import { formatProblemCount, loadWithBundles, readShellVariables } from "../compose-files.ts";
+import { type ComposeResult, formatProblemCount, loadWithBundles, readShellVariables } from "../compose-files.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import type { BundleResult } from "./bundle.ts";
 import { generateComposeFile, toErrorDetail, FLAGS_FILE, type FunctionFlags } from "./flags.ts";
@@ -25,7 +23,7 @@ export async function loadFunction(
   context: CliContext,
   { name, path, flags }: FunctionSource,
   bundles = new Map<string, BundleResult>(),
-): Promise<{ readonly stack: StackSpec; readonly merged: NonNullable<LoadResult["merged"]> }> {
+): Promise<Pick<ComposeResult, "stack" | "merged" | "folders">> {
   const input = {
     files: [{ name: FLAGS_FILE, text: generateComposeFile(name, path, flags) }],
     name: functionStackName(name),
@@ -36,14 +34,14 @@ export async function loadFunction(
     hash: hashBytes,
     nextRunTime: await context.loadNextRunTime(),
   };
-  const { stack, merged, problems, warnings } = await loadWithBundles(context, input, bundles);
+  const { stack, merged, folders = [], problems, warnings } = await loadWithBundles(context, input, bundles);
   for (const { at, where = name, message } of warnings.map(toErrorDetail))
     printInfo(context, `warning: ${at === undefined ? where : locationKey(at)}: ${message}`);
   const entry = bundles.get(path)?.sources[0];
   if (stack !== undefined && entry !== undefined) describeProject(context, { name, path, flags }, entry);
   // Empty the parsed Compose tree, so that the coordinator's errors do not point to lines of the generated
   // Compose file, which the user has never seen.
-  if (stack !== undefined && merged !== undefined) return { stack, merged: { ...merged, entries: new Map() } };
+  if (stack !== undefined && merged !== undefined) return { stack, folders, merged: { ...merged, entries: new Map() } };
   throw new DavitError(
     "invalid_input",
     `cannot use ${relative(context.cwd, path) || "."}: ${formatProblemCount(problems)}`,

@@ -2,13 +2,16 @@
 // not change the Worker's answers, or is reported.
 
 import { existsSync, readFileSync } from "node:fs";
-import { join, relative } from "node:path";
+import { dirname, join, relative } from "node:path";
+import type { AssetDefaults } from "../../compose/x-davit/function-files.ts";
 import type { WorkerDefaults } from "../../compose/x-davit/function-worker.ts";
 import type { BundleMessage } from "../../compose/x-davit/function.ts";
 import { reasonOf } from "../../core/model/errors.ts";
+import { readWranglerAssets } from "./files-wrangler.ts";
 
 export type WranglerFile = {
   readonly main: string | undefined;
+  readonly assets?: AssetDefaults;
   readonly defaults: WorkerDefaults;
   readonly problems: readonly BundleMessage[];
   readonly warnings: readonly BundleMessage[];
@@ -18,7 +21,7 @@ type Table = Readonly<Record<string, unknown>>;
 
 /** In the order in which Wrangler looks for them. */
 export const WRANGLER_FILES = ["wrangler.json", "wrangler.jsonc", "wrangler.toml"];
-const READ_KEYS = ["main", "vars", "triggers"];
+const READ_KEYS = ["main", "vars", "triggers", "assets"];
 /** These keys are about Cloudflare's account, tools and platform. */
 const KEYS_WITHOUT_EFFECT = `$schema name account_id compatibility_date compatibility_flags node_compat workers_dev
   preview_urls observability logpush upload_source_maps send_metrics minify keep_names keep_vars dev placement limits
@@ -72,16 +75,19 @@ export function readWranglerFile(path: string, cwd: string): WranglerFile {
   const { main, vars, triggers } = table;
   const { crons = [] } = tableOf(triggers);
   const hasValidCrons = Array.isArray(crons) && crons.every((cron) => typeof cron === "string");
+  const { assets, problems: assetProblems } = readWranglerAssets(dirname(path), table["assets"]);
   const otherKeys = Object.keys(table).filter(
     (key) => ![...READ_KEYS, ...KEYS_WITHOUT_EFFECT].includes(key) && !isEmpty(table[key]),
   );
   return {
     main: typeof main === "string" ? main : undefined,
+    ...(assets && { assets }),
     defaults: { variables: tableOf(vars), crons: hasValidCrons ? crons : [] },
     problems: [
       ...(main === undefined || typeof main === "string" ? [] : [messageAt("main", "must be the path of a file")]),
       ...(vars === undefined || vars === tableOf(vars) ? [] : [messageAt("vars", "must have names and values")]),
       ...(hasValidCrons ? [] : [messageAt("crons", 'must be a list, such as ["0 3 * * *"]')]),
+      ...assetProblems.map((problem) => messageAt("assets", problem)),
       ...otherKeys.filter((key) => !(key in WARNING_BY_KEY)).map((key) => messageAt(key, refusalOf(key, table[key]))),
     ],
     warnings: otherKeys.filter((key) => key in WARNING_BY_KEY).map((key) => messageAt(key, WARNING_BY_KEY[key] ?? "")),

@@ -3,8 +3,7 @@
 
 import type { ImageView } from "../../contract/images.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { blobsOf, type ImageContent, totalBytes } from "../../core/model/image.ts";
-import type { Archive } from "../../images/read-archive.ts";
+import { blobsOf, type ImageBlob, type ImageContent, totalBytes } from "../../core/model/image.ts";
 import { type ByteStream, gzipped } from "../../images/streams.ts";
 import { type CliContext, printInfo, delay } from "../context.ts";
 import { LiveLines } from "../render/live.ts";
@@ -55,7 +54,7 @@ function isTransient(error: unknown): error is DavitError {
 
 export async function uploadImage(
   context: CliContext,
-  archive: Archive,
+  archive: { read(blob: ImageBlob, offset: number): ByteStream },
   image: ImageContent,
   { name, ...scope }: Target,
 ): Promise<UploadedImage> {

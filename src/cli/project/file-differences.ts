@@ -4,7 +4,8 @@ import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { usedConfigIds } from "../../core/assignments/assignments.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import type { StackSpec, VolumeSpec } from "../../core/model/service-spec.ts";
+import type { StackSpec, TaskTemplate, VolumeSpec } from "../../core/model/service-spec.ts";
+import { storedFoldersOf } from "../../core/model/stored-folder.ts";
 import { createVolumeFinder, hasComposeFile, loadCompose } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";
 import { type ProjectFlags, toComposeFlags } from "./project.ts";
@@ -52,14 +53,18 @@ export async function findServicesWithChangedConfigs(
   const client = await context.client();
   const changed: string[] = [];
   for (const { name, template } of stack?.services ?? []) {
-    const localIds = usedConfigIds([template]);
+    const localIds = fileIdsOf(template);
     if (localIds.size === 0 || !services.some((service) => service.name === name)) continue;
-    const deployedIds = usedConfigIds([(await client("GET /v1/services/{ref}", { ref: name })).spec.template]);
+    const deployedIds = fileIdsOf((await client("GET /v1/services/{ref}", { ref: name })).spec.template);
     // A token that may only read the service cannot compare its files.
     if ([...deployedIds].some((id) => id.startsWith(REDACTED_ID_PREFIX))) continue;
     if ([...localIds].some((id) => !deployedIds.has(id))) changed.push(name);
   }
   return changed;
+}
+
+function fileIdsOf(template: TaskTemplate): ReadonlySet<string> {
+  return new Set([...usedConfigIds([template]), ...storedFoldersOf(template.container)]);
 }
 
 async function loadAllProfiles(context: CliContext, flags: ProjectFlags): Promise<StackSpec | undefined> {

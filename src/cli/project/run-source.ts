@@ -10,6 +10,7 @@ import { buildImages } from "../stack/build.ts";
 import { withOnlyServices } from "../stack/deploy-arguments.ts";
 import { withSourceLocations } from "../../compose/error-locations.ts";
 import { readSecrets } from "../stack/secrets.ts";
+import { uploadFolders } from "../stack/upload-folders.ts";
 import { findProject, findService, findServices, type ProjectFlags, toComposeFlags } from "./project.ts";
 
 export type RunSourceFlags = ProjectFlags & {
@@ -53,6 +54,7 @@ async function uploadComposeService(
   const deployedImage = (await findServices(context, flags, [])).find((service) => service.name === name)?.image;
   const selected = withOnlyServices(compose, [shortName]);
   const stack = await buildImages(context, selected.stack, selected.builds, { build: flags.build, dryRun: false });
+  await uploadFolders(context, stack, selected.folders, false);
   const body = { ...stack, secrets: await readSecrets(context, selected.secrets) };
   const client = await context.client();
   const { id } = await client("POST /v1/stacks/{name}/run-templates", { name: stack.name, body }).catch(

@@ -54,6 +54,7 @@ import { withoutUnsupportedFields } from "./older-coordinator.ts";
 import { describeExpiry, EXPIRES_FLAG, lifetimeQuery } from "./preview.ts";
 import { readSecrets } from "./secrets.ts";
 import { confirmRemovals } from "./unexpected-removals.ts";
+import { uploadFolders } from "./upload-folders.ts";
 import { createVolumeWarner } from "./unmounted-volumes.ts";
 
 type DeployFlags = ComposeFlags &
@@ -110,7 +111,7 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       const stack = secretValues.length === 0 ? builtStack : { ...builtStack, secrets: secretValues };
       await deployStack(
         context,
-        { stack, merged, directory: compose.directory, isPartial: names.length > 0 },
+        { stack, merged, folders: compose.folders, directory: compose.directory, isPartial: names.length > 0 },
         { ...flags, dryRun, detach: flags.detach && !flags.wait },
       );
     };
@@ -133,9 +134,10 @@ export async function deployStack(
   {
     stack,
     merged,
+    folders,
     directory,
     isPartial = false,
-  }: Pick<ComposeResult, "stack" | "merged" | "directory"> & { readonly isPartial?: boolean },
+  }: Pick<ComposeResult, "stack" | "merged" | "folders" | "directory"> & { readonly isPartial?: boolean },
   flags: WaitFlags &
     Pick<DeployFlags, "dryRun" | "json" | "expires"> &
     Partial<Pick<DeployFlags, "pull" | "forceRecreate">>,
@@ -150,6 +152,7 @@ export async function deployStack(
   printTargetCluster(context);
   const warnAboutVolumes = createVolumeWarner(context, stack);
   await warnAboutVolumes();
+  await uploadFolders(context, stack, folders, flags.dryRun);
   const plan = await client("PUT /v1/stacks/{name}", {
     name: stack.name,
     body,

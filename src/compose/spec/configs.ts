@@ -2,10 +2,18 @@
 // file that a service bind-mounts also becomes a config, because the nodes do not have that file. Pure except for
 // reading files.
 
-import { encodeFolder, type FolderEntry } from "../../core/model/folder-contents.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import {
+  encodeFolder,
+  type FolderEntry,
+  MAX_FOLDER_BYTES,
+  MAX_FOLDER_FILES,
+} from "../../core/model/folder-contents.ts";
+import { fileBytesOf, type LocalEntry, type PackedFolder, packFolder } from "../../core/model/stored-folder.ts";
 import {
   type ConfigFile,
   type ConfigMount,
+  type FolderMount,
   MAX_CONFIG_BYTES,
   MAX_STACK_CONFIG_BYTES,
 } from "../../core/model/mounts.ts";
@@ -63,10 +71,13 @@ export class Configs {
   /** Contents by config key. Undefined means that the config is invalid and the problem was already reported. */
   readonly #contentsByKey = new Map<string, Contents | undefined>();
   readonly #usedConfigs = new Map<string, ConfigFile>();
+  readonly #packedFolders = new Map<string, PackedFolder>();
+  readonly #stack: string;
   #totalBytes = 0;
 
-  constructor(input: ConfigInput, root: MapNode) {
+  constructor(input: ConfigInput, root: MapNode, stack: string) {
     this.#input = input;
+    this.#stack = stack;
     const { reader } = input;
     for (const [key, { keyAt, node }] of nonExtensionEntries(reader.map(get(root, "configs"), "configs")))
       this.#contentsByKey.set(key, this.#readDeclaredConfig(keyAt, node, `configs.${key}`));
@@ -75,6 +86,11 @@ export class Configs {
   /** The contents of all mounted configs, sorted by ID. */
   get usedConfigs(): readonly ConfigFile[] {
     return [...this.#usedConfigs.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+  }
+
+  /** The folders that are too large for configs. They are uploaded before the stack. */
+  get packedFolders(): readonly PackedFolder[] {
+    return [...this.#packedFolders.values()];
   }
 
   /** Reads the `configs` key of a service. */
@@ -111,6 +127,30 @@ export class Configs {
       parts.push(part);
     }
     return parts;
+  }
+
+  /**
+   * Stores a small folder as configs, which are part of the cluster's state and its backups, and a large one as an image.
+   * If a file cannot be read, reports a problem and returns undefined.
+   */
+  storeLocalFolder(
+    at: SourceLocation,
+    path: string,
+    name: string,
+    entries: readonly LocalEntry[],
+  ): Pick<FolderMount, "parts" | "image"> | undefined {
+    const { reader, hash } = this.#input;
+    try {
+      if (entries.length <= MAX_FOLDER_FILES && fileBytesOf(entries) <= MAX_FOLDER_BYTES) {
+        const parts = this.storeFolder(at, path, name, entries.map(withContents));
+        return parts && { parts };
+      }
+      const folder = packFolder({ stack: this.#stack, label: name }, entries, hash);
+      this.#packedFolders.set(folder.reference, folder);
+      return { parts: [], image: folder.reference };
+    } catch (error) {
+      return reader.reportProblem(at, path, `the files of '${name}' cannot be read: ${reasonOf(error)}`);
+    }
   }
 
   #readDeclaredConfig(keyAt: SourceLocation, node: ComposeNode, path: string): Contents | undefined {
@@ -194,4 +234,9 @@ export class Configs {
     this.#usedConfigs.set(id, { id, data: Buffer.from(bytes).toString("base64") });
     return id;
   }
+}
+
+function withContents({ source: _source, ...entry }: LocalEntry): FolderEntry {
+  if (entry.kind !== "file") return entry;
+  return { kind: "file", path: entry.path, mode: entry.mode, data: Buffer.from(entry.read()).toString("base64") };
 }

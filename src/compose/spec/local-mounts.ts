@@ -5,6 +5,7 @@ import { posix } from "node:path";
 import { FOLDER_ROOT, type FolderEntry } from "../../core/model/folder-contents.ts";
 import type { Mount } from "../../core/model/mounts.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
+import type { LocalEntry } from "../../core/model/stored-folder.ts";
 import type { FolderContents, ReadFile } from "../tree/disk.ts";
 import type { SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
@@ -119,7 +120,10 @@ export class LocalMounts {
     const isWritable = !mount.readOnly || mount.volume !== undefined || this.#writableFolders.has(mount.folder);
     if (isWritable && hasVolume?.(stack, mount.folder, mount.volume?.name) === true)
       return this.#mountVolume(mount, []);
-    const entries = contents === undefined ? [] : this.#entriesOf(mount, contents(), isWritable);
+    const folder = contents?.();
+    if (!isWritable && folder?.kind === "tooLarge" && folder.listLarge !== undefined)
+      return this.#mountLargeFolder(mount, folder.listLarge());
+    const entries = folder === undefined ? [] : this.#entriesOf(mount, folder, isWritable);
     if (entries === undefined) return undefined;
     if (isWritable) return this.#mountVolume(mount, entries, contents === undefined ? "does not exist" : "is empty");
     return this.#mountReadOnlyFolder(mount, entries);
@@ -145,11 +149,11 @@ export class LocalMounts {
    * Returns the folder's entries, which are sent to the nodes. If the folder is too large or unreadable, reports a
    * problem and returns undefined.
    */
-  #entriesOf(
+  #entriesOf<Entry>(
     mount: LocalFolder,
-    folderContents: FolderContents,
+    folderContents: FolderContents<Entry>,
     isWritable: boolean,
-  ): readonly FolderEntry[] | undefined {
+  ): readonly Entry[] | undefined {
     const { reader } = this.#input;
     const { at, keyPath, source, folder: writableFolder } = mount;
     if (folderContents.kind === "ok") {
@@ -168,7 +172,7 @@ export class LocalMounts {
       folderContents.kind === "tooLarge"
         ? `has ${folderContents.reason}, too many to copy to the nodes`
         : `cannot be copied to the nodes (${folderContents.path === "" ? "" : `${folderContents.path}: `}${folderContents.reason})`;
-    const message = `'${source}' ${reason}: add it to the image, or copy it into a named volume`;
+    const message = `'${source}' ${reason}: add it to the image, or copy it into a named volume${isWritable && folderContents.kind === "tooLarge" ? ". With :ro, a folder may have 100 MiB" : ""}`;
     reader.problems.push({ at, path: keyPath, message, ...(isWritable ? { writableFolder } : {}) });
     return undefined;
   }
@@ -183,6 +187,13 @@ export class LocalMounts {
     const readableEntries = entries.length === 0 ? [EMPTY_FOLDER] : entries.map(toWorldReadable);
     const parts = configs.storeFolder(at, keyPath, source, readableEntries);
     return parts === undefined ? undefined : { kind: "folder", name: folder, target, parts };
+  }
+
+  #mountLargeFolder(mount: LocalFolder, contents: FolderContents<LocalEntry>): Mount | undefined {
+    const { at, keyPath, target, folder } = mount;
+    const entries = this.#entriesOf(mount, contents, false)?.map(toWorldReadable);
+    const stored = entries && this.#input.configs.storeLocalFolder(at, keyPath, folder, entries);
+    return stored && { kind: "folder", name: folder, target, ...stored };
   }
 
   #mountVolume(mount: LocalFolder, entries: readonly FolderEntry[], emptyReason = ""): Mount | undefined {
@@ -244,14 +255,14 @@ function fileHint(target: string): string {
  * Sets an entry's owner to root and makes it world-readable, like a config. The result then does not depend on which
  * user deploys.
  */
-function toWorldReadable(entry: FolderEntry): FolderEntry {
+function toWorldReadable<Entry extends FolderEntry | LocalEntry>(entry: Entry): Entry {
   if (entry.kind === "link") return entry;
   const { uid: _uid, gid: _gid, ...rest } = entry;
   const isExecutable = entry.kind === "directory" || (entry.mode & 0o111) !== 0;
-  return { ...rest, mode: isExecutable ? 0o555 : 0o444 };
+  return { ...rest, mode: isExecutable ? 0o555 : 0o444 } as Entry;
 }
 
-function formatPathList(paths: readonly string[]): string {
+export function formatPathList(paths: readonly string[]): string {
   const listed = paths.slice(0, MAX_LISTED_PATHS).join(", ");
   return paths.length > MAX_LISTED_PATHS ? `${listed} and ${paths.length - MAX_LISTED_PATHS} more` : listed;
 }

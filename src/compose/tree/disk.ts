@@ -1,6 +1,7 @@
 // Defines the interface through which the Compose loader reads files. The loader itself does not access the disk.
 
 import type { FolderEntry } from "../../core/model/folder-contents.ts";
+import type { LocalEntry } from "../../core/model/stored-folder.ts";
 
 /** The result of reading a path. `isExecutable` means that the file has at least one execute bit set. */
 export type FileContent =
@@ -13,7 +14,7 @@ export type FileContent =
   /** The path exists but cannot be read: permission is denied, or it is not a regular file. */
   | { readonly kind: "failed"; readonly reason: string };
 
-export type FolderContents =
+export type FolderContents<Entry = FolderEntry> =
   /**
    * The folder is within the size limits and was read. `entries` includes the folder itself, unless it is empty.
    * `skippedPaths` lists skipped paths, such as .git and sockets. `from` is the link target if the folder is a symbolic
@@ -21,12 +22,15 @@ export type FolderContents =
    */
   | {
       readonly kind: "ok";
-      readonly entries: readonly FolderEntry[];
+      readonly entries: readonly Entry[];
       readonly skippedPaths: readonly string[];
       readonly symlinkTarget?: string;
     }
-  /** The folder is too large. `reason` names the exceeded limit: "more than 200 files". */
-  | { readonly kind: "tooLarge"; readonly reason: string }
+  /**
+   * The folder is too large for configs. `reason` names the exceeded limit: "more than 200 files". `listLarge` tries
+   * again with the limits of a stored folder.
+   */
+  | { readonly kind: "tooLarge"; readonly reason: string; readonly listLarge?: () => FolderContents<LocalEntry> }
   /** `path` is the unreadable entry. It is empty if the folder itself is unreadable. */
   | { readonly kind: "failed"; readonly path: string; readonly reason: string };
 

@@ -72,12 +72,17 @@ export function rebaseService(node: ComposeNode, fromDir: string, toDir: string)
   update("label_file", (value) => mapItems(value, rebase));
   update("volumes", (value) => mapItems(value, (item) => rebaseMount(item, rebase)));
   update("x-davit", (extension) =>
-    updateKey(extension, "function", (value) =>
-      value.kind === "map" ? updateKey(value, "file", rebase) : rebase(value),
-    ),
+    updateKey(extension, "function", (value) => (value.kind === "map" ? rebaseFunction(value, rebase) : rebase(value))),
   );
   update("build", (value) => (value.kind === "map" ? updateKey(value, "context", rebase) : rebase(value)));
   return map;
+}
+
+function rebaseFunction(map: MapNode, rebase: (node: ComposeNode) => ComposeNode): ComposeNode {
+  const withFiles = updateKey(map, "files", (files) => (files.kind === "list" ? mapItems(files, rebase) : files));
+  return updateKey(updateKey(withFiles, "file", rebase), "assets", (assets) =>
+    assets.kind === "map" ? updateKey(assets, "folder", rebase) : rebase(assets),
+  );
 }
 
 function rebaseMount(item: ComposeNode, rebase: (node: ComposeNode) => ComposeNode): ComposeNode {

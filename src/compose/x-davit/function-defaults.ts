@@ -25,7 +25,7 @@ const SERVER_DEFAULTS: readonly KeyDefault[] = [
   ["expose", String(FUNCTION_PORT)],
   ...["update", "rollback"].flatMap((key): readonly KeyDefault[] => [
     [`deploy.${key}_config.parallelism`, "0", `x-davit.${key}.parallelism`, `deploy.${key}_config`],
-    [`deploy.${key}_config.order`, "start-first"],
+    [`deploy.${key}_config.order`, "start-first", "x-davit.function.data"],
   ]),
 ];
 

@@ -14,7 +14,9 @@ import { type KeyTable, keyRow } from "../keys/row.ts";
 import type { ServiceContext } from "../spec/service.ts";
 import { type ComposeNode, get, type MapNode, type SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
+import { FUNCTION_DATA_KEYS, withData } from "./function-data.ts";
 import { nodeAt } from "./function-defaults.ts";
+import { FUNCTION_FILE_KEYS, type FunctionProject, withFiles } from "./function-files.ts";
 import { type WorkerDefaults, withWorkerSchedule, workerVariables } from "./function-worker.ts";
 import { hasJobKeys, DEFAULT_JOB_RESTART_POLICY, type JobKeys, readJobKeys, readJob, readJobMode } from "./job.ts";
 
@@ -33,6 +35,8 @@ export const FUNCTION_KEYS: KeyTable = {
   [`${FUNCTION_KEY_PATH}.file`]: keyRow("davit"),
   [`${FUNCTION_KEY_PATH}.timeout`]: keyRow("davit", "requests that take longer get status 504; default: 30s"),
   [`${FUNCTION_KEY_PATH}.max_body`]: keyRow("davit", "larger request bodies get status 413; default: 128m"),
+  ...FUNCTION_FILE_KEYS,
+  ...FUNCTION_DATA_KEYS,
 };
 
 /** An error or warning from the bundler. `at` is its location in a source file. */
@@ -45,6 +49,8 @@ export type Bundle = {
   readonly warnings: readonly BundleMessage[];
   /** Set for a project with a Wrangler file. */
   readonly worker?: WorkerDefaults;
+  /** Absent if there are problems. */
+  readonly project?: FunctionProject;
 };
 
 /** Returns the bundle for the absolute path of a source file, or undefined if it has not been bundled yet. */
@@ -102,7 +108,10 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const maxBodyBytes = reader.bytes(get(map, "max_body"), `${path}.max_body`);
   if (maxBodyBytes !== undefined && maxBodyBytes < 1)
     reader.reportProblem(node.at, `${path}.max_body`, "must be at least 1 byte");
-  const { template } = spec;
+  const specWithData = withData(context, spec, nodeAt(map, "data"), `${path}.data`);
+  const project = findBundleOf(context, node)?.project;
+  const specWithFiles = project && withFiles(context, specWithData, { node, path }, project);
+  const { template } = specWithFiles ?? specWithData;
   const { mounts } = template.container;
   if (mounts.some(({ target }) => `${target}/`.startsWith(`${BUNDLE_FOLDER}/`)))
     reader.reportProblem(
@@ -113,7 +122,7 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const codeMount =
     file === ""
       ? reader.reportProblem(node.at, path, "needs a file, such as ./hello.ts")
-      : bundleMount(context, file, node.at, path);
+      : bundleMount(context, file, node.at, path, specWithFiles && project?.code);
   if (codeMount === undefined) return spec;
   const tmpMounts = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
   const container = { ...template.container, mounts: [codeMount, ...tmpMounts, ...mounts] };
@@ -163,7 +172,14 @@ function textAt(root: ComposeNode, path: string): string | undefined {
   return node?.kind === "scalar" ? node.text : undefined;
 }
 
-function bundleMount(context: Context, file: string, at: SourceLocation, path: string): FolderMount | undefined {
+/** `code` replaces the bundle's files. */
+function bundleMount(
+  context: Context,
+  file: string,
+  at: SourceLocation,
+  path: string,
+  code: Bundle["files"] | undefined,
+): FolderMount | undefined {
   const { reader, configs, directory, environment } = context;
   const bundle = context.findBundle?.(absolutePath(file, directory, environment["HOME"]));
   if (bundle === undefined) return reader.reportProblem(at, path, `'${file}' was not bundled`);
@@ -172,7 +188,7 @@ function bundleMount(context: Context, file: string, at: SourceLocation, path: s
   for (const diagnostic of bundle.problems)
     reader.reportProblem(diagnostic.at ?? at, diagnostic.at === undefined ? path : "", diagnostic.message);
   const name = posix.basename(file);
-  const files = [...bundle.files].map(
+  const files = [...(code ?? bundle.files)].map(
     ([fileName, bytes]) =>
       ({ kind: "file", path: fileName, data: Buffer.from(bytes).toString("base64"), mode: 0o444 }) as const,
   );

@@ -34,6 +34,8 @@ export type CommandContext = {
    * version's digest.
    */
   readonly digests?: DigestSource;
+  /** Set for the dry run of a deployment, before which no folder is uploaded. */
+  readonly isDryRun?: boolean;
   /** Set if a confined token has sent the request. */
   readonly isConfined?: boolean;
   /**

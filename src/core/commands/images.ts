@@ -15,7 +15,8 @@ import {
 } from "../model/image.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { MissingItem } from "../model/restore.ts";
-import type { ServiceSpec } from "../model/service-spec.ts";
+import type { ServiceSpec, StackSpec } from "../model/service-spec.ts";
+import { FOLDER_PLATFORM, storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
 import type { Command, CommandOutcome } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
@@ -130,8 +131,9 @@ export function mapImagesToServices(state: State): ReadonlyMap<string, ReadonlyS
   for (const { serviceId, spec } of state.serviceVersion.values()) {
     // A removed service's versions remain until its last container is gone, but they start no new tasks.
     if (!state.service.has(serviceId)) continue;
-    const { image } = spec.template.container;
-    if (isClusterImage(image)) serviceNames.set(image, (serviceNames.get(image) ?? new Set<string>()).add(spec.name));
+    const { container } = spec.template;
+    for (const image of [container.image, ...storedFoldersOf(container)].filter(isClusterImage))
+      serviceNames.set(image, (serviceNames.get(image) ?? new Set<string>()).add(spec.name));
   }
   return serviceNames;
 }
@@ -152,7 +154,9 @@ export function imageReferencesToKeep(state: State): ReadonlySet<string> {
 export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
   const name = normalizeImageName(container.image);
-  const visibleImages = [...state.image.values()].filter(({ stack }) => stack === undefined || stack === spec.stack);
+  const visibleImages = [...state.image.values()].filter(
+    ({ stack, platform }) => (stack === undefined || stack === spec.stack) && platform !== FOLDER_PLATFORM,
+  );
   const matches = visibleImages.filter(
     (image) => (image.isTagged && image.name === name) || shortReference(image.reference) === container.image,
   );
@@ -165,6 +169,20 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
     throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);
   }
   return spec;
+}
+
+/** Throws `invalid_input` unless each large folder was uploaded for this stack. So no stack can mount another's. */
+export function checkStoredFolders(state: State, { name, services }: StackSpec): void {
+  const isUploaded = (reference: string): boolean =>
+    state.image.get(`${name}/${reference}`)?.platform === FOLDER_PLATFORM;
+  const errors = services.flatMap((service) =>
+    storedFoldersOf(service.template.container)
+      .filter((reference) => !isUploaded(reference))
+      .map((reference) =>
+        validationError(service.name, `its folder ${shortReference(reference)} was not sent for this stack`),
+      ),
+  );
+  throwIfInvalid(`deploy ${name}`, errors);
 }
 
 /**

@@ -18,6 +18,7 @@ import { type Command, type CommandContext, type CommandOutcome, unchanged } fro
 import { describeModeChange, describeSpecChange, joinDifferences } from "./stacks/describe-change.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { describeDigestChange, nextImageDigest, nextTemplateHash } from "./image-digests.ts";
+import { validateFunctionData } from "./checks/check-function-data.ts";
 import { withStoredImage } from "./images.ts";
 import { resolveService } from "./resolve.ts";
 import { volumeExists } from "./volumes/volume-deletions.ts";
@@ -57,6 +58,8 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
         },
       );
     }
+    const scaledSpec = { ...specOf(state, service), mode: { ...service.mode, replicas: input.replicas } };
+    throwIfInvalid(`scale ${service.name}`, validateFunctionData(scaledSpec));
     if (service.mode.replicas === input.replicas && service.idleReplicas === undefined && service.stopped !== true)
       return unchanged(service);
     const change = `replicas ${desiredReplicas(service)} → ${input.replicas}`;

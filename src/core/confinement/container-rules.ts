@@ -106,7 +106,8 @@ const mountRule = kinds<Mount>({
   },
   // The contents of configs and folders must be sent with the stack, so an ID cannot select those of another stack.
   config: { config: "allowed", name: "allowed", target: "allowed", mode: fileMode, uid: "allowed", gid: "allowed" },
-  folder: { name: "allowed", target: "allowed", parts: "allowed" },
+  // Whoever deploys, a folder's image must have been pushed for the same stack.
+  folder: { name: "allowed", target: "allowed", parts: "allowed", image: "allowed" },
   // The coordinator overwrites `value` with the value of the named secret.
   secret: {
     secret: own("secret"),

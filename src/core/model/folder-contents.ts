@@ -10,13 +10,14 @@ type Permissions = { readonly mode: number; readonly uid?: number; readonly gid?
  * `path` is relative to the folder and uses / as separator. The folder itself has the path `FOLDER_ROOT`. `data` is a
  * file's content in Base64, and `to` is a symlink's target.
  */
-export type FolderEntry =
-  | ({ readonly kind: "file"; readonly path: string; readonly data: string } & Permissions)
+export type FolderEntry = FileEntry<{ readonly data: string }> | DirectoryOrLink;
+export type FileEntry<Contents> = { readonly kind: "file"; readonly path: string } & Permissions & Contents;
+export type DirectoryOrLink =
   | ({ readonly kind: "directory"; readonly path: string } & Permissions)
   | { readonly kind: "link"; readonly path: string; readonly to: string };
 
 export const FOLDER_ROOT = ".";
-/** The maximum number of files in a folder. Larger folders belong in an image or a volume. */
+/** The maximum number of files in a folder. A larger one is a stored folder (stored-folder.ts). */
 export const MAX_FOLDER_FILES = 200;
 export const MAX_FOLDER_BYTES = 1_048_576;
 /** Limit for the total of files, links and directories, including the folder itself. */
@@ -35,17 +36,29 @@ export function encodeFolder(entries: readonly FolderEntry[]): Uint8Array {
  * is invalid or a path leaves the folder.
  */
 export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
+  return decodeEntries<{ readonly data: string }>(bytes, MAX_FOLDER_ENTRIES, ({ data }) => typeof data === "string");
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** Like `decodeFolder`, for any way to give a file's contents. */
+export function decodeEntries<Contents>(
+  bytes: Uint8Array,
+  maxEntries: number,
+  hasContents: (file: Fields) => boolean,
+): readonly (FileEntry<Contents> | DirectoryOrLink)[] {
+  const isValid = (entry: unknown): entry is FileEntry<Contents> | DirectoryOrLink => isEntry(entry, hasContents);
   let value: unknown;
   try {
     value = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (cause) {
     throw new DavitError("invalid_input", "cannot read a folder's files: the encoded data is damaged", { cause });
   }
-  if (!Array.isArray(value) || value.length > MAX_FOLDER_ENTRIES || !value.every(isEntry))
+  if (!Array.isArray(value) || value.length > maxEntries || !value.every(isValid))
     throw new DavitError("invalid_input", "cannot read a folder's files: their format is invalid");
   const entries = value.toSorted((a, b) => (a.path < b.path ? -1 : 1));
   const kinds = new Map(entries.map(({ path, kind }) => [path, kind]));
-  const lacksParentDirectory = ({ path }: FolderEntry): boolean => {
+  const lacksParentDirectory = ({ path }: { readonly path: string }): boolean => {
     const lastSlash = path.lastIndexOf("/");
     return lastSlash !== -1 && kinds.get(path.slice(0, lastSlash)) !== "directory";
   };
@@ -57,22 +70,22 @@ export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
   return entries;
 }
 
-function isEntry(value: unknown): value is FolderEntry {
+function isEntry(value: unknown, hasContents: (file: Fields) => boolean): boolean {
   if (typeof value !== "object" || value === null) return false;
-  const { kind, path, data, to, mode, uid = 0, gid = 0 } = value as Readonly<Record<string, unknown>>;
+  const { kind, path, to, mode, uid = 0, gid = 0 } = value as Fields;
   if (!isPathString(path)) return false;
   const isInsideFolder = !path.split("/").some((part) => ["", ".", ".."].includes(part));
   if (!isInsideFolder && (path !== FOLDER_ROOT || kind !== "directory")) return false;
   if (kind === "link") return isPathString(to);
   const hasValidPermissions =
     isIntegerUpTo(mode, MAX_MODE) && isIntegerUpTo(uid, MAX_OWNER_ID) && isIntegerUpTo(gid, MAX_OWNER_ID);
-  return hasValidPermissions && (kind === "directory" || (kind === "file" && typeof data === "string"));
+  return hasValidPermissions && (kind === "directory" || (kind === "file" && hasContents(value as Fields)));
 }
 
 function isPathString(value: unknown): value is string {
   return typeof value === "string" && value !== "" && value.length <= MAX_PATH_LENGTH && !value.includes("\0");
 }
 
-function isIntegerUpTo(value: unknown, max: number): boolean {
+export function isIntegerUpTo(value: unknown, max: number): boolean {
   return Number.isSafeInteger(value) && Number(value) >= 0 && Number(value) <= max;
 }

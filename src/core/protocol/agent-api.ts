@@ -9,6 +9,9 @@ import type { UsageReading } from "../model/usage-counters.ts";
 import type {
   CheckImageRequest,
   PruneImagesResponse,
+  OfferBlobsRequest,
+  OfferBlobsResponse,
+  PutBlobQuery,
   PruneImagesRequest,
   CheckImageResponse,
   InspectImageRequest,
@@ -98,6 +101,9 @@ type Messages = {
   checkImage: { request: { json: CheckImageRequest }; json: CheckImageResponse };
   /** The body is a compressed image archive. */
   loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
+  offerBlobs: { request: { json: OfferBlobsRequest }; json: OfferBlobsResponse };
+  /** The body is the compressed blob, from the offset on. */
+  putBlob: { request: { query: PutBlobQuery; bytes: ByteStream }; json: Record<string, never> };
   pruneImages: { request: { json: PruneImagesRequest }; json: PruneImagesResponse };
   inspectImage: { request: { json: InspectImageRequest }; json: InspectImageResponse };
   resolveImage: { request: { json: ResolveImageRequest }; json: ResolveImageResponse };
@@ -151,6 +157,8 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   activateVolume: { method: "POST", path: "/v1/volumes/activate", scope: "agent:host" },
   checkImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
   loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },
+  offerBlobs: { method: "POST", path: "/v1/blobs/offer", scope: "agent:host" },
+  putBlob: { method: "POST", path: "/v1/blobs", scope: "agent:host" },
   pruneImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
   inspectImage: { method: "POST", path: "/v1/images/inspect", scope: "agent:observe" },
   resolveImage: { method: "POST", path: "/v1/images/resolve", scope: "agent:host" },

@@ -2,11 +2,13 @@
 // support it, so that a cluster keeps working while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/constants.ts";
+import { functionHas } from "../model/function-files.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import { isClusterImage } from "../model/image.ts";
 import { secretUses } from "../model/secret.ts";
 import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
-import { FIRST_PROTOCOL_WITH_STORED_IMAGES } from "./image-calls.ts";
+import { storedFoldersOf } from "../model/stored-folder.ts";
+import { FIRST_PROTOCOL_WITH_BLOBS, FIRST_PROTOCOL_WITH_STORED_IMAGES } from "./image-calls.ts";
 
 /** A feature's name for users, and the lowest PROTOCOL_VERSION whose agents support it. */
 type FeatureRequirement = { readonly protocol: number; readonly feature: string };
@@ -71,6 +73,14 @@ const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequiremen
   ({ container }) =>
     isClusterImage(container.image)
       ? { protocol: FIRST_PROTOCOL_WITH_STORED_IMAGES, feature: "images without a registry" }
+      : undefined,
+  ({ container }) =>
+    storedFoldersOf(container).length > 0
+      ? { protocol: FIRST_PROTOCOL_WITH_BLOBS, feature: "large folders" }
+      : undefined,
+  ({ container }) =>
+    functionHas(container, "files") || functionHas(container, "data")
+      ? { protocol: FIRST_PROTOCOL_WITH_BLOBS, feature: "files and data of functions" }
       : undefined,
   ({ onLeaseLost }) =>
     onLeaseLost === "stop" ? { protocol: FIRST_PROTOCOL_WITH_WATCHDOG, feature: "on_lease_lost: stop" } : undefined,

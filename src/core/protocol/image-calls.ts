@@ -2,6 +2,8 @@
 // replies with the layers it already has, and the coordinator sends the rest. If the coordinator is unavailable, an
 // agent fetches images from other nodes.
 
+import type { ImageBlob } from "../model/image.ts";
+
 /** The lowest PROTOCOL_VERSION whose agents support stored images. */
 export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;
 
@@ -9,6 +11,23 @@ export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;
 export type CheckImageRequest = { readonly reference: string; readonly layers?: readonly string[] };
 /** `knownLayers` is the number of layers, counted from the base, that the engine already has. */
 export type CheckImageResponse = { readonly hasImage: boolean; readonly knownLayers: number };
+
+/** The lowest PROTOCOL_VERSION whose agents take blobs, and whose functions can have files and data. */
+export const FIRST_PROTOCOL_WITH_BLOBS = 7;
+
+/**
+ * Offers the layers of the stored folder with the reference `folder`, or without it, configs. `blobs` is absent if the
+ * coordinator does not have the folder.
+ */
+export type OfferBlobsRequest = { readonly folder?: string; readonly blobs?: readonly ImageBlob[] };
+/** `offset` is the number of bytes that the node has already. */
+export type OfferBlobsResponse = { readonly missing: readonly { readonly digest: string; readonly offset: number }[] };
+export type PutBlobQuery = {
+  readonly digest: string;
+  readonly size: string;
+  readonly offset: string;
+  readonly folder?: string;
+};
 
 /** The stored images that the node must keep. It removes all others. */
 export type PruneImagesRequest = { readonly references: readonly string[] };

@@ -13,6 +13,7 @@ import type { Service } from "../model/records.ts";
 import type { MissingService } from "../model/restore.ts";
 import type { IngressRoutes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { isJobMode } from "../model/service-spec.ts";
+import { storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
 import { buildDashboardSection, buildIngressSection } from "../routes/ingress-routes.ts";
 import { buildServiceSection } from "../routes/service-routes.ts";
@@ -121,7 +122,9 @@ function missingParts({ backup, state, reports, newerTasks }: ComparisonInput, s
       (task) =>
         task.serviceId === service.id && task.specVersion > service.version && task.templateHash !== templateHash,
     );
-  const lacksFiles = [...usedConfigIds([spec.template])].some((id) => !state.configFile.has(id));
+  const lacksFiles =
+    [...usedConfigIds([spec.template])].some((id) => !state.configFile.has(id)) ||
+    storedFoldersOf(spec.template.container).some((reference) => !state.image.has(`${spec.stack}/${reference}`));
   return [
     ...(hasNewerVersion ? ["its newest version"] : []),
     ...(isJob && !backup.service.has(service.id) ? ["its schedule and other job settings"] : []),

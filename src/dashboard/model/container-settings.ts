@@ -8,6 +8,7 @@ import type {
   Mount,
   RuntimeOptions,
 } from "../../contract/container.ts";
+import { FILES_FOLDER } from "../../core/model/function-files.ts";
 import { BUNDLE_FOLDER, FUNCTION_IMAGE, RUNTIME_VARIABLES } from "../../core/model/function.ts";
 import { shortReference } from "../../core/model/image.ts";
 import {
@@ -141,6 +142,7 @@ function describeMount(mount: Mount): readonly [key: string, value: unknown] {
     case "bind":
       return ["volumes", shortSyntax(mount.source, [mount.readOnly && "ro", mount.propagation])];
     case "folder":
+      if (target === FILES_FOLDER) return ["x-davit.function.files", mount.name];
       return target === BUNDLE_FOLDER
         ? ["x-davit.function.file", mount.name]
         : ["volumes", shortSyntax(mount.name, ["ro"])];

@@ -2,6 +2,7 @@
 // pulled. Each container mounts the host's C libraries and the agent's binary, which contains the JavaScript runtime.
 // These mounts use no disk space, and all functions share the same memory pages.
 
+import { chown, stat } from "node:fs/promises";
 import {
   BUNDLE_FOLDER,
   FUNCTION_IMAGE,
@@ -10,6 +11,7 @@ import {
   RUNTIME_VARIABLES,
 } from "../../../src/core/model/function.ts";
 import type { BindMount } from "../../../src/core/model/mounts.ts";
+import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
 import {
   type HostPathsByTarget,
   type ContainerRequest,
@@ -17,6 +19,7 @@ import {
   type RegistryLogin,
 } from "../../../src/ports/container-engine.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
+import { isEmptyFolder } from "../state/disk.ts";
 import { DockerEngine } from "./docker-engine.ts";
 import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
@@ -24,11 +27,14 @@ import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
 
 const RUNTIME_PATH = "/davit";
+const NOBODY = 65_534;
 const IMAGE_FILES = {
   "etc/passwd": "root:x:0:0::/tmp:/nonexistent\nnobody:x:65534:65534::/tmp:/nonexistent\n",
   "etc/group": "root:x:0:\nnogroup:x:65534:\n",
   "etc/nsswitch.conf": "hosts: files dns\n",
 };
+
+type VolumeJson = { readonly Driver: string; readonly Mountpoint: string; readonly Options?: object | null };
 
 export class FunctionEngine extends DockerEngine {
   readonly #http: EngineHttp;
@@ -70,6 +76,7 @@ export class FunctionEngine extends DockerEngine {
     if (selinuxConfinesContainers()) await labelForContainers(this.#run, configs);
     if (!isServerlessFunction(task.container)) return await super.createContainer(request, configs);
     if (selinuxConfinesContainers()) await labelAsExecutable(this.#run, this.#agentBinaryPath);
+    await this.#giveEmptyVolumesToUser(task.container);
     this.#libraries ??= await this.#findLibraries();
     const container = {
       ...task.container,
@@ -82,6 +89,27 @@ export class FunctionEngine extends DockerEngine {
       ],
     };
     return await super.createContainer({ ...request, task: { ...task, container } }, configs);
+  }
+
+  /**
+   * A new volume belongs to root, and a function's image has no folder from which Docker could take another owner.
+   * Volumes with data or with driver options keep their owner.
+   */
+  async #giveEmptyVolumesToUser({ user = "", mounts }: ContainerSpec): Promise<void> {
+    const [uid = Number.NaN, gid = uid] = user
+      .split(":")
+      .map((id) => (/^no(body|group)$/.test(id) ? NOBODY : Number(id)));
+    if (!(uid > 0 && gid >= 0)) return;
+    for (const mount of mounts) {
+      if (mount.kind !== "volume" || mount.readOnly) continue;
+      const description = `inspect volume ${mount.volume}`;
+      const volume = (await this.#http.json(`/volumes/${encodeURIComponent(mount.volume)}`, {
+        description,
+      })) as VolumeJson;
+      if (volume.Driver !== "local" || Object.keys(volume.Options ?? {}).length > 0) continue;
+      const path = volume.Mountpoint;
+      if ((await stat(path)).uid === 0 && (await isEmptyFolder(path))) await chown(path, uid, gid);
+    }
   }
 
   /**

@@ -6,6 +6,7 @@ import type { FetchHandler, Handlers } from "./bundle.ts";
 import { clientAddressOf, originalRequestOf } from "./client-request.ts";
 import { createHandler, type HandlerInput } from "./handler.ts";
 import { overrideProperties, type OwnServer, startBunServer } from "./own-servers.ts";
+import type { StaticFiles } from "./static-files.ts";
 import type { WatchdogSharedState } from "./watchdog-shared-state.ts";
 
 export type ServerInput = Omit<HandlerInput, "handlers"> & {
@@ -15,6 +16,8 @@ export type ServerInput = Omit<HandlerInput, "handlers"> & {
   readonly watchdog: WatchdogSharedState;
   /** Whether the program expects the request headers of Cloudflare. */
   readonly isWorker: boolean;
+  /** They answer before the program does. */
+  readonly assets: StaticFiles | undefined;
 };
 
 /** `stop` closes WebSockets, and resolves when all requests have ended. It may be called twice. */
@@ -135,10 +138,12 @@ class FetchServer {
   }
 
   #optionsFor(handlers: Handlers): object {
-    const { hostname, port, watchdog, isWorker } = this.#input;
+    const { hostname, port, watchdog, isWorker, assets } = this.#input;
     const wrap = (fetch: FetchHandler | undefined) => {
       const handle = createHandler({ ...this.#input, handlers: { ...handlers, fetch } });
       return (request: Request) => {
+        const asset = assets?.answer(request);
+        if (asset !== undefined) return asset;
         if (isWorker) request.headers.set("cf-connecting-ip", this.#clientAddressOf(request)?.address ?? "");
         return watchdog.trackRequest(this.bunServer.requestIP(request), () => handle(request, this.#envFor(request)));
       };

@@ -5,6 +5,7 @@ import { RUNTIME_GLOBAL, type WorkerSettings } from "../../../src/core/model/fun
 import type { CallContext } from "./bundle.ts";
 import { DENO } from "./deno.ts";
 import { overrideProperties } from "./own-servers.ts";
+import { assetsBinding } from "./static-folder.ts";
 
 /** The encodings that Bun's `fetch` decodes. */
 const DECODED_ENCODINGS = /^(?:gzip|deflate|br|zstd)$/i;
@@ -14,7 +15,7 @@ const EMPTY_CACHE = { match: async () => undefined, put: async () => undefined, 
 /** Returns the variables for the `env` argument of handlers. */
 export function readVariables(worker: WorkerSettings | undefined): object {
   const parsed = (worker?.jsonVariables ?? []).map((name) => [name, JSON.parse(process.env[name] ?? "null")]);
-  return { ...process.env, ...Object.fromEntries(parsed) };
+  return { ...process.env, ...assetsBinding(process.env), ...Object.fromEntries(parsed) };
 }
 
 export function installGlobals(folder: string, worker: WorkerSettings | undefined, { waitUntil }: CallContext): void {

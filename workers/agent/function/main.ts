@@ -10,12 +10,14 @@ import {
   type WorkerSettings,
 } from "../../../src/core/model/function.ts";
 import { type Handlers, loadBundle, type ModuleExports, unpackBundle } from "./bundle.ts";
+import { runSnapshotCommand } from "./data.ts";
 import { SERVING_FOREVER_EVENT } from "./deno.ts";
 import { type FunctionServer, serveHandlers, serveOwnServer, type ServerInput } from "./fetch-server.ts";
 import { installGlobals, readVariables } from "./globals.ts";
 import { BackgroundTasks, type LogError } from "./handler.ts";
 import { type OwnServer, OwnServers } from "./own-servers.ts";
 import { exportsFetch, findHandlers, findIgnoredOptions, findNodeApp, type NodeApp } from "./program.ts";
+import { linkFilesAndData, openAssets } from "./static-folder.ts";
 import { WatchdogSharedState } from "./watchdog-shared-state.ts";
 
 /**
@@ -34,6 +36,8 @@ const SIGTERM_EXIT_CODE = 143;
 
 /** Resolves with the exit code. */
 export async function runFunction([bundleFolder = ".", ...command]: readonly string[]): Promise<number> {
+  const snapshotExitCode = await runSnapshotCommand(bundleFolder);
+  if (snapshotExitCode !== undefined) return snapshotExitCode;
   let folder = bundleFolder;
   const logError: LogError = (text, ...errors) => {
     const errorTexts = errors.map((error) =>
@@ -47,6 +51,7 @@ export async function runFunction([bundleFolder = ".", ...command]: readonly str
   try {
     folder = unpackBundle(bundleFolder);
     process.chdir(folder);
+    linkFilesAndData(folder, process.env);
     // `dueAtMs` is the scheduled time of a run. Without it, the function serves requests.
     if (runtimeVariable("dueAtMs") === undefined) return await serve(folder, logError, stopped);
     return await Promise.race([runScheduled(folder, logError), stopped.then(() => SIGTERM_EXIT_CODE)]);
@@ -138,6 +143,7 @@ function startServerInput(logError: LogError): ServerInput {
     timeoutMs,
     maxBodyBytes: Number(runtimeVariable("maxBodyBytes") ?? DEFAULT_MAX_BODY_BYTES),
     addressPool: runtimeVariable("addressPool"),
+    assets: openAssets(process.env),
     isWorker: workerSettings() !== undefined,
     watchdog: WatchdogSharedState.startWatchdog({ port, timeoutMs, loadTimeoutMs: LOAD_TIMEOUT_MS }),
     background: new BackgroundTasks(logError),

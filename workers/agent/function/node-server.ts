@@ -9,6 +9,7 @@ import { type FunctionServer, GOING_AWAY, type ServerInput } from "./fetch-serve
 import { bodyFailure, describeFailure, handlerFailure, type RequestFailure, timeoutFailure } from "./handler.ts";
 import { overrideProperties, withoutRecording } from "./own-servers.ts";
 import type { NodeApp } from "./program.ts";
+import { answerNodeRequest } from "./static-node.ts";
 
 /** A server treats these events differently if it has a listener, so each is passed on only if the program has one. */
 const OPTIONAL_EVENTS = ["upgrade", "connect", "checkContinue", "checkExpectation", "clientError"];
@@ -108,6 +109,7 @@ class NodeServer {
     const ended = new Promise<void>((resolve) => void response.once("close", resolve));
     this.#responses.add(ended);
     void ended.then(() => this.#responses.delete(ended));
+    if (answerNodeRequest(this.#input.assets, request, response)) return;
     if (Number(request.headers["content-length"]) > maxBodyBytes) return fail(bodyFailure(maxBodyBytes));
     if ("transfer-encoding" in request.headers) limitBody(request, maxBodyBytes, () => fail(bodyFailure(maxBodyBytes)));
     const cancelTimer = setTimer(timeoutMs, () => {

@@ -6,6 +6,7 @@ import type { AttachedContainers, ContainerEngine } from "../../../src/ports/con
 import type { EngineVolumes } from "../../../src/ports/engine-volumes.ts";
 import type { AgentCore } from "../agent-core.ts";
 import type { DashboardTunnel } from "./dashboard-tunnel.ts";
+import type { NodeFolders } from "../images/node-folders.ts";
 import type { NodeImages } from "../images/node-images.ts";
 import type { VolumeOperationDeps } from "../volumes/operation.ts";
 import type { VolumeStore } from "../volumes/store/volume-store.ts";
@@ -14,6 +15,7 @@ import type { LogArchive } from "../logs/log-archive.ts";
 export type HttpHandlerContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
+  readonly folders: NodeFolders;
   readonly engine: ContainerEngine & AttachedContainers;
   readonly logArchive: LogArchive;
   /** Lowers the CPU and disk priority of a log search. */

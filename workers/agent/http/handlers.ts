@@ -13,6 +13,7 @@ import type {
 import type { AgentCore } from "../agent-core.ts";
 import { sendAccessLog } from "./access-log.ts";
 import { serveAttach } from "./attach.ts";
+import { offerBlobs, receiveBlob } from "./blobs.ts";
 import { serveConnect } from "./connect.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { serveExec } from "./exec.ts";
@@ -131,7 +132,22 @@ const HANDLERS: {
   },
   inspectImage: { format: "json", handle: async (context, { json }) => await inspectImage(context, await json()) },
   resolveImage: { format: "json", handle: async (context, { json }) => await resolveImage(context, await json()) },
-  pruneImages: { format: "json", handle: async ({ images }, { json }) => await images.pruneImages(await json()) },
+  offerBlobs: { format: "json", handle: async (context, { json }) => await offerBlobs(context, await json()) },
+  putBlob: {
+    format: "json",
+    handle: async (context, { query, bytes }) => {
+      await receiveBlob(context, query, bytes);
+      return {};
+    },
+  },
+  pruneImages: {
+    format: "json",
+    handle: async ({ images, folders }, { json }) => {
+      const request = await json();
+      const areFoldersDone = await folders.prune(request.references);
+      return { isDone: (await images.pruneImages(request)).isDone && areFoldersDone };
+    },
+  },
 };
 
 /**

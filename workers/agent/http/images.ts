@@ -15,7 +15,7 @@ import { registryOf } from "../../../src/core/model/registry-key.ts";
  * How long an image upload may go without new data. After this time, the agent assumes that the coordinator has
  * disconnected, and requests the image from other nodes.
  */
-const IDLE_TIMEOUT_MS = 30_000;
+export const IDLE_TIMEOUT_MS = 30_000;
 
 export async function loadImage(
   { images, core }: HttpHandlerContext,

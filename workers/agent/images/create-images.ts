@@ -4,10 +4,14 @@
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
+import { storedFoldersOf } from "../../../src/core/model/stored-folder.ts";
+import type { Clock } from "../../../src/ports/clock.ts";
+import type { Hasher } from "../../../src/ports/hasher.ts";
 import { PEER_IMAGE_PORT } from "../../../src/core/protocol/image-calls.ts";
 import type { ContainerEngine, ImageArchives } from "../../../src/ports/container-engine.ts";
 import { Loop } from "../../../src/ports/loop.ts";
 import type { AgentCore } from "../agent-core.ts";
+import { NodeFolders } from "./node-folders.ts";
 import { NodeImages } from "./node-images.ts";
 import { PeerImageTransfer, type PeerImageTransferInput } from "./peer-images.ts";
 
@@ -55,4 +59,20 @@ export function createNodeImages(core: AgentCore, input: CreateImagesInput): Nod
   });
   listenLoop.wake();
   return images;
+}
+
+/** `core` is a function, because the core is created with the result. */
+export function loadNodeFolders(
+  stateDir: string,
+  clock: Clock,
+  hasher: Hasher,
+  core: () => AgentCore,
+): Promise<NodeFolders> {
+  return NodeFolders.load({
+    directory: `${stateDir}/folders`,
+    clock,
+    hash: (text) => hasher.hash(text),
+    assignedFolders: () =>
+      [...core().assignments.tasks.values()].flatMap(({ container }) => storedFoldersOf(container)),
+  });
 }

@@ -233,7 +233,8 @@ function secretsOf(container: ContainerSpec): readonly ConfigRef[] {
 
 function configsOf(mount: Mount): readonly ConfigRef[] {
   if (mount.kind === "config") return [mount];
-  return mount.kind === "folder" ? mount.parts.map((config) => ({ config, name: mount.name })) : [];
+  if (mount.kind !== "folder") return [];
+  return (mount.image === undefined ? mount.parts : [mount.image]).map((config) => ({ config, name: mount.name }));
 }
 
 function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, run: TaskRun): Preparation {
@@ -249,7 +250,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   const secretField = isSecret === true ? { isSecret } : {};
   return needsOperation({
     kind: "fetchConfig",
-    pool: "change",
+    pool: isClusterImage(config) ? "pull" : "change",
     resourceKey: `config/${config}`,
     config,
     name,

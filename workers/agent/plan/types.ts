@@ -198,7 +198,8 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
   | { readonly kind: "createVolume"; readonly pool: "change"; readonly volume: VolumeAssignment }
   | {
       readonly kind: "fetchConfig";
-      readonly pool: "change";
+      readonly pool: "change" | "pull";
+      /** The ID of a config or of a secret's value, or the reference of a stored folder. */
       readonly config: string;
       readonly name: string;
       readonly isSecret?: true;

@@ -106,6 +106,10 @@ export class AgentSession implements OpenSession {
     return this.#configFetcher.fetch(config);
   }
 
+  completeConfigFetch(config: string, bytes: Uint8Array): void {
+    this.#configFetcher.complete(config, bytes);
+  }
+
   refuse(code: RefuseFrame["code"], message: string, otherCoordinatorToken?: string): void {
     if (this.#isClosed) return;
     this.#shared.log.warn("refused a coordinator", { code, message });

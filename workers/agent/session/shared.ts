@@ -32,6 +32,8 @@ export interface OpenSession {
    * `unavailable`.
    */
   fetchConfig(config: string): Promise<Uint8Array>;
+  /** Ends the fetch of a config whose contents have arrived as a blob. */
+  completeConfigFetch(config: string, bytes: Uint8Array): void;
   refuse(code: RefuseFrame["code"], message: string): void;
   close(reason: string): void;
 }

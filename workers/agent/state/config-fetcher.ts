@@ -18,6 +18,8 @@ type PendingFetch = {
   text: string;
   /** Absent while the fetch is queued. */
   timer?: Timer;
+  /** The contents have arrived in another way. */
+  isComplete?: boolean;
   readonly resolve: (bytes: Uint8Array) => void;
   readonly reject: (error: DavitError) => void;
 };
@@ -58,13 +60,25 @@ export class ConfigFetcher {
     if (frame.length > MAX_CONFIG_CHARS || (frame.data === "" && fetch.text.length < frame.length))
       return this.#fail(frame.configId, "unavailable", "the coordinator sent an invalid config chunk");
     fetch.timer.cancel();
-    if (fetch.text.length < frame.length) {
+    if (fetch.text.length < frame.length && fetch.isComplete !== true) {
       fetch.timer = this.#startTimeout(frame.configId);
       return this.#send({ type: "configRequest", configId: frame.configId, offset: fetch.text.length });
     }
     this.#fetches.delete(frame.configId);
     fetch.resolve(Buffer.from(fetch.text, "base64"));
     this.#startNext();
+  }
+
+  /**
+   * Ends a fetch with contents that have arrived in another way. The next fetch still waits for the requested chunk, so
+   * that only one is under way.
+   */
+  complete(configId: string, bytes: Uint8Array): void {
+    const fetch = this.#fetches.get(configId);
+    if (fetch === undefined) return;
+    fetch.isComplete = true;
+    if (fetch.timer === undefined) this.#fetches.delete(configId);
+    fetch.resolve(bytes);
   }
 
   #startNext(): void {

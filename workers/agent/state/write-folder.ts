@@ -70,7 +70,7 @@ async function writeAtomically(path: string, bytes: Uint8Array, { mode, uid, gid
   await rename(tempPath, path);
 }
 
-async function syncDirectory(path: string): Promise<void> {
+export async function syncDirectory(path: string): Promise<void> {
   const file = await open(path, "r");
   try {
     await file.sync();

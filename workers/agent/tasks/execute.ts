@@ -23,6 +23,15 @@ import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
 import { registryOf } from "../../../src/core/model/registry-key.ts";
 
+/** The node's large folders, by the references of their stored images. */
+export type StoredFolders = {
+  readonly references: ReadonlySet<string>;
+  /** Resolves when the node has the folder. Rejects with a DavitError. */
+  fetch(reference: string): Promise<void>;
+  /** Returns the folder's host path. */
+  prepareMount(reference: string): Promise<string>;
+};
+
 export type ExecuteContext = {
   readonly engine: ContainerEngine;
   readonly view: EngineView;
@@ -36,6 +45,7 @@ export type ExecuteContext = {
    * from a registry.
    */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
+  readonly folders?: StoredFolders | undefined;
   /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
   readonly fetchConfig: (config: string) => Promise<Uint8Array>;
   readonly connectionCounter: ConnectionCounter | undefined;
@@ -224,19 +234,28 @@ async function inspectImage(context: ExecuteContext, reference: string, pulledAt
 
 async function fetchConfig(context: ExecuteContext, operation: OperationOf<"fetchConfig">): Promise<Outcome> {
   const store = operation.isSecret === true ? context.secrets : context.configs;
-  await store.save(operation.config, await context.fetchConfig(operation.config));
+  if (isClusterImage(operation.config)) await requireFolders(context.folders).fetch(operation.config);
+  else await store.save(operation.config, await context.fetchConfig(operation.config));
   return { ok: true };
+}
+
+function requireFolders(folders: StoredFolders | undefined): StoredFolders {
+  if (folders === undefined) throw new DavitError("not_supported", "this node cannot keep large folders");
+  return folders;
 }
 
 /** Prepares the files that the container mounts. Returns their host paths, keyed by the path in the container. */
 async function prepareMounts(
-  { configs, secrets, containerNetwork }: ExecuteContext,
+  { configs, secrets, folders, containerNetwork }: ExecuteContext,
   request: ContainerRequest,
 ): Promise<HostPathsByTarget> {
   const resolvConfPath = containerNetwork.findResolvConfPath(request.task);
   const paths: Record<string, string> = resolvConfPath === undefined ? {} : { [RESOLV_CONF]: resolvConfPath };
   for (const mount of request.task.container.mounts)
-    if (mount.kind === "config" || mount.kind === "folder") paths[mount.target] = await configs.prepareMount(mount);
+    if (mount.kind === "folder" && mount.image !== undefined)
+      paths[mount.target] = await requireFolders(folders).prepareMount(mount.image);
+    else if (mount.kind === "config" || mount.kind === "folder")
+      paths[mount.target] = await configs.prepareMount(mount);
     else if (mount.kind === "secret") paths[mount.target] = await secrets.prepareMount(mount);
   return paths;
 }

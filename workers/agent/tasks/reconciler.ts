@@ -72,6 +72,7 @@ export type ReconcilerContext = {
   readonly fence: TaskFence;
   readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
+  readonly folders?: ExecuteContext["folders"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
   readonly checkAndRecordVolumeUse?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   /** Called when a task's container has been stopped. Records the end of that use, and never rejects. */
@@ -206,10 +207,13 @@ export class Reconciler {
     };
   }
 
-  /** Returns the IDs of the stored configs and secret values. Both are digests, so they cannot collide. */
+  /** Returns the IDs of the stored configs, secret values and folders. All contain digests, so they cannot collide. */
   #storedFileIds(): ReadonlySet<string> {
-    const { configs, secrets } = this.#context;
-    return secrets.storedIds.size === 0 ? configs.storedIds : configs.storedIds.union(secrets.storedIds);
+    const { configs, secrets, folders } = this.#context;
+    return [secrets.storedIds, folders?.references].reduce<ReadonlySet<string>>(
+      (all, ids) => (ids?.size ? all.union(ids) : all),
+      configs.storedIds,
+    );
   }
 
   #record(changed: readonly TaskRun[], removed: readonly TaskId[]): void {
@@ -253,6 +257,7 @@ export class Reconciler {
         connectionCounter: this.#context.connections,
         containerNetwork: this.#context.containerNetwork,
         fetchImage: this.#context.fetchImage,
+        folders: this.#context.folders,
         fetchConfig: (config) => this.#fetchConfig(config),
         mayStart: (taskId) => this.#mayStart(taskId),
         restoreSecrets: (taskId) => this.#restoreSecrets(taskId),

@@ -54,7 +54,9 @@ export function validateConfigs(spec: StackSpec, hashBytes: (bytes: Uint8Array) 
 function foldersOf({ services, volumes }: StackSpec): readonly Folder[] {
   return [
     ...services.flatMap(({ name: where, template }) =>
-      template.container.mounts.flatMap((mount) => (mount.kind === "folder" ? [{ ...mount, where }] : [])),
+      template.container.mounts.flatMap((mount) =>
+        mount.kind === "folder" && mount.image === undefined ? [{ ...mount, where }] : [],
+      ),
     ),
     ...volumes.flatMap(({ name, folder }) =>
       folder?.parts === undefined ? [] : [{ where: `volumes.${name}`, name: folder.path, parts: folder.parts }],
@@ -115,6 +117,8 @@ function validateConfigMounts(
   ids: ReadonlySet<string>,
 ): readonly ValidationError[] {
   return service.template.container.mounts.flatMap((mount) => {
+    if (mount.kind === "folder" && mount.image !== undefined && mount.parts.length > 0)
+      return [validationError(service.name, `folder '${mount.name}' has both parts and an image`)];
     if (mount.kind !== "config") return [];
     if (!ids.has(mount.config))
       return [

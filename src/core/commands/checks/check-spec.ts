@@ -18,6 +18,7 @@ import { isImageName } from "../../model/image-name.ts";
 import { isStackName, STACK_NAME_RULE } from "../../model/stack-name.ts";
 import { hostIpProblem, isPort, portUnlessRange } from "../../model/published-port.ts";
 import { validateBackup } from "./check-backups.ts";
+import { validateFunctionData } from "./check-function-data.ts";
 import { validateConfigs } from "./check-configs.ts";
 import { validateVolumeReplicas } from "./check-volume-replicas.ts";
 import { findIngressConflicts, validateIngress } from "./check-ingress.ts";
@@ -137,6 +138,7 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
     ...validateJob(spec, context),
     ...validateIngress(spec),
     ...validateScaleToZero(spec),
+    ...validateFunctionData(spec),
     ...validatePorts(where, spec.template.ports),
     ...validateNetworkMode(where, spec.template),
     ...validateEndpoint(spec),

@@ -19,7 +19,7 @@ import { backupWarnings, deployWarnings, serviceWarnings, missingStandbyWarnings
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
-import { withStoredImage } from "../images.ts";
+import { checkStoredFolders, withStoredImage } from "../images.ts";
 import { checkRequestedSize } from "../limits.ts";
 import { withMissingItemsResolved } from "../restore.ts";
 import { createAddressAllocator } from "../service-address.ts";
@@ -206,6 +206,7 @@ function resolveStack(
   checkAnonymousVolumeNames(state, spec, context.hash);
   const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
   context.authorizeStack?.({ ...spec, services }, secrets);
+  if (context.isDryRun !== true) checkStoredFolders(state, spec);
   return { ...spec, services: resolveSecrets(state, spec.name, services, secrets) };
 }
 

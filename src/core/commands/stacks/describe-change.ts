@@ -2,6 +2,7 @@
 // the values of environment variables are omitted, because they may be secret. Pure.
 
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
+import { FILES_FOLDER } from "../../model/function-files.ts";
 import { BUNDLE_FOLDER } from "../../model/function.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { withShortDigest, shortReference } from "../../model/image.ts";
@@ -160,6 +161,7 @@ function describeMountChanges(before: unknown, after: unknown): string {
       descriptions.push(`config ${newMount.name} changed`);
     else if (oldMount?.kind === "secret" && newMount?.kind === "secret" && oldMount.value !== newMount.value)
       descriptions.push(`secret ${newMount.secret} changed`);
+    else if (target === FILES_FOLDER) descriptions.push("files changed");
     else if (oldMount?.kind === "folder" && newMount?.kind === "folder")
       descriptions.push(`${target === BUNDLE_FOLDER ? "code of" : "folder"} ${newMount.name} changed`);
     else changedTargets.push(`${oldMount === undefined ? "+" : newMount === undefined ? "-" : "~"}${target}`);

@@ -1,0 +1,49 @@
+// Loads a function for `davit function deploy`, and compares its files and data with those of the deployed version.
+
+import { DavitError } from "../../core/model/errors.ts";
+import { FILES_FOLDER, functionHas } from "../../core/model/function-files.ts";
+import { functionStackName } from "../../core/model/function.ts";
+import type { ContainerSpec, StackSpec } from "../../core/model/service-spec.ts";
+import { type CliContext, printInfo } from "../context.ts";
+import { FILES_PROBLEM } from "./files-rules.ts";
+import { type FunctionSource, loadFunction } from "./load.ts";
+import { isFolder } from "./project.ts";
+
+/**
+ * A function that runs without files, in a form that davit 0.2.0 knew, gets none unless a flag asks for them. Errors in
+ * the sources are reported before the coordinator is asked. Throws `conflict` if --data was forgotten.
+ */
+export async function loadForDeployment(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {
+  const { name, path, flags } = source;
+  const first = await loadFunction(context, source).catch((error: unknown) => {
+    if (error instanceof DavitError && error.details.some(({ message }) => message.startsWith(FILES_PROBLEM)))
+      return error;
+    throw error;
+  });
+  const deployed = await findDeployedContainer(context, name);
+  if (deployed !== undefined && functionHas(deployed, "data") && flags.data !== true)
+    throw new DavitError("conflict", `cannot deploy ${name}: without --data it would no longer see its data`, {
+      hint: `add --data. To do without the data, first run davit function rm ${name}; the volume stays`,
+    });
+  const asksForFiles = (flags.files ?? flags.assets ?? flags.data) !== undefined || isFolder(path);
+  const staysWithoutFiles = deployed !== undefined && !functionHas(deployed, "files") && !asksForFiles;
+  const hasFiles = first instanceof DavitError || filesOf(first.stack) !== undefined;
+  const result =
+    staysWithoutFiles && hasFiles ? await loadFunction(context, { ...source, flags: { ...flags, files: [] } }) : first;
+  if (result instanceof DavitError) throw result;
+  const files = filesOf(result.stack);
+  if (files !== undefined) printInfo(context, `files that come along: ${files}`);
+  return result;
+}
+
+async function findDeployedContainer(context: CliContext, name: string): Promise<ContainerSpec | undefined> {
+  const client = await context.client();
+  const stack = functionStackName(name);
+  const service = (await client("GET /v1/services", { stack })).find((each) => each.name === `${stack}_${name}`);
+  return service && (await client("GET /v1/services/{ref}", { ref: service.id })).spec.template.container;
+}
+
+function filesOf({ services }: StackSpec): string | undefined {
+  const mount = services[0]?.template.container.mounts.find(({ target }) => target === FILES_FOLDER);
+  return mount?.kind === "folder" ? mount.name : undefined;
+}

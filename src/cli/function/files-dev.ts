@@ -1,0 +1,69 @@
+// Gives `davit function dev` the files that the cluster would get, as a read-only copy. So a file that does not come
+// along is missing here too, and the function cannot change the project. Its data is the project's folder `data`.
+
+import { chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { FunctionProject } from "../../compose/x-davit/function-files.ts";
+import type { Bundle } from "../../compose/x-davit/function.ts";
+import { DATA_FOLDER, DATA_LINK, FILE_VARIABLES } from "../../core/model/function-files.ts";
+import type { ContainerSpec } from "../../core/model/service-spec.ts";
+import type { LocalEntry } from "../../core/model/stored-folder.ts";
+
+type Variables = Readonly<Record<string, string>>;
+
+/** Returns the bundle's files that a function with these variables gets in the cluster. */
+export function codeOf(bundle: Bundle | undefined, env: Variables): Bundle["files"] {
+  return (FILE_VARIABLES.files in env ? bundle?.project?.code : bundle?.files) ?? new Map();
+}
+
+export class LocalFiles {
+  readonly #folder: string;
+  #entries: readonly LocalEntry[] = [];
+  #copiedEntries: readonly LocalEntry[] = [];
+  #root = "";
+
+  /** `folder` is the place for the copy. */
+  constructor(folder: string) {
+    this.#folder = folder;
+  }
+
+  /** Takes the result of a successful load. Returns the paths to watch. */
+  update(project: FunctionProject | undefined): readonly string[] {
+    this.#entries = project?.collectedEntries() ?? [];
+    this.#root = project?.root ?? "";
+    return [this.#root, ...this.#entries.flatMap(({ source }) => source ?? [])];
+  }
+
+  /** Copies the files. Returns the variables with this machine's paths in the place of the container's. */
+  prepare(env: ContainerSpec["env"]): Variables {
+    this.remove();
+    this.#copiedEntries = this.#entries;
+    for (const entry of this.#entries.toSorted((a, b) => a.path.length - b.path.length)) {
+      const path = join(this.#folder, entry.path);
+      if (entry.kind === "directory") mkdirSync(path, { recursive: true });
+      else if (entry.kind === "file") writeFileSync(path, entry.read(), { mode: entry.mode });
+    }
+    this.#setDirectoryModes(0o555);
+    const files = env[FILE_VARIABLES.files] === undefined ? {} : { [FILE_VARIABLES.files]: this.#folder };
+    if (env[FILE_VARIABLES.data] === undefined) return { ...env, ...files };
+    const data = join(this.#root, DATA_LINK);
+    mkdirSync(data, { recursive: true });
+    return {
+      ...env,
+      ...files,
+      [FILE_VARIABLES.data]: data,
+      ...(env["DATA_DIR"] === DATA_FOLDER ? { DATA_DIR: data } : {}),
+    };
+  }
+
+  remove(): void {
+    this.#setDirectoryModes(0o755);
+    this.#copiedEntries = [];
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  #setDirectoryModes(mode: number): void {
+    for (const { kind, path } of this.#copiedEntries)
+      if (kind === "directory") chmodSync(join(this.#folder, path), mode);
+  }
+}

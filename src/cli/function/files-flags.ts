@@ -1,0 +1,72 @@
+// Defines the flags for a function's files and data, and converts them to Compose keys. Pure.
+
+import { DavitError } from "../../core/model/errors.ts";
+
+const stringFlag = (placeholder: string, brief: string) =>
+  ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
+
+/** Flags shared with `davit function dev`. */
+export const FILE_FLAGS = {
+  files: {
+    ...stringFlag(
+      "PATH",
+      "also send this file or folder. auto: only public/ and what the code names (default); none: nothing",
+    ),
+    variadic: true,
+  },
+  assets: stringFlag("FOLDER", "serve the files of this folder before the function is called"),
+  fallback: stringFlag("PAGE", "serve this page of the assets for paths without a file, such as index.html"),
+  data: {
+    kind: "boolean",
+    optional: true,
+    withNegated: false,
+    brief: "keep the folder data/ on a volume; the function then has one task",
+  },
+} as const;
+
+export const BACKUP_FLAGS = {
+  backup: stringFlag("REPOSITORY", "back up the data there, such as n2:/srv/backups"),
+  backupSchedule: stringFlag("CRON", 'when to back up the data (default: "0 3 * * *", in UTC)'),
+} as const;
+
+export type FileFlags = {
+  /** An empty list stands for a function that was deployed without files, and stays so. */
+  readonly files?: readonly string[];
+  readonly assets?: string;
+  readonly fallback?: string;
+  readonly data?: boolean;
+  readonly backup?: string;
+  readonly backupSchedule?: string;
+};
+
+const VOLUME_KEY = "data";
+const DEFAULT_BACKUP_SCHEDULE = "0 3 * * *";
+
+/** Maps keys of the generated service to the flags that set them. */
+export const FILE_FLAG_BY_KEY = {
+  "x-davit.function.assets.fallback": "--fallback",
+  "x-davit.function.assets": "--assets",
+  "x-davit.function.data": "--data",
+  "x-davit.backup.schedule": "--backup-schedule",
+  "x-davit.backup": "--backup",
+} as const;
+
+/** Returns the keys for `x-davit.function`. Throws `invalid_input`. */
+export function functionFileKeys({ files = ["auto"], assets, fallback, data }: FileFlags): object {
+  if (files.includes("none") && files.length > 1)
+    throw new DavitError("invalid_input", "--files none cannot be combined with other --files");
+  return {
+    files: files.length === 0 ? undefined : !files.includes("none") && files.filter((path) => path !== "auto"),
+    assets: (assets ?? fallback) === undefined ? undefined : { folder: assets, fallback },
+    data: data === true ? VOLUME_KEY : undefined,
+  };
+}
+
+/** Returns the top-level `volumes`. Throws `invalid_input`. */
+export function dataVolumes({ data, backup: repository, backupSchedule }: FileFlags): object | undefined {
+  if (backupSchedule !== undefined && repository === undefined)
+    throw new DavitError("invalid_input", "--backup-schedule needs --backup");
+  if (repository !== undefined && data !== true) throw new DavitError("invalid_input", "--backup needs --data");
+  const backup = { repository, schedule: backupSchedule ?? DEFAULT_BACKUP_SCHEDULE };
+  return data === true ? { [VOLUME_KEY]: repository === undefined ? {} : { "x-davit": { backup } } } : undefined;
+}

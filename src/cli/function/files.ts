@@ -1,0 +1,232 @@
+// Decides which files of a project come along with a function: `public/`, what the sources name by a relative path,
+// the assets, and what the user lists. It reads the sources as text and runs none of them.
+
+import { existsSync, readdirSync, readFileSync, realpathSync, type Stats, statSync } from "node:fs";
+import { basename, dirname, join, relative, resolve } from "node:path";
+import type { CollectedFiles, FileRequest } from "../../compose/x-davit/function-files.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
+import { DATA_LINK } from "../../core/model/function-files.ts";
+import { type LocalEntry, MAX_STORED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../../core/model/stored-folder.ts";
+import { FILES_PROBLEM, findPathReferences, isPrivateName, usesOwnPath } from "./files-rules.ts";
+
+/** `root` becomes the function's working directory. `sources` are the bundled files. All paths are absolute. */
+export type Project = { readonly root: string; readonly sources: readonly string[] };
+
+/** Folders that hold a project's code, and are not projects themselves. */
+const CODE_FOLDER = /^(src|dist|build|out|lib|bin|app|api|server|backend|functions|worker)$/;
+const PROJECT_FILES = ["package.json", "deno.json", "deno.jsonc", "wrangler.toml", "wrangler.json", "wrangler.jsonc"];
+/** A database that the code opens by name is most likely the developer's own, and would be read-only in the cluster. */
+const DATABASE_FILE = /\.(db|sqlite3?)(-wal|-shm|-journal)?$/i;
+/** The place of assets that lie outside the project. */
+const OUTSIDE_ASSETS = "davit-assets";
+const MAX_KEY_FILE_BYTES = 64 * 1024;
+
+/** Returns the project folder of an entry file: its own folder, or the one above folders such as `src`. */
+export function projectRootOf(entry: string): string {
+  const isProject = (folder: string): boolean => PROJECT_FILES.some((name) => existsSync(join(folder, name)));
+  for (let folder = dirname(entry); ; folder = dirname(folder)) {
+    if (isProject(folder)) return folder;
+    if (!CODE_FOLDER.test(basename(folder))) return dirname(entry).replace(/(?<=.)\/src$/, "");
+  }
+}
+
+/** Returns the sources that are the project's own code. */
+export function ownSourcesOf({ root, sources }: Project): readonly string[] {
+  return [...new Set(sources)].filter(
+    (path) => isInside(root, path) && /\.[cm]?[jt]sx?$/.test(path) && !relative(root, path).includes("node_modules/"),
+  );
+}
+
+/** Never throws: what cannot be read or is too large is among the problems. */
+export function collectFiles(project: Project, request: FileRequest): CollectedFiles {
+  const collector = new Collector(project.root, request.hasData);
+  try {
+    const assets = request.assets === undefined ? undefined : collector.addAssets(request.assets);
+    for (const path of request.paths) collector.addListed(path);
+    if (request.findsFiles) addReferencedFiles(collector, project);
+    return collector.result(assets);
+  } catch (error) {
+    return { entries: [], names: [], warnings: [], problems: [`${FILES_PROBLEM}: ${reasonOf(error)}`] };
+  }
+}
+
+function addReferencedFiles(collector: Collector, project: Project): void {
+  const { root } = project;
+  const sources = new Set(project.sources);
+  collector.addFound(join(root, "public"));
+  for (const source of ownSourcesOf(project)) {
+    const text = readFileSync(source, "utf8");
+    const references = findPathReferences(text);
+    if (usesOwnPath(text)) collector.keepFolder(dirname(source));
+    for (const reference of references)
+      for (const path of new Set([resolve(dirname(source), reference), resolve(root, reference)])) {
+        const isAncestor = reference !== "." && isInside(path, source);
+        const isCode = sources.has(path) && /\.[cm]?[jt]sx?$/.test(path);
+        if (!isAncestor && !isCode) collector.addFound(path);
+      }
+  }
+}
+
+class Collector {
+  readonly #root: string;
+  readonly #hasData: boolean;
+  readonly #entries = new Map<string, LocalEntry>();
+  readonly #names = new Set<string>();
+  readonly #warnings = new Set<string>();
+  /** Folders that must exist if any file comes along, so that `${__dirname}/../public` can be followed. */
+  readonly #keptFolders = new Set<string>();
+  #bytes = 0;
+
+  constructor(root: string, hasData: boolean) {
+    this.#root = root;
+    this.#hasData = hasData;
+  }
+
+  /** Returns the folder's path among the function's files. */
+  addAssets(folder: string): string {
+    if (statOf(folder)?.isDirectory() !== true) throw new Error(`the folder of assets ${folder} does not exist`);
+    const source = realpathSync(folder);
+    const target = isInside(this.#root, source) ? this.#targetOf(source) : OUTSIDE_ASSETS;
+    this.#add(source, target, { boundary: target === OUTSIDE_ASSETS ? source : this.#root, isNamedByUser: true });
+    return target;
+  }
+
+  addListed(listedPath: string): void {
+    if (statOf(listedPath) === undefined) throw new Error(`${listedPath} does not exist`);
+    const path = join(realpathSync(dirname(listedPath)), basename(listedPath));
+    if (!isInside(this.#root, path)) throw new Error(`${path} is outside the project ${this.#root}`);
+    const target = this.#targetOf(path);
+    if (target !== FOLDER_ROOT && this.#isPrivate(path, this.#root))
+      throw new Error(
+        `${target} is hidden, private or a link to outside the project, and is never sent: use a secret or a variable`,
+      );
+    if (this.#isData(target)) throw new Error(`${target} is where the function's data is mounted`);
+    this.#add(path, target, { boundary: this.#root, isNamedByUser: true });
+  }
+
+  /** Adds a path that the sources seem to name, if it exists. */
+  addFound(path: string): void {
+    const stats = statOf(path);
+    if (stats === undefined) return;
+    const target = this.#targetOf(path);
+    if (!isInside(this.#root, path)) {
+      if (stats.isFile()) this.#warnings.add(`${target} is not sent, because it is outside the project ${this.#root}`);
+    } else if (!this.#isData(target))
+      this.#addUnlessExcluded(path, target, { boundary: this.#root, isNamedByUser: false });
+  }
+
+  keepFolder(path: string): void {
+    if (path !== this.#root) this.#keptFolders.add(this.#targetOf(path));
+  }
+
+  result(assets: string | undefined): CollectedFiles {
+    if (this.#entries.size > 0) for (const path of this.#keptFolders) this.#addDirectory(path);
+    const names = [...this.#names].filter((name) => !ancestorsOf(name).some((parent) => this.#names.has(parent)));
+    return {
+      entries: [...this.#entries.values()],
+      names: names.sort(),
+      ...(assets === undefined ? {} : { assets }),
+      warnings: [...this.#warnings],
+      problems: [],
+    };
+  }
+
+  #addUnlessExcluded(path: string, target: string, walk: Walk): void {
+    if (this.#entries.get(target)?.kind === "file") return;
+    if (path !== walk.boundary && this.#isPrivate(path, walk.boundary)) {
+      if (!isPrivateName(basename(path)) && !target.split("/").some(isPrivateName))
+        this.#warnings.add(`${target} is not sent, because it is a private key or a link to a private or outside file`);
+    } else if (!walk.isNamedByUser && DATABASE_FILE.test(target))
+      this.#warnings.add(
+        `the database ${target.replace(/-\w+$/, "")} is not sent. To keep what the function writes, open it in ${DATA_LINK}/ and add --data. To send it read-only, name it with --files`,
+      );
+    else this.#add(path, target, walk);
+  }
+
+  #add(path: string, target: string, walk: Walk): void {
+    const stats = statOf(path);
+    if (stats?.isFile() === true) this.#addFile(path, target, stats);
+    else if (stats?.isDirectory() === true) {
+      const realPath = realpathSync(path);
+      const { parents = [] } = walk;
+      if (parents.includes(realPath)) throw new Error(`the link ${target} leads to a folder that contains it`);
+      this.#addDirectory(target);
+      this.#put({ kind: "directory", path: target, mode: 0o555, source: path });
+      for (const name of readdirSync(path).sort()) {
+        const child = target === FOLDER_ROOT ? name : `${target}/${name}`;
+        if (!this.#isData(child))
+          this.#addUnlessExcluded(join(path, name), child, { ...walk, parents: [...parents, realPath] });
+      }
+    } else return;
+    this.#names.add(target);
+  }
+
+  #addFile(path: string, target: string, { size }: Stats): void {
+    if (this.#entries.has(target)) return;
+    this.#addDirectory(dirname(target));
+    this.#bytes += size;
+    if (this.#bytes > MAX_STORED_FOLDER_BYTES)
+      throw new Error(
+        `with ${target} they have more than ${MAX_STORED_FOLDER_BYTES / 1_048_576} MiB. Put large files into a volume`,
+      );
+    this.#put({
+      kind: "file",
+      path: target,
+      mode: 0o444,
+      sizeBytes: size,
+      source: path,
+      read: () => readFileSync(path),
+    });
+  }
+
+  #addDirectory(target: string): void {
+    for (const path of [target, ...ancestorsOf(target)])
+      if (!this.#entries.has(path)) this.#put({ kind: "directory", path, mode: 0o555 });
+  }
+
+  #put(entry: LocalEntry): void {
+    this.#entries.set(entry.path, entry);
+    if (this.#entries.size > MAX_STORED_FOLDER_ENTRIES)
+      throw new Error(`with ${entry.path} there are more than ${MAX_STORED_FOLDER_ENTRIES} files and folders`);
+  }
+
+  /** Links are followed, so the name of their target counts too. */
+  #isPrivate(path: string, boundary: string): boolean {
+    const stats = statOf(path);
+    if (stats === undefined) return false;
+    const realPath = realpathSync(path);
+    if (!isInside(boundary, realPath)) return true;
+    if ([path, realPath].some((each) => relative(boundary, each).split("/").some(isPrivateName))) return true;
+    const mayBeKey = stats.isFile() && stats.size <= MAX_KEY_FILE_BYTES && /(\.pem|\.key|\/id_\w+)$/i.test(realPath);
+    return mayBeKey && readFileSync(realPath, "latin1").includes("PRIVATE KEY");
+  }
+
+  #isData(target: string): boolean {
+    return this.#hasData && target.split("/")[0] === DATA_LINK;
+  }
+
+  #targetOf(path: string): string {
+    return relative(this.#root, path) || FOLDER_ROOT;
+  }
+}
+
+/** Links may not leave `boundary`. `parents` are the real paths of the folders that are being read. */
+type Walk = { readonly boundary: string; readonly isNamedByUser: boolean; readonly parents?: readonly string[] };
+
+/** Returns undefined also for a text that cannot be a path, because any string of a source is tried. */
+function statOf(path: string): Stats | undefined {
+  try {
+    return statSync(path);
+  } catch {
+    return undefined;
+  }
+}
+
+function isInside(folder: string, path: string): boolean {
+  return !/^\.\.(\/|$)/.test(relative(folder, path));
+}
+
+function ancestorsOf(path: string): readonly string[] {
+  return path === FOLDER_ROOT ? [] : [dirname(path), ...ancestorsOf(dirname(path))];
+}

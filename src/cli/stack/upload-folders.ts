@@ -1,0 +1,57 @@
+// Uploads the large folders of a stack before the stack itself, as images of the cluster's store.
+
+import { DavitError } from "../../core/model/errors.ts";
+import { functionHas } from "../../core/model/function-files.ts";
+import { blobsOf, type ImageBlob, totalBytes } from "../../core/model/image.ts";
+import type { StackSpec } from "../../core/model/service-spec.ts";
+import { type PackedFolder, storedFoldersOf } from "../../core/model/stored-folder.ts";
+import { FIRST_PROTOCOL_WITH_BLOBS } from "../../core/protocol/image-calls.ts";
+import { type CliContext, printInfo } from "../context.ts";
+import { formatBytes } from "../render/units.ts";
+
+const CHUNK_BYTES = 256 * 1024;
+
+/** Sends only what the coordinator lacks, and nothing in a dry run. Throws `not_supported` for an old coordinator. */
+export async function uploadFolders(
+  context: CliContext,
+  stack: StackSpec,
+  folders: readonly PackedFolder[],
+  isDryRun: boolean,
+): Promise<void> {
+  const containers = stack.services.map(({ template }) => template.container);
+  const references = new Set(containers.flatMap(storedFoldersOf));
+  if (references.size === 0 && !containers.some((each) => functionHas(each, "files") || functionHas(each, "data")))
+    return;
+  const client = await context.client();
+  if ((await client("GET /v1/version")).protocol < FIRST_PROTOCOL_WITH_BLOBS)
+    throw new DavitError(
+      "not_supported",
+      `cannot deploy ${stack.name}: the coordinator is too old for large folders, and for the files and data of functions`,
+      { hint: "run davit upgrade. To deploy a function without its files, add --files none" },
+    );
+  if (isDryRun || references.size === 0) return;
+  const { tagImages, uploadImage } = await import("../image/upload.ts");
+  const inUse = (await client("GET /v1/images")).filter(
+    ({ isComplete, services }) => isComplete && services.length > 0,
+  );
+  for (const folder of folders) {
+    const { name, label, reference, content } = folder;
+    if (
+      !references.has(reference) ||
+      inUse.some((image) => image.reference === reference && image.stack === stack.name)
+    )
+      continue;
+    const source = { read: (blob: ImageBlob, offset: number) => readInChunks(folder, blob, offset) };
+    const uploaded = await uploadImage(context, source, content, { name, stack: stack.name });
+    await tagImages(context, [uploaded]);
+    printInfo(
+      context,
+      `files of ${label}: ${formatBytes(totalBytes(blobsOf(content)))}, ${formatBytes(uploaded.sentBytes)} sent`,
+    );
+  }
+}
+
+async function* readInChunks(folder: PackedFolder, blob: ImageBlob, offset: number): AsyncGenerator<Uint8Array> {
+  const bytes = folder.read(blob);
+  for (let start = offset; start < bytes.length; start += CHUNK_BYTES) yield bytes.subarray(start, start + CHUNK_BYTES);
+}

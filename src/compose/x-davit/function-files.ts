@@ -1,0 +1,135 @@
+// Reads `files` and `assets` of `x-davit.function`, and adds the mount and the variables for them. Which files come
+// along is decided by the caller of the loader, who has the disk. Pure except for reading files.
+
+import { posix } from "node:path";
+import { FILE_VARIABLES, FILES_FOLDER } from "../../core/model/function-files.ts";
+import type { ServiceSpec } from "../../core/model/service-spec.ts";
+import type { LocalEntry } from "../../core/model/stored-folder.ts";
+import { type KeyTable, keyRow } from "../keys/row.ts";
+import { formatPathList } from "../spec/local-mounts.ts";
+import type { ServiceContext } from "../spec/service.ts";
+import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
+import { absolutePath } from "../tree/paths.ts";
+
+const KEY_PATH = "services.*.x-davit.function";
+
+export const FUNCTION_FILE_KEYS: KeyTable = {
+  [`${KEY_PATH}.files`]: keyRow(
+    "davit",
+    "true: `public/` and the files that the code names come along; a list adds paths",
+  ),
+  [`${KEY_PATH}.assets`]: keyRow("davit", "a folder whose files are served before the function is called"),
+  [`${KEY_PATH}.assets.folder`]: keyRow("davit"),
+  [`${KEY_PATH}.assets.fallback`]: keyRow("davit", "the page for paths without a file, such as index.html"),
+};
+
+/** All paths are absolute. */
+export type FileRequest = {
+  /** Whether `public/` and the files that the sources name come along. */
+  readonly findsFiles: boolean;
+  readonly paths: readonly string[];
+  readonly assets?: string | undefined;
+  /** The function has a data folder, so the project's own `data` is left out. */
+  readonly hasData: boolean;
+};
+
+export type CollectedFiles = {
+  readonly entries: readonly LocalEntry[];
+  /** The outermost paths that come along, for messages. */
+  readonly names: readonly string[];
+  /** The path of the assets among the entries. */
+  readonly assets?: string;
+  readonly problems: readonly string[];
+  readonly warnings: readonly string[];
+};
+
+/** `folder` is absolute. */
+export type AssetDefaults = { readonly folder: string; readonly fallback?: string };
+
+export type FunctionProject = {
+  readonly root: string;
+  /** The bundle's files for the case that files come along. */
+  readonly code: ReadonlyMap<string, Uint8Array>;
+  readonly collect: (request: FileRequest) => CollectedFiles;
+  /** Returns the entries of the last call of `collect`. */
+  readonly collectedEntries: () => readonly LocalEntry[];
+  /** The assets of a static site or of a Wrangler file. */
+  readonly assets: AssetDefaults | undefined;
+  /** davit 0.2.0 could deploy the function too, and sent no files. */
+  readonly isEarlierForm: boolean;
+};
+
+/** Returns undefined if no file comes along. `node` is the value of `x-davit.function`. */
+export function withFiles(
+  context: ServiceContext,
+  spec: ServiceSpec,
+  { node, path }: { readonly node: ComposeNode; readonly path: string },
+  project: FunctionProject,
+): ServiceSpec | undefined {
+  const { reader, configs } = context;
+  const map = node.kind === "map" ? node : undefined;
+  const { fallback, ...request } = readRequest(context, map, path, project.assets);
+  const { entries, names, assets, problems, warnings } = project.collect(request);
+  // Without one of these keys the function may be from a release that sent no files, and must stay as it is.
+  if (project.isEarlierForm && !["files", "assets", "data"].some((key) => nonNull(get(map, key)) !== undefined)) {
+    if (names.length > 0 || problems.length > 0)
+      reader.reportWarning(
+        node.at,
+        path,
+        `its files are not sent${names.length > 0 ? ` (${formatPathList(names)})` : ""}: add --files auto, or in a Compose file files: true. --files none or files: false ends this warning`,
+      );
+    return undefined;
+  }
+  for (const warning of warnings) reader.reportWarning(node.at, path, warning);
+  for (const problem of problems) reader.reportProblem(node.at, path, problem);
+  if (fallback !== undefined && problems.length === 0) {
+    const page = posix.join(assets ?? "", fallback);
+    if (
+      assets === undefined ||
+      fallback.startsWith("..") ||
+      !entries.some((entry) => entry.kind === "file" && entry.path === page)
+    )
+      reader.reportProblem(node.at, `${path}.assets.fallback`, `'${fallback}' is not a file in the folder of assets`);
+  }
+  if (entries.length === 0) return undefined;
+  const contents = configs.storeLocalFolder(node.at, path, spec.name.slice(context.stack.length + 1), entries);
+  if (contents === undefined) return undefined;
+  const { container } = spec.template;
+  const env = {
+    ...container.env,
+    [FILE_VARIABLES.files]: FILES_FOLDER,
+    ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
+    ...(fallback === undefined ? {} : { [FILE_VARIABLES.fallback]: fallback }),
+  };
+  const mount = {
+    kind: "folder",
+    name: formatPathList(names).replace(/^\.$/, "the whole folder"),
+    target: FILES_FOLDER,
+    ...contents,
+  } as const;
+  return {
+    ...spec,
+    template: { ...spec.template, container: { ...container, env, mounts: [...container.mounts, mount] } },
+  };
+}
+
+function readRequest(
+  { reader, directory, environment }: ServiceContext,
+  map: MapNode | undefined,
+  path: string,
+  defaults: AssetDefaults | undefined,
+): FileRequest & { readonly fallback: string | undefined } {
+  const absolute = (text: string): string => absolutePath(text, directory, environment["HOME"]);
+  const files = nonNull(get(map, "files"));
+  const assets = nonNull(get(map, "assets"));
+  const section = assets?.kind === "map" ? reader.section(assets, `${path}.assets`, `${KEY_PATH}.assets`) : undefined;
+  const folder = reader.text(section === undefined ? assets : get(section, "folder"), `${path}.assets`);
+  const fallback = reader.text(get(section, "fallback"), `${path}.assets.fallback`);
+  return {
+    findsFiles: files?.kind === "list" || reader.bool(files, `${path}.files`) !== false,
+    paths: files?.kind === "list" ? reader.textList(files, `${path}.files`).map(absolute) : [],
+    assets: folder === undefined ? defaults?.folder : absolute(folder),
+    hasData: nonNull(get(map, "data")) !== undefined,
+    fallback: fallback === undefined ? defaults?.fallback : posix.join(".", fallback),
+  };
+}

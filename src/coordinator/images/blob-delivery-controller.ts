@@ -1,0 +1,131 @@
+// Sends blobs to the nodes whose tasks wait for them: the layers of stored folders, and large configs, such as the parts
+// of a function's bundle. They go over the bulk connection, where the link is the only limit. A node also fetches its
+// configs over the control stream, 24 KiB for each round trip, and takes whichever arrives first.
+
+import { usedConfigIds } from "../../core/assignments/assignments.ts";
+import { reasonOf } from "../../core/model/errors.ts";
+import { digestHex, type ImageBlob } from "../../core/model/image.ts";
+import type { Node } from "../../core/model/records.ts";
+import { storedFoldersOf } from "../../core/model/stored-folder.ts";
+import { versionKey, type World } from "../../core/model/world.ts";
+import { FIRST_PROTOCOL_WITH_BLOBS } from "../../core/protocol/image-calls.ts";
+import type { BlobStore } from "../../images/blob-store.ts";
+import { hasAllBlobs } from "../../images/config.ts";
+import { type ByteStream, forEachAtOnce, gzipped } from "../../images/streams.ts";
+import type { AgentClient } from "../agent-client/client.ts";
+import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
+import type { Retry } from "../controllers/work-queue.ts";
+
+const IDLE_INTERVAL_MS = 60_000;
+/** While a task waits, the offer is repeated at this interval, because the agent may have restarted. */
+const OFFER_INTERVAL_MS = 2_000;
+/** The Base64 length up to which a config takes about as long over the control stream. */
+const SMALL_CONFIG_CHARS = 48 * 1024;
+/** Each blob costs round trips, so several are under way at once. */
+const BLOBS_AT_ONCE = 8;
+const GZIP_LEVEL = 2;
+
+/** What one task needs: a stored folder's reference, or else the IDs of its large configs. */
+type Need = { readonly node: Node; readonly folder?: string; readonly configIds: readonly string[] };
+
+export class BlobDeliveryController extends Controller {
+  readonly #blobs: BlobStore;
+  readonly #agents: Pick<AgentClient, "requestJson">;
+
+  constructor(context: ControllerContext, blobs: BlobStore, agents: Pick<AgentClient, "requestJson">) {
+    super(context, { name: "blob-delivery", wakeOn: ({ kind }) => kind === "taskStatus", retryMs: OFFER_INTERVAL_MS });
+    this.#blobs = blobs;
+    this.#agents = agents;
+  }
+
+  protected override reconcile(): NextRunMs {
+    const world = this.context.worldOf(this.context.queue.state);
+    const needs = findNeeds(world);
+    for (const need of needs) {
+      const { node, folder, configIds } = need;
+      if (world.presence.get(node.id) === "ready")
+        this.jobs.run(`${node.id} ${folder ?? configIds.map((id) => id.slice(0, 12)).join(" ")}`, () =>
+          this.#deliver(need),
+        );
+    }
+    return needs.length > 0 ? OFFER_INTERVAL_MS : IDLE_INTERVAL_MS;
+  }
+
+  async #deliver(need: Need): Promise<Retry | undefined> {
+    const { clock, log } = this.context;
+    const { node, folder } = need;
+    try {
+      const blobs = await this.#blobsOf(need);
+      const offer = { json: { ...(folder && { folder }), ...(blobs && { blobs }) } };
+      const { missing } = await this.#agents.requestJson(node, "offerBlobs", offer);
+      const parts = missing.flatMap(({ digest, offset }) => {
+        const blob = blobs?.find((candidate) => candidate.digest === digest);
+        return blob === undefined ? [] : [{ blob, offset }];
+      });
+      await forEachAtOnce(parts, BLOBS_AT_ONCE, ({ blob, offset }) => this.#send(need, blob, offset));
+      if (parts.length > 0) {
+        const bytes = parts.reduce((sum, { blob, offset }) => sum + blob.sizeBytes - offset, 0);
+        log.info("files sent", { node: node.name, folder, blobs: parts.length, bytes });
+        if (folder !== undefined) await this.#agents.requestJson(node, "offerBlobs", offer);
+      }
+      await clock.sleep(OFFER_INTERVAL_MS);
+      return undefined;
+    } catch (error) {
+      log.warn("cannot send files", { node: node.name, folder, reason: reasonOf(error) });
+      return { reason: reasonOf(error) };
+    }
+  }
+
+  /** Returns undefined for a folder that the coordinator lacks. */
+  async #blobsOf({ folder, configIds }: Need): Promise<readonly ImageBlob[] | undefined> {
+    if (folder === undefined)
+      return configIds.map((id) => ({
+        digest: `sha256:${id}`,
+        sizeBytes: Buffer.byteLength(this.#configData(id), "base64"),
+      }));
+    const image = [...this.context.queue.state.image.values()].find(({ reference }) => reference === folder);
+    return image !== undefined && (await hasAllBlobs(this.#blobs, image)) ? image.layers : undefined;
+  }
+
+  async #send({ node, folder }: Need, blob: ImageBlob, offset: number): Promise<void> {
+    const query = {
+      digest: blob.digest,
+      size: String(blob.sizeBytes),
+      offset: String(offset),
+      ...(folder && { folder }),
+    };
+    const bytes = folder === undefined ? this.#readConfig(blob) : this.#readLayer(blob, offset);
+    await this.#agents.requestJson(node, "putBlob", { query, bytes: gzipped(bytes, GZIP_LEVEL) });
+  }
+
+  /** A damaged layer is deleted, so that the next deployment uploads it again. */
+  async *#readLayer(layer: ImageBlob, offset: number): ByteStream {
+    await this.#blobs.verify(layer);
+    yield* this.#blobs.readPart(layer, offset, layer.sizeBytes);
+  }
+
+  async *#readConfig({ digest }: ImageBlob): ByteStream {
+    yield Buffer.from(this.#configData(digestHex(digest)), "base64");
+  }
+
+  #configData(id: string): string {
+    return this.context.queue.state.configFile.get(id)?.data ?? "";
+  }
+}
+
+function findNeeds({ state }: World): readonly Need[] {
+  const needs: Need[] = [];
+  for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
+    if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;
+    const node = state.node.get(nodeId);
+    const template = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template;
+    const protocol = state.nodeStatus.get(nodeId)?.protocol ?? 1;
+    if (node === undefined || template === undefined || protocol < FIRST_PROTOCOL_WITH_BLOBS) continue;
+    for (const folder of storedFoldersOf(template.container)) needs.push({ node, folder, configIds: [] });
+    const configIds = [...usedConfigIds([template])].filter(
+      (config) => (state.configFile.get(config)?.data.length ?? 0) > SMALL_CONFIG_CHARS,
+    );
+    if (configIds.length > 0) needs.push({ node, configIds });
+  }
+  return needs;
+}

@@ -1,0 +1,38 @@
+// Defines where a serverless function finds its files and its data, for the CLI, the agent and the runtime. Pure.
+
+import { isServerlessFunction, RUNTIME_SUBCOMMAND } from "./function.ts";
+
+/** The path of the files that come along, in the container. */
+export const FILES_FOLDER = "/function-files";
+/** The path of the data volume in the container. */
+export const DATA_FOLDER = "/data";
+/** The name under which the data is in the function's working directory. */
+export const DATA_LINK = "data";
+
+/** Environment variables that configure the runtime. */
+export const FILE_VARIABLES = {
+  files: "DAVIT_FUNCTION_FILES",
+  /** The folder that the runtime serves, relative to the files. */
+  assets: "DAVIT_FUNCTION_ASSETS",
+  /** The page for paths without a file, relative to the assets. */
+  fallback: "DAVIT_FUNCTION_FALLBACK",
+  data: "DAVIT_FUNCTION_DATA",
+} as const;
+
+/** In the data folder: consistent copies of its SQLite files. It exists while a backup runs. */
+export const SNAPSHOT_FOLDER = ".davit-snapshot";
+/** A restore gives the snapshot this name. At its next start the runtime replaces the SQLite files with it. */
+export const RESTORED_SNAPSHOT_FOLDER = ".davit-restored-snapshot";
+/** Arguments of the runtime, in the place of a bundle's folder. */
+export const SNAPSHOT_ARGUMENTS = { before: "--create-snapshot", after: "--remove-snapshot" } as const;
+
+export function snapshotCommand(step: keyof typeof SNAPSHOT_ARGUMENTS): readonly string[] {
+  return ["/davit", RUNTIME_SUBCOMMAND, SNAPSHOT_ARGUMENTS[step]];
+}
+
+type Container = { readonly image: string; readonly env: Readonly<Record<string, string>> };
+
+/** Whether the container is a function that has files or data. */
+export function functionHas(container: Container, what: "files" | "data"): boolean {
+  return isServerlessFunction(container) && container.env[FILE_VARIABLES[what]] !== undefined;
+}

@@ -1,0 +1,134 @@
+// Defines how a folder that is too large for configs is stored: as an image of the cluster's own store. So uploads,
+// limits, cleanup and the standby treat it like a pushed image. The first layer is an index of the entries, and the
+// others hold the contents of files. Nodes unpack it themselves, without the container engine. Pure.
+
+import { canonicalJson } from "./canonical.ts";
+import { DavitError } from "./errors.ts";
+import { decodeEntries, type DirectoryOrLink, type FileEntry, isIntegerUpTo } from "./folder-contents.ts";
+import { type ImageBlob, type ImageContent, manifestOf, referenceOf } from "./image.ts";
+import type { Mount } from "./mounts.ts";
+
+const OS = "davit";
+const ARCHITECTURE = "folder";
+/** The `platform` of an image that is a stored folder. */
+export const FOLDER_PLATFORM = `${OS}/${ARCHITECTURE}`;
+const MIB = 1024 * 1024;
+export const MAX_STORED_FOLDER_BYTES = 200 * MIB;
+/** The limit for a folder that a Compose file mounts. */
+export const MAX_MOUNTED_FOLDER_BYTES = 100 * MIB;
+export const MAX_STORED_FOLDER_ENTRIES = 20_000;
+/** A node reads the index into memory. This allows 800 bytes for each entry. */
+export const MAX_INDEX_BYTES = 16 * MIB;
+/** A file of this size has a layer of its own. There are at most 200 of them, so that all layers fit MAX_LAYERS. */
+const OWN_LAYER_BYTES = MIB;
+/** Smaller files share this many layers. The path decides which, so a changed file changes one layer. */
+const SHARED_LAYERS = 48;
+const MAX_NAME_CHARS = 100;
+
+/** A file on the user's machine. It is read only when needed, so that a folder is never in memory as a whole. */
+type LocalFile = FileEntry<{ readonly sizeBytes: number; readonly read: () => Uint8Array }>;
+/** `source` is the entry's absolute path, if someone needs it to notice changes. */
+export type LocalEntry = (LocalFile | DirectoryOrLink) & { readonly source?: string };
+
+/** `layer` is an index into the image's layers. */
+type FileLocation = { readonly layer: number; readonly offset: number; readonly sizeBytes: number };
+type IndexEntry = FileEntry<FileLocation> | DirectoryOrLink;
+
+export type PackedFolder = {
+  /** The folder's name in messages. */
+  readonly label: string;
+  /** The image's name, with its tag. */
+  readonly name: string;
+  readonly reference: string;
+  readonly content: ImageContent;
+  /** Reads the files of a blob again. */
+  readonly read: (blob: ImageBlob) => Uint8Array;
+};
+
+/** `hash` returns SHA-256 in hex. Throws if a file cannot be read, or has changed its size. */
+export function packFolder(
+  { stack, label }: { readonly stack: string; readonly label: string },
+  entries: readonly LocalEntry[],
+  hash: (bytes: Uint8Array) => string,
+): PackedFolder {
+  const readers = new Map<string, () => Uint8Array>();
+  const addBlob = (read: () => Uint8Array): ImageBlob => {
+    const bytes = read();
+    const digest = `sha256:${hash(bytes)}`;
+    readers.set(digest, read);
+    return { digest, sizeBytes: bytes.length };
+  };
+  const sorted = entries.toSorted((a, b) => (a.path < b.path ? -1 : 1));
+  const groups = groupIntoLayers(sorted, hash);
+  const locations = new Map<string, FileLocation>();
+  for (const [index, files] of groups.entries())
+    files.reduce((offset, { path, sizeBytes }) => {
+      locations.set(path, { layer: index + 1, offset, sizeBytes });
+      return offset + sizeBytes;
+    }, 0);
+  const index = sorted.map((entry): IndexEntry => {
+    if (entry.kind === "link") return { kind: "link", path: entry.path, to: entry.to };
+    const { kind, path, mode } = entry;
+    if (kind === "directory") return { kind, path, mode };
+    return { kind, path, mode, ...(locations.get(path) ?? { layer: 0, offset: 0, sizeBytes: 0 }) };
+  });
+  const layers = [
+    addBlob(() => Buffer.from(canonicalJson(index))),
+    ...groups.map((files) => addBlob(() => Buffer.concat(files.map(readUnchanged)))),
+  ];
+  const rootfs = { diff_ids: layers.map(({ digest }) => digest) };
+  const config = addBlob(() => Buffer.from(canonicalJson({ os: OS, architecture: ARCHITECTURE, rootfs })));
+  const content = { config, layers, platform: FOLDER_PLATFORM };
+  const name = `files/${toNamePart(stack)}/${toNamePart(label)}:latest`;
+  const reference = referenceOf(name, hash(Buffer.from(manifestOf(content))));
+  return { label, name, reference, content, read: ({ digest }) => readers.get(digest)?.() ?? new Uint8Array() };
+}
+
+function groupIntoLayers(
+  entries: readonly LocalEntry[],
+  hash: (bytes: Uint8Array) => string,
+): readonly (readonly LocalFile[])[] {
+  const files = entries.filter((entry) => entry.kind === "file").filter(({ sizeBytes }) => sizeBytes > 0);
+  const layerOf = ({ path, sizeBytes }: LocalFile): string | number =>
+    sizeBytes >= OWN_LAYER_BYTES ? path : Number.parseInt(hash(Buffer.from(path)).slice(0, 8), 16) % SHARED_LAYERS;
+  return [...Map.groupBy(files, layerOf).values()];
+}
+
+function readUnchanged({ path, sizeBytes, read }: LocalFile): Uint8Array {
+  const bytes = read();
+  if (bytes.length === sizeBytes) return bytes;
+  throw new DavitError("invalid_input", `${path} changed while davit was reading it`, { hint: "deploy again" });
+}
+
+function toNamePart(text: string): string {
+  const words = text.toLowerCase().match(/[a-z0-9]+/g) ?? ["folder"];
+  return words
+    .join("-")
+    .slice(-MAX_NAME_CHARS / 2)
+    .replace(/^-/, "");
+}
+
+/**
+ * Returns the entries sorted by path. Throws `invalid_input` if a path leaves the folder, a file lies outside its layer,
+ * or the files are too large together.
+ */
+export function decodeIndex(bytes: Uint8Array, layers: readonly ImageBlob[]): readonly IndexEntry[] {
+  const entries = decodeEntries<FileLocation>(bytes, MAX_STORED_FOLDER_ENTRIES, ({ layer, offset, sizeBytes }) => {
+    const layerBytes = typeof layer === "number" ? (layers[layer]?.sizeBytes ?? -1) : -1;
+    return isIntegerUpTo(offset, layerBytes) && isIntegerUpTo(sizeBytes, layerBytes - Number(offset));
+  });
+  if (fileBytesOf(entries) <= MAX_STORED_FOLDER_BYTES) return entries;
+  throw new DavitError(
+    "invalid_input",
+    `cannot read a folder's files: they have more than ${MAX_STORED_FOLDER_BYTES / MIB} MiB`,
+  );
+}
+
+export function fileBytesOf(entries: readonly (LocalEntry | IndexEntry)[]): number {
+  return entries.reduce((sum, entry) => sum + (entry.kind === "file" ? entry.sizeBytes : 0), 0);
+}
+
+/** Returns the references of the stored folders that a container mounts. */
+export function storedFoldersOf({ mounts }: { readonly mounts: readonly Mount[] }): readonly string[] {
+  return mounts.flatMap((mount) => (mount.kind === "folder" ? (mount.image ?? []) : []));
+}

@@ -1,0 +1,33 @@
+// Serves the coordinator's requests that bring blobs to this node: the layers of stored folders, and large configs.
+
+import { DavitError } from "../../../src/core/model/errors.ts";
+import { digestHex } from "../../../src/core/model/image.ts";
+import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
+import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
+import type { OfferBlobsRequest, OfferBlobsResponse } from "../../../src/core/protocol/image-calls.ts";
+import type { HttpHandlerContext } from "./context.ts";
+import { IDLE_TIMEOUT_MS } from "./images.ts";
+
+export async function offerBlobs(
+  { core, folders }: HttpHandlerContext,
+  { folder, blobs }: OfferBlobsRequest,
+): Promise<OfferBlobsResponse> {
+  if (folder !== undefined) return await folders.offer(folder, blobs);
+  const missing = (blobs ?? []).filter(({ digest }) => !core.hasConfig(digestHex(digest)));
+  return { missing: missing.map(({ digest }) => ({ digest, offset: 0 })) };
+}
+
+export async function receiveBlob(
+  { core, folders }: HttpHandlerContext,
+  query: QueryReader<"putBlob">,
+  compressed: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  const { decompressed, limited, withIdleTimeout } = await import("../../../src/images/streams.ts");
+  const bytes = decompressed(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS));
+  const blob = { digest: query.get("digest") ?? "", sizeBytes: Number(query.get("size")) };
+  const folder = query.get("folder");
+  if (folder !== null) return await folders.receive(folder, blob, Number(query.get("offset")), bytes);
+  const tooLarge = (): Error => new DavitError("too_large", `${blob.digest} is too large for a config`);
+  const chunks = await Array.fromAsync(limited(bytes, MAX_CONFIG_BYTES, tooLarge));
+  await core.receiveConfig(digestHex(blob.digest), Buffer.concat(chunks));
+}

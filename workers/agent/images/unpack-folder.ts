@@ -1,0 +1,41 @@
+// Writes the files of a stored folder from its layers. The index comes from a user, so it is validated first. All
+// files belong to root, and links are created last, so that nothing is written through one.
+
+import { chmod, mkdir, open, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { DavitError } from "../../../src/core/model/errors.ts";
+import { FOLDER_ROOT } from "../../../src/core/model/folder-contents.ts";
+import type { ImageBlob } from "../../../src/core/model/image.ts";
+import { decodeIndex, MAX_INDEX_BYTES } from "../../../src/core/model/stored-folder.ts";
+import type { BlobStore } from "../../../src/images/blob-store.ts";
+import { forEachAtOnce } from "../../../src/images/streams.ts";
+import { syncDirectory } from "../state/write-folder.ts";
+
+/** The disk commits the syncs of this many files together. */
+const FILES_AT_ONCE = 16;
+const DIRECTORY_MODE = 0o755;
+
+/** `root` must not exist. All is on the disk when this resolves. Throws `storage_failed` for a damaged layer. */
+export async function unpackFolder(root: string, layers: readonly ImageBlob[], store: BlobStore): Promise<void> {
+  const [index] = layers;
+  if (index === undefined || index.sizeBytes > MAX_INDEX_BYTES)
+    throw new DavitError("invalid_input", "the folder's index is missing or too large");
+  const entries = decodeIndex(Buffer.concat(await Array.fromAsync(store.read(index))), layers);
+  for (const layer of layers) await store.verify(layer);
+  const subfolders = entries.filter(({ kind, path }) => kind === "directory" && path !== FOLDER_ROOT);
+  const directories = [root, ...subfolders.map(({ path }) => join(root, path))];
+  for (const path of directories) {
+    await mkdir(path);
+    await chmod(path, DIRECTORY_MODE);
+  }
+  const files = entries.filter((entry) => entry.kind === "file");
+  await forEachAtOnce(files, FILES_AT_ONCE, async ({ path, mode, layer, offset, sizeBytes }) => {
+    await using file = await open(join(root, path), "wx");
+    for await (const chunk of store.readPart(layers[layer] ?? index, offset, offset + sizeBytes))
+      await file.appendFile(chunk);
+    await file.chmod(mode);
+    await file.sync();
+  });
+  for (const entry of entries) if (entry.kind === "link") await symlink(entry.to, join(root, entry.path));
+  await forEachAtOnce(directories, FILES_AT_ONCE, syncDirectory);
+}
