@@ -2,6 +2,7 @@
 // gives a new ConfigMap and its pods are replaced. Pure.
 
 import { decodeFolder, FOLDER_ROOT } from "../core/model/folder-contents.ts";
+import { shortReference } from "../core/model/image.ts";
 import type { ConfigMount, FolderMount } from "../core/model/mounts.ts";
 import type { StackContext } from "./context.ts";
 import type { ManifestFields, Manifest, AddNote } from "./manifest.ts";
@@ -44,11 +45,11 @@ export function folderFiles(
   note: AddNote,
 ): { readonly mapName: string; readonly files: readonly FolderFile[] } {
   const contents = new Map((stack.configs ?? []).map(({ id, data }) => [id, data]));
-  const mapName = configMapName({ name, config: parts.concat(image ?? []).join("-") });
+  const mapName = configMapName({ name, config: parts.join("-") });
   if (image !== undefined) {
     note(
       "volumes",
-      `${name} is too large for a ConfigMap, so the container gets an empty folder`,
+      `${name} (${shortReference(image)}) is too large for a ConfigMap, so the container gets an empty folder`,
       "put the folder into the image",
     );
     return { mapName, files: [] };
