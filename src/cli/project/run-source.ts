@@ -61,7 +61,7 @@ async function uploadComposeService(
     (error: unknown) => Promise.reject(withSourceLocations(error, stack.name, compose.merged)),
   );
   const image = stack.services[0]?.template.container.image ?? "";
-  if (deployedImage !== undefined && selected.builds.length === 0 && nameAndTag(deployedImage) !== nameAndTag(image))
+  if (deployedImage !== undefined && selected.builds.length === 0 && !isSameName(deployedImage, image))
     printInfo(
       context,
       `runs ${nameAndTag(image)} from the Compose file; ${name} is deployed with ${nameAndTag(deployedImage)}`,
@@ -71,4 +71,9 @@ async function uploadComposeService(
 
 function nameAndTag(image: string): string {
   return shortReference(image).split("@")[0] ?? image;
+}
+
+/** The reference of a stored image has `-` instead of `:` before a registry's port. */
+function isSameName(first: string, second: string): boolean {
+  return nameAndTag(first).replaceAll(":", "-") === nameAndTag(second).replaceAll(":", "-");
 }
