@@ -340,6 +340,26 @@ test("without a terminal, `node rm --volumes` needs --yes only if the node has t
   expect(await cli.run("node", "rm", "n1", "--volumes", "--yes"), cli.stderr).toBe(0);
 });
 
+test("without a terminal, `node rm --volumes` does not count a second copy or a backup on a lost node", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+  state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup: { atMs: nowMs, snapshot: "a1", bytes: 1 } });
+  backend.model.lose(N2);
+  backend.notifyChange();
+  const cli = new Harness({ client });
+  expect(await cli.run("node", "rm", "n1", "--volumes")).not.toBe(0);
+  expect(cli.stderr).toContain("the only data of shop_data");
+});
+
+test("without a terminal, `node rm --volumes` needs --yes for the old copy of a volume that has started empty", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.state.volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], wasResetToEmpty: true });
+  const cli = new Harness({ client });
+  expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
+  expect(cli.stderr).toContain("the only data of shop_data");
+});
+
 test("without a terminal, `node rm --volumes` needs --yes for a node's separate data, although the volume has a backup", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;

@@ -4,6 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
+import { type BackupRepository, parseRepository } from "../../core/model/backup-repository.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
@@ -88,12 +89,25 @@ async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): 
   }
 }
 
-/** Throws `conflict` if the node has data that is in no second copy and no backup. Only a confirmation may delete that. */
+/**
+ * Throws `conflict` if the node has data that is in no second copy and no backup that can be reached. Only a
+ * confirmation may delete that.
+ */
 async function throwIfNodeHasOnlyData(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
-  const volumes = (await client("GET /v1/volumes")).filter(({ nodes, external, isMissing, copy, backup }) => {
+  const otherNodes = (await client("GET /v1/nodes")).filter((node) => node.name !== name && node.presence === "ready");
+  const isOtherReadyNode = (other: string): boolean => otherNodes.some((node) => node.name === other);
+  const isReachable = (repository: BackupRepository | undefined): boolean =>
+    repository?.kind === "node" ? isOtherReadyNode(repository.node) : repository?.kind !== "directory";
+  const volumes = (await client("GET /v1/volumes")).filter((volume) => {
+    const { nodes, external, isMissing, isForgotten, oldOn = [], copy, backup } = volume;
+    // After a start with an empty volume, only old copies have the earlier data.
+    if (isForgotten === true && oldOn.includes(name)) return true;
+    const hasCopy = copy?.at !== undefined && isOtherReadyNode(copy.node);
+    const hasBackup =
+      backup?.lastAt !== undefined && isForgotten !== true && isReachable(parseRepository(backup.repository ?? ""));
     // A global service has separate data on each node, and the last backup may be that of another node.
-    const isSavedElsewhere = nodes.length === 1 && (copy?.at ?? backup?.lastAt) !== undefined;
+    const isSavedElsewhere = nodes.length === 1 && (hasCopy || hasBackup);
     return nodes.includes(name) && !external && isMissing !== true && !isSavedElsewhere;
   });
   if (volumes.length > 0)

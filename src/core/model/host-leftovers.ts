@@ -44,6 +44,8 @@ export type VolumeDeletion = {
   readonly stack?: string;
   /** The time at which the deletion was requested. */
   readonly requestedAtMs: number;
+  /** The version of the volume's current data at the time of the request (`VolumePin.lineage`). */
+  readonly generation?: string;
 };
 
 /** A node on which the data of a removed volume must be deleted, if it exists. */

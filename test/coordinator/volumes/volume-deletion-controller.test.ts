@@ -78,3 +78,20 @@ test("a pruned old copy is not deleted if its node returns after the current dat
   expect(shop.pin?.staleNodeIds).toEqual([shop.dataNode]);
   deletions.stop();
 });
+
+test("a pruned old copy is not deleted if its node returns after the volume has started empty", async () => {
+  const shop = new Shop();
+  shop.world.lose(shop.dataNode);
+  shop.forget(shop.other);
+  shop.run(removeStaleData("data"));
+  shop.world.lose(shop.other);
+  shop.world.node("third");
+  shop.forget();
+  shop.world.reconnect(shop.dataNode);
+  const context = controllerContext(new FakeClock(), shop.world);
+  const deletions = new VolumeDeletionController(context, { deleteOnNode: () => expect.fail("the copy is deleted") });
+  deletions.start();
+  await settle();
+  expect(shop.pin?.staleNodeIds).toContain(shop.dataNode);
+  deletions.stop();
+});

@@ -217,7 +217,7 @@ test("when a volume moves to the node that has its replica, the replica moves to
   await story.wait(10_000);
   shop.run(completeTransfer(transfer.id));
   expect(story.record).toMatchObject({ nodeId: shop.dataNode });
-  expect(story.record?.snapshotAtMs).toBeUndefined();
+  expect(story.record?.snapshotAtMs).toBe(transfer.startedAtMs);
   await story.wait(60_000);
   expect([shop.place, story.record?.snapshotAtMs]).toEqual([shop.other, expect.any(Number)]);
   story.stop();

@@ -76,10 +76,12 @@ export function planDeletionOn(
     .filter(({ isKnownToHaveData }) => isKnownToHaveData === true)
     .map(({ nodeId }) => nodeName(state, nodeId));
   const { name, stack } = volume;
+  const generation = state.volumePin.get(volume.id)?.lineage?.generation;
   const record: VolumeDeletion = {
     id: name,
     targets,
     requestedAtMs: nowMs,
+    ...(generation === undefined ? {} : { generation }),
     ...(stack === undefined ? {} : { stack }),
   };
   return {
@@ -177,8 +179,8 @@ export function deletionBlocker(
 }
 
 /**
- * Returns the volume's pin if an old copy on the node is to be deleted, and the current data is gone or only on nodes
- * that are unavailable. Ignores a volume created after the deletion request: the copy is of an earlier volume.
+ * Returns the volume's pin if an old copy on the node is to be deleted, and the current data is gone, replaced or only
+ * on unavailable nodes. Ignores a volume created after the deletion request: the copy is of an earlier volume.
  */
 function pinIfDeletingLastCopy(
   state: State,
@@ -191,7 +193,11 @@ function pinIfDeletingLastCopy(
     return undefined;
   const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
   const pin = volume && volume.createdAtMs < deletion.requestedAtMs ? state.volumePin.get(volume.id) : undefined;
-  if (pin === undefined || pin.nodeIds.length === 0 || pin.nodeIds.includes(nodeId)) return undefined;
+  if (pin === undefined || pin.nodeIds.includes(nodeId)) return undefined;
+  // The user has compared the old copy with data that is no longer in use, for example because it was forgotten.
+  if (deletion.generation !== undefined && pin.lineage !== undefined && pin.lineage.generation !== deletion.generation)
+    return pin;
+  if (pin.nodeIds.length === 0) return undefined;
   return pin.isMissing === true || pin.nodeIds.every(isNodeUnavailable) ? pin : undefined;
 }
 
@@ -215,7 +221,7 @@ export function cancelDeletionOfLastCopy(
   changeSet.addEvent({
     type: "volume.data_kept",
     subject: { kind: "volume", id: pin.id, name: volume },
-    message: `the old copy of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because the current data has been lost since the request`,
+    message: `the old copy of volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because the current data has been lost, replaced or moved since the request`,
   });
   return changeSet.finish(undefined);
 }

@@ -508,7 +508,13 @@ export function completeTransfer(
       changeSet.addChange({
         op: "put",
         kind: "volumeReplica",
-        record: { id: replica.id, volumeIds: replica.volumeIds, nodeId: from },
+        record: {
+          id: replica.id,
+          volumeIds: replica.volumeIds,
+          nodeId: from,
+          // So the source can be promoted even if no sync to it succeeds, as on a full disk.
+          ...(replica.volumeIds.every((memberId) => volumeIds.includes(memberId)) && { snapshotAtMs: startedAtMs }),
+        },
       });
     for (const change of backupChangesAfterTransfer(state, transfer)) changeSet.addChange(change);
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
