@@ -36,6 +36,7 @@ import { STANDBY_COMMANDS } from "./standby/commands.ts";
 import { standbyHost } from "./standby/host.ts";
 import { takeover } from "./standby/takeover.ts";
 import { status } from "./status.ts";
+import { SWARM_COMMANDS } from "./swarm/commands.ts";
 import { backup } from "./system/backup.ts";
 import { completion } from "./system/completion.ts";
 import { exportStack } from "./system/export.ts";
@@ -148,6 +149,7 @@ function rootRoutes() {
       token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
       grant: commandGroup("let confined tokens use host names, ports and more", GRANT_COMMANDS),
       context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
+      swarm: commandGroup("move from Docker Swarm: import its stacks", SWARM_COMMANDS),
       limits,
       logRetention: logRetentionCommand,
       rebalance,

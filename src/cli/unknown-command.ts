@@ -26,7 +26,6 @@ const DOCKER_EQUIVALENTS: Readonly<Record<string, readonly string[]>> = {
   pull: ["deploy --pull"],
   push: ["deploy --build"],
   rm: ["down", "service rm", "stack rm"],
-  swarm: ["node add"],
   unpause: ["start"],
   wait: ["job run", "run"],
   watch: ["deploy --build"],
@@ -36,6 +35,10 @@ const DOCKER_EQUIVALENTS: Readonly<Record<string, readonly string[]>> = {
   "stack down": ["stack rm"],
   "stack services": ["service ls --stack STACK"],
   "stack up": [DEPLOY_COMMAND],
+  "swarm init": ["up", "install"],
+  "swarm join": ["node add"],
+  "swarm join-token": ["node add"],
+  "swarm leave": ["node rm"],
 };
 /** Docker's aliases for `rm` and `ls`. */
 const ALIASES: Readonly<Record<string, string>> = { delete: "rm", list: "ls", remove: "rm" };

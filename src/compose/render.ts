@@ -23,6 +23,16 @@ export function renderCompose(merged: MapNode, name: string): string {
   return escapeControlCharacters(stringify(toPlainValue(withName(merged, name)), settings));
 }
 
+/** Renders plain data as a Compose file. Loading the file gives each text unchanged. */
+export function renderComposeValue(value: unknown): string {
+  const escape = (_key: unknown, item: unknown): unknown =>
+    typeof item === "string" ? toYamlScalar(item, item) : item;
+  const oneLineTexts = { lineWidth: 0, blockQuote: false, doubleQuotedAsJSON: true };
+  return escapeControlCharacters(
+    stringify(value, escape, { ...YAML_1_1_COMPAT, ...oneLineTexts, aliasDuplicateObjects: false }),
+  );
+}
+
 /** Like `renderCompose`, with a comment after each value: "compose.yaml:4 ${TAG:-v1} (TAG from .env)". */
 export function renderComposeWithOrigins(merged: MapNode, name: string): string {
   const document = new Document(undefined, YAML_1_1_COMPAT);

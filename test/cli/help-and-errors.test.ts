@@ -16,6 +16,7 @@ describe("unknown commands and missing arguments", () => {
       "stack deploy -c x.yaml hello": "davit deploy -f compose.yaml --name STACK",
       "service remove web": "davit service rm",
       "service drain n1": "davit node drain",
+      "swarm join": "davit node add",
       "drain n1": "davit node drain",
     };
     for (const [typed, command] of Object.entries(meant)) {

@@ -11,6 +11,7 @@ import compose from "../../../docs/compose.md" with { type: "text" };
 import concepts from "../../../docs/concepts.md" with { type: "text" };
 import dashboard from "../../../docs/dashboard.md" with { type: "text" };
 import dockerCli from "../../../docs/docker-cli.md" with { type: "text" };
+import fromSwarm from "../../../docs/from-swarm.md" with { type: "text" };
 import functions from "../../../docs/functions.md" with { type: "text" };
 import images from "../../../docs/images.md" with { type: "text" };
 import ingress from "../../../docs/ingress.md" with { type: "text" };
@@ -49,6 +50,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     concepts,
     dashboard,
     "docker-cli": dockerCli,
+    "from-swarm": fromSwarm,
     functions,
     images,
     ingress,

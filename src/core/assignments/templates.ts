@@ -35,3 +35,9 @@ export function fillTemplate(text: string, values: TemplateValues): string {
     (placeholder, name: string) => PLACEHOLDER_VALUES.get(name)?.(values) ?? placeholder,
   );
 }
+
+/** Returns the parts of the text that Swarm would fill in, and davit does not. */
+export function unknownPlaceholders(text: string): readonly string[] {
+  const withoutKnown = text.replace(PLACEHOLDER, (all, name: string) => (PLACEHOLDER_VALUES.has(name) ? "" : all));
+  return withoutKnown.match(/\{\{[^{}]*\}\}/g) ?? [];
+}

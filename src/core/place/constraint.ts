@@ -105,7 +105,10 @@ export function requiredLabel({ attribute, operator, value }: Constraint): NodeL
 }
 
 /** Whether a node can run one of the platforms, such as "linux/amd64". An empty list allows any platform. */
-export function supportsAnyPlatform(platforms: readonly string[], status: NodeStatus | undefined): boolean {
+export function supportsAnyPlatform(
+  platforms: readonly string[],
+  status: Pick<NodeStatus, "platform"> | undefined,
+): boolean {
   if (platforms.length === 0) return true;
   return platforms.some((platform) => {
     const [os = "", architecture = ""] = platform.split("/");

@@ -14,11 +14,13 @@ export type ReaderShell = {
   /** The folder of the first block. */
   readonly cwd: string;
   readonly env: Readonly<Record<string, string>>;
+  /** What the reader types at other prompts, by the end of the prompt. */
+  readonly answers?: Readonly<Record<string, string>>;
 };
 
 /** Returns what the terminal has shown, without escape sequences. The block ends at the first command that fails. */
 export async function runBlock(
-  { home, cwd, env }: ReaderShell,
+  { home, cwd, env, answers = {} }: ReaderShell,
   commands: string,
 ): Promise<{ readonly exitCode: number; readonly output: string }> {
   const decoder = new TextDecoder();
@@ -34,9 +36,13 @@ export async function runBlock(
       rows: 50,
       data(terminal, bytes) {
         output += decoder.decode(bytes, { stream: true });
-        if (!QUESTION.test(Bun.stripANSI(output.slice(answeredLength)))) return;
+        const unanswered = Bun.stripANSI(output.slice(answeredLength));
+        const answer = QUESTION.test(unanswered)
+          ? "yes"
+          : Object.entries(answers).find(([prompt]) => unanswered.endsWith(prompt))?.[1];
+        if (answer === undefined) return;
         answeredLength = output.length;
-        terminal.write("yes\r");
+        terminal.write(`${answer}\r`);
       },
       exit: () => closed.resolve(),
     },

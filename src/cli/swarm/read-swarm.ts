@@ -1,0 +1,105 @@
+// Reads the objects of a Swarm from the Docker socket of a manager, directly or over SSH. It sends only GET requests.
+
+import { once } from "node:events";
+import { type IncomingMessage, request } from "node:http";
+import { connect } from "node:net";
+import type { Duplex } from "node:stream";
+import { text } from "node:stream/consumers";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { SwarmNetwork, SwarmService } from "../../docker-api/swarm-types.ts";
+import { attachmentsOf, type Swarm } from "../../swarm-import/swarm.ts";
+import { withSshHint } from "../connect.ts";
+import { type CliContext, delay } from "../context.ts";
+
+const DOCKER_SOCKET = "/var/run/docker.sock";
+/** A manager without a quorum answers with an error after 20 s. */
+const TIMEOUT_MS = 120_000;
+
+export type Manager = {
+  /** "[user@]host[:port]". Undefined if the socket is on this machine. */
+  readonly target: string | undefined;
+  readonly socketPath: string;
+};
+
+/** Throws `invalid_input`. */
+export function parseManager(address: string): Manager {
+  const [, target, path = ""] = /^ssh:\/\/([^/]+)(\/.*)?$/.exec(address) ?? [];
+  if (target !== undefined) return { target, socketPath: path.length > 1 ? path : DOCKER_SOCKET };
+  if (address.startsWith("unix:///")) return { target: undefined, socketPath: address.slice("unix://".length) };
+  throw new DavitError("invalid_input", `'${address}' is not the address of a Swarm manager`, {
+    hint: `write ssh://user@host, or unix://${DOCKER_SOCKET} on the manager itself`,
+  });
+}
+
+export async function readSwarm(context: CliContext, { target, socketPath }: Manager): Promise<Swarm> {
+  const shell = target === undefined ? undefined : await openShell(context, target);
+  const dial = async (): Promise<Duplex> => {
+    if (shell !== undefined) return await shell.dial(socketPath);
+    const socket = connect(socketPath);
+    await once(socket, "connect");
+    return socket;
+  };
+  const finished = new AbortController();
+  const timeout = delay(context, TIMEOUT_MS, finished.signal).then(() => {
+    throw new Error(`Docker has not answered within ${TIMEOUT_MS / 1_000} s`);
+  });
+  try {
+    return await Promise.race([readObjects((path) => getJson(dial, path)), timeout]);
+  } catch (cause) {
+    throw new DavitError("unavailable", `cannot read the Swarm at ${target ?? socketPath}: ${reasonOf(cause)}`, {
+      hint: "name a manager, and a user for whom docker node ls works there without sudo",
+      cause,
+    });
+  } finally {
+    finished.abort();
+    await shell?.close();
+  }
+}
+
+async function openShell({ env }: CliContext, target: string) {
+  const { openUserShell } = await import("../../ssh/user-shell.ts");
+  return await openUserShell(target, env).catch((error: unknown) => Promise.reject(withSshHint(error, target)));
+}
+
+async function readObjects(get: (path: string) => Promise<unknown>): Promise<Swarm> {
+  const list = async <Item>(path: string): Promise<readonly Item[]> => {
+    const items = await get(path);
+    if (!Array.isArray(items)) throw new Error(`its answer for ${path} is not a list`);
+    return items as readonly Item[];
+  };
+  const services = await list<SwarmService>("/services");
+  const networks = [...(await list<SwarmNetwork>("/networks"))];
+  // Services refer to the networks "host" and "bridge" by IDs that the list lacks.
+  for (const { Target: id = "" } of services.flatMap(attachmentsOf)) {
+    if (networks.some(({ Id, Name }) => Id === id || Name === id)) continue;
+    const network = (await get(`/networks/${encodeURIComponent(id)}`)) as SwarmNetwork | undefined;
+    if (network !== undefined) networks.push({ ...network, Id: id });
+  }
+  return {
+    services,
+    networks,
+    tasks: await list("/tasks"),
+    nodes: await list("/nodes"),
+    secrets: await list("/secrets"),
+    configs: await list("/configs"),
+  };
+}
+
+/** Returns undefined for an object that does not exist. Without a version in the path, Docker uses its newest API. */
+async function getJson(dial: () => Promise<Duplex>, path: string): Promise<unknown> {
+  const stream = await dial();
+  try {
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      request({ host: "docker", path, createConnection: () => stream }, resolve)
+        .on("error", reject)
+        .end();
+    });
+    const body = await text(response);
+    if (response.statusCode === 404) return undefined;
+    if (response.statusCode === 200) return JSON.parse(body);
+    // The rest of Docker's message advises to create a Swarm.
+    throw new Error(/"message":\s*"(.*?)(\. |"\s*\})/.exec(body)?.[1] ?? `${path} has status ${response.statusCode}`);
+  } finally {
+    stream.destroy();
+  }
+}

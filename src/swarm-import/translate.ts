@@ -1,0 +1,183 @@
+// Translates a Swarm into one Compose file for each stack, and lists what differs in davit. Each field of a service
+// either reaches the file or is listed. Pure.
+
+import type { SwarmService } from "../docker-api/swarm-types.ts";
+import { containerKeys } from "./container.ts";
+import { deployKeys } from "./deploy.ts";
+import { declaresVolume, findNetwork, type Owners, type StackNames, StackObjects } from "./stack-objects.ts";
+import { attachmentsOf, isReplicated, stackOf, type Swarm } from "./swarm.ts";
+import { type AddDifference, type Fields, Keys, reportUnread, shortName, withoutEmpty } from "./values.ts";
+
+/** The stack for the services of `docker service create`. */
+const STANDALONE_STACK = "standalone";
+
+export type ImportedStack = {
+  readonly name: string;
+  readonly compose: Fields;
+  /**
+   * A second Compose file, with which a deployment creates the volumes and starts nothing. Undefined if no replicated
+   * service has a volume.
+   */
+  readonly stopped: Fields | undefined;
+  /** The contents of the configs in base64, by their path from the stack's folder. */
+  readonly configFiles: ReadonlyMap<string, string>;
+};
+
+export type Difference = { readonly subject: string; readonly text: string };
+
+export type Translation = {
+  /** In the order of deployment: stacks that use a volume of another stack come last. */
+  readonly stacks: readonly ImportedStack[];
+  /** The secrets that belong to no single stack. */
+  readonly sharedSecrets: readonly string[];
+  readonly differences: readonly Difference[];
+};
+
+type Stack = StackNames & { readonly services: readonly SwarmService[] };
+
+export function translateSwarm(swarm: Swarm): Translation {
+  const differences: Difference[] = [];
+  const differenceOf = (subject: string) => (text: string) => void differences.push({ subject, text });
+  const stacks = groupByStack(swarm.services);
+  const owners = ownersOf(swarm, stacks);
+  const usesOthersVolume = ({ name, services }: Stack): boolean =>
+    services.flatMap(volumeMountsOf).some(({ Source = "" }) => (owners.ofVolume(Source) ?? name) !== name);
+  const imported = stacks
+    .toSorted((a, b) => Number(usesOthersVolume(a)) - Number(usesOthersVolume(b)))
+    .map((stack) => translateStack(swarm, owners, stack, differenceOf));
+  reportUnusedObjects(swarm, differenceOf);
+  const secrets = new Set(swarm.services.flatMap(secretNamesOf));
+  const sharedSecrets = [...secrets].filter((name) => owners.ofSecret(name) === undefined).toSorted();
+  return { stacks: imported, sharedSecrets, differences };
+}
+
+function groupByStack(services: readonly SwarmService[]): readonly Stack[] {
+  const sorted = services.toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
+  const groups = [...Map.groupBy(sorted, ({ Spec }) => stackOf(Spec.Labels))];
+  const keys = new Keys();
+  // The real stacks come first, so that they keep their names. The folder "secrets" is taken.
+  keys.keyOf("/", "secrets");
+  return groups
+    .toSorted(([a], [b]) => Number(a === undefined) - Number(b === undefined))
+    .map(([swarmName, members]) => {
+      const preferred = (swarmName ?? STANDALONE_STACK).toLowerCase().replaceAll(".", "_");
+      return { name: keys.keyOf(swarmName ?? "", preferred), swarmName, services: members };
+    });
+}
+
+function ownersOf(swarm: Swarm, stacks: readonly Stack[]): Owners {
+  const usersOf = (uses: (service: SwarmService, stack: Stack) => boolean): readonly Stack[] =>
+    stacks.filter((stack) => stack.services.some((service) => uses(service, stack)));
+  return {
+    ofVolume: (source) =>
+      usersOf((service, stack) =>
+        volumeMountsOf(service).some((mount) => mount.Source === source && declaresVolume(stack, mount)),
+      )[0]?.name,
+    ofNetwork: (network) => {
+      const users = usersOf((service) =>
+        attachmentsOf(service).some(({ Target = "" }) => findNetwork(swarm, Target) === network),
+      );
+      // Only a declaration can carry labels and `internal`, so a network without a stack gets one too.
+      return (users.find(({ swarmName }) => swarmName === stackOf(network.Labels)) ?? users[0])?.name;
+    },
+    ofSecret: (name) => {
+      const creator = stackOf(swarm.secrets.find(({ Spec }) => Spec.Name === name)?.Spec.Labels);
+      const [user, ...others] = usersOf((service) => secretNamesOf(service).includes(name));
+      return creator !== undefined && user?.swarmName === creator && others.length === 0 ? user.name : undefined;
+    },
+  };
+}
+
+function translateStack(
+  swarm: Swarm,
+  owners: Owners,
+  stack: Stack,
+  differenceOf: (subject: string) => AddDifference,
+): ImportedStack {
+  const objects = new StackObjects(swarm, owners, stack);
+  const keys = new Keys();
+  const keyOf = (service: SwarmService): string =>
+    keys.keyOf(service.ID, shortName(nameOf(service), stack.swarmName).toLowerCase());
+  const mapServices = (translate: (service: SwarmService) => Fields): Fields =>
+    Object.fromEntries(stack.services.map((service) => [keyOf(service), translate(service)]));
+  const services = mapServices((service) => {
+    const [key, oldName] = [keyOf(service), nameOf(service)];
+    const addDifference = differenceOf(oldName);
+    const isRenamed = oldName !== `${stack.name}_${key}`;
+    if (isRenamed) addDifference(`it is now called ${stack.name}_${key}. Other services still find it by its old name`);
+    const oldNames = isRenamed ? [oldName.toLowerCase()] : [];
+    return translateService(swarm, service, { objects, key, oldNames }, addDifference);
+  });
+  const hasData = stack.services.some((service) => isReplicated(service) && volumeMountsOf(service).length > 0);
+  // Global services and jobs have no number of replicas that stops them, so they get a profile that is not active.
+  const stopped = mapServices((service) =>
+    isReplicated(service) ? { deploy: { replicas: 0 } } : { profiles: ["later"] },
+  );
+  return {
+    name: stack.name,
+    compose: { name: stack.name, services, ...objects.sections },
+    stopped: hasData ? { services: stopped } : undefined,
+    configFiles: objects.configFiles,
+  };
+}
+
+function translateService(
+  swarm: Swarm,
+  service: SwarmService,
+  { objects, ...names }: { readonly objects: StackObjects; readonly key: string; readonly oldNames: readonly string[] },
+  addDifference: AddDifference,
+): Fields {
+  const { TaskTemplate = {}, ...spec } = service.Spec;
+  const { ContainerSpec = {}, LogDriver, Runtime = "container", ...template } = TaskTemplate;
+  const { Mounts = [], Secrets = [], Configs = [], ...container } = ContainerSpec;
+  reportUnread(addDifference, "Spec", omit(spec, "Name Labels Mode UpdateConfig RollbackConfig Networks EndpointSpec"));
+  reportUnread(addDifference, "TaskTemplate", omit(template, "Resources RestartPolicy Placement Networks ForceUpdate"));
+  if (Runtime !== "container") addDifference(`its runtime is '${Runtime}', but davit runs only containers`);
+  if (/^(rollback_)?(updating|paused|started)$/.test(service.UpdateStatus?.State ?? ""))
+    addDifference("its last update has not completed. The file has the version that this update was to bring");
+  if (Object.keys(spec.Labels ?? {}).some((label) => /^(traefik|caddy)\b/.test(label)))
+    addDifference("a proxy cannot read its labels from a Swarm any more. Write its routes in x-davit.ingress");
+  return withoutEmpty({
+    ...containerKeys(container, addDifference),
+    ...objects.networkKeys(attachmentsOf(service), names, addDifference),
+    ...objects.mountKeys(Mounts, addDifference),
+    secrets: Secrets.map((secret) => objects.secretMount(secret, addDifference)),
+    configs: Configs.flatMap((config) => objects.configMount(config, addDifference)),
+    logging: LogDriver?.Name ? withoutEmpty({ driver: LogDriver.Name, options: LogDriver.Options }) : undefined,
+    ...deployKeys(service, swarm.nodes, addDifference),
+  });
+}
+
+function reportUnusedObjects(swarm: Swarm, differenceOf: (subject: string) => AddDifference): void {
+  const { services, networks, secrets, configs } = swarm;
+  const usedNetworks = services.flatMap(attachmentsOf).map(({ Target = "" }) => findNetwork(swarm, Target));
+  const usedConfigs = services.flatMap(({ Spec }) => Spec.TaskTemplate?.ContainerSpec?.Configs ?? []);
+  const usedSecrets = services.flatMap(secretNamesOf);
+  const leaveOut = (kind: string, name = ""): void =>
+    differenceOf(`${kind} ${name}`)("no service uses it, so it is left out");
+  for (const network of networks.filter(({ Driver, Ingress }) => Driver === "overlay" && Ingress !== true)) {
+    if (!usedNetworks.includes(network)) leaveOut("network", network.Name);
+    else if (network.Attachable === true)
+      differenceOf(`network ${network.Name}`)("containers of docker run cannot join it any more: use davit run");
+  }
+  for (const { Spec } of secrets) if (!usedSecrets.includes(Spec.Name ?? "")) leaveOut("secret", Spec.Name);
+  for (const { Spec } of configs)
+    if (!usedConfigs.some(({ ConfigName }) => ConfigName === Spec.Name)) leaveOut("config", Spec.Name);
+}
+
+/** `names` has spaces between the names. */
+function omit(fields: object, names: string): object {
+  return Object.fromEntries(Object.entries(fields).filter(([name]) => !names.split(" ").includes(name)));
+}
+
+function nameOf({ ID, Spec }: SwarmService): string {
+  return Spec.Name ?? ID;
+}
+
+function volumeMountsOf({ Spec }: SwarmService) {
+  return (Spec.TaskTemplate?.ContainerSpec?.Mounts ?? []).filter(({ Type, Source }) => Type === "volume" && Source);
+}
+
+function secretNamesOf({ Spec }: SwarmService): readonly string[] {
+  return (Spec.TaskTemplate?.ContainerSpec?.Secrets ?? []).map(({ SecretName = "" }) => SecretName);
+}
