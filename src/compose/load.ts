@@ -20,6 +20,7 @@ import { readNetworks } from "./spec/networks.ts";
 import { warnAboutOneShots } from "./spec/one-shot.ts";
 import { nonExtensionEntries, ComposeReader } from "./spec/reader.ts";
 import { readService, type ServiceContext } from "./spec/service.ts";
+import { withSidecarReplicas } from "./spec/sidecars.ts";
 import { AnonymousVolumes } from "./spec/anonymous-volumes.ts";
 import { readVolumes } from "./spec/volumes.ts";
 import { ComposeTreeAssembler, type Project, type SourceFile } from "./tree/assemble.ts";
@@ -217,7 +218,7 @@ function readStack(
   const specs = activeServices.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
   const links = readLinks(reader, activeServices, allServices);
   const services = withDependencies(
-    specs,
+    withSidecarReplicas(reader, specs, activeServices, allServices),
     activeServices,
     readDependencies(reader, activeServices, allServices, links),
     links,

@@ -232,10 +232,10 @@ export const containerSchema = z.strictObject({
   readOnly: optional(z.boolean()),
   logging: optional(z.strictObject({ driver: text, options: textMap })),
   /**
-   * `host`: use the node's network. `none`: loopback only. If absent, the container gets its own address on the node's
-   * bridge.
+   * `host`: use the node's network. `none`: loopback only. `service`: use the network of the task that `placement.with`
+   * names. If absent, the container gets its own address on the node's bridge.
    */
-  networkMode: optional(z.enum(["host", "none"])),
+  networkMode: optional(z.enum(["host", "none", "service"])),
   /** Hooks that run in order after the container has started. If one fails, the attempt fails. */
   postStart: optional(z.array(hookSchema).max(MAX_ITEMS)),
   /**

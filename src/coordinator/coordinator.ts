@@ -26,6 +26,7 @@ import { PreviewController } from "./scheduler/preview-controller.ts";
 import { MeshConditionController } from "./nodes/mesh-condition-controller.ts";
 import { OneOffController } from "./scheduler/one-off-controller.ts";
 import { SchedulerController } from "./scheduler/scheduler-controller.ts";
+import { SidecarController } from "./scheduler/sidecar-controller.ts";
 import { FunctionRuntimeController } from "./scheduler/function-runtime-controller.ts";
 import { ScaleToZeroController } from "./scheduler/scale-to-zero-controller.ts";
 import { RebalanceController } from "./scheduler/rebalance-controller.ts";
@@ -129,6 +130,7 @@ export class Coordinator {
       this.#scaleToZero,
       new RebalanceController(context),
       new FunctionRuntimeController(context),
+      new SidecarController(context),
       new PreviewController(context, commandContextFactory({ ...input, hasDnsHook: false })),
       new MeshConditionController(context),
       new OneOffController(context),

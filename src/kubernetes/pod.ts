@@ -133,6 +133,12 @@ function linuxNamespaceFieldsOf({ spec, addNote }: ServiceContext): ManifestFiel
   const hostPID = runtime.pidMode === "host" ? true : undefined;
   if (networkMode === "none")
     addNote("network_mode", "every pod has a network", "deny its traffic with a NetworkPolicy");
+  if (networkMode === "service")
+    addNote(
+      "network_mode",
+      `it is a pod of its own, and does not share the network of ${spec.template.placement.with}`,
+      "move its container into that service's pod",
+    );
   // With a shared process namespace, the pod's first process reaps zombies, like an init process.
   const shareProcessNamespace = init === true && hostPID !== true ? true : undefined;
   return {

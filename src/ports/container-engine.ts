@@ -69,6 +69,8 @@ export type ContainerRequest = {
   readonly task: TaskAssignment;
   /** The engine network to join with the task's address. Not used if the task has the host's network or no network. */
   readonly network: string;
+  /** For a sidecar: the container whose network it uses. */
+  readonly main?: { readonly containerId: string; readonly task: TaskAssignment };
 };
 
 /** Maps the target of each config mount to the path of its file on the host. */

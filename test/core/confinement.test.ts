@@ -38,6 +38,15 @@ test("a service cannot share the namespace of another container", () => {
   ]);
 });
 
+test("a sidecar needs no grant for a main service of its own stack", () => {
+  const sidecarOf = (main: string) => ({
+    container: { ...container, networkMode: "service" },
+    placement: { ...placement, with: main },
+  });
+  expect(requiredGrantsOf(sidecarOf("shop_vpn"))).toEqual([]);
+  expect(requiredGrantsOf(sidecarOf("blog_vpn"))).toEqual(["service=blog_vpn"]);
+});
+
 test("each reference to a service of another stack needs a grant", () => {
   const rules = [{ service: "blog_a", required: true }];
   const links = [{ name: "db", service: "blog_c" }];

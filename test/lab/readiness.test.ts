@@ -53,6 +53,36 @@ test("no request fails during a start-first update of an application that needs 
   await stack.remove();
 });
 
+test("a sidecar answers on the published port of its main service, resolves names, and follows a restart of the main container", async () => {
+  const stack = new LabStack(cluster, "pod");
+  const common = { image: stack.image("v1"), stop_grace_period: "0s" };
+  await stack.mustDeploy({
+    main: { ...common, ports: [`${PORT}:8080`], environment: { WEB_PORT: "127.0.0.1:9000" } },
+    side: {
+      ...common,
+      environment: { WEB_VERSION: "side" },
+      network_mode: "service:main",
+      "x-davit": { health: { tcp: { port: 8080 } } },
+    },
+  });
+  expect(await fetchPage(cluster, "n1", PORT)).toContain("version=side");
+  const fetchInSidecar = (url: string) =>
+    cluster.coordinator.must(["service", "exec", "pod_side", "--", "wget", "-qO-", url]);
+  expect(await fetchInSidecar("http://127.0.0.1:9000/")).toContain("version=v1");
+  expect(await fetchInSidecar("http://main:8080/")).toContain("version=side");
+  const writeResolver = ["service", "exec", "pod_side", "--", "touch", "/etc/resolv.conf"];
+  expect((await cluster.coordinator.cli(writeResolver)).stderr).toContain("Read-only file system");
+
+  const [main] = await stack.tasks("main");
+  await lab.on(main?.node ?? "", `docker kill ${main?.containerId}`);
+  await waitUntil("the sidecar answers in the new network", 120_000, async () => {
+    const [side] = await stack.tasks("side");
+    const page = await fetchPage(cluster, "n1", PORT).catch(() => "");
+    return (side?.attempt ?? 0) > 1 && side?.healthy === true && page.includes("version=side");
+  });
+  await stack.remove();
+});
+
 test("a task listening only on loopback becomes ready after a minute with a warning, and a worker that never listens becomes ready after ten seconds", async () => {
   const stack = new LabStack(cluster, "hidden");
   const sleep = { image: stack.image("v1"), stop_grace_period: "0s", command: ["sleep", "100000"] };

@@ -156,7 +156,7 @@ const DIRECT_KEYS = {
   models: keyRow("refused", "run the model as a separate service"),
   network_mode: keyRow(
     "davit",
-    "host, none, bridge (default), or the name of a network; 'service:NAME' and 'container:NAME' are refused",
+    "host, none, bridge (default), [service:NAME](network.md#sidecars), or the name of a network; 'container:NAME' is refused",
   ),
   networks: keyRow("davit", "services without a common network cannot reach each other", { merge: "named" }),
   oom_kill_disable: keyRow("engine", "no effect on hosts with cgroup v2", {

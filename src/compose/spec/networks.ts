@@ -102,20 +102,36 @@ function networkNamedByMode(service: MapNode): string | undefined {
   return /^[a-zA-Z0-9][\w.-]*$/.test(text) && !MODES.some((mode) => mode === text) ? text : undefined;
 }
 
+/** Returns the NAME of `network_mode: service:NAME`. */
+export function mainServiceKeyOf(service: MapNode): string | undefined {
+  const node = get(service, "network_mode");
+  return node?.kind === "scalar" ? /^service:(.*)$/s.exec(node.text)?.[1] : undefined;
+}
+
 /** Reads `network_mode`. Undefined means the default: the container gets its own address on the node's bridge. */
 export function readNetworkMode(reader: ComposeReader, service: MapNode, path: string): ContainerSpec["networkMode"] {
   const node = get(service, "network_mode");
   const text = reader.text(node, `${path}.network_mode`);
   if (node === undefined || text === undefined) return undefined;
-  if (/^(service|container):/.test(text))
+  if (text.startsWith("container:"))
     return reader.reportProblem(
       node.at,
       `${path}.network_mode`,
-      `'${text}' is not supported: tasks of two services may run on different nodes`,
+      `'${text}' is not supported, because davit names the containers itself: write service:NAME`,
     );
+  const locationOf = (key: string): SourceLocation => service.entries.get(key)?.keyAt ?? node.at;
+  const mainKey = mainServiceKeyOf(service);
+  if (mainKey !== undefined) {
+    for (const key of ["networks", "ports"].filter((name) => nonNull(get(service, name)) !== undefined))
+      reader.reportProblem(
+        locationOf(key),
+        `${path}.${key}`,
+        `cannot be combined with network_mode: ${text}. Move it to ${mainKey}`,
+      );
+    return "service";
+  }
   const mode = networkNamedByMode(service) ?? reader.oneOf(node, `${path}.network_mode`, MODES);
   if (mode === undefined || mode === "bridge" || mode === "default") return undefined;
-  const locationOf = (key: string): SourceLocation => service.entries.get(key)?.keyAt ?? node.at;
   if (nonNull(get(service, "networks")) !== undefined)
     reader.reportProblem(locationOf("networks"), `${path}.networks`, `cannot be combined with network_mode: ${mode}`);
   if (mode !== "host" && mode !== "none") return undefined;

@@ -37,8 +37,8 @@ import { readHealth } from "./health.ts";
 import { readHooks } from "./hooks.ts";
 import type { LocalMounts } from "./local-mounts.ts";
 import { readMounts, readTmpfs } from "./mounts.ts";
-import { readAttachments, readNetworkMode } from "./networks.ts";
 import { comparePorts, readPorts } from "./ports.ts";
+import { mainServiceKeyOf, readAttachments, readNetworkMode } from "./networks.ts";
 import type { ComposeReader } from "./reader.ts";
 import type { Secrets } from "./secrets.ts";
 import { readRuntime } from "./runtime.ts";
@@ -179,6 +179,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
   const { reader } = context;
   const { map, deploy, extension, path, fullName, isJob } = parts;
   const baseContainer = readContainer(context, map, path, fullName);
+  const mainKey = mainServiceKeyOf(map);
   const secretEnv = get(extension, "secret_env");
   const container = {
     ...baseContainer,
@@ -197,6 +198,7 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
       ...readPlacement(reader, map, deploy, path),
       ...readPlacementOptions(reader, extension, `${path}.x-davit`, fullName, context.fullServiceNameOf),
       ...readExtensionFields(context, "placement", extension, path),
+      ...(mainKey === undefined ? {} : { with: `${context.stack}_${mainKey}` }),
     },
     restart: readRestart(reader, map, deploy, path, isJob ? DEFAULT_JOB_RESTART_POLICY : undefined),
     health,

@@ -2,6 +2,7 @@
 // needless plan is cheap, but a wrongly skipped plan leaves work undone. The cache is therefore cleared after any
 // change with unknown effects. Every service is also rechecked periodically.
 
+import { mainServiceOf } from "../../core/facts/sidecars.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Change, Task } from "../../core/model/records.ts";
 import type { Presence, State, World } from "../../core/model/world.ts";
@@ -120,6 +121,13 @@ export class UpToDateServices {
           break;
         case "serviceVersion":
         case "run":
+          // A new sidecar can make its main service move.
+          if (
+            change.op === "put" &&
+            change.kind === "serviceVersion" &&
+            mainServiceOf(change.record.spec.template) !== undefined
+          )
+            this.clear();
           // These keys start with the service ID.
           this.#upToDate.delete(id.split("/")[0] ?? "");
           break;

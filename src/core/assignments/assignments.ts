@@ -3,6 +3,7 @@
 
 import { hadHistoryOn } from "../facts/blocked-volumes.ts";
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
+import { mainServiceOf } from "../facts/sidecars.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
 import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
@@ -64,6 +65,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     task,
     withDueTime(state, task, spec, withGenericResources(template, task.generic ?? {})),
   );
+  const mainService = mainServiceOf(template);
   const readinessPorts = readinessPortsOf(spec);
   return {
     kind: "task",
@@ -94,6 +96,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     ...(acceptsConnections(spec) && task.isLastServing !== true
       ? { drainMs: spec.reach?.drainMs ?? DEFAULT_DRAIN_MS }
       : {}),
+    ...(mainService === undefined ? {} : { mainService }),
     address: task.address,
     hostPorts: bindablePorts(task.hostPorts),
     volumes: volumesOf(state, task.nodeId, task.slot, template),

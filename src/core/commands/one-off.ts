@@ -2,6 +2,7 @@
 // settings are copied from another service. The scheduler places it on the node with its volumes, and it gets no
 // traffic. Its container starts only when a user is attached to it. Pure.
 
+import { mainServiceOf } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
 import { isServerlessFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
@@ -73,6 +74,15 @@ function copyService(
         "conflict",
         `cannot run a command for ${sourceSpec.name}: it is a function, so it has no image`,
         { hint: "run the function on your machine with davit function dev" },
+      );
+    const main = mainServiceOf(sourceSpec.template);
+    if (main !== undefined)
+      throw new DavitError(
+        "not_supported",
+        `cannot run a command for ${sourceSpec.name}: it uses the network of ${main}`,
+        {
+          hint: `run the command in its container: davit service exec ${sourceSpec.name}`,
+        },
       );
     const id = context.newId<"service">();
     const name = `${sourceSpec.name.slice(0, MAX_BASE_NAME_CHARS)}-run-${id.slice(-ID_SUFFIX_CHARS)}`;

@@ -12,6 +12,7 @@ import { type State, versionKey } from "../model/world.ts";
 import { dependentsToRestart } from "./checks/check-dependencies.ts";
 import { dashboardOf } from "../model/dashboard.ts";
 import { findDashboardConflicts } from "./checks/check-ingress.ts";
+import { checkHasOwnReplicas, validateMainServices } from "./checks/check-sidecars.ts";
 import { throwIfInvalid } from "./checks/validation-error.ts";
 import { definitePortConflict, checkReplicas, checkService } from "./checks/check-spec.ts";
 import { type Command, type CommandContext, type CommandOutcome, unchanged } from "./command.ts";
@@ -40,6 +41,7 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
   return (state, { nowMs }) => {
     const service = findServiceForUpdate(state, "scale", input);
     checkReplicas(`scale ${service.name}`, input.replicas);
+    checkHasOwnReplicas(`scale ${service.name}`, specOf(state, service));
     if (isJobMode(service.mode)) {
       throw new DavitError(
         "conflict",
@@ -88,6 +90,8 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
       patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec);
     checkService(`update ${service.name}`, spec, context);
     const modeChange = describeModeChange(service.mode, spec.mode);
+    if (modeChange !== undefined) checkHasOwnReplicas(`update ${service.name}`, spec);
+    checkFitsSidecars(state, `update ${service.name}`, spec);
     const imageDigest = nextImageDigest(current, spec, context, patch.force === true);
     const needsNewVersion = specHashes(spec, context.hash).hash !== current.hash || imageDigest !== current.imageDigest;
     const differences = [
@@ -175,8 +179,14 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
       `roll back ${service.name}`,
       findDashboardConflicts(targetSpec ? [targetSpec] : [], dashboardOf(state)),
     );
+    if (targetSpec !== undefined) checkFitsSidecars(state, `roll back ${service.name}`, targetSpec);
     return revertToVersion(state, service, targetVersion, context);
   };
+}
+
+function checkFitsSidecars(state: State, action: string, spec: ServiceSpec): void {
+  const others = [...state.service.values()].filter(({ stack, name }) => stack === spec.stack && name !== spec.name);
+  throwIfInvalid(action, validateMainServices([spec], [spec, ...others.map((other) => specOf(state, other))]));
 }
 
 /** Switches the service to `targetVersion` at a user's request. `isAbort` is true if this aborts a running rollout. */

@@ -241,7 +241,8 @@ export const containerRule = fields<ContainerSpec>({
       LOCAL_LOG_DRIVERS.test(name) ? [] : requireGrant(`uses the log driver ${name}`, "log-driver", name),
     options: "allowed",
   }),
-  networkMode: namespace("network"),
+  // The rule for `placement.with` checks the service whose network a sidecar uses.
+  networkMode: (mode, scope) => (mode === "service" ? [] : namespace("network")(mode, scope)),
   postStart: each(hookRule),
   preStop: each(hookRule),
   runtime: runtimeRule,

@@ -9,6 +9,7 @@ import { secretValueIdsOf } from "../model/secret.ts";
 import type { ServiceMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { jsonBytes } from "../protocol/sizes.ts";
+import { mainServiceOf } from "./sidecars.ts";
 
 /** The kinds of records that count. */
 export const MEASURED_KINDS = [
@@ -41,11 +42,18 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
   const selected = <Item extends { readonly stack?: string }>(items: ReadonlyMap<string, Item>): readonly Item[] =>
     [...items.values()].filter(({ stack }) => isSelected(stack));
   // The containers of `davit run` end with their connection, and the number of connections has its own limit.
-  const services = selected(state.service).flatMap(({ id, version, mode, oneOffSourceId }) => {
+  const declared = selected(state.service).flatMap(({ id, version, mode, oneOffSourceId }) => {
     const current = state.serviceVersion.get(versionKey(id, version));
     return current === undefined || oneOffSourceId !== undefined
       ? []
       : [{ ...current, tasks: taskCountOf(mode, state) }];
+  });
+  // A sidecar gets the replicas of its main service later, when nothing checks the limits.
+  const services = declared.map((service) => {
+    const main = mainServiceOf(service.spec.template);
+    return main === undefined
+      ? service
+      : { ...service, tasks: declared.find(({ spec }) => spec.name === main)?.tasks ?? service.tasks };
   });
   // Data that an import or a restore has replaced does not count, so that no limit can prevent a recovery.
   const volumes = selected(state.volume).filter(({ originalName }) => originalName === undefined);

@@ -65,6 +65,8 @@ export type TaskAssignment = {
    * no wait.
    */
   readonly drainMs?: number;
+  /** For a sidecar: the container uses the network of this service's task in the same slot, and not `address`. */
+  readonly mainService?: string;
   readonly address: string;
   readonly hostPorts: readonly HostPort[];
   /** The volumes that the container mounts. They must exist before it is created. */

@@ -1,6 +1,7 @@
 // Tracks the allocations on each node: resources, host ports, addresses, volumes and task counts by service. Each plan
 // builds its own `ClusterUsage` from the state and updates it with every placement, so that no node is overcommitted.
 
+import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
@@ -30,6 +31,7 @@ export class ClusterUsage {
   /** Names of the volumes that this plan creates. */
   readonly #createdVolumes = new Set<string>();
   readonly #nodesByService = new Map<ServiceId, Set<NodeUsage>>();
+  #sidecarsByMainId: ReadonlyMap<string, readonly Sidecar[]> | undefined;
   #serviceIdsByName: ReadonlyMap<string, ServiceId> | undefined;
   #antiAffinityByTarget: ReadonlyMap<string, readonly ServiceId[]> | undefined;
   #tasksBySlot: ReadonlyMap<string, readonly Task[]> | undefined;
@@ -70,6 +72,11 @@ export class ClusterUsage {
   findServiceIdByName(name: string): ServiceId | undefined {
     this.#serviceIdsByName ??= new Map([...this.#state.service.values()].map((service) => [service.name, service.id]));
     return this.#serviceIdsByName.get(name);
+  }
+
+  sidecarsOf(id: ServiceId): readonly Sidecar[] {
+    this.#sidecarsByMainId ??= sidecarsByMainId(this.#state);
+    return this.#sidecarsByMainId.get(id) ?? [];
   }
 
   /**

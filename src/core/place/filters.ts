@@ -14,10 +14,13 @@ import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./s
 import {
   describeUnmetConstraint,
   meetsConstraint,
+  renderConstraint,
   type NodeLabel,
   requiredLabel,
   supportsAnyPlatform,
 } from "./constraint.ts";
+import type { ClusterUsage } from "./cluster-usage.ts";
+import { type PlacementRequest, volumeNames } from "./placement-request.ts";
 import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 
 /** The reason why a node is not eligible, phrased for one node and for several. */
@@ -32,6 +35,7 @@ const FILTERS: readonly Filter[] = [
   checkConstraints,
   checkPlatform,
   checkAgentVersion,
+  checkSidecars,
   checkWatchdog,
   checkAffinity,
   checkAntiAffinity,
@@ -160,6 +164,36 @@ function checkAgentVersion({ request, pins }: SchedulingContext, { status }: Nod
   if (unsupportedFeature === undefined) return undefined;
   const detail = `that does not support ${unsupportedFeature}: run davit upgrade`;
   return failure(`has an agent ${detail}`, `have an agent ${detail}`);
+}
+
+function checkSidecars({ cluster, request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+  return sidecarFailure(cluster, request, usage);
+}
+
+/** A sidecar can run only on the node of its main task, so its volumes and constraints also apply to that task. */
+export function sidecarFailure(
+  cluster: ClusterUsage,
+  { serviceId, slot }: Pick<PlacementRequest, "serviceId" | "slot">,
+  { node, status }: Pick<NodeUsage, "node" | "status">,
+): FilterFailure | undefined {
+  for (const { service, template } of cluster.sidecarsOf(serviceId)) {
+    const { constraints, platforms } = template.placement;
+    const distantPin = cluster.pinnedVolumesOf(volumeNames(template, slot)).find((pin) => {
+      const nodeIds = cluster.dataNodesFor(pin, { serviceId: service.id, ...(slot === undefined ? {} : { slot }) });
+      return nodeIds.length > 0 && !nodeIds.includes(node.id);
+    });
+    const unmetConstraint = constraints.find((constraint) => !meetsConstraint(constraint, node, status));
+    const need =
+      (distantPin && `volume ${distantPin.volume.name}`) ??
+      (unmetConstraint && renderConstraint(unmetConstraint)) ??
+      (supportsAnyPlatform(platforms, status) ? undefined : platforms.join(" or ")) ??
+      (findUnsupportedFeature(status?.protocol ?? 1, template) && "a newer agent: run davit upgrade");
+    if (need !== undefined) {
+      const text = `cannot run the sidecar ${service.name}, which needs ${need}`;
+      return failure(text, text);
+    }
+  }
+  return undefined;
 }
 
 function checkWatchdog({ request }: SchedulingContext, { status }: NodeUsage): FilterFailure | undefined {

@@ -379,6 +379,7 @@ function canReuseRanking(context: SchedulingContext): boolean {
     colocatedService === undefined &&
     spreadOver.length === 0 &&
     pins.length === 0 &&
+    context.cluster.sidecarsOf(request.serviceId).length === 0 &&
     affinityRules.affinity.length === 0 &&
     affinityRules.antiAffinity.length === 0 &&
     constrainedServices(context).length === 0

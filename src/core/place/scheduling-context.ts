@@ -192,6 +192,11 @@ export function colocatedTask(world: World, cluster: ClusterUsage, partner: stri
         !isOnLostNode(world, task),
     )
     .sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1));
+  // A main task that replaces another may need its sidecars to become healthy, so they go to the newer task.
+  if (cluster.sidecarsOf(id).length > 0)
+    candidates.sort(
+      (a, b) => Number(a.isPrepareOnly ?? 0) - Number(b.isPrepareOnly ?? 0) || b.createdAtMs - a.createdAtMs,
+    );
   const [first] = candidates;
   const taskOnStableNode = candidates.find((task) => !isOnEvacuatingNode(world, task));
   return taskOnStableNode ?? first ?? `it must run next to ${partner}.${slot}, which has no node yet`;

@@ -6,6 +6,7 @@ import { unmetDependency, findServiceByName } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
 import { engineDownCondition, isAnyNodeUnresponsive, isLost, nodesWithOutdatedRoutes } from "../facts/nodes.ts";
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
+import { sidecarsByMainId } from "../facts/sidecars.ts";
 import {
   taskReplacementDelayMs,
   hasTaskLease,
@@ -23,7 +24,7 @@ import type { JobRun, JobState } from "../model/job.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { type Presence, versionKey, type World } from "../model/world.ts";
 import { colocatedTask } from "../place/scheduling-context.ts";
-import { nodesForGlobalService } from "../place/filters.ts";
+import { nodesForGlobalService, sidecarFailure } from "../place/filters.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/agent-features.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
 import {
@@ -87,6 +88,7 @@ export class ClusterView {
   #usage: ClusterUsage | undefined;
   #lockedVolumes: readonly LockedVolume[] | undefined;
   #leasedTasks: readonly Task[] | undefined;
+  #sidecarsByMainId: ReturnType<typeof sidecarsByMainId> | undefined;
   #wakeAtMs: number | undefined;
   /** Whether the current service's plan read other services, allocations or metrics. */
   #hasReadClusterState = false;
@@ -452,6 +454,21 @@ export class ClusterView {
     this.#lockedVolumes ??= lockedVolumes(this.#world.state);
     return this.#lockedVolumes.find(({ volume, nodeIds }) => volumes.includes(volume) && nodeIds.includes(nodeId))
       ?.reason;
+  }
+
+  /** Returns the reason why a task must move to a node on which its sidecars can run, if there is such a node. */
+  sidecarMoveReason(task: EvaluatedTask): string | undefined {
+    const { serviceId, specVersion, slot, nodeId } = task.record;
+    const { state } = this.#world;
+    this.#sidecarsByMainId ??= sidecarsByMainId(state);
+    const [service, node] = [state.service.get(serviceId), this.node(nodeId)];
+    if (service === undefined || node === undefined || !this.#sidecarsByMainId.has(serviceId)) return undefined;
+    const failure = sidecarFailure(this.usage, task.record, { node, status: this.nodeStatus(node.id) });
+    if (failure === undefined) return undefined;
+    const isReplaced = this.usage
+      .tasksInSlot(serviceId, slot)
+      .some(({ replaces, desired }) => replaces === task.record.id && desired === "running");
+    return isReplaced || this.wouldFit(service, specVersion, { slot }) ? `${node.name} ${failure.singular}` : undefined;
   }
 
   /** Returns the task that this slot must run next to (`x-davit.with`), or the reason why there is none. */

@@ -181,10 +181,8 @@ function isFreeingResources(world: World, task: Task): boolean {
 }
 
 /** Returns the reason why a task must leave its node, or undefined if it may stay. */
-export function reasonToMove(
-  view: ClusterView,
-  { record, template, isOnShuttingDownNode }: EvaluatedTask,
-): string | undefined {
+export function reasonToMove(view: ClusterView, task: EvaluatedTask): string | undefined {
+  const { record, template, isOnShuttingDownNode } = task;
   const node = view.node(record.nodeId);
   if (node === undefined || template === undefined) return undefined;
   const lockReason = view.volumeLockReason(record);
@@ -202,7 +200,9 @@ export function reasonToMove(
     (constraint) => !meetsConstraint(constraint, node, status),
   );
   if (unmetConstraint !== undefined) return `${node.name} does not meet ${renderConstraint(unmetConstraint)} any more`;
-  return supportsAnyPlatform(template.placement.platforms, status) ? undefined : `${node.name} cannot run its platform`;
+  return supportsAnyPlatform(template.placement.platforms, status)
+    ? view.sidecarMoveReason(task)
+    : `${node.name} cannot run its platform`;
 }
 
 export type ShutdownTasks = {

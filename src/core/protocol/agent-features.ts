@@ -47,6 +47,8 @@ export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 6;
 /** The first protocol version whose nodes can have a primary, a standby or a witness. */
 export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 
+const FIRST_PROTOCOL_WITH_SIDECARS = 6;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>
@@ -81,6 +83,10 @@ const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequiremen
   ({ container }) =>
     functionHas(container, "files") || functionHas(container, "data")
       ? { protocol: FIRST_PROTOCOL_WITH_BLOBS, feature: "files and data of functions" }
+      : undefined,
+  ({ container }) =>
+    container.networkMode === "service"
+      ? { protocol: FIRST_PROTOCOL_WITH_SIDECARS, feature: "network_mode: service:NAME" }
       : undefined,
   ({ onLeaseLost }) =>
     onLeaseLost === "stop" ? { protocol: FIRST_PROTOCOL_WITH_WATCHDOG, feature: "on_lease_lost: stop" } : undefined,

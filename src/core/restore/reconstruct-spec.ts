@@ -64,7 +64,7 @@ export function reconstructSpec(reportedVersion: ReportedVersion): ServiceSpec {
 function reconstructTemplate({ tasks, nodeIds, backupSpec, routes }: ReportedVersion): TaskTemplate {
   const [{ assignment }] = tasks;
   const backupTemplate = backupSpec?.template;
-  const { resources, restart, health, settleMs, leaseMs } = assignment;
+  const { resources, restart, health, settleMs, leaseMs, mainService } = assignment;
   const currentNodesConstraint = {
     attribute: "node.id",
     operator: "in",
@@ -74,7 +74,11 @@ function reconstructTemplate({ tasks, nodeIds, backupSpec, routes }: ReportedVer
   return {
     container: withoutAddedVariables(assignment, reconstructContainer(tasks, backupTemplate?.container)),
     resources,
-    placement: { ...placement, constraints: [...placement.constraints, currentNodesConstraint] },
+    placement: {
+      ...placement,
+      constraints: [...placement.constraints, currentNodesConstraint],
+      ...(mainService === undefined ? {} : { with: mainService }),
+    },
     restart,
     health,
     ports:

@@ -71,7 +71,10 @@ function hostConfig(request: ContainerRequest, hostPaths: HostPathsByTarget): Re
     (mount) => mount.kind === "tmpfs" && mount.options !== undefined,
   ) as TmpfsMount[];
   return omitUndefined({
-    NetworkMode: container.networkMode ?? network,
+    NetworkMode:
+      container.networkMode === "service"
+        ? `container:${request.main?.containerId ?? ""}`
+        : (container.networkMode ?? network),
     RestartPolicy: { Name: "no" },
     PortBindings: portBindings(task),
     // Docker creates a missing source path, and sets SELinux labels, only for binds in the older `Binds` form.

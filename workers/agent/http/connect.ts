@@ -8,6 +8,7 @@ import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import { socketControls } from "../engine/exec.ts";
+import { addressOf } from "../plan/shared-network.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";
 
@@ -22,7 +23,7 @@ export async function serveConnect(
   socket: Duplex,
   head: Uint8Array,
 ): Promise<void> {
-  const address = { host: addressOf(context, taskId), port: Number(query.get("port")) };
+  const address = { host: runningAddressOf(context, taskId), port: Number(query.get("port")) };
   await serveSession(socket, head, async (onOutput) => {
     const target = createConnection({ ...address, allowHalfOpen: true, noDelay: true });
     await once(target, "connect", { signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) }).catch((cause: unknown) => {
@@ -44,14 +45,14 @@ export async function serveConnect(
   });
 }
 
-function addressOf({ core }: HttpHandlerContext, taskId: string): string {
+function runningAddressOf({ core }: HttpHandlerContext, taskId: string): string {
   const assignment = core.assignments.tasks.get(asId<"task">(taskId));
-  const isRunning = core.engineView.containers.some(
+  const running = core.engineView.containers.find(
     ({ labels, state }) => labels["davit.task"] === taskId && state === "running",
   );
-  if (assignment === undefined || !isRunning)
+  if (assignment === undefined || running === undefined)
     throw new DavitError("unavailable", `cannot connect to task ${taskId}: it has no running container on this node`);
   const { networkMode } = assignment.container;
   if (networkMode === "none") throw new DavitError("invalid_input", "cannot connect: the container has no network");
-  return networkMode === "host" ? "127.0.0.1" : assignment.address;
+  return addressOf(assignment, running.labels);
 }

@@ -6,6 +6,7 @@ import { CLEAN_EXIT_MESSAGE, CLEAN_EXIT_RESTART_HINT } from "../../../src/core/f
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { leaseExpiredReason, watchdogKillReason } from "./plan-lease.ts";
 import { exitReason, externalStopReason } from "./reasons.ts";
+import { lostNetworkReason } from "./shared-network.ts";
 import { endAttempt } from "./transitions.ts";
 import type { PlanInput, ObservedContainer, TaskRun } from "./types.ts";
 
@@ -35,7 +36,8 @@ export function endAttemptOnExit(
   const stopReason =
     run.failureReason ??
     watchdogKillReason(input, assignment) ??
-    (run.isLeaseExpired === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0));
+    (run.isLeaseExpired === undefined ? undefined : leaseExpiredReason(assignment.leaseMs ?? 0)) ??
+    lostNetworkReason(input, assignment, container);
   if (stopReason !== undefined) {
     const interrupted = run.failureReason === undefined;
     const cause = run.status.healthy === false ? "health_check" : "exit";

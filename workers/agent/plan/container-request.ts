@@ -4,12 +4,14 @@
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import { LIMITS_LABEL, limitsKey } from "./resize.ts";
+import { findMain, MAIN_ADDRESS_LABEL, MAIN_CONTAINER_LABEL } from "./shared-network.ts";
 import { BRIDGE, type PlanInput } from "./types.ts";
 
 export const ADDRESS_LABEL = "davit.address";
 
 /** Returns the request that creates the container for one attempt. */
 export function containerRequest(input: PlanInput, assignment: TaskAssignment, attempt: number): ContainerRequest {
+  const main = findMain(input, assignment);
   return {
     name: containerName(assignment, input.node?.nodeName ?? "node", attempt),
     labels: {
@@ -27,6 +29,7 @@ export function containerRequest(input: PlanInput, assignment: TaskAssignment, a
       "davit.version": String(assignment.specVersion),
       "davit.attempt": String(attempt),
       [ADDRESS_LABEL]: assignment.address,
+      ...(main && { [MAIN_CONTAINER_LABEL]: main.container.id, [MAIN_ADDRESS_LABEL]: main.task.address }),
       [LIMITS_LABEL]: limitsKey(assignment.resources),
       ...(assignment.hostPorts.length === 0
         ? {}
@@ -34,6 +37,7 @@ export function containerRequest(input: PlanInput, assignment: TaskAssignment, a
     },
     task: assignment,
     network: BRIDGE,
+    ...(main && { main: { containerId: main.container.id, task: main.task } }),
   };
 }
 

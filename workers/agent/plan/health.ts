@@ -3,6 +3,7 @@
 
 import { firstProtocolWithProbe } from "../../../src/core/protocol/agent-features.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { addressOf } from "./shared-network.ts";
 import type { AgentHealthCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
@@ -28,24 +29,26 @@ const LISTEN_CHECK = {
 export function probeOf(assignment: TaskAssignment, container: ObservedContainer): { readonly probe?: ProbeTarget } {
   const health = agentHealthCheckOf(assignment, container);
   if (health === undefined) return {};
-  return { probe: targetOf(assignment, container.id, health) };
+  return { probe: targetOf(assignment, container.id, health, container.labels) };
 }
 
-/** Returns the task's health check if it uses the network, and therefore works while Docker is down. */
+/**
+ * Returns the task's health check if it uses the network, and therefore works while Docker is down. A sidecar's does
+ * not, because only Docker has the label with its address.
+ */
 export function networkProbeOf(assignment: TaskAssignment, containerId: string): ProbeTarget | undefined {
-  return isProbedByAgent(assignment) && "port" in assignment.health.probe
+  return isProbedByAgent(assignment) && "port" in assignment.health.probe && assignment.mainService === undefined
     ? targetOf(assignment, containerId, assignment.health)
     : undefined;
 }
 
-function targetOf(assignment: TaskAssignment, containerId: string, health: AgentHealthCheck): ProbeTarget {
-  return {
-    containerId,
-    taskId: assignment.taskId,
-    // A task on the host network has no address of its own.
-    address: assignment.container.networkMode === "host" ? "127.0.0.1" : assignment.address,
-    health,
-  };
+function targetOf(
+  assignment: TaskAssignment,
+  containerId: string,
+  health: AgentHealthCheck,
+  labels?: ObservedContainer["labels"],
+): ProbeTarget {
+  return { containerId, taskId: assignment.taskId, address: addressOf(assignment, labels), health };
 }
 
 function agentHealthCheckOf(assignment: TaskAssignment, container: ObservedContainer): AgentHealthCheck | undefined {

@@ -12,6 +12,7 @@ import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import { ADDRESS_LABEL } from "./container-request.ts";
+import { findMain } from "./shared-network.ts";
 import { mayStartNow } from "./start-order.ts";
 import { BRIDGE, isUp, type Operation, type PlanInput, type TaskRun } from "./types.ts";
 import { describeVolumeMismatch } from "./volume-mismatch.ts";
@@ -38,6 +39,7 @@ export function planPrepare(input: PlanInput, assignment: TaskAssignment, run: T
     prepareBridge(input),
     prepareNetwork(input, assignment),
     prepareAddress(input, assignment),
+    prepareSharedNetwork(input, assignment),
     prepareImage(input, assignment, run),
     ...assignment.volumes.map((volume) => prepareVolume(input, volume, run)),
     ...[...assignment.container.mounts.flatMap(configsOf), ...secretsOf(assignment.container)].map((config) =>
@@ -141,6 +143,17 @@ function prepareAddress(input: PlanInput, { address, taskId }: TaskAssignment): 
   if (conflictingContainer === undefined) return { kind: "ready" };
   const reason = `waits for its address ${address}, still held by ${conflictingContainer.name}`;
   return { kind: "waiting", reason, wakeAtMs: input.nowMs + IN_USE_RETRY_MS };
+}
+
+/** A sidecar waits for its main container. It sets no timer, because that container's start triggers planning again. */
+function prepareSharedNetwork(input: PlanInput, assignment: TaskAssignment): Preparation {
+  const { mainService, slot } = assignment;
+  if (mainService === undefined || findMain(input, assignment) !== undefined) return { kind: "ready" };
+  return {
+    kind: "waiting",
+    reason: `waits until ${mainService}.${slot} runs, whose network it uses`,
+    wakeAtMs: Infinity,
+  };
 }
 
 function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun): Preparation {

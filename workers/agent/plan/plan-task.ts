@@ -11,6 +11,7 @@ import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
 import { CONFIRMATION_CHECK_MS, confirmationWaitReason } from "./plan-confirmation.ts";
 import { planDrain } from "./plan-drain.ts";
+import { isMainShuttingDown, lostNetworkReason } from "./shared-network.ts";
 import { mayStartNow } from "./start-order.ts";
 import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
 import { withoutOutage } from "./plan-outage.ts";
@@ -139,6 +140,7 @@ function planShutdown(
   const { taskId } = assignment;
   const runningContainer = containers.find(isUp);
   if (runningContainer !== undefined) {
+    if (isMainShuttingDown(input, assignment, runningContainer)) return { run, operations: [], isConverged: false };
     const drain = planDrain(input, assignment, run, runningContainer);
     if (drain.kind === "draining") return { ...drain, isConverged: false };
     return {
@@ -230,6 +232,22 @@ function planAttempt(
     // If a container was only prepared and never started, its loss does not count as a failure of the task.
     const interrupted = assignment.onlyPrepare === true && run.status.state === "ready";
     const end = { state: "failed", reason: "its container was removed outside davit", interrupted } as const;
+    return {
+      run: endAttempt(run, assignment, end, input.nowMs),
+      operations: [],
+      isConverged: false,
+      wakeAtMs: input.nowMs,
+    };
+  }
+  const lostNetwork = lostNetworkReason(input, assignment, container);
+  if (lostNetwork !== undefined && isUp(container))
+    return {
+      run,
+      operations: [stopOperation(taskId, container, lostNetwork, assignment.container)],
+      isConverged: false,
+    };
+  if (lostNetwork !== undefined && container.state === "created") {
+    const end = { state: "failed", reason: lostNetwork, interrupted: true } as const;
     return {
       run: endAttempt(run, assignment, end, input.nowMs),
       operations: [],

@@ -249,7 +249,10 @@ async function prepareMounts(
   { configs, secrets, folders, containerNetwork }: ExecuteContext,
   request: ContainerRequest,
 ): Promise<HostPathsByTarget> {
-  const resolvConfPath = containerNetwork.findResolvConfPath(request.task);
+  const { task, main } = request;
+  // Docker would give a sidecar the main container's file anyway, but writable.
+  const hasOwnFile = task.container.mounts.some(({ target }) => target === RESOLV_CONF);
+  const resolvConfPath = containerNetwork.findResolvConfPath(main === undefined || hasOwnFile ? task : main.task);
   const paths: Record<string, string> = resolvConfPath === undefined ? {} : { [RESOLV_CONF]: resolvConfPath };
   for (const mount of request.task.container.mounts)
     if (mount.kind === "folder" && mount.image !== undefined)

@@ -32,6 +32,7 @@ import { validateUpdatePolicies } from "./check-policies.ts";
 import { validateNetworkNames, validateTexts } from "./check-texts.ts";
 import { validateSecretUse } from "./check-secrets.ts";
 import { validatePerReplicaVolumes } from "../volumes/per-replica-volumes.ts";
+import { validateMainServices, validateSidecar } from "./check-sidecars.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
 
 /**
@@ -72,6 +73,7 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
     if (!VOLUME_NAME.test(volume.name)) errors.push(validationError(`volumes.${volume.name}`, "is not a volume name"));
   errors.push(
     ...validateServiceReferences(spec.services, [...spec.services, ...otherServices]),
+    ...validateMainServices(spec.services, [...spec.services, ...otherServices]),
     ...validateJobOrder(spec.services, otherServices),
     ...validateDependencies(spec.services),
     ...findIngressConflicts(spec.services, otherServices, context.hasDnsHook === true),
@@ -137,6 +139,7 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
     ...(spec.mode.kind === "replicated" ? validateReplicaCount(where, spec.mode.replicas) : []),
     ...validateJob(spec, context),
     ...validateIngress(spec),
+    ...validateSidecar(spec),
     ...validateScaleToZero(spec),
     ...validateFunctionData(spec),
     ...validatePorts(where, spec.template.ports),

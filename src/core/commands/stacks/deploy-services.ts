@@ -1,5 +1,6 @@
 // Creates, updates and removes a stack's services during a deployment. Pure.
 
+import { mainServiceOf } from "../../facts/sidecars.ts";
 import { DavitError } from "../../model/errors.ts";
 import { shortReference } from "../../model/image.ts";
 import { matchesPortSpec, type PublishedPort } from "../../model/published-port.ts";
@@ -31,12 +32,18 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
   }
   checkPorts(spec, [...specsOutsideStack(state, spec.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
   if (existing === undefined) createService(deploy, spec);
-  else if (!updateServiceIfChanged(deploy, existing, spec)) {
+  else if (!updateServiceIfChanged(deploy, existing, withSidecarMode(spec, existing, stackServices))) {
     deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
     const { image, pullPolicy } = spec.template.container;
     if (pullPolicy === "always" && shouldResolveTag(spec) && deploy.context.digests?.pull !== true)
       deploy.warnings.push(`${spec.name} is unchanged, so ${image} is not pulled; to look for a newer one, use --pull`);
   }
+}
+
+/** If the main service's number of replicas changes by itself, a deployment leaves that of its sidecar as it is. */
+function withSidecarMode(spec: ServiceSpec, { mode }: Service, stackServices: readonly ServiceSpec[]): ServiceSpec {
+  const main = stackServices.find(({ name }) => name === mainServiceOf(spec.template));
+  return main?.scale !== undefined && mode.kind === spec.mode.kind ? { ...spec, mode } : spec;
 }
 
 function createService(deploy: DeployContext, spec: ServiceSpec): void {

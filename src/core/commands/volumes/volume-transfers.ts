@@ -3,6 +3,7 @@
 // `isLocked` keeps the volumes' services stopped. `VolumeTransferController` copies the data. A volume's pin is the
 // record of which nodes hold its data. Pure.
 
+import { sidecarsByMainId } from "../../facts/sidecars.ts";
 import { dataNodesOf, isGlobalService } from "../../facts/tied-nodes.ts";
 import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
 import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
@@ -19,7 +20,7 @@ import { hasUnfinishedMove } from "../../facts/staging-volumes.ts";
 import { DavitError } from "../../model/errors.ts";
 import { nextLineage } from "../../model/data-history.ts";
 import { idSourceFrom, type NodeId, type VolumeId } from "../../model/ids.ts";
-import type { Change, EventDraft, Node, Volume } from "../../model/records.ts";
+import type { Change, EventDraft, Node, Service, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State, World } from "../../model/world.ts";
@@ -242,11 +243,18 @@ export function volumeGroupOf(
   const services = [...state.service.values()].filter(
     (service) => !isGlobalService(service) || isMountedOnlyGlobally(state, volume),
   );
+  const sidecars = sidecarsByMainId(state);
+  // A main service and its sidecars run on one node, so their volumes belong together too.
+  const units = services.map((service) => [
+    service,
+    ...(sidecars.get(service.id) ?? []).map((sidecar) => sidecar.service),
+  ]);
+  const mounts = (unit: readonly Service[], candidate: Volume): boolean =>
+    unit.some((service) => mountsVolume(state, service, candidate));
   // The loop also visits the volumes that it adds to the set.
   for (const member of group)
-    for (const service of services.filter((candidate) => mountsVolume(state, candidate, member)))
-      for (const other of volumesOnNode)
-        if (mountsVolume(state, service, other) && canMountTogether(member, other)) group.add(other);
+    for (const unit of units.filter((candidate) => mounts(candidate, member)))
+      for (const other of volumesOnNode) if (mounts(unit, other) && canMountTogether(member, other)) group.add(other);
   return [...group].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 

@@ -1,0 +1,30 @@
+// Gives each sidecar (`network_mode: service:NAME`) the number of replicas that its main service has at the moment. So
+// scaling, sleep and `davit stop` need no rule for sidecars. Pure.
+
+import { sidecarsByMainId } from "../facts/sidecars.ts";
+import { desiredReplicas } from "../model/scale.ts";
+import type { State } from "../model/world.ts";
+import { ChangeSet } from "./change-set.ts";
+import type { CommandOutcome } from "./command.ts";
+import { serviceEvent } from "./services.ts";
+
+export function scaleSidecars(state: State, nowMs: number): CommandOutcome<void> {
+  const changeSet = new ChangeSet();
+  for (const [mainId, sidecars] of sidecarsByMainId(state)) {
+    const main = state.service.get(mainId);
+    const replicas = main && desiredReplicas(main);
+    if (main === undefined || replicas === undefined) continue;
+    for (const { service } of sidecars) {
+      if (service.mode.kind !== "replicated" || service.mode.replicas === replicas) continue;
+      const next = changeSet.replace("service", service, {
+        ...service,
+        mode: { kind: "replicated", replicas },
+        updatedAtMs: nowMs,
+      });
+      changeSet.addEvent(
+        serviceEvent("service.scaled", next, `replicas ${service.mode.replicas} → ${replicas}, as ${main.name}`),
+      );
+    }
+  }
+  return changeSet.finish(undefined);
+}

@@ -1,0 +1,63 @@
+// Finds the container whose network a sidecar (`network_mode: service:NAME`) uses. The node decides that itself, so a
+// sidecar follows each restart of its main task without the coordinator. Has no side effects.
+
+import { mountSharedWithSidecars } from "../../../src/core/facts/sidecars.ts";
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import { isUp, type ObservedContainer, type PlanInput } from "./types.ts";
+
+/** A sidecar's container has the ID and the address of the main container in these labels. */
+export const MAIN_CONTAINER_LABEL = "davit.main-container";
+export const MAIN_ADDRESS_LABEL = "davit.main-address";
+
+type Input = Pick<PlanInput, "tasks" | "containers">;
+type Main = { readonly container: ObservedContainer; readonly task: TaskAssignment };
+
+function runningMains({ tasks, containers }: Input): readonly Main[] {
+  return containers.flatMap((container) => {
+    const task = tasks.get(asId<"task">(container.labels["davit.task"] ?? ""));
+    return task !== undefined && isUp(container) && container.hasDied !== true ? [{ container, task }] : [];
+  });
+}
+
+/**
+ * Returns the container that a new container of the sidecar joins, if one runs. A name alone does not select it: that
+ * could open the network of another stack, or of the host.
+ */
+export function findMain(input: Input, { mainService, stack, slot }: TaskAssignment): Main | undefined {
+  if (mainService === undefined) return undefined;
+  return runningMains(input).find(
+    ({ task }) =>
+      task.serviceName === mainService &&
+      task.stack === stack &&
+      task.slot === slot &&
+      task.desired === "running" &&
+      task.container.networkMode === undefined &&
+      mountSharedWithSidecars(task.container) === undefined,
+  );
+}
+
+function joinedMain(input: Input, { labels }: ObservedContainer): Main | undefined {
+  return runningMains(input).find(({ container }) => container.id === labels[MAIN_CONTAINER_LABEL]);
+}
+
+/** Returns why a sidecar's container must end, if its main container has ended and taken the network with it. */
+export function lostNetworkReason(
+  input: Input,
+  task: TaskAssignment,
+  container: ObservedContainer,
+): string | undefined {
+  if (task.mainService === undefined || joinedMain(input, container) !== undefined) return undefined;
+  return `the container of ${task.mainService}.${task.slot} has ended, and its network with it`;
+}
+
+/** Whether the main container is shutting down. Its last connections may need the sidecar, which therefore stops later. */
+export function isMainShuttingDown(input: Input, task: TaskAssignment, container: ObservedContainer): boolean {
+  return task.mainService !== undefined && joinedMain(input, container)?.task.desired === "shutdown";
+}
+
+/** Returns the address at which the node reaches a task's container. */
+export function addressOf({ container, address }: TaskAssignment, labels: ObservedContainer["labels"] = {}): string {
+  if (container.networkMode === "host") return "127.0.0.1";
+  return (container.networkMode === "service" ? labels[MAIN_ADDRESS_LABEL] : undefined) ?? address;
+}
