@@ -7,7 +7,7 @@ import type { ConnectionFailure, DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
 import type { NextRunTime } from "../core/model/job.ts";
 import type { EpochHistory } from "../core/model/lease.ts";
-import type { Node } from "../core/model/records.ts";
+import type { Change, Node } from "../core/model/records.ts";
 import type { NodeMetrics, AppliedGenerations, State, World } from "../core/model/world.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { Hasher } from "../ports/hasher.ts";
@@ -135,17 +135,20 @@ export class Coordinator {
       new MeshConditionController(context),
       new OneOffController(context),
     ];
-    queue.onCommit((changes) => {
-      this.#scheduler.trackChanges(changes);
-      const affectedNodes = this.#taskIndex.trackChanges(changes, queue.state);
-      this.#routes.trackChanges(changes, queue.state);
-      if (changes.some((change) => change.kind === "node")) this.#onNodesChanged();
-      // Agents receive new keys only when a session is opened.
-      if (changes.some((change) => change.kind === "issuerKey")) this.#sessions.reopen("the signing keys changed");
-      this.#sessions.pushRoutes();
-      this.#sessions.pushAssignments(affectedNodes);
-      this.#notifyListeners();
-    });
+    queue.onCommit((changes) => this.#onCommit(changes));
+  }
+
+  #onCommit(changes: readonly Change[]): void {
+    const { queue } = this.#input;
+    this.#scheduler.trackChanges(changes);
+    const affectedNodes = this.#taskIndex.trackChanges(changes, queue.state);
+    this.#routes.trackChanges(changes, queue.state);
+    if (changes.some((change) => change.kind === "node")) this.#onNodesChanged();
+    // Agents receive new keys only when a session is opened.
+    if (changes.some((change) => change.kind === "issuerKey")) this.#sessions.reopen("the signing keys changed");
+    this.#sessions.pushRoutes();
+    this.#sessions.pushAssignments(affectedNodes);
+    this.#notifyListeners();
   }
 
   /**

@@ -28,7 +28,7 @@ function cluster() {
   };
   let controller: DefaultManagerController | undefined;
   const startCoordinatorOn = async (name: keyof typeof ids | "another machine"): Promise<void> => {
-    await controller?.stop();
+    controller?.stop();
     controller = new DefaultManagerController(context, () => (name === "another machine" ? undefined : ids[name]));
     controller.start();
     await settle();

@@ -239,22 +239,8 @@ function planAttempt(
       wakeAtMs: input.nowMs,
     };
   }
-  const lostNetwork = lostNetworkReason(input, assignment, container);
-  if (lostNetwork !== undefined && isUp(container))
-    return {
-      run,
-      operations: [stopOperation(taskId, container, lostNetwork, assignment.container)],
-      isConverged: false,
-    };
-  if (lostNetwork !== undefined && container.state === "created") {
-    const end = { state: "failed", reason: lostNetwork, interrupted: true } as const;
-    return {
-      run: endAttempt(run, assignment, end, input.nowMs),
-      operations: [],
-      isConverged: false,
-      wakeAtMs: input.nowMs,
-    };
-  }
+  const lostNetworkPlan = planLostNetwork(input, assignment, run, container);
+  if (lostNetworkPlan !== undefined) return lostNetworkPlan;
   switch (container.state) {
     case "created":
       return planCreatedContainer(input, assignment, run, container);
@@ -283,6 +269,26 @@ function planAttempt(
         wakeAtMs: input.nowMs,
       };
   }
+}
+
+/** Ends the attempt of a sidecar whose main container has ended. The next attempt joins the next main container. */
+function planLostNetwork(
+  input: PlanInput,
+  assignment: TaskAssignment,
+  run: TaskRun,
+  container: ObservedContainer,
+): TaskPlan | undefined {
+  const reason = lostNetworkReason(input, assignment, container);
+  if (reason === undefined) return undefined;
+  if (isUp(container))
+    return {
+      run,
+      operations: [stopOperation(assignment.taskId, container, reason, assignment.container)],
+      isConverged: false,
+    };
+  if (container.state !== "created") return undefined;
+  const ended = endAttempt(run, assignment, { state: "failed", reason, interrupted: true }, input.nowMs);
+  return { run: ended, operations: [], isConverged: false, wakeAtMs: input.nowMs };
 }
 
 function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun): TaskPlan {
