@@ -184,8 +184,11 @@ export class StackObjects {
     }
     const { name, isPerReplica } = volumeName(Source);
     const driver = DriverConfig?.Name === "local" ? undefined : ifSet(DriverConfig?.Name);
+    const owner = this.#owners.ofVolume(Source);
+    if (owner === undefined && (driver ?? DriverConfig?.Options) !== undefined)
+      addDifference(`the volume ${name} is external. Create it on the nodes, with its driver and options`);
     if (driver !== undefined) addDifference(`the volume ${name} needs the plugin ${driver} on the nodes`);
-    const key = this.#sections.volumes.declareNamed(name, this.#owners.ofVolume(Source), {
+    const key = this.#sections.volumes.declareNamed(name, owner, {
       driver,
       driver_opts: DriverConfig?.Options,
       labels: userLabels(Labels),

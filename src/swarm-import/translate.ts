@@ -5,7 +5,7 @@ import type { SwarmService } from "../docker-api/swarm-types.ts";
 import { containerKeys } from "./container.ts";
 import { deployKeys } from "./deploy.ts";
 import { declaresVolume, findNetwork, type Owners, type StackNames, StackObjects } from "./stack-objects.ts";
-import { attachmentsOf, isReplicated, stackOf, type Swarm } from "./swarm.ts";
+import { attachmentsOf, isReplicated, stackOf, type Swarm, userLabels } from "./swarm.ts";
 import { type AddDifference, type Fields, Keys, reportUnread, shortName, withoutEmpty } from "./values.ts";
 
 /** The stack for the services of `docker service create`. */
@@ -26,7 +26,7 @@ export type ImportedStack = {
 export type Difference = { readonly subject: string; readonly text: string };
 
 export type Translation = {
-  /** In the order of deployment: stacks that use a volume of another stack come last. */
+  /** In the order of deployment. */
   readonly stacks: readonly ImportedStack[];
   /** The secrets that belong to no single stack. */
   readonly sharedSecrets: readonly string[];
@@ -38,13 +38,9 @@ type Stack = StackNames & { readonly services: readonly SwarmService[] };
 export function translateSwarm(swarm: Swarm): Translation {
   const differences: Difference[] = [];
   const differenceOf = (subject: string) => (text: string) => void differences.push({ subject, text });
-  const stacks = groupByStack(swarm.services);
+  const stacks = inDeploymentOrder(groupByStack(swarm.services));
   const owners = ownersOf(swarm, stacks);
-  const usesOthersVolume = ({ name, services }: Stack): boolean =>
-    services.flatMap(volumeMountsOf).some(({ Source = "" }) => (owners.ofVolume(Source) ?? name) !== name);
-  const imported = stacks
-    .toSorted((a, b) => Number(usesOthersVolume(a)) - Number(usesOthersVolume(b)))
-    .map((stack) => translateStack(swarm, owners, stack, differenceOf));
+  const imported = stacks.map((stack) => translateStack(swarm, owners, stack, differenceOf));
   reportUnusedObjects(swarm, differenceOf);
   const secrets = new Set(swarm.services.flatMap(secretNamesOf));
   const sharedSecrets = [...secrets].filter((name) => owners.ofSecret(name) === undefined).toSorted();
@@ -65,20 +61,36 @@ function groupByStack(services: readonly SwarmService[]): readonly Stack[] {
     });
 }
 
+/** Stacks with a stopped.yaml are deployed before all others. Of these, those that declare all their volumes come first. */
+function inDeploymentOrder(stacks: readonly Stack[]): readonly Stack[] {
+  const rankOf = (stack: Stack): number => {
+    const hasExternalVolume = stack.services.flatMap(volumeMountsOf).some((mount) => !declaresVolume(stack, mount));
+    return (hasReplicatedVolume(stack) ? 0 : 2) + Number(hasExternalVolume || stack.swarmName === undefined);
+  };
+  return stacks.toSorted((a, b) => rankOf(a) - rankOf(b));
+}
+
+function hasReplicatedVolume({ services }: Stack): boolean {
+  return services.some((service) => isReplicated(service) && volumeMountsOf(service).length > 0);
+}
+
+/** Only the first stack that uses an object can declare it: davit refuses a declaration of what exists already. */
 function ownersOf(swarm: Swarm, stacks: readonly Stack[]): Owners {
   const usersOf = (uses: (service: SwarmService, stack: Stack) => boolean): readonly Stack[] =>
     stacks.filter((stack) => stack.services.some((service) => uses(service, stack)));
   return {
-    ofVolume: (source) =>
-      usersOf((service, stack) =>
-        volumeMountsOf(service).some((mount) => mount.Source === source && declaresVolume(stack, mount)),
-      )[0]?.name,
+    ofVolume: (source) => {
+      const mountsIn = (service: SwarmService) => volumeMountsOf(service).filter(({ Source }) => Source === source);
+      const [first] = usersOf((service) => mountsIn(service).length > 0);
+      return first?.services.flatMap(mountsIn).some((mount) => declaresVolume(first, mount)) ? first.name : undefined;
+    },
     ofNetwork: (network) => {
-      const users = usersOf((service) =>
+      const [first] = usersOf((service) =>
         attachmentsOf(service).some(({ Target = "" }) => findNetwork(swarm, Target) === network),
       );
-      // Only a declaration can carry labels and `internal`, so a network without a stack gets one too.
-      return (users.find(({ swarmName }) => swarmName === stackOf(network.Labels)) ?? users[0])?.name;
+      // Only a declaration can carry labels and `internal`, so such a network gets one in any case.
+      const hasSettings = network.Internal === true || Object.keys(userLabels(network.Labels)).length > 0;
+      return hasSettings || first?.swarmName === stackOf(network.Labels) ? first?.name : undefined;
     },
     ofSecret: (name) => {
       const creator = stackOf(swarm.secrets.find(({ Spec }) => Spec.Name === name)?.Spec.Labels);
@@ -108,7 +120,6 @@ function translateStack(
     const oldNames = isRenamed ? [oldName.toLowerCase()] : [];
     return translateService(swarm, service, { objects, key, oldNames }, addDifference);
   });
-  const hasData = stack.services.some((service) => isReplicated(service) && volumeMountsOf(service).length > 0);
   // Global services and jobs have no number of replicas that stops them, so they get a profile that is not active.
   const stopped = mapServices((service) =>
     isReplicated(service) ? { deploy: { replicas: 0 } } : { profiles: ["later"] },
@@ -116,7 +127,7 @@ function translateStack(
   return {
     name: stack.name,
     compose: { name: stack.name, services, ...objects.sections },
-    stopped: hasData ? { services: stopped } : undefined,
+    stopped: hasReplicatedVolume(stack) ? { services: stopped } : undefined,
     configFiles: objects.configFiles,
   };
 }

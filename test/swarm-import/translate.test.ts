@@ -3,14 +3,31 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { hashBytes } from "../../src/cli/compose-disk.ts";
+import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
+import { secretUses } from "../../src/core/model/secret.ts";
+import type { StackSpec } from "../../src/core/model/service-spec.ts";
+import { applyChanges } from "../../src/core/model/world.ts";
 import type { SwarmContainerSpec, SwarmServiceSpec } from "../../src/docker-api/swarm-types.ts";
 import { filesOf, findRefusals, loadImported } from "../../src/swarm-import/files.ts";
 import type { Swarm } from "../../src/swarm-import/swarm.ts";
-import { translateSwarm } from "../../src/swarm-import/translate.ts";
+import { type ImportedStack, translateSwarm } from "../../src/swarm-import/translate.ts";
 import { createNextRunCalculator } from "../../src/system/calendar.ts";
+import { commandContext } from "../fakes/command-context.ts";
+import { initialState } from "../fakes/world-model.ts";
 import { IMAGE, inStack, objectOf, swarmNetwork, swarmNode, swarmOf, swarmService } from "./example.ts";
 
 const TOOLS = { hash: hashBytes, nextRunTime: createNextRunCalculator() };
+
+/** Deploys in the order of the report: first the stacks with a stopped.yaml, then all. Secrets have no values here. */
+function expectDeployable(imports: readonly ImportedStack[], stacks: readonly StackSpec[]): void {
+  const state = initialState();
+  const context = commandContext(1_000);
+  const ordered = [...stacks.filter((_, at) => imports[at]?.stopped !== undefined), ...stacks];
+  for (const stack of ordered.filter(({ services }) =>
+    services.every(({ template }) => secretUses(template.container).length === 0),
+  ))
+    applyChanges(state, deployStack(stack)(state, context).changes);
+}
 
 /** Fails unless davit accepts all files without a warning. */
 function imported(swarm: Swarm) {
@@ -22,6 +39,7 @@ function imported(swarm: Swarm) {
     expect(warnings).toEqual([]);
     return stack ?? expect.fail(`${name} has problems`);
   });
+  expectDeployable(translation.stacks, stacks);
   const differences = translation.differences.map(({ subject, text }) => `${subject}: ${text}`);
   return { ...translation, stacks, services: stacks.flatMap(({ services }) => services), differences };
 }
@@ -197,11 +215,32 @@ test("networks and volumes keep their names, and only one stack declares each", 
   ]);
   expect(stacks.map(({ networks }) => networks.filter(({ external }) => !external))).toMatchObject([
     [{ name: "shop_back", internal: true, labels: { a: "b" } }],
-    [{ name: "public" }],
+    [],
   ]);
   expect(services[0]?.template.networks).toEqual([
     { network: "public", aliases: [] },
     { network: "shop_back", aliases: ["sql"] },
+  ]);
+});
+
+test("stacks that use each other's networks and volumes deploy in the order of the report", () => {
+  const serviceOf = (own: string, other: string) => {
+    const Mounts = [
+      { Type: "volume", Source: `${own}_data`, Target: "/own", VolumeOptions: { Labels: inStack(own) } },
+      { Type: "volume", Source: `${other}_data`, Target: "/other" },
+    ];
+    return swarmService(
+      `${own}_app`,
+      { Mounts },
+      { TaskTemplate: { Networks: [{ Target: "a_net" }, { Target: "b_net" }] } },
+    );
+  };
+  const networks = ["a", "b"].map((stack) => swarmNetwork(`${stack}_net`, { Internal: true, Labels: inStack(stack) }));
+  const [first] = imported(swarmOf([serviceOf("a", "b"), serviceOf("b", "a")], { networks })).stacks;
+  expect(first?.networks.map(({ internal }) => internal)).toEqual([true, true]);
+  expect(first?.volumes).toMatchObject([
+    { name: "a_data", external: false },
+    { name: "b_data", external: true },
   ]);
 });
 
