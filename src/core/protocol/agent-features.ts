@@ -47,7 +47,7 @@ export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 6;
 /** The first protocol version whose nodes can have a primary, a standby or a witness. */
 export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 
-const FIRST_PROTOCOL_WITH_SIDECARS = 6;
+const FIRST_PROTOCOL_WITH_SIDECARS = 7;
 
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
