@@ -170,12 +170,11 @@ function createCoordinator(
 /** Creates the coordinator, its controllers, the host operations and the API backend. */
 export function createComponents(input: ComponentsInput) {
   const { secretKey, recoveryKey, store, queue, epoch, options, adapters } = input;
-  const { clock, hasher } = adapters;
-  const createBackup = createBackupRunner({ ...input, clock, options: options.rawOptions });
+  const createBackup = createBackupRunner({ ...input, clock: adapters.clock, options: options.rawOptions });
   const decryptValue = (encrypted: string): string => decrypt(secretKey, encrypted);
   const { links, ...ssh } = openSshConnections(queue.state, decryptValue);
   const { coordinator, trust: agentAuth, signer, controllers } = createCoordinator(input, links, decryptValue);
-  const agentBinaryFor = createAgentBinaryProvider(options.dataDir, clock);
+  const agentBinaryFor = createAgentBinaryProvider(options.dataDir, adapters.clock);
   const shared = sharedDependencies(input);
   const hostOperations = createHostOperations({
     ...shared,
@@ -189,7 +188,7 @@ export function createComponents(input: ComponentsInput) {
   });
   const { context } = coordinator;
   const isActingPrimary = (): boolean => input.pair.member.isActing;
-  const certificates = createCertificateController({ ...input, context, hasher, coordinator, isActingPrimary });
+  const certificates = createCertificateController({ ...input, ...adapters, context, coordinator, isActingPrimary });
   const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, createBackup });
   const auditStorage = { store, epoch: epoch.epoch };
   const auditLog = new AuditLogController(context, auditStorage);
@@ -225,7 +224,7 @@ export function createComponents(input: ComponentsInput) {
     dashboardStatusOf: (id) => dashboard.statusOf(id),
     storage: () => storage.storageStatus(),
     encrypt: (text) => encrypt(secretKey, text),
-    jitterOf: createJitter(hasher),
+    jitterOf: createJitter(adapters.hasher),
   });
   return { backend, links, signer, trust: agentAuth, runner };
 }

@@ -182,10 +182,11 @@ test("the import changes nothing on the Swarm, and its report has the commands t
   for (const command of [...reportCommandsOf("On the same hosts"), copy, ...deployments])
     expect(report).toContain(`\n  ${command}\n`);
   expect(report).not.toContain("What differs");
+  await follow("2. Stop the services");
 });
 
 test("the manual moves the Swarm's stacks, secrets and database to a new host", async () => {
-  await follow("2. Stop the services", "On new hosts", "4. Start the stacks");
+  await follow("On new hosts", "4. Start the stacks");
   await expectEverythingArrived("n3");
 });
 
