@@ -75,6 +75,9 @@ export function createDockerApi(options: DockerApiOptions): (request: Request) =
   const cluster = new ClusterReader(options.client, options);
   return async (request) => {
     const response = await answer(request, options, cluster).catch(errorResponse);
+    // With a charset in the type, docker 20.10 prints an error as raw JSON.
+    if (response.headers.get("content-type")?.startsWith("application/json") === true)
+      response.headers.set("content-type", "application/json");
     response.headers.set("api-version", API_VERSION);
     response.headers.set("ostype", "linux");
     response.headers.set("docker-experimental", "false");

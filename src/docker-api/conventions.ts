@@ -10,6 +10,11 @@ export const NANO_CPUS_PER_CORE = 1e9;
 export const STACK_LABEL = "com.docker.stack.namespace";
 /** `docker stack deploy` compares this label with the file's image. */
 export const IMAGE_LABEL = "com.docker.stack.image";
+/**
+ * `--constraint-rm` and Ansible compare constraints as text, but davit stores them parsed. So this label of the service
+ * keeps those that were written in another way than davit writes them, one on each line.
+ */
+export const SPELLING_LABEL = "com.docker.swarm.constraints";
 /** The name and the ID of the network that stands for `network_mode: host`. */
 export const HOST_NETWORK = "host";
 export const SECRETS_FOLDER = "/run/secrets/";

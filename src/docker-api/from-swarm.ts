@@ -22,7 +22,7 @@ import {
   type ServiceSpec,
 } from "../core/model/service-spec.ts";
 import { DEFAULT_UPDATE_POLICY, type UpdatePolicy } from "../core/model/update-policy.ts";
-import { parseConstraint } from "../core/place/constraint.ts";
+import { parseConstraint, renderConstraint } from "../core/place/constraint.ts";
 import {
   defined,
   HOST_NETWORK,
@@ -33,6 +33,7 @@ import {
   type References,
   SECURITY_OPTIONS,
   shortNameOf,
+  SPELLING_LABEL,
   splitStackLabel,
   STACK_LABEL,
   unlessEmpty,
@@ -66,7 +67,7 @@ export function fromSwarmSpec(swarm: Swarm.SwarmServiceSpec, references: Referen
   return withSortedLists({
     name,
     ...defined({ stack, imageCheck, job: isJobMode(mode) ? DEFAULT_JOB : undefined }),
-    labels,
+    labels: { ...labels, ...spellingLabelOf(task.Placement?.Constraints ?? []) },
     mode,
     template: {
       container: { ...fromContainer(task, name, stack, references), ...(usesHostNetwork && { networkMode: "host" }) },
@@ -213,6 +214,14 @@ function fromResources({ Limits = {}, Reservations = {} }: Swarm.SwarmTaskSpec["
       generic: Object.fromEntries(generic),
     },
   };
+}
+
+function spellingLabelOf(constraints: readonly string[]): Swarm.SwarmLabels {
+  const spellings = constraints.filter((text) => {
+    const parsed = parseConstraint(text);
+    return "constraint" in parsed && renderConstraint(parsed.constraint) !== text;
+  });
+  return spellings.length === 0 ? {} : { [SPELLING_LABEL]: spellings.sort().join("\n") };
 }
 
 function fromPlacement(placement: Swarm.SwarmPlacement): PlacementSpec {

@@ -1,9 +1,11 @@
 // Translates davit's specification of a service to Swarm's. Settings that Swarm cannot express are left out, and
 // merge.ts keeps them when the specification comes back. Pure.
 
+import { deepEqual } from "../core/model/canonical.ts";
 import { isClusterImage, splitDigest, withTag } from "../core/model/image.ts";
 import type { ConfigMount, Mount, SecretMount } from "../core/model/mounts.ts";
 import {
+  type Constraint,
   type ContainerSpec,
   HEALTH_TIMING_FIELDS,
   type HealthTimingField,
@@ -12,7 +14,7 @@ import {
   type ServiceSpec,
 } from "../core/model/service-spec.ts";
 import type { UpdatePolicy } from "../core/model/update-policy.ts";
-import { renderConstraint } from "../core/place/constraint.ts";
+import { parseConstraint, renderConstraint } from "../core/place/constraint.ts";
 import {
   defined,
   HOST_NETWORK,
@@ -23,6 +25,7 @@ import {
   SECRETS_FOLDER,
   SECURITY_OPTIONS,
   shortNameOf,
+  SPELLING_LABEL,
   unlessEmpty,
   withStackLabel,
 } from "./conventions.ts";
@@ -38,7 +41,8 @@ const nanoseconds = (durationMs: number): number => Math.round(durationMs * NANO
 const nanoCpus = (cpus: number): number | undefined => Math.round(cpus * NANO_CPUS_PER_CORE) || undefined;
 
 export function toSwarmSpec(spec: ServiceSpec, reader: Reader): Swarm.SwarmServiceSpec {
-  const { name, stack, labels, template } = spec;
+  const { name, stack, template } = spec;
+  const { [SPELLING_LABEL]: _spellings, ...labels } = spec.labels;
   const imageLabel = stack === undefined ? {} : { [IMAGE_LABEL]: template.container.image };
   return {
     Name: name,
@@ -86,7 +90,7 @@ export function toSwarmTask(spec: ServiceSpec, reader: Reader): Swarm.SwarmTaskS
       ...defined({ Window: nanoseconds(restart.windowMs) || undefined }),
     },
     Placement: defined({
-      Constraints: unlessEmpty(placement.constraints.map(renderConstraint)),
+      Constraints: unlessEmpty(placement.constraints.map((constraint) => spellConstraint(constraint, spec))),
       Preferences: unlessEmpty(placement.spreadOver.map((SpreadDescriptor) => ({ Spread: { SpreadDescriptor } }))),
       MaxReplicas: placement.maxPerNode || undefined,
       Platforms: unlessEmpty(platforms),
@@ -98,6 +102,11 @@ export function toSwarmTask(spec: ServiceSpec, reader: Reader): Swarm.SwarmTaskS
     ForceUpdate: 0,
     Runtime: "container",
   };
+}
+
+function spellConstraint(constraint: Constraint, { labels }: ServiceSpec): string {
+  const spellings = labels[SPELLING_LABEL]?.split("\n") ?? [];
+  return spellings.find((text) => deepEqual(parseConstraint(text), { constraint })) ?? renderConstraint(constraint);
 }
 
 function toContainer(spec: ServiceSpec, reader: Reader): Swarm.SwarmContainerSpec {
@@ -180,7 +189,8 @@ function toSecret(mount: SecretMount, { secrets }: Reader): Swarm.SwarmSecretRef
 /** The config of a Compose file has no ID of its own, so the hash of its contents takes that place. */
 function toConfig(mount: ConfigMount, service: string, { configs }: Reader): Swarm.SwarmConfigReference {
   const named = configs.find(({ name, services }) => name === mount.name && services.includes(service));
-  return { File: toFile(mount, mount.target), ConfigID: named?.id ?? mount.config, ConfigName: mount.name };
+  const file = toFile(mount, mount.target === `/${mount.name}` ? mount.name : mount.target);
+  return { File: file, ConfigID: named?.id ?? mount.config, ConfigName: mount.name };
 }
 
 function toHealthcheck({ template, imageCheck = [] }: ServiceSpec, reader: Reader): Swarm.SwarmHealthcheck | undefined {

@@ -48,9 +48,16 @@ function toUpdateStatus({ updateStatus: status, updatedAt }: ServiceView): Swarm
 export function toServiceStatus(view: ServiceView, job: JobView | undefined): SwarmService["ServiceStatus"] & object {
   return {
     RunningTasks: isJobMode(view.mode) ? view.running : view.healthy,
-    DesiredTasks: view.mode.kind === "global-job" ? (job?.lastRun?.wanted ?? 0) : view.desired,
+    DesiredTasks: desiredTasksOf(view, job),
     CompletedTasks: job?.lastRun?.completed ?? 0,
   };
+}
+
+/** For a replicated job, Swarm shows how many tasks may run at once. For a global one, how many are left. */
+function desiredTasksOf({ mode, desired }: ServiceView, job: JobView | undefined): number {
+  if (mode.kind === "replicated-job") return mode.concurrency || mode.completions;
+  const { wanted = 0, completed = 0 } = job?.lastRun ?? {};
+  return mode.kind === "global-job" ? Math.max(0, wanted - completed) : desired;
 }
 
 export function desiredStateOf(task: TaskView): string {

@@ -50,6 +50,11 @@ test.each(REFUSALS.map(([route, body, text]) => ({ route, body, text })))(
   },
 );
 
+test("an error has the exact content type that docker 20.10 needs to print its message", async () => {
+  const { docker } = await serveDocker();
+  expect((await docker.send("GET /services/web")).headers.get("content-type")).toBe("application/json");
+});
+
 test("field names may have any case and null values, as Docker's Python library sends them", async () => {
   const { docker, client } = await serveDocker();
   const spec = { name: "web", Mode: { replicated: { Replicas: 2 } }, Labels: null };

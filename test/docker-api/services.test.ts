@@ -88,12 +88,27 @@ describe("services", () => {
     expect(task?.Status).toMatchObject({ State: "pending", Err: expect.stringContaining("label zone=a") });
   });
 
+  test("constraints come back as they were written, because docker removes one by its text", async () => {
+    const { docker, client } = await serveDocker();
+    const Constraints = ["node.labels.a==1", "node.labels.b == 2"];
+    await docker.call(
+      "POST /services/create",
+      plainService("web", {}, { TaskTemplate: { Placement: { Constraints } } }),
+    );
+    const { Spec } = await docker.service("web");
+    expect([Spec.Labels, Spec.TaskTemplate?.Placement]).toEqual([{}, { Constraints }]);
+    await docker.update("web", (spec) => ({ ...spec, TaskTemplate: { ...spec.TaskTemplate, Placement: {} } }));
+    const { labels, template } = (await client("GET /v1/services/{ref}", { ref: "web" })).spec;
+    expect([labels, template.placement.constraints]).toEqual([{}, []]);
+  });
+
   test("a job has the fields that the docker CLI waits with, and a forced update starts another run", async () => {
     const { docker, client, backend } = await serveDocker();
     const Mode = { ReplicatedJob: { MaxConcurrent: 2, TotalCompletions: 3 } };
     await docker.call("POST /services/create", plainService("seed", {}, { Mode }));
     backend.run(1_000);
     expect(await docker.service("seed")).toMatchObject({ Spec: { Mode }, JobStatus: { JobIteration: {} } });
+    expect(await docker.call("GET /services?status=1")).toMatchObject([{ ServiceStatus: { DesiredTasks: 2 } }]);
     const tasks = await upToDate(docker, "seed");
     expect(tasks.map(({ Slot, DesiredState }) => `${Slot} ${DesiredState}`)).toEqual([
       "undefined complete",
