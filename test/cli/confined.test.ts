@@ -44,7 +44,7 @@ async function setUp() {
     const { stdout, stderr } = await admin(`token create ci --stack ${stack} --confined`);
     return { stderr, ci: runAs(createClient({ kind: "url", url, token: stdout.trim() })) };
   };
-  return { admin, confinedTo };
+  return { admin, confinedTo, cwd };
 }
 
 test("a refused deployment prints the command that grants it, and the daily commands work afterwards", async () => {
@@ -57,6 +57,15 @@ test("a refused deployment prints the command that grants it, and the daily comm
   for (const line of [...changes, ...reads, "stack rm shop"])
     expect({ line, ...(await ci(line)) }).toMatchObject({ line, code: 0, stderr: expect.any(String) });
   expect((await ci("limits --stack blog")).stderr).toContain("is for the stack shop, but this is blog");
+});
+
+test("a confined token deploys a large folder without a grant for it", async () => {
+  const { admin, confinedTo, cwd } = await setUp();
+  const { ci } = await confinedTo("shop");
+  await admin(/ask an admin for: davit (.*)/.exec((await ci("deploy")).stderr)?.[1] ?? "");
+  writeFileSync(join(cwd, "html", "film"), new Uint8Array(2_000_000));
+  expect(await ci("deploy --detach")).toMatchObject({ code: 0 });
+  expect((await ci("image ls")).stdout).toContain("files/shop/html");
 });
 
 test("a refused deployment says that the token is confined, and where the file has the setting", async () => {

@@ -37,12 +37,12 @@ export class LocalFiles {
   /** Copies the files. Returns the variables with this machine's paths in the place of the container's. */
   prepare(env: ContainerSpec["env"]): Variables {
     this.remove();
-    this.#copiedEntries = this.#entries;
     for (const entry of this.#entries.toSorted((a, b) => a.path.length - b.path.length)) {
       const path = join(this.#folder, entry.path);
       if (entry.kind === "directory") mkdirSync(path, { recursive: true });
       else if (entry.kind === "file") writeFileSync(path, entry.read(), { mode: entry.mode });
     }
+    this.#copiedEntries = this.#entries;
     this.#setDirectoryModes(0o555);
     const files = env[FILE_VARIABLES.files] === undefined ? {} : { [FILE_VARIABLES.files]: this.#folder };
     if (env[FILE_VARIABLES.data] === undefined) return { ...env, ...files };
