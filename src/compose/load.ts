@@ -29,7 +29,7 @@ import { reportedProblems, reportedWarnings } from "./diagnostics.ts";
 import { SizeBudget, interpolateText, type Variables, type ProblemCauses } from "./tree/interpolate.ts";
 import { type ComposeNode, get, mapAt, type MapNode, type SourceLocation, type Problem, nonNull } from "./tree/node.ts";
 import type { PackedFolder } from "../core/model/stored-folder.ts";
-import { withSnapshotCommands } from "./x-davit/function-data.ts";
+import { withSnapshots } from "./x-davit/function-data.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
 
@@ -224,16 +224,12 @@ function readStack(
     links,
   );
   if (reader.problems.length === 0) warnAboutOneShots(reader, activeServices, services);
-  const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   const allSpecs = withFunctions({ ...context, findBundle: input.findBundle }, services, activeServices);
+  const nonFolderVolumes = declaredVolumes.flatMap(({ spec, folder }) => (folder === undefined ? spec : []));
   const stack = {
     name,
     services: allSpecs,
-    volumes: [
-      ...nonFolderVolumes.map((volume) => withSnapshotCommands(volume, allSpecs)),
-      ...localMounts.volumes,
-      ...anonymousVolumes.volumes,
-    ],
+    volumes: [...withSnapshots(nonFolderVolumes, allSpecs), ...localMounts.volumes, ...anonymousVolumes.volumes],
     networks: neededNetworks([...new Set(networks.values())], services, name),
     ...(configs.usedConfigs.length === 0 ? {} : { configs: configs.usedConfigs }),
   };

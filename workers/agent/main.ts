@@ -226,17 +226,15 @@ async function createComponents(
   const log = createLog("agent");
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
   await assignStateToNode(disk, config, log);
-  const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost, (): string | undefined =>
-    addressPoolOf(core.routes.sections),
-  );
+  const addressPool = (): string | undefined => addressPoolOf(core.routes.sections);
+  const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost, addressPool);
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const { nodeId, clusterId } = config;
   const bootId = readBootId();
   const meshKey = ensureMeshKey(meshKeyPath(paths));
-  const staticInfo = { bootId, agentVersion: packageJson.version, protocol: PROTOCOL_VERSION, meshKey };
-  const facts = new NodeInfoReader(engine, clock, { ...staticInfo, functionRuntime: runtimeVersion(Bun.version) }, () =>
-    publishedPorts(core),
-  );
+  const versions = { agentVersion: packageJson.version, protocol: PROTOCOL_VERSION };
+  const staticInfo = { ...versions, bootId, meshKey, functionRuntime: runtimeVersion(Bun.version) };
+  const facts = new NodeInfoReader(engine, clock, staticInfo, () => publishedPorts(core));
   const conntrack = new Conntrack(runOnHost);
   const { controllers, ingress } = createNetworkControllers(paths, engine, () => core.isConnected);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);

@@ -43,7 +43,11 @@ export function withData(
 }
 
 /** Adds the commands for SQLite files to the backups of a function's data, unless the user has written own ones. */
-export function withSnapshotCommands(volume: VolumeSpec, services: readonly ServiceSpec[]): VolumeSpec {
+export function withSnapshots(volumes: readonly VolumeSpec[], services: readonly ServiceSpec[]): readonly VolumeSpec[] {
+  return volumes.map((volume) => withSnapshotCommands(volume, services));
+}
+
+function withSnapshotCommands(volume: VolumeSpec, services: readonly ServiceSpec[]): VolumeSpec {
   const { backup } = volume;
   const owner = services.find(
     ({ template: { container } }) =>
