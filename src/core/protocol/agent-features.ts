@@ -39,7 +39,7 @@ export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
 const FIRST_PROTOCOL_WITH_WATCHDOG = 6;
 
 /** The first protocol version whose function runtime knows `max_body` and the settings of a Wrangler file. */
-const FIRST_PROTOCOL_WITH_FUNCTION_SETTINGS = 6;
+const FIRST_PROTOCOL_WITH_FUNCTION_SETTINGS = 7;
 
 /** The first protocol version whose agents prove that they have accepted another coordinator. */
 export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 6;
