@@ -5,7 +5,7 @@ import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
-import { printTransferOutcome, waitForTransfer } from "./data.ts";
+import { waitForTransfer } from "./data.ts";
 
 /** davit volume use VOLUME [--node NODE] */
 export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliContext>({
@@ -25,7 +25,7 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
     const volumesBefore = await client("GET /v1/volumes");
     const volume = await client("POST /v1/volumes/{ref}/use", { ref, body });
     if (body.node === undefined || volume.transfer !== undefined) {
-      if (await waitForTransfer(this, volume, { detach: false })) await printTransferOutcome(this, volume.id);
+      await waitForTransfer(this, volume, { detach: false });
       return;
     }
     const related = relatedVolumes(await client("GET /v1/volumes"), volume.id);
