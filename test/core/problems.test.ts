@@ -77,6 +77,11 @@ test.each([
   expect(problems.map(({ severity, kind }) => `${severity} ${kind}`)).toEqual(expected);
 });
 
+test("the remedy for a route that a node's proxy rejects is to correct the route, not the host", () => {
+  const message = "network: route a.test/ is left out because the proxy rejected it: bad address";
+  expect(problemsIn({ nodes: [nodeView("n1", { message })] })[0]?.remedy).toContain("Correct that route");
+});
+
 test.each([
   ["network", "cannot apply its network settings"],
   ["shutting_down", "is shutting down"],

@@ -75,6 +75,9 @@ const CRYPT_HASH = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
 const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 // eslint-disable-next-line no-control-regex -- the pattern must match control characters
 const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;
+/** Agents report a route or certificate that HAProxy does not accept with these words. */
+export const REJECTED_BY_PROXY = "is left out because the proxy rejected";
+
 const HOUR_MS = 3_600_000;
 const DAY_MS = 86_400_000;
 /** The maximum tunnel timeout. The proxy stores timeouts as 31-bit milliseconds. */

@@ -1,5 +1,6 @@
 // Finds the problems of a node. Pure.
 
+import { REJECTED_BY_PROXY } from "../model/ingress.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
@@ -191,10 +192,14 @@ function degradedProblem(node: NodeView): ProblemDetails | undefined {
     summary: DEGRADED_SUMMARIES[fault ?? "other"],
     reason: message,
     remedy:
-      fault === "shutting_down"
-        ? "If the host does not come back by itself, start it."
-        : `Remove the cause on the host. davit node check ${name} tests its network.`,
+      fault === "shutting_down" ? "If the host does not come back by itself, start it." : degradedRemedy(name, message),
   };
+}
+
+function degradedRemedy(node: string, message: string): string {
+  return message.includes(REJECTED_BY_PROXY)
+    ? "Correct that route or certificate. davit ingress ls shows its service."
+    : `Remove the cause on the host. davit node check ${node} tests its network.`;
 }
 
 /**
