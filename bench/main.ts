@@ -1,7 +1,8 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
-// [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [functions] [logs] [swarm] [takeover]
-// [standby] [volumes] [restore] [limits] [blobs]]. It builds davit, unless DAVIT_BINARY names a binary.
+// [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [light] [scaling] [functions] [logs] [swarm]
+// [takeover] [standby] [volumes] [restore] [limits] [blobs]]. It builds davit, unless DAVIT_BINARY names a
+// binary.
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
@@ -24,6 +25,7 @@ import { measurePackets } from "./packets.ts";
 import { measureIdle } from "./processes.ts";
 import { measureRestore } from "./restore.ts";
 import { measureRoutes } from "./routes.ts";
+import { measureLightWaking, measureScaling } from "./scaling.ts";
 import { measureHealing, measureReplicas } from "./services.ts";
 import { measureStandby } from "./standby.ts";
 import { measureAgainstSwarm } from "./swarm.ts";
@@ -54,6 +56,8 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   routes: inCluster(measureRoutes),
   ingress: inCluster(measureIngress),
   waking: inCluster(measureWaking),
+  light: inCluster(measureLightWaking),
+  scaling: inCluster(measureScaling),
   functions: inCluster(measureFunctions),
   blobs: inCluster(measureBlobs, 1),
   logs: inCluster(measureLogSearch, 1),

@@ -338,6 +338,7 @@ export function serviceView(
     ...optionalField("updateStatus", updateStatus),
     ...optionalField("rolloutState", rollout?.state),
     ...(service.idleReplicas === undefined ? {} : { asleep: true as const }),
+    ...optionalField("autoscale", version.spec.autoscale),
     ...optionalField("stopped", service.stopped),
     waiting: uniqueByFrequency(activeTasks.flatMap((task) => (task.waitReason === undefined ? [] : [task.waitReason]))),
     ...optionalField("problem", problem),

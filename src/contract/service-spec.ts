@@ -229,8 +229,22 @@ const scaleSpecSchema = z.strictObject({
   idleMs: count,
   /** The TCP container ports on which a connection scales the service up again, in ascending order. */
   ports: z.array(count).max(MAX_ITEMS),
+  /** With `light`, the last task is frozen and not stopped. It needs a `min` of 0. */
+  sleep: optional(z.literal("light")),
 });
 export type ScaleSpec = Infer<typeof scaleSpecSchema>;
+
+/** Autoscaling: how the number of replicas follows the load. At least one target is set. */
+export const autoscaleSpecSchema = z.strictObject({
+  /** 0 only together with `scale`, which stops the last task. The load never reduces the service below one task. */
+  min: count,
+  max: count,
+  /** The target for the CPU use of each task. */
+  cpuCores: optional(z.number().positive()),
+  /** The target for the requests that each task gets through the ingress. */
+  requestsPerSecond: optional(z.number().positive()),
+});
+export type AutoscaleSpec = Infer<typeof autoscaleSpecSchema>;
 
 export const serviceSpecSchema = z
   .strictObject({
@@ -268,6 +282,11 @@ export const serviceSpecSchema = z
     replaceAfterMs: optional(durationMs),
     /** Scale down while the service is idle. If absent, all replicas always run. */
     scale: optional(scaleSpecSchema),
+    /**
+     * If set, the replicas of `mode` count only for a new service. A deployment keeps the present number, and moves it
+     * within the bounds.
+     */
+    autoscale: optional(autoscaleSpecSchema),
     /** If false, running tasks are never moved to balance nodes, neither automatically nor by `davit rebalance`. */
     rebalance: optional(z.literal(false)),
   })

@@ -4,7 +4,7 @@ import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";
 import { endpoint, booleanParam } from "./endpoint.ts";
 import { MAX_ITEMS, patchMap } from "./fields.ts";
-import { modeSchema, portSchema, serviceSpecSchema, volumeSpecSchema } from "./service-spec.ts";
+import { autoscaleSpecSchema, modeSchema, portSchema, serviceSpecSchema, volumeSpecSchema } from "./service-spec.ts";
 import { hostPortSchema, logQuery, taskSchema } from "./tasks.ts";
 import { policyPatchSchema } from "./update-policy.ts";
 import { ROLLOUT_STATES } from "./constants.ts";
@@ -131,6 +131,8 @@ const serviceFields = {
   rolloutState: optional(z.enum(ROLLOUT_STATES)),
   /** Set if the service is scaled down because it was idle (scale to zero). */
   asleep: optional(z.literal(true)),
+  /** Set if the number of replicas follows the load. */
+  autoscale: optional(autoscaleSpecSchema),
   /** Set if a user has stopped the service. */
   stopped: optional(z.literal(true)),
   /** The reasons why tasks have no node, most frequent first. */

@@ -23,6 +23,8 @@ const usageMetricsSchema = z.object({
   requestsPerSecond: metric,
   /** Responses with a status of 500 or more. */
   errorsPerSecond: metric,
+  /** The number of tasks that an autoscaled service should have. Absent for other services. */
+  replicas: metric,
 });
 export type UsageMetrics = Infer<typeof usageMetricsSchema>;
 
@@ -56,6 +58,7 @@ const usageHistorySchema = z
     sentBytesPerSecond: timeSeries,
     requestsPerSecond: timeSeries,
     errorsPerSecond: timeSeries,
+    replicas: timeSeries,
   })
   .openapi("UsageHistory");
 export type UsageHistoryView = Infer<typeof usageHistorySchema>;

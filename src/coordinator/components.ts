@@ -10,7 +10,7 @@ import { createVerifier } from "../auth/verifier.ts";
 import type { ClusterProblem } from "../contract/status.ts";
 import { clusterOf } from "../core/facts/nodes.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { type Change, type Cluster, DEFAULT_MESH_PORT } from "../core/model/records.ts";
+import { type Change, type Cluster, DEFAULT_MESH_PORT, type Node } from "../core/model/records.ts";
 import type { State } from "../core/model/world.ts";
 import { findProblems } from "../core/problems/find-problems.ts";
 import type { BlobStore } from "../images/blob-store.ts";
@@ -36,6 +36,7 @@ import { type UpOptions } from "./options.ts";
 import { createRecovery } from "./state-backups/recovery.ts";
 import { AuditLogController } from "./audit-log-controller.ts";
 import { ProblemLogController } from "./problem-log-controller.ts";
+import { AutoscaleController } from "./scheduler/autoscale-controller.ts";
 import { StorageController } from "./storage-controller.ts";
 import { createHistoryFile } from "./usage/history-file.ts";
 import { UsageController } from "./usage/usage-controller.ts";
@@ -192,16 +193,15 @@ export function createComponents(input: ComponentsInput) {
   const recovery = createRecovery({ ...hostOperations, context, key: recoveryKey.text, coordinator, createBackup });
   const auditStorage = { store, epoch: epoch.epoch };
   const auditLog = new AuditLogController(context, auditStorage);
-  const usage = new UsageController(context, {
-    fetchCounters: (node) => hostOperations.calls.usage(node),
-    file: createHistoryFile(options.dataDir),
-  });
+  const fetchCounters = (node: Node): Promise<unknown> => hostOperations.calls.usage(node);
+  const usage = new UsageController(context, { fetchCounters, file: createHistoryFile(options.dataDir) });
+  const autoscale = new AutoscaleController(context, fetchCounters);
   const { storage, notifications, problemLog } = createMonitoring(input, context, () => backend);
   const dashboard = new DashboardTunnelController(context, { agents: hostOperations.calls, server: input.dashboard });
   const defaultManager = new DefaultManagerController(context, THIS_MACHINE.nodeId);
   const hostControllers = [dashboard, defaultManager, ...hostOperations.controllers, recovery.controller];
   const runner = new ControllerRunner(
-    [...controllers, auditLog, usage, storage, certificates, ...hostControllers, problemLog, notifications],
+    [...controllers, auditLog, usage, autoscale, storage, certificates, ...hostControllers, problemLog, notifications],
     adapters.log,
   );
   const backend: Backend = createBackend({

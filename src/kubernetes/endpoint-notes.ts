@@ -25,10 +25,10 @@ export function addEndpointNotes({ spec, addNote }: ServiceContext): void {
       "add a preStop hook that sleeps, and a longer stop_grace_period",
     );
   if (spec.scale !== undefined) {
-    const { min, idleMs, ports } = spec.scale;
+    const { min, idleMs, ports, sleep } = spec.scale;
     addNote(
       "x-davit.scale",
-      `{min: ${min}, idle: ${idleMs} ms}, ports ${ports.join(", ")}: a Deployment does not scale to zero`,
+      `{min: ${min}, idle: ${idleMs} ms${sleep === undefined ? "" : `, sleep: ${sleep}`}}, ports ${ports.join(", ")}: a Deployment does not scale to zero`,
       "use an autoscaler that can scale to zero",
     );
   }

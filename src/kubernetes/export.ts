@@ -3,6 +3,7 @@
 
 import { DavitError } from "../core/model/errors.ts";
 import type { Dependency, ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
+import { autoscalersOf } from "./autoscaler.ts";
 import { claimManifests } from "./claims.ts";
 import { configMaps } from "./configs.ts";
 import { createStackContext, type ServiceContext, type StackContext } from "./context.ts";
@@ -31,6 +32,7 @@ const KIND_ORDER = [
   "DaemonSet",
   "Job",
   "CronJob",
+  "HorizontalPodAutoscaler",
   "Ingress",
 ];
 const CLUSTER_SCOPED_KINDS: ReadonlySet<string> = new Set(["PersistentVolume", "PriorityClass"]);
@@ -77,9 +79,11 @@ function manifestsOf(
   const mounts = podMountsOf(context, service);
   const { env, secret } = environmentOf(service);
   const isStateful = mounts.hasExclusiveVolume && service.spec.mode.kind === "replicated";
+  const workload = workloadOf(context, service, { env, mounts, containerPorts });
   return [
     ...(secret === undefined ? [] : [secret]),
-    workloadOf(context, service, { env, mounts, containerPorts }),
+    workload,
+    ...autoscalersOf(service, workload),
     ...servicesOf(context, service, { containerPorts, publishedPorts: published }, isStateful),
   ];
 }

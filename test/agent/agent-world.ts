@@ -16,6 +16,7 @@ import { createHasher } from "../../src/system/hasher.ts";
 import { AgentCore } from "../../workers/agent/agent-core.ts";
 import { bridgeOptions } from "../../workers/agent/engine/bridge-options.ts";
 import type { ProbeResult } from "../../workers/agent/tasks/prober.ts";
+import type { Freezer } from "../../workers/agent/sleep/light-sleep.ts";
 import type { PeerDeps } from "../../workers/agent/peers/peers.ts";
 import { createCipher } from "../../workers/agent/state/secret-key.ts";
 import { IssuerKeys } from "../../workers/agent/session/issuer.ts";
@@ -106,6 +107,7 @@ export class AgentWorld {
   readonly engine: FakeEngine;
   readonly disk = new MemoryDisk();
   readonly watchdog = new FakeWatchdog();
+  freezer: Freezer | undefined;
   /** Probe results by task. */
   readonly probes = new Map<TaskId, ProbeResult>();
   /** Processes outside davit that use a host port, keyed like "8080/tcp". */
@@ -162,6 +164,7 @@ export class AgentWorld {
         verifier: this.#trust.verifier(() => issuerKeys.all),
         signer: this.#trust.signer,
         issuerKeys,
+        freezer: this.freezer,
         probes: { probe: async (target) => this.probes.get(target.taskId) ?? { ok: true, output: "" } },
         runningContainerIds: () => new Set(this.engine.running.map(({ id }) => id)),
         watchdog: this.watchdog,

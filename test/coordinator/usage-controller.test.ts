@@ -4,10 +4,12 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { gzipSync } from "node:zlib";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import type { UsageView } from "../../src/contract/usage.ts";
 import { type HistoryFile, createHistoryFile } from "../../src/coordinator/usage/history-file.ts";
+import { historyView, METRIC_LENGTH } from "../../src/core/usage/history.ts";
 import { UsageController } from "../../src/coordinator/usage/usage-controller.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -159,6 +161,15 @@ test("the usage history is loaded after a restart, and starts empty with a warni
     expect(await afterStart()).toEqual([null, null]);
     expect(cluster.warnings.splice(0)).toEqual(["cannot read the usage history; starting with an empty history"]);
   }
+});
+
+test("a usage history from before the number of replicas was recorded is still read", async () => {
+  const folder = dataDir();
+  const values = new Float32Array(2 * 6 * METRIC_LENGTH).fill(3).fill(5, 6 * METRIC_LENGTH);
+  const header = Buffer.from(`${JSON.stringify({ format: 1, minute: 9, keys: ["a", "b"] })}\n`);
+  writeFileSync(join(folder, "usage.gz"), gzipSync(Buffer.concat([header, new Uint8Array(values.buffer)])));
+  const view = historyView(await createHistoryFile(folder).read(), "b", 9, 60);
+  expect(view).toMatchObject({ cpuCores: [5], errorsPerSecond: [5], replicas: [null] });
 });
 
 test("a usage history that cannot be saved stays in memory, and a warning is logged", async () => {

@@ -448,3 +448,22 @@ describe("export options", () => {
     expect(() => exportStack(stack, { ...OPTIONS, secretEnv: ["TOKEN"] })).toThrow("no service has such a variable");
   });
 });
+
+test("a target for CPU becomes a HorizontalPodAutoscaler, and a target for requests a note", () => {
+  const services = [
+    { ...service("web"), autoscale: { min: 2, max: 6, cpuCores: 0.7 } },
+    { ...service("api"), autoscale: { min: 1, max: 6, requestsPerSecond: 50 } },
+  ];
+  const { manifests, said } = exported(stackOf("shop", services));
+  expect(manifests.filter(({ kind }) => kind === "HorizontalPodAutoscaler").map(({ spec }) => spec)).toEqual([
+    {
+      scaleTargetRef: { apiVersion: "apps/v1", kind: "Deployment", name: "web" },
+      minReplicas: 2,
+      maxReplicas: 6,
+      metrics: [
+        { type: "Resource", resource: { name: "cpu", target: { type: "AverageValue", averageValue: "700m" } } },
+      ],
+    },
+  ]);
+  expect(said).toContainEqual(expect.stringContaining("api: x-davit.scale.requests: 50 a second"));
+});

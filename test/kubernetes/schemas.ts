@@ -5,6 +5,7 @@ import { validate as configMap } from "kubernetes-models/_schemas/IoK8sApiCoreV1
 import { validate as cronJob } from "kubernetes-models/_schemas/IoK8sApiBatchV1CronJob";
 import { validate as daemonSet } from "kubernetes-models/_schemas/IoK8sApiAppsV1DaemonSet";
 import { validate as deployment } from "kubernetes-models/_schemas/IoK8sApiAppsV1Deployment";
+import { validate as autoscaler } from "kubernetes-models/_schemas/IoK8sApiAutoscalingV2HorizontalPodAutoscaler";
 import { validate as ingress } from "kubernetes-models/_schemas/IoK8sApiNetworkingV1Ingress";
 import { validate as job } from "kubernetes-models/_schemas/IoK8sApiBatchV1Job";
 import { validate as networkPolicy } from "kubernetes-models/_schemas/IoK8sApiNetworkingV1NetworkPolicy";
@@ -23,6 +24,7 @@ const SCHEMAS: Readonly<Record<string, Validate>> = {
   CronJob: cronJob,
   DaemonSet: daemonSet,
   Deployment: deployment,
+  HorizontalPodAutoscaler: autoscaler,
   Ingress: ingress,
   Job: job,
   NetworkPolicy: networkPolicy,

@@ -1,5 +1,5 @@
 // Tests functions on real hosts, deployed as a user would: HTTPS, npm packages, an update under load, failing handlers,
-// schedules and scale to zero.
+// schedules, autoscaling and sleep.
 
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { ServiceView } from "../../src/contract/services.ts";
 import { BINARY, type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
+import { untilFrozen } from "./frozen.ts";
 import { testLab } from "./lab.ts";
 import { LoadClient } from "./load-client.ts";
 import { LabStack } from "./stack.ts";
@@ -187,6 +188,30 @@ test("a function's scheduled handler runs once per scheduled time, even if the f
   expect(await ask("clock")).toBe("200 awake");
   await davit("function", "rm", "clock");
   expect(await cluster.coordinator.json(["job", "ls"])).toEqual([]);
+});
+
+test("a function grows under load without losing a request, is frozen when idle, and wakes without the coordinator", async () => {
+  const { coordinator } = cluster;
+  const service = (): Promise<ServiceView> => coordinator.get<ServiceView>("/v1/services/fn-tide_tide");
+  const scaling = ["--max", "2", "--target-requests", "0.1", "--idle", "10s", "--sleep", "light"];
+  await deploy("tide", handlerSource(`"awake"`), ...scaling);
+  const load = new LoadClient();
+  load.startRequests({ address: lab.ip("n1"), port: 443, host: "tide.test", ca }, "new", 1, 50);
+  onTestFinished(() => load.stop());
+  await waitUntil("two tasks are healthy", WAIT_MS, async () => (await service()).healthy === 2);
+  await load.stop();
+  expect(load.failures).toEqual([]);
+  // The second task may be frozen for a moment too, before it stops.
+  await new LabStack(cluster, "fn-tide").untilRunning("tide", 1, WAIT_MS);
+  await untilFrozen(cluster, "fn-tide_tide");
+  await coordinator.stop();
+  try {
+    expect(await ask("tide")).toBe("200 awake");
+  } finally {
+    await coordinator.start();
+    await coordinator.untilConnected();
+  }
+  await davit("function", "rm", "tide");
 });
 
 test("`function dev` reloads when a file changes, keeps running after an error, and exits on Ctrl-C", async () => {

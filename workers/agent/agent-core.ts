@@ -32,6 +32,7 @@ import { type IssuerKeys, CoordinatorClock } from "./session/issuer.ts";
 import { LeaseStore } from "./session/lease-store.ts";
 import type { AgentStream, OpenSession, SharedSessionState } from "./session/shared.ts";
 import { createVoteStore } from "./session/witness.ts";
+import { type Freezer, LightSleep } from "./sleep/light-sleep.ts";
 import { EngineOutageMonitor } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
 import { EngineWatch, type EngineListener } from "./tasks/engine-watch.ts";
@@ -73,6 +74,7 @@ export class AgentCore implements SharedSessionState {
   readonly routes: RoutesStore;
   readonly runs: RunStore;
   readonly engineView: EngineView;
+  readonly lightSleep: LightSleep | undefined;
   readonly #ports: AgentPorts;
   readonly #configs: ConfigStore;
   readonly #secrets: SecretStore;
@@ -116,6 +118,7 @@ export class AgentCore implements SharedSessionState {
       tasks: () => this.assignments.tasks,
       confirmedBootMs: () => this.lease.confirmedBootMs,
     });
+    this.lightSleep = ports.freezer && this.#createLightSleep(ports.freezer);
     this.#reconciler = this.#createReconciler(ports, identity);
     this.#outage = this.#createOutage(ports);
     this.#conditions = this.#createConditionMonitor(ports);
@@ -136,7 +139,8 @@ export class AgentCore implements SharedSessionState {
   }
 
   #createReconciler(ports: AgentPorts, identity: AgentIdentity): Reconciler {
-    const prober = new Prober(ports.probes, ports.clock, () => this.#reconciler.wake());
+    const probes = this.lightSleep?.guardProbes(ports.probes) ?? ports.probes;
+    const prober = new Prober(probes, ports.clock, () => this.#reconciler.wake());
     return new Reconciler({
       ...identity,
       engine: ports.engine,
@@ -164,6 +168,23 @@ export class AgentCore implements SharedSessionState {
       onEngineLost: (reason) => this.#engineWatch.reconnect(reason),
       onStatuses: (changed, removed) => this.#session?.reportTaskChanges(changed, removed),
       onPlanned: (plan) => this.#onPlanned(plan),
+    });
+  }
+
+  #createLightSleep(freezer: Freezer): LightSleep {
+    return new LightSleep({
+      freezer,
+      clock: this.clock,
+      log: this.log,
+      tasks: () => this.assignments.tasks.values(),
+      readyContainerOf: ({ taskId, address }) => {
+        const status = this.runs.all.get(taskId)?.status;
+        const container = status?.healthy === true ? this.engineView.container(status.containerId ?? "") : undefined;
+        return container?.state === "running" && container.pid !== undefined
+          ? { id: container.id, pid: container.pid, address }
+          : undefined;
+      },
+      reportWoken: (waiting) => this.sendFrame({ type: "activity", waiting, active: [] }),
     });
   }
 
@@ -265,11 +286,13 @@ export class AgentCore implements SharedSessionState {
       (waiting, active) => this.sendFrame({ type: "activity", waiting, active }),
       () => this.#network.wake(),
     );
+    this.lightSleep?.start(this.routes.sections);
     // Apply the stored network configuration before the first request to Docker.
     this.#network.wake();
     this.#conditions?.start();
     this.#ports.watchdog.start(() => this.#onWatchdogChanged());
     await this.#engineWatch.run(signal);
+    this.lightSleep?.stop();
     this.#conditions?.stop();
     this.#ports.watchdog.stop();
     this.#outage.stop();
@@ -425,6 +448,7 @@ export class AgentCore implements SharedSessionState {
   }
 
   onAssignmentsReceived(changedSections: readonly string[]): void {
+    this.lightSleep?.update();
     this.#appliedVersions.markChanged(changedSections);
     this.lease.confirmRenewals(this.assignments.version);
     this.#network.wake();
@@ -442,6 +466,7 @@ export class AgentCore implements SharedSessionState {
   }
 
   onRoutesReceived(): void {
+    this.lightSleep?.setRoutes(this.routes.sections);
     this.#peers?.updateOverriddenTasks();
     this.#network.wake();
     this.sendAppliedVersions();
@@ -505,6 +530,7 @@ export class AgentCore implements SharedSessionState {
   /** Called after each planning pass over all tasks. */
   #onPlanned({ unconvergedTaskIds }: AgentPlan): void {
     this.#publishReadiness();
+    this.lightSleep?.update();
     this.#appliedVersions.onPlanned(unconvergedTaskIds);
     this.#fence.removeUnusedCgroups((taskId) =>
       this.engineView.containers.some(({ labels }) => labels["davit.task"] === taskId),

@@ -16,6 +16,7 @@ import type { Cipher } from "./state/secret-store.ts";
 import type { ServiceActivityReporter } from "./network/activator/service-activity.ts";
 import type { PeerDeps } from "./peers/peers.ts";
 import type { IssuerKeys } from "./session/issuer.ts";
+import type { Freezer } from "./sleep/light-sleep.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
 import type { ConcurrencyLimits, CreatePortOwnerLookup } from "./tasks/reconciler.ts";
 import type { LogStore } from "./tasks/log-saver.ts";
@@ -72,6 +73,8 @@ export type AgentPorts = {
   readonly peers?: PeerDeps;
   /** Tracks requests to services that scale to zero. If absent, scale to zero is not supported. */
   readonly activity?: ServiceActivityReporter;
+  /** If absent, the task of a service that sleeps lightly keeps running. */
+  readonly freezer?: Freezer | undefined;
 };
 
 export type AgentIdentity = {

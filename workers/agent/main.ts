@@ -65,6 +65,7 @@ import { runOnHost } from "./network/run-command.ts";
 import { createContainerNetwork } from "./network/container-network.ts";
 import { TcpLinks } from "./peers/tcp-links.ts";
 import { listenForControlStreams } from "./session/control-server.ts";
+import { createFreezer } from "./sleep/create-freezer.ts";
 import { createAgentDisk, diskReserveOf } from "./state/disk.ts";
 import { createCipher, ensureSecretKey } from "./state/secret-key.ts";
 import { assignStateToNode } from "./state/identity.ts";
@@ -231,10 +232,7 @@ async function createComponents(
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const { nodeId, clusterId } = config;
   const bootId = readBootId();
-  const meshKey = ensureMeshKey(meshKeyPath(paths));
-  const versions = { agentVersion: packageJson.version, protocol: PROTOCOL_VERSION };
-  const staticInfo = { ...versions, bootId, meshKey, functionRuntime: runtimeVersion(Bun.version) };
-  const facts = new NodeInfoReader(engine, clock, staticInfo, () => publishedPorts(core));
+  const facts = new NodeInfoReader(engine, clock, staticNodeInfo(paths, bootId), () => publishedPorts(core));
   const conntrack = new Conntrack(runOnHost);
   const { controllers, ingress } = createNetworkControllers(paths, engine, () => core.isConnected);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
@@ -267,6 +265,7 @@ async function createComponents(
       networkControllers: controllers,
       connectionCounter: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),
+      freezer: createFreezer(engine, paths.runtimeDir, log),
       peers: { links: new TcpLinks(), verifierOf },
     },
     { nodeId, clusterId, bootId, version: packageJson.version, limits: poolLimits(cpus().length) },
@@ -275,6 +274,16 @@ async function createComponents(
   const imagePruner = createImagePruner(core, engine, disk, () => diskBytes(facts.engineDataDir ?? paths.stateDir));
   const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
   return { core, facts, reporter, imagePruner, engine, ingress, images, folders };
+}
+
+function staticNodeInfo(paths: AgentPaths, bootId: string): ConstructorParameters<typeof NodeInfoReader>[2] {
+  return {
+    bootId,
+    agentVersion: packageJson.version,
+    protocol: PROTOCOL_VERSION,
+    meshKey: ensureMeshKey(meshKeyPath(paths)),
+    functionRuntime: runtimeVersion(Bun.version),
+  };
 }
 
 function createImagePruner(

@@ -13,6 +13,7 @@ import {
   type FileFlags,
   functionFileKeys,
 } from "./files-flags.ts";
+import { SCALE_FLAG_BY_KEY, SCALE_FLAGS, scaleKeyOf } from "./scale-flags.ts";
 
 const stringFlag = (placeholder: string, brief: string) =>
   ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
@@ -49,6 +50,7 @@ export const FUNCTION_FLAGS = {
   ),
   replicas: stringFlag("NUMBER", "how many tasks run (default: 1)"),
   idle: stringFlag("TIME", "stop all tasks after this time without connections; the next request starts them"),
+  ...SCALE_FLAGS,
   memory: stringFlag("SIZE", "memory limit of each task (default: 256m)"),
   cpus: stringFlag("NUMBER", "CPU limit of each task, such as 0.5 (default: none)"),
   schedule: stringFlag("CRON", 'call its scheduled handler at these times, such as "0 3 * * *"'),
@@ -83,6 +85,7 @@ const FLAG_BY_KEY: Readonly<Record<string, string>> = {
   "x-davit.secret_env": "--secret",
   networks: "--network",
   scale: "--replicas",
+  ...SCALE_FLAG_BY_KEY,
   "x-davit.scale": "--idle",
   mem_limit: "--memory",
   cpus: "--cpus",
@@ -106,7 +109,7 @@ export function resolveFunctionName(path: string, explicitName: string | undefin
 
 /** Generates the Compose file for the flags. Throws `invalid_input` for flag values that cannot be converted. */
 export function generateComposeFile(name: string, path: string, flags: FunctionFlags): string {
-  const { schedule: cron, timezone, idle, publish, network = [] } = flags;
+  const { schedule: cron, timezone, publish, network = [] } = flags;
   if (timezone !== undefined && cron === undefined)
     throw new DavitError("invalid_input", "--timezone needs --schedule");
   const secrets = (flags.secret ?? []).map(parseSecretFlag);
@@ -124,7 +127,7 @@ export function generateComposeFile(name: string, path: string, flags: FunctionF
       function: { file: path, timeout: flags.requestTimeout, max_body: flags.maxBody, ...functionFileKeys(flags) },
       ingress: flags.host?.map(parseRoute),
       secret_env: Object.fromEntries(secrets),
-      scale: idle === undefined ? undefined : { min: 0, idle },
+      scale: scaleKeyOf(flags),
       schedule: cron === undefined ? undefined : { cron, timezone },
     },
   };

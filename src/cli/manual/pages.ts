@@ -3,6 +3,7 @@
 
 import topics from "../../../docs/README.md" with { type: "text" };
 import api from "../../../docs/api.md" with { type: "text" };
+import autoscaling from "../../../docs/autoscaling.md" with { type: "text" };
 import backup from "../../../docs/backup.md" with { type: "text" };
 import ci from "../../../docs/ci.md" with { type: "text" };
 import cli from "../../../docs/cli.md" with { type: "text" };
@@ -42,6 +43,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
   Object.entries({
     topics,
     api,
+    autoscaling,
     backup,
     ci,
     cli,

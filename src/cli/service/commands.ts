@@ -66,7 +66,9 @@ export function renderServices(services: readonly ServiceView[]): string {
   const rows = services.map((service) => [
     shortId(service.id),
     service.name,
-    service.mode.kind,
+    service.autoscale === undefined
+      ? service.mode.kind
+      : `autoscaled ${service.autoscale.min}-${service.autoscale.max}`,
     `${service.healthy}/${service.desired}`,
     shortImage(service.image),
     formatPorts(service),

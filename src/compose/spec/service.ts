@@ -27,7 +27,8 @@ import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
 import { DEFAULT_JOB_RESTART_POLICY, readJobKeys, readJob } from "../x-davit/job.ts";
 import { readAccessPolicy } from "../x-davit/policy.ts";
-import { readOnLeaseLost, readScale, readPlacementOptions } from "../x-davit/service.ts";
+import { readScale } from "../x-davit/scale.ts";
+import { readOnLeaseLost, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
 import type { Configs } from "./configs.ts";
 import { readMode, readPlacement, readResources, readRestart, readUpdate } from "./deploy.ts";
@@ -91,7 +92,8 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     declared: clientPorts(exposed, template, []),
   });
   const ports = clientPorts(exposed, template, ingress ?? []);
-  const scale = readScale(reader, get(extension, "scale"), `${path}.x-davit.scale`, { mode, ports });
+  const replicasNode = get(deploy, "replicas") ?? get(map, "scale");
+  const scaling = readScale(reader, get(extension, "scale"), `${path}.x-davit.scale`, { mode, replicasNode, ports });
   const spec: ServiceSpec = {
     name: fullName,
     stack,
@@ -104,7 +106,7 @@ export function readService(context: ServiceContext, name: string, map: MapNode)
     update: readUpdatePolicy(reader, deploy, extension, "update", path),
     rollback: readUpdatePolicy(reader, deploy, extension, "rollback", path),
     ...(ingress === undefined ? {} : { ingress }),
-    ...(scale === undefined ? {} : { scale }),
+    ...scaling,
     ...readExtensionFields(context, "spec", extension, path),
   };
   return withExposedPorts(spec, exposed);

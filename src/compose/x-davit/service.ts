@@ -1,8 +1,7 @@
 // Lists the `x-davit` keys of a service with their documentation, and reads the simple ones. `health`, `ingress`,
-// `job`, `policy` and `update` have their own files. Absent keys and default values are omitted from the spec, so that
+// `job`, `policy`, `scale` and `update` have their own files. Absent keys and default values are omitted from the spec, so that
 // they do not change its hash.
 
-import { MIN_IDLE_MS } from "../../core/model/scale.ts";
 import {
   type Affinity,
   MAX_DRAIN_MS,
@@ -10,8 +9,6 @@ import {
   PLACEMENT_STRATEGIES,
   type PlacementSpec,
   type PlacementStrategy,
-  type ScaleSpec,
-  type ServiceMode,
   type TaskTemplate,
 } from "../../core/model/service-spec.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
@@ -23,6 +20,7 @@ import { HEALTH_KEYS } from "./health.ts";
 import { INGRESS_KEYS } from "./ingress.ts";
 import { JOB_KEYS } from "./job.ts";
 import { POLICY_KEYS } from "./policy.ts";
+import { SCALE_KEYS } from "./scale.ts";
 import { UPDATE_KEYS, UPDATE_STRATEGIES } from "./update.ts";
 
 const X_DAVIT_PATH = "services.*.x-davit";
@@ -103,11 +101,7 @@ export const X_DAVIT_KEYS: KeyTable = {
       merge: "named",
     },
   ),
-  [`${X_DAVIT_PATH}.scale`]: keyRow(
-    "davit",
-    "{min: 0, idle: 5m}: after 5m without connections davit keeps only 'min' tasks; the next connection starts the others again",
-  ),
-  ...rowsForChildKeys(`${X_DAVIT_PATH}.scale`, keyRow("davit"), "min idle"),
+  ...SCALE_KEYS,
   "x-davit.context": keyRow(
     "davit",
     "the only cluster to which this file may be deployed, as named in `davit context ls`; any other is refused",
@@ -238,42 +232,6 @@ function readDrain(reader: ComposeReader, node: ComposeNode, path: string): numb
 /** Reads the load-balancing mode. The default `random` is omitted from the spec. */
 function readBalance(reader: ComposeReader, node: ComposeNode, path: string): "client" | undefined {
   return reader.oneOf(node, path, ["random", "client"]) === "client" ? "client" : undefined;
-}
-
-const SCALE_PATH = "services.*.x-davit.scale";
-const DEFAULT_IDLE_MS = 300_000;
-
-/**
- * Reads the scale-to-zero settings, such as `{min: 0, idle: 5m}`. Returns undefined if the key is absent. `ports` holds
- * the TCP ports that clients connect to.
- */
-export function readScale(
-  reader: ComposeReader,
-  node: ComposeNode | undefined,
-  path: string,
-  { mode, ports }: { readonly mode: ServiceMode; readonly ports: readonly number[] },
-): ScaleSpec | undefined {
-  const map = reader.section(node, path, SCALE_PATH);
-  if (map === undefined) return undefined;
-  const min = reader.number(get(map, "min"), `${path}.min`, { min: 0, max: 10_000, integerOnly: true }) ?? 0;
-  const idle = get(map, "idle");
-  const idleMs = reader.duration(idle, `${path}.idle`) ?? DEFAULT_IDLE_MS;
-  if (idleMs < MIN_IDLE_MS)
-    return reader.reportProblem(idle?.at ?? map.at, `${path}.idle`, "is too short: the minimum is 10s");
-  if (mode.kind !== "replicated") return reader.reportProblem(map.at, path, "works only for replicated services");
-  if (mode.replicas > 0 && min >= mode.replicas)
-    return reader.reportProblem(
-      map.at,
-      path,
-      `has a min of ${min}, but the service has only ${mode.replicas} replicas: set 'min' lower, or remove 'scale'`,
-    );
-  if (ports.length === 0)
-    return reader.reportProblem(
-      map.at,
-      path,
-      "needs the service's ports: list them in ports, expose or x-davit.ingress",
-    );
-  return { min, idleMs, ports };
 }
 
 /**

@@ -1,7 +1,13 @@
 // Scales idle services to zero, and scales them up again ("wakes" them) when they receive traffic. The time of each
 // service's last activity is kept only in memory, so a coordinator restart resets all idle timers.
 
-import { scaleDownIdle, canScaleDown, planIdleScaleDown, wakeServices } from "../../core/commands/idle-scaling.ts";
+import {
+  scaleDownIdle,
+  canScaleDown,
+  planIdleScaleDown,
+  servicesToWake,
+  wakeServices,
+} from "../../core/commands/idle-scaling.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, ServiceId } from "../../core/model/ids.ts";
 import type { ActivityFrame } from "../../core/protocol/frames.ts";
@@ -29,8 +35,7 @@ export class ScaleToZeroController extends Controller {
     const { queue, clock, log } = this.context;
     const nowMs = clock.bootMs();
     for (const id of [...waiting, ...active]) if (queue.state.service.has(id)) this.#lastActivityMs.set(id, nowMs);
-    // `idleReplicas` is set only while a service is scaled down because it is idle.
-    const toWake = waiting.filter((id) => queue.state.service.get(id)?.idleReplicas !== undefined);
+    const toWake = servicesToWake(queue.state, { waiting, active });
     const nodeName = queue.state.node.get(nodeId)?.name ?? nodeId;
     if (toWake.length > 0)
       queue

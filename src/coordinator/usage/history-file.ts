@@ -6,9 +6,18 @@ import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { gunzip, gzip } from "node:zlib";
-import { emptyHistory, type History, MAX_SERIES, SERIES_LENGTH } from "../../core/usage/history.ts";
+import {
+  emptyHistory,
+  emptySeries,
+  type History,
+  MAX_SERIES,
+  METRIC_LENGTH,
+  SERIES_LENGTH,
+} from "../../core/usage/history.ts";
 
-const FORMAT_VERSION = 1;
+const FORMAT_VERSION = 2;
+/** The length of a series in each format. Format 1 lacks the last metric, the number of replicas. */
+const SERIES_LENGTHS: Readonly<Record<number, number>> = { 1: 6 * METRIC_LENGTH, [FORMAT_VERSION]: SERIES_LENGTH };
 const SERIES_BYTES = SERIES_LENGTH * Float32Array.BYTES_PER_ELEMENT;
 /** Maximum size of the unpacked file. It allows 100 bytes for each series key. */
 const MAX_BYTES = MAX_SERIES * (SERIES_BYTES + 100);
@@ -53,11 +62,14 @@ function encode({ newestMinute, series }: History): Buffer {
 function decode(bytes: Buffer): History {
   const start = bytes.indexOf("\n") + 1;
   const { format, minute: newestMinute, keys } = JSON.parse(bytes.toString("utf8", 0, start)) as Header;
-  if (format !== FORMAT_VERSION || bytes.length !== start + keys.length * SERIES_BYTES)
+  const length = SERIES_LENGTHS[format];
+  if (length === undefined || bytes.length !== start + keys.length * length * Float32Array.BYTES_PER_ELEMENT)
     throw new Error("the file has the format of another version of davit");
   const values = new Float32Array(new Uint8Array(bytes.subarray(start)).buffer);
-  const series = keys.map(
-    (key, index) => [key, values.slice(index * SERIES_LENGTH, (index + 1) * SERIES_LENGTH)] as const,
-  );
+  const series = keys.map((key, index) => {
+    const one = emptySeries();
+    one.set(values.subarray(index * length, (index + 1) * length));
+    return [key, one] as const;
+  });
   return { newestMinute, series: new Map(series) };
 }

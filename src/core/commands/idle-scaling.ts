@@ -6,8 +6,10 @@
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { Service } from "../model/records.ts";
-import { withoutIdleReplicas } from "../model/scale.ts";
+import { clampToBounds, desiredReplicas, withoutIdleReplicas } from "../model/scale.ts";
+import type { ServiceMode } from "../model/service-spec.ts";
 import type { State, World } from "../model/world.ts";
+import type { ActivityFrame } from "../protocol/frames.ts";
 import { type CommandOutcome, unchanged } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { serviceEvent } from "./services.ts";
@@ -37,11 +39,26 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
   for (const id of ids) {
     const service = state.service.get(id);
     if (service === undefined || !canScaleDown(state, service)) continue;
-    const min = currentVersion(state, service).spec.scale?.min ?? 0;
-    const next = changeSet.replace("service", service, { ...service, idleReplicas: min });
-    changeSet.addEvent(
-      serviceEvent("service.asleep", next, `no connections; ${formatTaskCount(min)} until the next connection`),
-    );
+    const { scale, autoscale } = currentVersion(state, service).spec;
+    const min = scale?.min ?? 0;
+    const { scalingObstacle: _obstacle, ...rest } = service;
+    // An autoscaled service wakes with its lowest count.
+    const mode: ServiceMode =
+      autoscale === undefined ? service.mode : { kind: "replicated", replicas: clampToBounds(autoscale, 0) };
+    if (autoscale !== undefined && min > 0) {
+      const reason = `replicas ${desiredReplicas(service)} → ${min}: no connections`;
+      const event = serviceEvent(
+        "service.autoscaled",
+        changeSet.replace("service", service, { ...rest, mode }),
+        reason,
+      );
+      changeSet.addEvent({ ...event, data: { from: desiredReplicas(service) ?? 0, to: min } });
+      continue;
+    }
+    const isLight = scale?.sleep === "light";
+    const next = changeSet.replace("service", service, { ...rest, mode, idleReplicas: isLight ? 1 : min });
+    const tasks = isLight ? "one frozen task" : formatTaskCount(min);
+    changeSet.addEvent(serviceEvent("service.asleep", next, `no connections; ${tasks} until the next connection`));
   }
   return changeSet.finish(undefined);
 }
@@ -63,6 +80,21 @@ export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: 
     );
   }
   return changeSet.finish(undefined);
+}
+
+/**
+ * Returns the sleeping services that a node's report wakes. Any traffic wakes a service that sleeps lightly, because its
+ * task may have answered before it was frozen, or on a node whose agent is too old to freeze it.
+ */
+export function servicesToWake(
+  state: State,
+  { waiting, active }: Pick<ActivityFrame, "waiting" | "active">,
+): readonly ServiceId[] {
+  return [...new Set([...waiting, ...active])].filter((id) => {
+    const service = state.service.get(id);
+    if (service?.idleReplicas === undefined) return false;
+    return waiting.includes(id) || currentVersion(state, service).spec.scale?.sleep === "light";
+  });
 }
 
 function formatTaskCount(count: number): string {

@@ -52,7 +52,7 @@ export function withinLimits<Result>(command: Command<Result>, pattern?: string)
 /** Refuses a specification that exceeds a limit by itself. It only counts, so it runs before all other checks. */
 export function checkRequestedSize(state: State, { name, services }: StackSpec): void {
   // A higher limit would not allow more replicas than MAX_REPLICAS, so that mistake gets its own error later.
-  const taskCounts = services.map(({ mode }) => taskCountOf(mode, state)).filter((count) => count <= MAX_REPLICAS);
+  const taskCounts = services.map((spec) => taskCountOf(spec, state)).filter((count) => count <= MAX_REPLICAS);
   checkGrowth(state, name, {
     tasks: taskCounts.reduce((sum, count) => sum + count, 0),
     ports: services.reduce((count, { template }) => count + template.ports.length, 0),

@@ -9,6 +9,7 @@ import { specHashes } from "../model/spec-hash.ts";
 import type { ServicePatch } from "../../contract/services.ts";
 import { withoutIdleReplicas, desiredReplicas } from "../model/scale.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { checkWithinBounds } from "./checks/check-autoscale.ts";
 import { dependentsToRestart } from "./checks/check-dependencies.ts";
 import { dashboardOf } from "../model/dashboard.ts";
 import { findDashboardConflicts } from "./checks/check-ingress.ts";
@@ -62,6 +63,7 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
     }
     const scaledSpec = { ...specOf(state, service), mode: { ...service.mode, replicas: input.replicas } };
     throwIfInvalid(`scale ${service.name}`, validateFunctionData(scaledSpec));
+    checkWithinBounds(`scale ${service.name}`, specOf(state, service), input.replicas);
     if (service.mode.replicas === input.replicas && service.idleReplicas === undefined && service.stopped !== true)
       return unchanged(service);
     const change = `replicas ${desiredReplicas(service)} → ${input.replicas}`;
@@ -89,6 +91,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
     const spec =
       patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec);
     checkService(`update ${service.name}`, spec, context);
+    if (patch.replicas !== undefined) checkWithinBounds(`update ${service.name}`, spec, patch.replicas);
     const modeChange = describeModeChange(service.mode, spec.mode);
     if (modeChange !== undefined) checkHasOwnReplicas(`update ${service.name}`, spec);
     checkFitsSidecars(state, `update ${service.name}`, spec);
@@ -252,6 +255,7 @@ export function withoutLastChangeFields({
   rolloutRequest: _rolloutRequests,
   isAutoRollback: _isAuto,
   isAborted: _isAborted,
+  scalingObstacle: _obstacle,
   ...rest
 }: Service): Service {
   return withoutIdleReplicas(rest);

@@ -13,8 +13,9 @@ export function stopService(input: ServiceRef): Command<Service> {
     const service = findServiceForUpdate(state, "stop", input);
     if (service.stopped === true) return unchanged(service);
     const changeSet = new ChangeSet();
+    const { scalingObstacle: _obstacle, ...rest } = withoutIdleReplicas(service);
     const next = changeSet.replace("service", service, {
-      ...withoutIdleReplicas(service),
+      ...rest,
       stopped: true,
       updatedAtMs: nowMs,
     });

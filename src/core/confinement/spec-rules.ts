@@ -209,7 +209,8 @@ export const serviceRule = fields<ServiceSpec>({
   rollback: policyRule,
   ingress: each(routeRule),
   replaceAfterMs: "allowed",
-  scale: fields({ min: "allowed", idleMs: "allowed", ports: "allowed" }),
+  scale: fields({ min: "allowed", idleMs: "allowed", ports: "allowed", sleep: "allowed" }),
+  autoscale: fields({ min: "allowed", max: "allowed", cpuCores: "allowed", requestsPerSecond: "allowed" }),
   rebalance: "allowed",
 });
 

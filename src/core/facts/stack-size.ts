@@ -6,7 +6,7 @@ import { blobsOf, totalBytes } from "../model/image.ts";
 import type { LimitName } from "../model/limits.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import { secretValueIdsOf } from "../model/secret.ts";
-import type { ServiceMode } from "../model/service-spec.ts";
+import type { ServiceSpec } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { jsonBytes } from "../protocol/sizes.ts";
 import { mainServiceOf } from "./sidecars.ts";
@@ -46,7 +46,7 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
     const current = state.serviceVersion.get(versionKey(id, version));
     return current === undefined || oneOffSourceId !== undefined
       ? []
-      : [{ ...current, tasks: taskCountOf(mode, state) }];
+      : [{ ...current, tasks: taskCountOf({ ...current.spec, mode }, state) }];
   });
   // A sidecar gets the replicas of its main service later, when nothing checks the limits.
   const services = declared.map((service) => {
@@ -84,11 +84,14 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
   };
 }
 
-/** A service without replicas counts as one task, because the planner has work with it too. */
-export function taskCountOf(mode: ServiceMode, { node }: Pick<State, "node">): number {
+/**
+ * A service without replicas counts as one task, because the planner has work with it too. An autoscaled service counts
+ * with its maximum, because nothing checks the limits when it grows.
+ */
+export function taskCountOf({ mode, autoscale }: ServiceSpec, { node }: Pick<State, "node">): number {
   switch (mode.kind) {
     case "replicated":
-      return Math.max(1, mode.replicas);
+      return Math.max(1, mode.replicas, autoscale?.max ?? 0);
     case "replicated-job":
       return Math.max(1, mode.concurrency > 0 ? mode.concurrency : mode.completions);
     case "global":

@@ -20,6 +20,7 @@ import type { NotificationChannel } from "./notification-channel.ts";
 import type { PublishedPort } from "./published-port.ts";
 import type { RegistryLogin } from "./registry-login.ts";
 import type { RestoreRecord } from "./restore.ts";
+import type { ScalingObstacle } from "./scale.ts";
 import type { Secret, SecretValue } from "./secret.ts";
 import type { Rollout, RolloutState, RolloutRequest } from "./rollout.ts";
 import type {
@@ -152,6 +153,8 @@ export type Service = {
    * change of the service clears it.
    */
   readonly idleReplicas?: number;
+  /** Set once autoscaling has been hindered for ten minutes. A new version clears it. */
+  readonly scalingObstacle?: ScalingObstacle;
   /** Set if the stack is a preview (deployed with --expires): the time at which it is removed. */
   readonly expiresAtMs?: WallMs;
   /** Users' requests for the current rollout, such as pause or promote. The next change clears it. */

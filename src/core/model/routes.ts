@@ -107,6 +107,8 @@ export type ServiceRoutes = {
    * is never scaled down when idle.
    */
   readonly waking?: readonly number[];
+  /** Set while the service sleeps lightly: nodes freeze its tasks until a connection arrives. Older agents let them run. */
+  readonly isFrozen?: true;
   /** Restricts which services may call which ports. If absent, every member of its networks may call every port. */
   readonly policy?: readonly PolicyRule[];
   /** Sorted by slot, then by id. */

@@ -1,6 +1,7 @@
-// Calculates the number of replicas of a service that can sleep (scale to zero) when idle. Pure.
+// Calculates the number of replicas of a service that can sleep (scale to zero) when idle, or scales with its load. Pure.
 
 import type { Service } from "./records.ts";
+import type { AutoscaleSpec, ServiceMode, ServiceSpec, TaskTemplate } from "./service-spec.ts";
 
 export const MIN_IDLE_MS = 10_000;
 /** The maximum number of ports that can wake a service. Every agent keeps a listener for each such port. */
@@ -22,4 +23,29 @@ export function withoutIdleReplicas<Kind extends Pick<Service, "idleReplicas">>(
   ...rest
 }: Kind): Omit<Kind, "idleReplicas"> {
   return rest;
+}
+
+/** What keeps an autoscaled service from having the number of tasks that its load needs. */
+export type ScalingObstacle = { readonly cause: "maximum" | "room" | "figures"; readonly reason: string };
+
+/** Returns the nearest count that an autoscaled service may have while it is awake. */
+export function clampToBounds({ min, max }: AutoscaleSpec, replicas: number): number {
+  return Math.min(max, Math.max(1, min, replicas));
+}
+
+/** Returns the mode that a deployment gives a service. `present` is the service's mode, if it exists already. */
+export function deployedMode({ mode, autoscale }: ServiceSpec, present: ServiceMode = mode): ServiceMode {
+  if (autoscale === undefined || mode.kind !== "replicated" || present.kind !== "replicated") return mode;
+  return { kind: "replicated", replicas: clampToBounds(autoscale, present.replicas) };
+}
+
+/** Docker's default for `cpu_period`. */
+const DEFAULT_CPU_PERIOD_US = 100_000;
+
+/** Returns the cores that one task may use, or 0 if there is no limit. */
+export function cpuLimitOf({ resources, container }: TaskTemplate): number {
+  const { cpuQuotaUs = 0, cpuPeriodUs = DEFAULT_CPU_PERIOD_US } = container.runtime;
+  return resources.limits.cpus > 0
+    ? resources.limits.cpus
+    : Math.max(0, cpuQuotaUs) / (cpuPeriodUs || DEFAULT_CPU_PERIOD_US);
 }

@@ -15,6 +15,10 @@ const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
   job_failed: 0,
   service_rolled_back: 0,
   volume_backup_failed: 0,
+  // These have lasted ten minutes when they appear.
+  service_at_maximum: 0,
+  service_without_room: 0,
+  service_load_unknown: 0,
   // Users cause these on purpose, and need a message only if they forget them.
   service_in_maintenance: HOUR_MS,
   node_agent_outdated: HOUR_MS,

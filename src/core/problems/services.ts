@@ -36,7 +36,7 @@ export type ServiceRecords = {
 
 /**
  * Returns warnings for a service that was rolled back automatically, was reconstructed from the nodes after a restore,
- * or is in maintenance mode.
+ * is in maintenance mode, or cannot follow its load.
  */
 export function serviceWarnings(
   { service, version, failedTaskId, previousImage }: ServiceRecords,
@@ -69,8 +69,29 @@ export function serviceWarnings(
       reason: "",
       remedy: `When the work is done, run davit service maintenance off ${name}.`,
     });
+  const { scalingObstacle } = service;
+  if (scalingObstacle !== undefined && version.spec.autoscale !== undefined)
+    warnings.push({ ...OBSTACLE_TEXTS[scalingObstacle.cause], severity: "warning", reason: scalingObstacle.reason });
   return warnings.map((details) => createProblem(subjectOf("service", service), details));
 }
+
+const OBSTACLE_TEXTS = {
+  maximum: {
+    kind: "service_at_maximum",
+    summary: "needs more tasks than its maximum",
+    remedy: "If the load is wanted, raise max in x-davit.scale (for a function: --max), and deploy again.",
+  },
+  room: {
+    kind: "service_without_room",
+    summary: "needs more tasks than the nodes can take",
+    remedy: "Add a node, or lower the reservations of this or another service. davit service explain shows each node.",
+  },
+  figures: {
+    kind: "service_load_unknown",
+    summary: "does not shrink, because a part of its load is unknown",
+    remedy: "Repair the node that the reason names. davit top shows what is measured.",
+  },
+} as const;
 
 /**
  * Returns the problem of a degraded service. There is at most one, and its ID stays the same when the cause of the

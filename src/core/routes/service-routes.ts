@@ -57,6 +57,7 @@ export function buildServiceSection(
     ...(spec.scale === undefined || service === undefined || service.stopped === true
       ? {}
       : { waking: spec.scale.ports.filter(isPort) }),
+    ...(spec.scale?.sleep === "light" && service?.idleReplicas !== undefined ? { isFrozen: true } : {}),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
     endpoints: endpointTasks.map((task, index) => endpointOf(task, endpointStates[index] ?? "waiting")),
   };

@@ -8,7 +8,7 @@ export const MINUTE_MS = 60_000;
 /** The series key for the sum over all nodes. Nodes and services use their IDs as keys. */
 export const CLUSTER_SERIES_KEY = "cluster";
 /**
- * The maximum number of series. At 9,792 bytes each, the history stays under 10 MB. Further services get no history.
+ * The maximum number of series. At 11,424 bytes each, the history stays under 12 MB. Further services get no history.
  */
 export const MAX_SERIES = 1_000;
 
@@ -16,7 +16,7 @@ export const MAX_SERIES = 1_000;
 type Tier = { readonly minutes: number; readonly steps: number; readonly offset: number };
 const FINE: Tier = { minutes: 1, steps: 120, offset: 0 };
 const COARSE: Tier = { minutes: 5, steps: 288, offset: FINE.steps };
-const METRIC_LENGTH = FINE.steps + COARSE.steps;
+export const METRIC_LENGTH = FINE.steps + COARSE.steps;
 export const SERIES_LENGTH = METRIC_LENGTH * METRIC_NAMES.length;
 
 export type History = {
@@ -42,7 +42,8 @@ export function recordUsage(history: History, minute: number, usage: UsageView, 
   }
   history.newestMinute = minute;
   // Request metrics are summed over the services, all other metrics over the nodes.
-  const total = usage.nodes.length === 0 ? {} : { ...sumMetrics(usage.services), ...sumMetrics(usage.nodes) };
+  const { replicas: _replicas, ...ofServices } = sumMetrics(usage.services);
+  const total = usage.nodes.length === 0 ? {} : { ...ofServices, ...sumMetrics(usage.nodes) };
   for (const metrics of [{ id: CLUSTER_SERIES_KEY, ...total }, ...usage.nodes, ...usage.services]) {
     if (!series.has(metrics.id) && series.size < MAX_SERIES) series.set(metrics.id, emptySeries());
     const values = series.get(metrics.id);
@@ -111,6 +112,6 @@ function stepOf(minute: number, { minutes }: Tier): number {
   return Math.floor(minute / minutes);
 }
 
-function emptySeries(): Float32Array {
+export function emptySeries(): Float32Array {
   return new Float32Array(SERIES_LENGTH).fill(Number.NaN);
 }

@@ -11,15 +11,17 @@ const COUNTER_BY_METRIC = {
   sentBytesPerSecond: "sentBytes",
   requestsPerSecond: "requests",
   errorsPerSecond: "errors",
-} as const satisfies Record<keyof UsageMetrics, keyof Counters>;
+} as const satisfies Record<Exclude<keyof UsageMetrics, "replicas">, keyof Counters>;
 
-export const METRIC_NAMES = Object.keys(COUNTER_BY_METRIC) as readonly (keyof UsageMetrics)[];
+/** The history file has the metrics in this order, so a new one goes to the end. */
+export const METRIC_NAMES = [...Object.keys(COUNTER_BY_METRIC), "replicas"] as readonly (keyof UsageMetrics)[];
 
 /**
  * Computes the metrics between two readings. A counter that decreased was reset at an unknown time, so it has no rate.
  */
 export function metricsBetween(before: Counters | undefined, after: Counters, intervalMs: number): UsageMetrics {
   return buildMetrics((name) => {
+    if (name === "replicas") return undefined;
     const [from, to] = [before?.[COUNTER_BY_METRIC[name]], after[COUNTER_BY_METRIC[name]]];
     if (name === "memoryBytes") return to;
     return from === undefined || to === undefined || to < from ? undefined : ((to - from) * 1_000) / intervalMs;

@@ -3,8 +3,9 @@
 import type { UsageMetrics, UsageView } from "../../contract/usage.ts";
 import { taskName } from "../facts/tasks.ts";
 import type { Node } from "../model/records.ts";
+import { desiredReplicas } from "../model/scale.ts";
 import type { Counters, UsageReading } from "../model/usage-counters.ts";
-import type { State } from "../model/world.ts";
+import { type State, versionKey } from "../model/world.ts";
 import { metricsBetween, sumMetrics } from "./metrics.ts";
 import { assignedTasksInReading } from "./reading.ts";
 
@@ -67,12 +68,20 @@ function serviceUsage(state: State, pairs: readonly ReadingPair[], tasks: UsageV
   const runningServiceIds = new Set<string>();
   for (const { id, serviceId } of state.task.values())
     if (state.taskStatus.get(id)?.state === "running") runningServiceIds.add(serviceId);
-  return [...state.service.values()].map(({ id, name, stack }) => {
+  return [...state.service.values()].map((service) => {
+    const { id, name, stack, version } = service;
+    const isAutoscaled = state.serviceVersion.get(versionKey(id, version))?.spec.autoscale !== undefined;
+    const replicas = isAutoscaled ? [{ replicas: desiredReplicas(service) ?? 0 }] : [];
     const taskMetrics = usageByService.get(id) ?? (runningServiceIds.has(id) ? [] : [ZERO_USAGE]);
     const requestMetrics = pairs.map(({ before, after }) =>
       metricsBetween(before.services[id], after.services[id] ?? {}, after.bootMs - before.bootMs),
     );
-    return { id, name, ...(stack === undefined ? {} : { stack }), ...sumMetrics([...taskMetrics, ...requestMetrics]) };
+    return {
+      id,
+      name,
+      ...(stack === undefined ? {} : { stack }),
+      ...sumMetrics([...taskMetrics, ...requestMetrics, ...replicas]),
+    };
   });
 }
 

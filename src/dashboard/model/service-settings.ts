@@ -105,7 +105,17 @@ const specSettings = describeFields<specs.ServiceSpec>({
   job: jobSettings,
   reach: endpointSettings,
   replaceAfterMs: describeConverted("x-davit.replace_after", formatComposeDuration),
-  scale: describeConverted("x-davit.scale", ({ min, idleMs }) => ({ min, idle: formatComposeDuration(idleMs) })),
+  scale: describeConverted("x-davit.scale", ({ min, idleMs, sleep }) => ({
+    min,
+    idle: formatComposeDuration(idleMs),
+    sleep,
+  })),
+  autoscale: describeConverted("x-davit.scale", ({ min, max, cpuCores, requestsPerSecond }) => ({
+    min,
+    max,
+    cpu: cpuCores,
+    requests: requestsPerSecond,
+  })),
   rebalance: "x-davit.rebalance",
 });
 
@@ -113,7 +123,10 @@ const specSettings = describeFields<specs.ServiceSpec>({
 export function serviceSettings(spec: specs.ServiceSpec): readonly Setting[] {
   const sectionOf = ({ key }: Setting): number => ["deploy.", "x-davit."].findIndex((start) => key.startsWith(start));
   const settings = [...specSettings(spec), ...healthSettings(spec.template.health, spec.imageCheck)];
-  return groupedByKey(settings).toSorted((a, b) => sectionOf(a) - sectionOf(b));
+  // Both `scale` and `autoscale` have the minimum.
+  const firstMin = settings.find(({ key }) => key === "x-davit.scale.min");
+  const distinct = settings.filter((setting) => setting.key !== firstMin?.key || setting === firstMin);
+  return groupedByKey(distinct).toSorted((a, b) => sectionOf(a) - sectionOf(b));
 }
 
 function modeSettings(mode: specs.ServiceMode): readonly Setting[] {

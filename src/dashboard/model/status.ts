@@ -45,7 +45,7 @@ export function serviceStatus(cluster: Cluster, service: ServiceView): Status {
   }
   if (service.problem !== undefined) return ["warn", "has a problem"];
   if (service.maintenance === true) return ["warn", "maintenance"];
-  if (desired === 0) return ["quiet", service.asleep === true ? "asleep" : "stopped"];
+  if (desired === 0 || service.asleep === true) return ["quiet", service.asleep === true ? "asleep" : "stopped"];
   if (healthy >= desired) return ["good", "healthy"];
   const tasks = cluster.tasksByService.get(id);
   if (tasks === undefined || tasks.every(({ state }) => state === "pending")) return ["warn", "waiting"];

@@ -19,6 +19,8 @@ type Graph = {
   readonly formatValue: (value: number) => string;
   readonly minAxisMax: number;
   readonly hasPowerOfTwoTicks?: true;
+  /** Set for a count, which changes in steps. */
+  readonly isStepped?: true;
 };
 
 function cpuGraph(cores: number): Graph {
@@ -46,6 +48,13 @@ const GRAPHS: readonly Graph[] = [
     ],
     formatValue: (value) => `${Number(value.toFixed(1))}/s`,
     minAxisMax: 1,
+  },
+  {
+    title: "Replicas",
+    lines: [["replicas", "autoscaled"]],
+    formatValue: (value) => `${Number(value.toFixed(1))}`,
+    minAxisMax: 4,
+    isStepped: true,
   },
   {
     title: "Network",
@@ -156,7 +165,7 @@ function Plot({
 }
 
 function plotOptions(
-  { lines, formatValue, minAxisMax, hasPowerOfTwoTicks }: Graph,
+  { lines, formatValue, minAxisMax, hasPowerOfTwoTicks, isStepped }: Graph,
   width: number,
   seconds: number,
 ): UPlot.Options {
@@ -168,6 +177,7 @@ function plotOptions(
       const value = plot.data[line]?.at(index ?? -1);
       return typeof value === "number" ? format(value) : "–";
     };
+  const steppedPaths = isStepped && UPlot.paths.stepped?.({ align: 1 });
   const formatTime = (atSeconds: number): string => TIME_FORMAT.format(atSeconds * 1_000);
   return {
     width,
@@ -195,6 +205,7 @@ function plotOptions(
         fill: `${COLORS.lines[index]}20`,
         width: 1.5,
         points: { size: 3 },
+        ...(steppedPaths && { paths: steppedPaths }),
       })),
     ],
   };

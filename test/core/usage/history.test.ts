@@ -58,11 +58,11 @@ test("the usage history of the whole cluster sums the resources of its nodes and
   expect(historyView(history, CLUSTER_SERIES_KEY, START, 60)).toMatchObject({ cpuCores: [2], requestsPerSecond: [14] });
 });
 
-test("the usage history stays under 10 MB with any number of services, and drops removed services", () => {
+test("the usage history stays under 12 MB with any number of services, and drops removed services", () => {
   const history = emptyHistory();
   const names = Array.from({ length: MAX_SERIES + 100 }, (_, number) => `s${number}`);
   recordUsage(history, START, usageOf(1, names), always);
-  expect([...history.series.values()].reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(10e6);
+  expect([...history.series.values()].reduce((sum, { byteLength }) => sum + byteLength, 0)).toBeLessThan(12e6);
   recordUsage(history, START + 1, usageOf(1), (id) => !id.startsWith("s"));
   expect([...history.series.keys()]).toEqual([CLUSTER_SERIES_KEY, "n1", "n2", "web"]);
 });

@@ -63,7 +63,7 @@ export function containerCounters(
  * the container's ID, because an init system in the container moves itself into a subgroup. Paths without the ID are
  * ignored, because the PID then belongs to another process.
  */
-function parseCgroups(text: string, containerId: string): ReadonlyMap<string, string> {
+export function parseCgroups(text: string, containerId: string): ReadonlyMap<string, string> {
   const groups = new Map<string, string>();
   for (const [, controllers = "", path = ""] of text.matchAll(/^\d+:([^:\n]*):(.*)$/gm)) {
     const parts = path.split("/");

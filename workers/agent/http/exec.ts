@@ -47,7 +47,9 @@ export async function serveExec(
     throw new DavitError("conflict", "cannot start a shell: the container of a function has none", {
       hint: "see davit function logs, or run the function on your machine with davit function dev",
     });
-  await serveSession(socket, initialBytes, (onOutput) => context.engine.exec(container.id, request, onOutput));
+  const serve = (): Promise<void> =>
+    serveSession(socket, initialBytes, (onOutput) => context.engine.exec(container.id, request, onOutput));
+  await (context.core.lightSleep?.whileThawed(taskId, serve) ?? serve());
 }
 
 /**

@@ -11,7 +11,7 @@ import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
 const DIAL_TIMEOUT_MS = 2_000;
 const PROBE_TIMEOUT_MS = 400;
 /** The discard port, which is rarely open. A refused connection also proves that the address is reachable. */
-const PROBE_PORT = 9;
+export const PROBE_PORT = 9;
 /** The limit for all peers together. health-receiver.ts enforces the limit per peer. */
 const MAX_STREAMS = 1_024;
 

@@ -27,7 +27,7 @@ export type ProbeResult = {
   readonly ok: boolean;
   readonly output: string;
   readonly graceMs?: number;
-  /** The probe could not run because Docker does not respond. The result is ignored. */
+  /** The probe could not run because Docker does not respond, or the task is frozen. The result is ignored. */
   readonly isSkipped?: true;
 };
 

@@ -1,8 +1,9 @@
 // Validates that a service with `x-davit.scale` can scale to zero. Pure.
 
+import { isServerlessFunction } from "../../model/function.ts";
 import { isPort } from "../../model/published-port.ts";
 import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../model/scale.ts";
-import type { ServiceSpec } from "../../model/service-spec.ts";
+import type { ScaleSpec, ServiceSpec, TaskTemplate } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** Returns the errors in the settings for scaling to zero. */
@@ -30,5 +31,20 @@ export function validateScaleToZero({ name, scale, mode, template, reach }: Serv
     );
   const invalidPort = scale.ports.find((port) => !isPort(port));
   if (invalidPort !== undefined) problems.push(`port ${invalidPort} is not from 1 to 65535`);
+  if (scale.sleep === "light") problems.push(...lightSleepProblems(scale, template));
   return problems.map((problem) => validationError(name, `x-davit.scale: ${problem}`));
+}
+
+/** Docker does not know that a container is frozen, so nothing may need it to run a command there. */
+function lightSleepProblems({ min }: ScaleSpec, { container, health, onLeaseLost }: TaskTemplate): readonly string[] {
+  const problems: string[] = [];
+  if (min !== 0) problems.push("freezes the last task, so it needs 'min: 0'");
+  if (health.probe.kind === "image" && !isServerlessFunction(container))
+    problems.push(
+      "cannot pause a HEALTHCHECK of the image: set x-davit.health, healthcheck.test or 'healthcheck: {disable: true}'",
+    );
+  if (container.mounts.some(({ kind }) => kind === "volume"))
+    problems.push("is not possible with a volume, because a frozen task could not take part in its backups and copies");
+  if (onLeaseLost === "stop") problems.push("is not possible with on_lease_lost: stop");
+  return problems.map((problem) => `'sleep: light' ${problem}`);
 }

@@ -26,6 +26,7 @@ export function validateSidecar(spec: ServiceSpec): readonly ValidationError[] {
   return [
     ...Object.entries(settings).flatMap(([key, value = []]) => (value.length === 0 ? [] : `set '${key}' there`)),
     ...(mode.kind === "replicated" ? [] : [`it must be replicated, not ${mode.kind}`]),
+    ...(spec.autoscale === undefined ? [] : ["it has as many replicas: remove x-davit.scale"]),
     ...(hasOverlappingUpdates(spec) ? [`its old and new tasks cannot run at once: ${STOP_FIRST_ADVICE}`] : []),
   ].map((problem) => validationError(name, `uses the network of ${main}, so ${problem}`));
 }
@@ -66,6 +67,8 @@ function mainServiceProblem(main: ServiceSpec, sidecar: ServiceSpec): string | u
   if (main.stack !== sidecar.stack) return "belongs to another stack";
   if (networkMode !== undefined) return `has network mode '${networkMode}': give both the same network_mode`;
   if (main.mode.kind !== "replicated") return `is ${main.mode.kind}: it must be replicated`;
+  if (main.autoscale !== undefined) return "has x-davit.scale.max: autoscaling does not work with sidecars";
+  if (main.scale?.sleep === "light") return "has 'sleep: light': calls of a sidecar would not wake it";
   const sharedFile = mountSharedWithSidecars(main.template.container);
   if (sharedFile !== undefined)
     return `mounts ${sharedFile}, a file that sidecars could change: use dns, extra_hosts or hostname`;

@@ -22,6 +22,7 @@ import { validateFunctionData } from "./check-function-data.ts";
 import { validateConfigs } from "./check-configs.ts";
 import { validateVolumeReplicas } from "./check-volume-replicas.ts";
 import { findIngressConflicts, validateIngress } from "./check-ingress.ts";
+import { validateAutoscale } from "./check-autoscale.ts";
 import { validateScaleToZero } from "./check-scale.ts";
 import { validateSize } from "./check-size.ts";
 import { validateJob, validateJobOrder } from "./check-jobs.ts";
@@ -65,6 +66,7 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
     errors.push(
       ...validateService(service, context),
       ...validateSize(service, spec.volumes),
+      ...validateAutoscale(service, spec.volumes),
       ...validateReferences(service, spec),
     );
   }
@@ -137,6 +139,7 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
     errors.push(validationError(where, `'${image.slice(0, 200)}' is not the name of an image`));
   errors.push(
     ...(spec.mode.kind === "replicated" ? validateReplicaCount(where, spec.mode.replicas) : []),
+    ...(spec.autoscale === undefined ? [] : validateReplicaCount(where, spec.autoscale.max)),
     ...validateJob(spec, context),
     ...validateIngress(spec),
     ...validateSidecar(spec),

@@ -5,6 +5,7 @@ import { DavitError } from "../../model/errors.ts";
 import { shortReference } from "../../model/image.ts";
 import { matchesPortSpec, type PublishedPort } from "../../model/published-port.ts";
 import type { Service, ServiceVersion } from "../../model/records.ts";
+import { deployedMode } from "../../model/scale.ts";
 import { isJobMode, type ServiceSpec, type StackSpec } from "../../model/service-spec.ts";
 import { specHashes } from "../../model/spec-hash.ts";
 import type { State } from "../../model/world.ts";
@@ -31,8 +32,9 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
     throw nameTakenError("service", spec.name, existing.stack);
   }
   checkPorts(spec, [...specsOutsideStack(state, spec.stack), ...stackServices.slice(0, stackServices.indexOf(spec))]);
-  if (existing === undefined) createService(deploy, spec);
-  else if (!updateServiceIfChanged(deploy, existing, withSidecarMode(spec, existing, stackServices))) {
+  const deployed = { ...spec, mode: deployedMode(spec, existing?.mode) };
+  if (existing === undefined) createService(deploy, deployed);
+  else if (!updateServiceIfChanged(deploy, existing, withSidecarMode(deployed, existing, stackServices))) {
     deploy.steps.push(deployUnchangedService(state, deploy.changeSet, existing, deploy.context.nowMs));
     const { image, pullPolicy } = spec.template.container;
     if (pullPolicy === "always" && shouldResolveTag(spec) && deploy.context.digests?.pull !== true)

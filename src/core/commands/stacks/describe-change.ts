@@ -8,7 +8,7 @@ import { deepEqual } from "../../model/canonical.ts";
 import { withShortDigest, shortReference } from "../../model/image.ts";
 import { type IngressSpec, needsReload, routeKey } from "../../model/ingress.ts";
 import type { Mount } from "../../model/mounts.ts";
-import type { PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
+import type { AutoscaleSpec, PortSpec, ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
 import type { UpdateStrategy } from "../../model/update-policy.ts";
 
 /** The maximum number of differences that are listed. Further differences are only counted. */
@@ -58,6 +58,10 @@ const DESCRIBERS: readonly { readonly path: string; readonly describe: (before: 
     },
     { path: "ingress", describe: (before, after) => describeIngressChanges(before, after) },
     { path: "scale", describe: () => "scale-down when idle" },
+    {
+      path: "autoscale",
+      describe: (before, after) => `autoscaling ${formatAutoscale(before)} → ${formatAutoscale(after)}`,
+    },
     { path: "labels", describe: (before, after) => `labels ${describeKeyChanges(before, after)}` },
   ];
 
@@ -227,4 +231,11 @@ function formatPorts(value: unknown): string {
         `${from === to ? from : `${from}-${to}`}:${target}/${protocol}`,
     )
     .join(" ");
+}
+
+function formatAutoscale(value: unknown): string {
+  if (value === undefined) return "off";
+  const { min, max, cpuCores, requestsPerSecond } = value as AutoscaleSpec;
+  const targets = Object.entries({ cpu: cpuCores, requests: requestsPerSecond }).filter(([, one]) => one !== undefined);
+  return `${min} to ${max} (${targets.map(([key, target]) => `${key} ${target}`).join(", ")})`;
 }

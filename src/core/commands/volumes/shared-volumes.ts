@@ -4,8 +4,8 @@
 import type { ServiceMode, ServiceSpec } from "../../model/service-spec.ts";
 
 /** Returns the warning, or undefined if at most one task at a time writes to each volume. */
-export function sharedVolumeWarning({ name, mode, template }: ServiceSpec): string | undefined {
-  const taskCount = concurrentTaskCount(mode);
+export function sharedVolumeWarning({ name, mode, template, autoscale }: ServiceSpec): string | undefined {
+  const taskCount = autoscale?.max ?? concurrentTaskCount(mode);
   if (taskCount < 2) return undefined;
   const writableVolumes = template.container.mounts.flatMap((mount) =>
     mount.kind === "volume" && !mount.readOnly && mount.perReplica !== true ? [mount.volume] : [],

@@ -1,0 +1,119 @@
+// Reads `x-davit.scale`, which sets two things: how a service scales down when it is idle, and, with `max`, how its
+// number of replicas follows its load.
+
+import { clampToBounds, MIN_IDLE_MS } from "../../core/model/scale.ts";
+import type { AutoscaleSpec, ScaleSpec, ServiceMode, ServiceSpec } from "../../core/model/service-spec.ts";
+import { type KeyTable, keyRow, rowsForChildKeys } from "../keys/row.ts";
+import type { ComposeReader } from "../spec/reader.ts";
+import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
+
+const SCALE_PATH = "services.*.x-davit.scale";
+const DEFAULT_IDLE_MS = 300_000;
+const COUNT_RANGE = { min: 0, max: 10_000, integerOnly: true } as const;
+
+export const SCALE_KEYS: KeyTable = {
+  [SCALE_PATH]: keyRow(
+    "davit",
+    "{min: 0, idle: 5m}: after 5m without connections davit keeps only 'min' tasks; the next connection starts the others again",
+  ),
+  ...rowsForChildKeys(SCALE_PATH, keyRow("davit"), "min idle"),
+  [`${SCALE_PATH}.sleep`]: keyRow(
+    "davit",
+    "deep (default): an idle service has no task; light: its last task is [frozen](network.md#light-sleep)",
+  ),
+  [`${SCALE_PATH}.max`]: keyRow(
+    "davit",
+    "the number of tasks follows the load, up to this: [autoscaling.md](autoscaling.md)",
+  ),
+  [`${SCALE_PATH}.cpu`]: keyRow("davit", "with max: the cores that each task should use"),
+  [`${SCALE_PATH}.requests`]: keyRow("davit", "with max: the requests a second that each task should get"),
+};
+
+type ScaleContext = {
+  readonly mode: ServiceMode;
+  /** The value of `deploy.replicas` or `scale`, if the file has one. */
+  readonly replicasNode: ComposeNode | undefined;
+  /** The TCP ports that clients connect to. */
+  readonly ports: readonly number[];
+};
+
+/** Returns the fields of the specification that the key sets. With `max`, these include the first number of replicas. */
+export function readScale(
+  reader: ComposeReader,
+  node: ComposeNode | undefined,
+  path: string,
+  { mode, replicasNode, ports }: ScaleContext,
+): Partial<Pick<ServiceSpec, "scale" | "autoscale" | "mode">> {
+  const map = reader.section(node, path, SCALE_PATH);
+  if (map === undefined) return {};
+  if (mode.kind !== "replicated") return reader.reportProblem(map.at, path, "works only for replicated services") ?? {};
+  const [hasMax, hasIdle] = [get(map, "max") !== undefined, (get(map, "idle") ?? get(map, "sleep")) !== undefined];
+  const min = reader.number(get(map, "min"), `${path}.min`, COUNT_RANGE) ?? (hasMax && !hasIdle ? 1 : 0);
+  const autoscale = readAutoscale(reader, map, path, min);
+  if (!hasMax && mode.replicas > 0 && min >= mode.replicas) {
+    const message = `has a min of ${min}, but the service has only ${mode.replicas} replicas: set 'min' lower, or remove 'scale'`;
+    return reader.reportProblem(map.at, path, message) ?? {};
+  }
+  const scale = !hasMax || hasIdle || min === 0 ? readIdleSettings(reader, map, path, min, ports) : undefined;
+  const idleFields = scale === undefined ? {} : { scale };
+  if (autoscale === undefined) return idleFields;
+  const replicas = clampToBounds(autoscale, mode.replicas);
+  if (replicasNode !== undefined && replicas !== mode.replicas)
+    reader.reportProblem(
+      replicasNode.at,
+      path,
+      `allows ${clampToBounds(autoscale, 0)} to ${autoscale.max} replicas, but the service starts with ${mode.replicas}: remove its number of replicas`,
+    );
+  return { ...idleFields, autoscale, mode: { kind: "replicated", replicas } };
+}
+
+function readIdleSettings(
+  reader: ComposeReader,
+  map: MapNode,
+  path: string,
+  min: number,
+  ports: readonly number[],
+): ScaleSpec | undefined {
+  const idle = get(map, "idle");
+  const idleMs = reader.duration(idle, `${path}.idle`) ?? DEFAULT_IDLE_MS;
+  if (idleMs < MIN_IDLE_MS)
+    return reader.reportProblem(idle?.at ?? map.at, `${path}.idle`, "is too short: the minimum is 10s");
+  if (ports.length === 0)
+    return reader.reportProblem(
+      map.at,
+      path,
+      "needs the service's ports: list them in ports, expose or x-davit.ingress",
+    );
+  const sleep = reader.oneOf(get(map, "sleep"), `${path}.sleep`, ["deep", "light"]);
+  return { min, idleMs, ports, ...(sleep === "light" ? { sleep } : {}) };
+}
+
+function readAutoscale(reader: ComposeReader, map: MapNode, path: string, min: number): AutoscaleSpec | undefined {
+  const [maxNode, cpuNode, requestsNode] = ["max", "cpu", "requests"].map((key) => get(map, key));
+  const targetNode = cpuNode ?? requestsNode;
+  if (maxNode === undefined)
+    return (
+      targetNode &&
+      reader.reportProblem(targetNode.at, `${path}.max`, "is needed with a target: set the highest number of tasks")
+    );
+  if (targetNode === undefined)
+    return reader.reportProblem(
+      maxNode.at,
+      `${path}.max`,
+      "needs a target for each task: cpu (cores) or requests (a second)",
+    );
+  const max = reader.number(maxNode, `${path}.max`, { ...COUNT_RANGE, min: Math.max(1, min) });
+  const cpuCores = reader.number(cpuNode, `${path}.cpu`, { min: 0.01, max: 1_000, integerOnly: false });
+  const requestsPerSecond = reader.number(requestsNode, `${path}.requests`, {
+    min: 0.1,
+    max: 1_000_000,
+    integerOnly: false,
+  });
+  if (max === undefined) return undefined;
+  return {
+    min,
+    max,
+    ...(cpuCores === undefined ? {} : { cpuCores }),
+    ...(requestsPerSecond === undefined ? {} : { requestsPerSecond }),
+  };
+}

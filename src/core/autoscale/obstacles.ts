@@ -1,0 +1,44 @@
+// Tracks what keeps an autoscaled service from having the right number of tasks, and decides when that has lasted long
+// enough to be a problem. Pure.
+
+import type { ScalingObstacle } from "../model/scale.ts";
+import type { AutoscaleSpec } from "../model/service-spec.ts";
+import type { ScalingDecision } from "./decide.ts";
+import { describeDemand } from "./demand.ts";
+import { TASKS_STARTING } from "./load.ts";
+
+const REPORT_AFTER_MS = 600_000;
+/** An obstacle has ended when it was not seen for this long, so that a load near the limit gives one problem. */
+const ENDED_AFTER_MS = 60_000;
+
+/** The times are of the coordinator's boot clock. */
+export type TrackedObstacle = { readonly obstacle: ScalingObstacle; readonly sinceMs: number; readonly seenMs: number };
+
+export function obstacleOf({ max }: AutoscaleSpec, decision: ScalingDecision): ScalingObstacle | undefined {
+  const { demand, history, noRoomReason } = decision;
+  const need = `it needs ${demand.tasks} tasks (${describeDemand(demand)})`;
+  if (noRoomReason !== undefined) return { cause: "room", reason: `${need}, but ${noRoomReason}` };
+  if (history.count >= max && demand.tasks > max) return { cause: "maximum", reason: `${need}, but its max is ${max}` };
+  const missing = history.samples.at(-1)?.missing;
+  return missing === undefined || missing === TASKS_STARTING ? undefined : { cause: "figures", reason: missing };
+}
+
+/** Continues an obstacle that an earlier coordinator has reported. */
+export function resumeObstacle(obstacle: ScalingObstacle | undefined, nowMs: number): TrackedObstacle | undefined {
+  return obstacle === undefined ? undefined : { obstacle, sinceMs: nowMs - REPORT_AFTER_MS, seenMs: nowMs };
+}
+
+export function trackObstacle(
+  tracked: TrackedObstacle | undefined,
+  present: ScalingObstacle | undefined,
+  nowMs: number,
+): TrackedObstacle | undefined {
+  if (present !== undefined && present.cause === tracked?.obstacle.cause)
+    return { obstacle: present, sinceMs: tracked.sinceMs, seenMs: nowMs };
+  if (tracked !== undefined && nowMs - tracked.seenMs < ENDED_AFTER_MS) return tracked;
+  return present === undefined ? undefined : { obstacle: present, sinceMs: nowMs, seenMs: nowMs };
+}
+
+export function obstacleToReport(tracked: TrackedObstacle | undefined): ScalingObstacle | undefined {
+  return tracked !== undefined && tracked.seenMs - tracked.sinceMs >= REPORT_AFTER_MS ? tracked.obstacle : undefined;
+}

@@ -1,0 +1,108 @@
+// Watches a container's link for new TCP connections, with a packet socket (packet(7)). A filter in the kernel passes
+// only the first packet of a connection, so a watch costs nothing while none arrives. The link lies behind the packet
+// rules, so a client that may not connect wakes nothing. It calls libc, because Bun cannot open such a socket.
+
+import { dlopen, ptr } from "bun:ffi";
+import { close } from "node:fs";
+import { PROBE_PORT } from "../peers/tcp-links.ts";
+
+const AF_PACKET = 17;
+/** SOCK_DGRAM, so that packets start with their IP header, with SOCK_NONBLOCK and SOCK_CLOEXEC. */
+const SOCKET_TYPE = 2 | 0o4000 | 0o2000000;
+const ETH_P_ALL = 3;
+const SOL_SOCKET = 1;
+const SO_ATTACH_FILTER = 26;
+const F_DUPFD_CLOEXEC = 1_030;
+const PROGRAM_HEAD_BYTES = 16;
+
+/** Classic BPF: operation, operand, and for a comparison the result on which the packet is dropped. */
+type Instruction = readonly [operation: number, operand: number, dropsOn?: boolean];
+
+function filterFor(address: string): readonly Instruction[] {
+  return [
+    [0x20, 0xfffff000], // load the packet's protocol
+    [0x15, 0x0800, false], // IPv4?
+    [0x20, 16], // load the destination, because a bridge sends some packets to all its ports
+    [0x15, Buffer.from(address.split(".").map(Number)).readUInt32BE(), false], // this container?
+    [0x30, 9], // load the protocol inside
+    [0x15, 6, false], // TCP?
+    [0xb1, 0], // find the end of the IP header
+    [0x48, 2], // load the destination port
+    [0x15, PROBE_PORT, true], // a probe of another node, which the kernel answers?
+    [0x50, 13], // load TCP's flags
+    [0x54, 0x12], // keep SYN and ACK
+    [0x15, 0x02, false], // only SYN?
+    [0x06, 1], // pass one byte
+    [0x06, 0], // drop
+  ];
+}
+
+function openLibc() {
+  return dlopen("libc.so.6", {
+    socket: { args: ["i32", "i32", "i32"], returns: "i32" },
+    setsockopt: { args: ["i32", "i32", "i32", "ptr", "u32"], returns: "i32" },
+    bind: { args: ["i32", "ptr", "u32"], returns: "i32" },
+    fcntl: { args: ["i32", "i32", "i32"], returns: "i32" },
+  }).symbols;
+}
+
+let libc: ReturnType<typeof openLibc> | undefined;
+
+/**
+ * Calls the listener when a connection to `address` goes out through the host's interface with this index, or when the interface
+ * disappears. Resolves with the function that ends the watch.
+ */
+export async function watchInterface(
+  interfaceIndex: number,
+  address: string,
+  onConnection: () => void,
+): Promise<() => void> {
+  libc ??= openLibc();
+  // With the protocol 0, the socket gets no packet until it has its filter and its interface.
+  const fd = libc.socket(AF_PACKET, SOCKET_TYPE, 0);
+  if (fd < 0) throw new Error("the kernel refuses a packet socket");
+  // The last close of a packet socket takes about 20 ms. Bun gets a duplicate, so that another thread can do that one.
+  const release = (): void => close(fd, () => undefined);
+  try {
+    const [program, link] = [filterProgram(filterFor(address)), linkAddress(interfaceIndex)];
+    const isBound =
+      libc.setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, PROGRAM_HEAD_BYTES) === 0 &&
+      libc.bind(fd, link, link.length) === 0;
+    const duplicate = isBound ? libc.fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
+    if (duplicate < 0) throw new Error(`cannot watch the network interface ${interfaceIndex}`);
+    const handlers = { data: onConnection, close: onConnection, error: onConnection };
+    // Bun's types describe this form of the options, but `connect` does not list it.
+    const options: Bun.FdSocketOptions = { fd: duplicate, socket: handlers };
+    const socket = await Bun.connect(options as unknown as Bun.TCPSocketConnectOptions);
+    return () => {
+      socket.terminate();
+      release();
+    };
+  } catch (error) {
+    release();
+    throw error;
+  }
+}
+
+/** Builds a struct sock_fprog, followed by the instructions that it points to. */
+function filterProgram(filter: readonly Instruction[]): Buffer {
+  const program = Buffer.alloc(PROGRAM_HEAD_BYTES + 8 * filter.length);
+  program.writeUInt16LE(filter.length);
+  program.writeBigUInt64LE(BigInt(ptr(program, PROGRAM_HEAD_BYTES)), 8);
+  for (const [index, [operation, operand, dropsOn]] of filter.entries()) {
+    const at = PROGRAM_HEAD_BYTES + 8 * index;
+    program.writeUInt16LE(operation, at);
+    if (dropsOn !== undefined) program.writeUInt8(filter.length - index - 2, at + (dropsOn ? 2 : 3));
+    program.writeUInt32LE(operand, at + 4);
+  }
+  return program;
+}
+
+/** Builds a struct sockaddr_ll. */
+function linkAddress(interfaceIndex: number): Buffer {
+  const address = Buffer.alloc(20);
+  address.writeUInt16LE(AF_PACKET);
+  address.writeUInt16BE(ETH_P_ALL, 2);
+  address.writeInt32LE(interfaceIndex, 4);
+  return address;
+}

@@ -1,0 +1,23 @@
+// Puts together the freezer of a real host.
+
+import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import { LinuxBridgePorts } from "../network/firewall/linux-bridge-ports.ts";
+import { runOnHost } from "../network/run-command.ts";
+import { watchInterface } from "./connection-watch.ts";
+import { HostFreezer } from "./host-freezer.ts";
+import type { Freezer } from "./light-sleep.ts";
+
+export function createFreezer(engine: ContainerEngine, runtimeDir: string, log: Log): Freezer {
+  const ports = new LinuxBridgePorts(runOnHost, engine, log);
+  return new HostFreezer({
+    root: "",
+    runtimeDir,
+    log,
+    async watchConnections({ id, address }, onConnection) {
+      const interfaceIndex = await ports.hostInterfaceIndex(id);
+      if (interfaceIndex === undefined) throw new Error("its container has no link to the node's bridge");
+      return await watchInterface(interfaceIndex, address, onConnection);
+    },
+  });
+}

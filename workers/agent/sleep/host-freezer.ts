@@ -1,0 +1,82 @@
+// Freezes and thaws a container through its cgroup, which takes microseconds, while `docker unpause` starts a program.
+// Docker does not know of it. A file on tmpfs names each frozen cgroup, so that the next agent process can thaw it.
+
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import { parseCgroups } from "../host/usage.ts";
+import type { Freezer, RunningContainer } from "./light-sleep.ts";
+
+/** The codes of /proc/net/tcp. */
+const LISTEN_STATE = "0A";
+/** ESTABLISHED, SYN_RECV and CLOSE_WAIT: the client may be waiting for an answer. */
+const CLIENT_STATES: ReadonlySet<string> = new Set(["01", "03", "08"]);
+
+export type HostFreezerContext = {
+  /** The directory that contains /proc and /sys. */
+  readonly root: string;
+  readonly runtimeDir: string;
+  readonly log: Log;
+  readonly watchConnections: Freezer["watchConnections"];
+};
+
+export class HostFreezer implements Freezer {
+  readonly watchConnections: Freezer["watchConnections"];
+  readonly #root: string;
+  readonly #folder: string;
+  readonly #log: Log;
+
+  constructor({ root, runtimeDir, log, watchConnections }: HostFreezerContext) {
+    this.watchConnections = watchConnections;
+    this.#root = root;
+    this.#folder = `${runtimeDir}/frozen`;
+    this.#log = log;
+  }
+
+  hasClients({ pid }: RunningContainer): boolean {
+    const tables = ["tcp", "tcp6"].map((name) => readIfExists(`${this.#root}/proc/${pid}/net/${name}`) ?? "");
+    const sockets = [...tables.join("\n").matchAll(/^ *\d+: \w+:(\w{4}) \w+:\w{4} (\w\w) /gm)];
+    const ports = new Set(sockets.filter(([, , state]) => state === LISTEN_STATE).map(([, port]) => port));
+    return sockets.some(([, port, state = ""]) => ports.has(port) && CLIENT_STATES.has(state));
+  }
+
+  freeze({ id, pid }: RunningContainer): void {
+    const cgroups = parseCgroups(readFileSync(`${this.#root}/proc/${pid}/cgroup`, "utf8"), id);
+    const [v1, v2] = [cgroups.get("freezer"), cgroups.get("")];
+    if (v1 === undefined && v2 === undefined) throw new Error("its container has no cgroup with a freezer");
+    const path = `${this.#root}/sys/fs/cgroup/${v1 === undefined ? `${v2}/cgroup.freeze` : `${v1}/freezer.state`}`;
+    mkdirSync(this.#folder, { recursive: true });
+    writeFileSync(`${this.#folder}/${id}`, path);
+    writeFileSync(path, v1 === undefined ? "1" : "FROZEN");
+  }
+
+  thaw({ id }: Pick<RunningContainer, "id">): void {
+    const record = `${this.#folder}/${id}`;
+    try {
+      const path = readIfExists(record) ?? "";
+      if (path !== "") writeFileSync(path, path.endsWith("cgroup.freeze") ? "0" : "THAWED");
+    } catch (error) {
+      if (!isMissing(error))
+        return this.#log.error("cannot thaw a container", { container: id, reason: reasonOf(error) });
+    }
+    rmSync(record, { force: true });
+  }
+
+  thawLeftovers(): void {
+    mkdirSync(this.#folder, { recursive: true });
+    for (const id of readdirSync(this.#folder)) this.thaw({ id });
+  }
+}
+
+function readIfExists(path: string): string | undefined {
+  try {
+    return readFileSync(path, "utf8");
+  } catch (error) {
+    if (isMissing(error)) return undefined;
+    throw error;
+  }
+}
+
+function isMissing(error: unknown): boolean {
+  return (error as NodeJS.ErrnoException).code === "ENOENT";
+}

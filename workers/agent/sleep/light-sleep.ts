@@ -1,0 +1,186 @@
+// Freezes the tasks of services that sleep lightly, and thaws a task when a connection arrives. A frozen task stays in
+// load balancing: its kernel accepts the connection and keeps the request until the program runs again. So waking needs
+// neither the coordinator, nor Docker, nor a change of the packet rules. The coordinator is told afterwards.
+
+import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { reasonOf } from "../../../src/core/model/errors.ts";
+import type { ServiceId } from "../../../src/core/model/ids.ts";
+import type { Routes } from "../../../src/core/model/routes.ts";
+import type { Clock, Timer } from "../../../src/ports/clock.ts";
+import type { Log } from "../../../src/ports/log.ts";
+import type { ProbeRunner } from "../tasks/prober.ts";
+
+/** Time between attempts to freeze a task that is in use, and between reports of a woken service. */
+const RETRY_MS = 2_000;
+/** The report starts other tasks and changes the routes. That work must not compete with the first answer. */
+const REPORT_DELAY_MS = 100;
+const FAILURE_RETRY_MS = 60_000;
+
+export type RunningContainer = { readonly id: string; readonly pid: number; readonly address: string };
+
+/** The host's means to freeze a container. */
+export interface Freezer {
+  /** Whether a client is connected to a port of the container. */
+  hasClients(container: RunningContainer): boolean;
+  /** Calls the listener when a connection arrives, or if the watch fails. Resolves with the function that ends it. */
+  watchConnections(container: RunningContainer, onConnection: () => void): Promise<() => void>;
+  freeze(container: RunningContainer): void;
+  /** Does nothing if the container is gone, or was not frozen. */
+  thaw(container: RunningContainer): void;
+  /** Thaws what an earlier agent process has left frozen. */
+  thawLeftovers(): void;
+}
+
+export type LightSleepContext = {
+  readonly freezer: Freezer;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly tasks: () => Iterable<TaskAssignment>;
+  /** Returns the container of a task that runs and is healthy. */
+  readonly readyContainerOf: (task: TaskAssignment) => RunningContainer | undefined;
+  readonly reportWoken: (services: readonly ServiceId[]) => void;
+};
+
+type Candidate = { readonly task: TaskAssignment; readonly container: RunningContainer };
+/** A task that is frozen, or about to be. */
+type Sleeper = Candidate & { stopWatching?: () => void };
+
+export class LightSleep {
+  readonly #context: LightSleepContext;
+  #asleep: ReadonlySet<ServiceId> = new Set();
+  /** The services that a connection has woken here, until the routes say so too. Their tasks are not frozen again. */
+  #woken = new Set<ServiceId>();
+  readonly #sleepers = new Map<string, Sleeper>();
+  /** The commands and health checks that run in tasks. */
+  readonly #uses = new Set<{ readonly taskId: string }>();
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(context: LightSleepContext) {
+    this.#context = context;
+  }
+
+  start(routes: Routes["sections"]): void {
+    this.#context.freezer.thawLeftovers();
+    this.setRoutes(routes);
+  }
+
+  /** Thaws all tasks, because nothing would wake them without the agent. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    for (const sleeper of this.#sleepers.values()) this.#thaw(sleeper);
+  }
+
+  setRoutes(routes: Routes["sections"]): void {
+    const sections = Object.values(routes).map(({ content }) => content);
+    this.#asleep = new Set(
+      sections.flatMap((one) => (one.kind === "service" && one.isFrozen === true ? one.serviceId : [])),
+    );
+    this.#woken = this.#woken.intersection(this.#asleep);
+    this.update();
+  }
+
+  /** Call it when tasks have changed. It thaws at once, so that Docker can stop or change the container. */
+  update(): void {
+    const candidates = this.#candidates();
+    for (const sleeper of this.#sleepers.values())
+      if (!candidates.some((candidate) => isSameTask(candidate, sleeper))) this.#thaw(sleeper);
+    const hasWork = this.#woken.size > 0 || candidates.some(({ task }) => !this.#sleepers.has(task.taskId));
+    if (hasWork && this.#timer === undefined) this.#runIn(RETRY_MS);
+  }
+
+  /** Keeps a task thawed while `work` runs. Its service stays asleep. */
+  async whileThawed<Result>(taskId: string, work: () => Promise<Result>): Promise<Result> {
+    const [use, sleeper] = [{ taskId }, this.#sleepers.get(taskId)];
+    if (sleeper !== undefined) this.#thaw(sleeper);
+    this.#uses.add(use);
+    try {
+      return await work();
+    } finally {
+      this.#uses.delete(use);
+      if (sleeper !== undefined) this.update();
+    }
+  }
+
+  /** Returns a runner that skips the health checks of frozen tasks. They would fail, or wake the task. */
+  guardProbes(runner: ProbeRunner): ProbeRunner {
+    return {
+      probe: async (target) => {
+        // This kind only reads the kernel's list of sockets.
+        if (target.health.probe.kind === "listen") return await runner.probe(target);
+        if (this.#sleepers.has(target.taskId)) return { ok: true, output: "", isSkipped: true };
+        return await this.whileThawed(target.taskId, () => runner.probe(target));
+      },
+    };
+  }
+
+  #candidates(): readonly Candidate[] {
+    if (this.#asleep.size === 0 || this.#isStopped) return [];
+    return [...this.#context.tasks()].flatMap((task) => {
+      const sleeps = task.desired === "running" && this.#asleep.has(task.serviceId) && !this.#woken.has(task.serviceId);
+      const container = sleeps ? this.#context.readyContainerOf(task) : undefined;
+      return container === undefined ? [] : [{ task, container }];
+    });
+  }
+
+  #runIn(delayMs: number): void {
+    this.#timer?.cancel();
+    if (this.#isStopped) return;
+    this.#timer = this.#context.clock.after(delayMs, () => {
+      this.#timer = undefined;
+      if (this.#woken.size > 0) this.#context.reportWoken([...this.#woken]);
+      for (const candidate of this.#candidates()) void this.#tryToFreeze({ ...candidate });
+      this.update();
+    });
+  }
+
+  async #tryToFreeze(sleeper: Sleeper): Promise<void> {
+    const { freezer, log } = this.#context;
+    const { task, container } = sleeper;
+    if (this.#sleepers.has(task.taskId) || [...this.#uses].some(({ taskId }) => taskId === task.taskId)) return;
+    try {
+      if (freezer.hasClients(container)) return;
+      this.#sleepers.set(task.taskId, sleeper);
+      sleeper.stopWatching = await freezer.watchConnections(container, () => this.#wake(sleeper));
+      // The watch sees only new connections, so one from just before it would wait for ever.
+      if (this.#sleepers.get(task.taskId) !== sleeper || freezer.hasClients(container)) {
+        this.#thaw(sleeper);
+        return this.update();
+      }
+      freezer.freeze(container);
+      log.info("task frozen", { service: task.serviceName, task: task.taskId });
+    } catch (error) {
+      log.warn("cannot freeze a task, so it keeps running", { service: task.serviceName, reason: reasonOf(error) });
+      this.#thaw(sleeper);
+      this.#runIn(this.#woken.size > 0 ? RETRY_MS : FAILURE_RETRY_MS);
+    }
+  }
+
+  #wake(sleeper: Sleeper): void {
+    if (this.#sleepers.get(sleeper.task.taskId) !== sleeper) return;
+    this.#thaw(sleeper);
+    const { serviceId, serviceName, taskId } = sleeper.task;
+    this.#context.log.info("task thawed for a connection", { service: serviceName, task: taskId });
+    this.#woken.add(serviceId);
+    this.#runIn(REPORT_DELAY_MS);
+  }
+
+  #thaw(sleeper: Sleeper): void {
+    if (this.#sleepers.get(sleeper.task.taskId) === sleeper) {
+      this.#sleepers.delete(sleeper.task.taskId);
+      this.#context.freezer.thaw(sleeper.container);
+    }
+    sleeper.stopWatching?.();
+    delete sleeper.stopWatching;
+  }
+}
+
+/** A new version of the same task changes the limits of its container. */
+function isSameTask(a: Candidate, b: Candidate): boolean {
+  return (
+    a.container.id === b.container.id &&
+    a.container.pid === b.container.pid &&
+    a.task.specVersion === b.task.specVersion
+  );
+}
