@@ -5,6 +5,7 @@ import type { FailureCause, ServiceView } from "../contract/services.ts";
 import { currentVersion } from "../core/commands/versions.ts";
 import { type CrashLoop, findCrashLoop } from "../core/facts/crash-loops.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
+import { lacksDockerChains } from "../core/facts/docker-errors.ts";
 import { runsOf } from "../core/facts/jobs.ts";
 import { engineDownCondition } from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_MESSAGE } from "../core/facts/restarts.ts";
@@ -77,6 +78,11 @@ const RULES: readonly Rule[] = [
     applies: (_, status) => hasFailed(status) && isImageFailure(failureCauseOf(status)),
     cause: "image",
     hint: "change the service's image to one that the nodes can pull",
+  },
+  {
+    applies: (_, status) => hasFailed(status) && lacksDockerChains(status?.reason ?? ""),
+    cause: "container_start",
+    hint: "a flush of the node's firewall has deleted Docker's rules: run systemctl restart docker on that node",
   },
   {
     applies: (_, status) => hasFailed(status) && isStartFailure(failureCauseOf(status)),

@@ -35,6 +35,7 @@ test("a service reports no problem at any point of a successful start and update
 test.each([
   [{ state: "rejected", reason: "image web:v1 was not found" }, "change the service's image", "image"],
   [{ state: "rejected", reason: "port 80/tcp is taken on n1" }, "cannot start the container", "container_start"],
+  [{ state: "rejected", reason: "iptables: No chain/target/match by that name." }, "restart docker", "container_start"],
   [{ state: "running", healthy: false, reason: "unhealthy: status 500" }, "health check", "health_check"],
   [{ state: "preparing", attempt: 2, reason: "unhealthy: status 500" }, "health check", "health_check"],
   [{ state: "running", healthy: true, reason: "nothing listens on port 81" }, "cannot be reached", "not_listening"],

@@ -2,7 +2,12 @@
 
 const RUNTIME_ERROR_PATTERN = /\b(runc|OCI runtime|shim)\b/;
 
+/** Whether Docker's own iptables chains were deleted, as by `nft flush ruleset`. Only a restart of Docker creates them. */
+export function lacksDockerChains(dockerError: string): boolean {
+  return dockerError.includes("No chain/target/match by that name");
+}
+
 export function startFailureCause(dockerError: string): "container_runtime" | "container_start" {
   const isRuntimeError = RUNTIME_ERROR_PATTERN.test(dockerError) && !dockerError.includes("no space left");
-  return isRuntimeError ? "container_runtime" : "container_start";
+  return isRuntimeError || lacksDockerChains(dockerError) ? "container_runtime" : "container_start";
 }
