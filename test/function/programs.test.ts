@@ -31,6 +31,7 @@ test.each([
   ],
   ["an exported function", `export default async (request: Request, context) => new Response("hello");`],
   ["an exported listener of node:http", { "index.js": `module.exports = (req, res) => res.end("hello");` }],
+  ["an exported server of Bun", `export default Bun.serve({ port: 0, routes: { "/": new Response("hello") } });`],
   ["exported routes", `export const routes = { "/": () => new Response("hello") };`],
   [
     "a router that is a Proxy with every property",
@@ -45,6 +46,35 @@ test.each([
 ])("a function answers if it is %s", async (_, program) => {
   const running = await start(program, { env: ["WORD=hello"] });
   expect(await running.ask()).toBe("200 hello");
+});
+
+const EXPRESS_APP = `const app = express().use(express.json()).set("view engine", "ejs").set("views", process.env.TMPDIR);
+  app.post("/", (req, res) => res.json([req.ip, req.protocol, req.body]));
+  app.get("/", (req, res) => {
+    require("node:fs").writeFileSync(process.env.TMPDIR + "/page.ejs", "<%= 1 + 2 %>");
+    res.render("page");
+  });`;
+const POST_FROM_INGRESS = {
+  method: "POST",
+  body: '{"kg":2}',
+  headers: { "content-type": "application/json", "x-forwarded-for": "203.0.113.9", "x-forwarded-proto": "https" },
+};
+
+test.each([
+  ["listens", `import express from "express"; ${EXPRESS_APP} app.listen(process.env.PORT);`],
+  ["is exported", `const express = require("express"); ${EXPRESS_APP} module.exports = app;`],
+])("an app of Express that %s reads JSON, sees its client and renders a view", async (_, source) => {
+  const running = await start({ "server.js": source });
+  expect(await running.ask("/", POST_FROM_INGRESS)).toBe('200 ["203.0.113.9","https",{"kg":2}]');
+  expect(await running.ask()).toBe("200 3");
+});
+
+test("an app of Elysia that listens and is exported checks bodies and sees its client", async () => {
+  const running = await start(`import { Elysia, t } from "elysia";
+    const handler = ({ server, request, body }) => [server.requestIP(request).address, body];
+    export default new Elysia().post("/", handler, { body: t.Object({ kg: t.Number() }) }).listen(0);`);
+  expect(await running.ask("/", POST_FROM_INGRESS)).toBe('200 ["203.0.113.9",{"kg":2}]');
+  expect(await running.ask("/", { ...POST_FROM_INGRESS, body: "{}" })).toMatch(/^422/);
 });
 
 test("Bun.serve answers with its routes, cookies, error handler and reloaded routes, also behind HTTPS", async () => {
@@ -87,6 +117,7 @@ test("a program with a default fetch handler keeps its meaning beside its other 
     export const routes = { "/": () => new Response("a named export") };
     export default { fetch: async () => new Response([await (await fetch(other.url)).text(), typeof Deno, typeof caches].join()) };`);
   expect(await running.ask()).toBe("200 other,undefined,undefined");
+  await running.untilLogged("requests go to the exported handler, not to the server on port 0");
 });
 
 test("of two servers the one on PORT gets the requests, and the log names the other", async () => {

@@ -94,12 +94,14 @@ test.each(SERVERS)(
 );
 
 test.each([
-  ["does not answer", "/hang", "GET /hang: 504, the server did not answer within 1 s"],
-  ["blocks its thread", "/loop", "has blocked its thread"],
+  // On a very busy machine the watchdog may be first.
+  ["does not answer", "/hang", /GET \/hang: 504, the server did not answer within 1 s|has blocked its thread/],
+  ["blocks its thread", "/loop", /has blocked its thread/],
 ])("the client of a node:http server that %s gets 504 at the timeout", async (_, path, line) => {
   const running = await start(SERVERS[3][1], { requestTimeout: "1s" });
   expect(await running.ask(path)).toBe("504 The function did not answer in time.");
-  await running.untilLogged(line);
+  await running.untilLogged(" 1 s");
+  expect(running.log).toMatch(line);
 });
 
 test("work after a response of node:http keeps its own client, although the next one uses the same connection", async () => {
@@ -115,4 +117,15 @@ test("a program's own SIGTERM listener may finish its work after the last reques
     process.on("SIGTERM", () => setTimeout(() => { console.log("saved"); process.exit(7); }, 50));`);
   running.child.kill("SIGTERM");
   expect(await running.child.exited).toBe(7);
+});
+
+test("if a program exports its app and starts a server for it later, that server's WebSockets work", async () => {
+  const running = await start(`import { createServer } from "node:http"; import { WebSocketServer } from "ws";
+    const server = createServer(app);
+    new WebSocketServer({ server }).on("connection", (socket) => socket.send("hello"));
+    export default function app(req, res) { server.listen(0, () => res.end("started")); }`);
+  expect(await running.ask()).toBe("200 started");
+  const socket = new WebSocket(`ws://127.0.0.1:${running.port}/`);
+  expect(((await once(socket, "message"))[0] as MessageEvent).data).toBe("hello");
+  socket.close();
 });

@@ -4,7 +4,7 @@
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
@@ -212,6 +212,25 @@ test("a function grows under load without losing a request, is frozen when idle,
     await coordinator.untilConnected();
   }
   await davit("function", "rm", "tide");
+});
+
+test("a folder with a server of node:http sees its client through the ingress, and an update closes its WebSockets", async () => {
+  const source = `const server = require("http").createServer((req, res) => res.end(process.env.WORD + " " + req.socket.remoteAddress));
+    new (require("ws").WebSocketServer)({ server });
+    server.listen(3000, "localhost");`;
+  mkdirSync(join(cwd, "chat"));
+  writeFileSync(join(cwd, "chat", "server.js"), source);
+  await davit("function", "deploy", "chat", "--host", "chat.test", "--env", "WORD=one");
+  await untilServed("chat");
+  const clientAddress = lab.ip("n1").replace(/\d+$/, "1");
+  for (const node of cluster.nodes) expect(await ask("chat", "/", node)).toBe(`200 one ${clientAddress}`);
+  const options = { headers: { host: "chat.test" }, tls: { ca, serverName: "chat.test" } };
+  const socket = new WebSocket(`wss://${lab.ip("n1")}/`, options);
+  await once(socket, "open");
+  const closed = once(socket, "close");
+  await davit("function", "deploy", "chat", "--host", "chat.test", "--env", "WORD=two");
+  expect(((await closed)[0] as CloseEvent).code).toBe(1_001);
+  await davit("function", "rm", "chat");
 });
 
 test("`function dev` reloads when a file changes, keeps running after an error, and exits on Ctrl-C", async () => {

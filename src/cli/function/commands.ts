@@ -111,7 +111,10 @@ async function printAddresses(context: CliContext, name: string, { publish }: Fu
   if (publish !== undefined) printResult(context, `HTTP on port ${publish} of every node`);
 }
 
-type DevFlags = Pick<FunctionFlags, keyof typeof RUN_FLAGS> & { readonly port: number; readonly scheduled: boolean };
+type DevFlags = Pick<FunctionFlags, keyof typeof RUN_FLAGS | "schedule"> & {
+  readonly port: number;
+  readonly scheduled: boolean;
+};
 
 const dev = buildCommand<DevFlags, [string], CliContext>({
   docs: { brief: "run a function on this machine, and reload it when its files change" },
@@ -127,6 +130,10 @@ const dev = buildCommand<DevFlags, [string], CliContext>({
         brief: "port on 127.0.0.1; 0 takes a free one",
       },
       ...RUN_FLAGS,
+      schedule: {
+        ...FUNCTION_FLAGS.schedule,
+        brief: "the cron that --scheduled passes; it replaces those of a Wrangler file",
+      },
       scheduled: { kind: "boolean", brief: "call the function's 'scheduled' handler once, and exit", default: false },
     },
   },

@@ -1,6 +1,6 @@
 // Teaches the bundler the imports of other runtimes: Deno's `npm:` and `jsr:`, `cloudflare:workers`, and the forms in
-// which Cloudflare imports HTML, WebAssembly and binary files. Packages come only from node_modules: nothing is
-// downloaded.
+// which Cloudflare imports HTML, WebAssembly and binary files. It also bundles Express's view engine. Packages come only
+// from node_modules: nothing is downloaded.
 
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -15,25 +15,46 @@ const VIRTUAL_MODULES: Readonly<Record<string, string>> = {
     export class WorkerEntrypoint { constructor(ctx, env) { this.ctx = ctx; this.env = env; } }`,
   types: "",
 };
+const EXPRESS_VIEW_FILE = /node_modules\/express\/lib\/view\.js$/;
 /** Matches `npm:NAME@RANGE/PATH`. The range and the path are optional. */
 const PACKAGE_SPECIFIER = /^(npm|jsr):\/?((?:@[^/@]+\/)?[^/@]+)(?:@([^/]+))?(\/.*)?$/;
 
-/** What the plugin has found. `pages` are the specifiers of HTML files that are served as one of Bun's `routes`. */
-type Findings = { readonly problems: ImportProblem[]; readonly pages: Set<string> };
+type Findings = {
+  readonly problems: ImportProblem[];
+  /** The specifiers of HTML files that are served as one of Bun's `routes`. */
+  readonly pages: Set<string>;
+  /** The names of the installed view engines that the program sets in Express. */
+  readonly viewEngines: Set<string>;
+};
 
 /** Runs `build` with the plugin for these imports. */
 export async function buildWithImports(
   isWorker: boolean,
   build: (plugin: Bun.BunPlugin) => Promise<Bun.BuildOutput>,
 ): Promise<{ readonly output: Bun.BuildOutput; readonly importProblems: readonly ImportProblem[] }> {
-  const findings: Findings = { problems: [], pages: new Set() };
+  const findings: Findings = { problems: [], pages: new Set(), viewEngines: new Set() };
   const output = await build(createPlugin(isWorker, findings));
-  if (findings.pages.size === 0 || findings.problems.length > 0) return { output, importProblems: findings.problems };
-  // Bun bundles a page only if no plugin has seen its import, so that needs a second build.
-  return { output: await build(createPlugin(isWorker, findings)), importProblems: findings.problems };
+  findViewEngines(Object.keys(output.metafile?.inputs ?? {}), findings);
+  // Bun bundles a page only if no plugin has seen its import, and view engines are known only now.
+  const needsSecondBuild = findings.problems.length === 0 && findings.pages.size + findings.viewEngines.size > 0;
+  return {
+    output: needsSecondBuild ? await build(createPlugin(isWorker, findings)) : output,
+    importProblems: findings.problems,
+  };
 }
 
-function createPlugin(isWorker: boolean, { problems, pages }: Findings): Bun.BunPlugin {
+/** Express requires a view engine by its name at run time, where the bundler cannot follow. */
+function findViewEngines(inputs: readonly string[], { viewEngines }: Findings): void {
+  if (!inputs.some((name) => EXPRESS_VIEW_FILE.test(name))) return;
+  const ownSources = inputs.filter((name) => /\.[cm]?[jt]sx?$/.test(name) && !name.includes("node_modules/"));
+  for (const file of ownSources.map((name) => resolve(name))) {
+    const name = /["']view engine["']\s*,\s*["']([\w-]+)["']/.exec(readFileSync(file, "utf8"))?.[1];
+    // Any other name is only a file extension, for which the program registers an engine itself.
+    if (name !== undefined && installedVersion(name, dirname(file)) !== undefined) viewEngines.add(name);
+  }
+}
+
+function createPlugin(isWorker: boolean, { problems, pages, viewEngines }: Findings): Bun.BunPlugin {
   const exceptPages = [...pages].map((page) => `(?!${RegExp.escape(page)}$)`).join("");
   return {
     name: "imports of other runtimes",
@@ -64,6 +85,12 @@ function createPlugin(isWorker: boolean, { problems, pages }: Findings): Bun.Bun
       builder.onLoad({ filter: /\.html$/ }, ({ path, loader }) =>
         loader === "html" && textFiles.has(path) ? { contents: readFileSync(path), loader: "text" } : undefined,
       );
+      const staticRequires = [...viewEngines].map((name) => `mod === "${name}" ? require("${name}") : `).join("");
+      if (viewEngines.size > 0)
+        builder.onLoad({ filter: EXPRESS_VIEW_FILE }, ({ path }) => ({
+          contents: readFileSync(path, "utf8").replace("require(mod)", `(${staticRequires}require(mod))`),
+          loader: "js",
+        }));
       if (!isWorker) return;
       builder.onLoad({ filter: /\.sql$/ }, ({ path }) => ({ contents: readFileSync(path), loader: "text" }));
       builder.onLoad({ filter: /\.bin$/ }, ({ path }) => ({

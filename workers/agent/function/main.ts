@@ -76,7 +76,10 @@ function loadProgram(folder: string, background: BackgroundTasks): Promise<Modul
   const servingForever = new Promise<ModuleExports>((resolve) => {
     process.once(SERVING_FOREVER_EVENT, () => setImmediate(resolve, {}));
   });
-  return Promise.race([loadBundle(folder), servingForever]);
+  const loaded = loadBundle(folder);
+  // An error after that point becomes an unhandled rejection, and is logged.
+  void servingForever.then(() => loaded);
+  return Promise.race([loaded, servingForever]);
 }
 
 async function runScheduled(folder: string, logError: LogError): Promise<number> {
@@ -166,14 +169,17 @@ async function startServer(
   handlers: Handlers,
   ownServers: OwnServers,
 ): Promise<FunctionServer | undefined> {
-  const own = exportsFetch(exports) ? undefined : ownServers.choose();
+  const bunServers = ownServers.running.map(({ server }) => server);
+  const own = exportsFetch(exports, bunServers) ? undefined : ownServers.choose();
   if (own !== undefined) return await startForOwnServer(input, own);
-  if ((handlers.fetch ?? handlers.routes) === undefined) {
-    const nodeApp = await findNodeApp(exports);
-    if (nodeApp !== undefined) return await startForNodeApp(input, nodeApp);
-  }
-  if ((handlers.fetch ?? handlers.routes ?? runtimeVariable("hasSchedule")) !== undefined) {
+  const hasHandler = (handlers.fetch ?? handlers.routes) !== undefined;
+  const nodeApp = hasHandler ? undefined : await findNodeApp(exports);
+  if (nodeApp !== undefined) return await startForNodeApp(input, nodeApp, ownServers.firstStart);
+  if (hasHandler || runtimeVariable("hasSchedule") !== undefined) {
     for (const key of findIgnoredOptions(exports)) input.logError(`'${key}' of the default export has no effect`);
+    void ownServers.firstStart.then(({ requestedPort }) =>
+      input.logError(`requests go to the exported handler, not to the server on port ${requestedPort}`),
+    );
     return serveHandlers(input, handlers, readVariables(workerSettings()));
   }
   await untilIdleOr(input.watchdog, ownServers.firstStart);
@@ -187,9 +193,9 @@ async function startForOwnServer(input: ServerInput, own: OwnServer): Promise<Fu
   return serveOwnServer({ ...input, maxBodyBytes }, own);
 }
 
-async function startForNodeApp(input: ServerInput, app: NodeApp): Promise<FunctionServer> {
+async function startForNodeApp(input: ServerInput, app: NodeApp, late?: Promise<OwnServer>): Promise<FunctionServer> {
   const { serveNodeApp } = await import("./node-server.ts");
-  return await serveNodeApp(input, app);
+  return await serveNodeApp(input, app, Promise.resolve(late?.then(({ nodeServer }) => nodeServer)));
 }
 
 /** Waits until `event` resolves, or until the program has nothing left to do. */

@@ -20,24 +20,31 @@ const CLOSE_TIMEOUT_MS = 1_000;
 /** `peer` is the other end of a connection. `request` is its latest request. */
 type Connection = { readonly peer: Bun.SocketAddress; readonly request: IncomingMessage };
 
-export async function serveNodeApp(input: ServerInput, app: NodeApp): Promise<FunctionServer> {
-  const ownServer = typeof app === "function" ? createServer(app) : app;
-  const server = new NodeServer(input, ownServer);
+/**
+ * A program may export its app and start a server for it later, with listeners for WebSockets. `lateServer` then takes
+ * the place of the app.
+ */
+export async function serveNodeApp(
+  input: ServerInput,
+  app: NodeApp,
+  lateServer: Promise<Server | undefined>,
+): Promise<FunctionServer> {
+  const server = new NodeServer(input, typeof app === "function" ? createServer(app) : app);
   await server.listen();
-  // Programs exit when their server has closed, so `close` must wait for the function's requests too.
-  const close = ownServer.close.bind(ownServer);
-  overrideProperties(ownServer, {
-    close: (callback?: () => void) => {
-      void server.stop().then(() => close(callback));
-      return ownServer;
-    },
+  void lateServer.then((late) => {
+    if (late === undefined || late === app) return;
+    if (late.listeners("request").some((listener) => listener === app)) server.passRequestsTo(late);
+    else
+      input.logError(
+        "requests go to the exported app, not to the server that started later. To change that, do not export the app",
+      );
   });
   return server;
 }
 
 class NodeServer {
   readonly #input: ServerInput;
-  readonly #ownServer: Server;
+  #ownServer: Server;
   readonly #server = createServer((request, response) => this.#handle(request, response));
   readonly #connections = new WeakMap<Socket, Connection>();
   readonly #webSockets = new Set<Socket>();
@@ -50,8 +57,21 @@ class NodeServer {
     this.#ownServer = ownServer;
     // Only clients close idle connections. If the server closed one, it could lose a request that is in transit.
     Object.assign(this.#server, { keepAliveTimeout: 0, requestTimeout: 0, headersTimeout: 0 });
+    this.passRequestsTo(ownServer);
+  }
+
+  passRequestsTo(ownServer: Server): void {
+    this.#ownServer = ownServer;
     for (const event of ownServer.eventNames()) this.#forward(String(event));
     ownServer.on("newListener", (event: string) => this.#forward(event));
+    // Programs exit when their server has closed, so `close` must wait for the function's requests too.
+    const close = ownServer.close.bind(ownServer);
+    overrideProperties(ownServer, {
+      close: (callback?: () => void) => {
+        void this.stop().then(() => close(callback));
+        return ownServer;
+      },
+    });
   }
 
   async listen(): Promise<void> {

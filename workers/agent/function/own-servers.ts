@@ -36,7 +36,7 @@ export class OwnServers {
   readonly #isLocal: boolean;
   readonly #logError: LogError;
   readonly #running = new Set<OwnServer>();
-  readonly #firstStart = Promise.withResolvers<void>();
+  readonly #firstStart = Promise.withResolvers<OwnServer>();
   /** The callbacks that wait for a server of node:http, in the order of the calls of `listen`. */
   #nodeServerWaiters: ((server: NodeServer) => void)[] | undefined;
   #chosen: OwnServer | undefined;
@@ -55,13 +55,17 @@ export class OwnServers {
   }
 
   /** Resolves when the program has started a server. */
-  get firstStart(): Promise<void> {
+  get firstStart(): Promise<OwnServer> {
     return this.#firstStart.promise;
+  }
+
+  get running(): readonly OwnServer[] {
+    return [...this.#running];
   }
 
   /** Chooses the server that gets the function's requests: the one on PORT or on the function's port, or the first. */
   choose(): OwnServer | undefined {
-    const servers = [...this.#running];
+    const servers = this.running;
     const on = (port: number): OwnServer | undefined => servers.find(({ requestedPort }) => requestedPort === port);
     this.#chosen = on(Number(process.env["PORT"])) ?? on(FUNCTION_PORT) ?? servers[0];
     for (const server of servers) this.#reportIfNotChosen(server);
@@ -98,7 +102,7 @@ export class OwnServers {
     });
     this.#running.add(own);
     this.#reportIfNotChosen(own);
-    this.#firstStart.resolve();
+    this.#firstStart.resolve(own);
     return server;
   }
 

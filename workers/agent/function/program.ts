@@ -37,9 +37,14 @@ export function findHandlers(exports: ModuleExports): Handlers {
   };
 }
 
-/** Whether the default export has `fetch`. Such a program is served through it, even if it starts servers too. */
-export function exportsFetch(exports: ModuleExports): boolean {
-  return methodOf(mainExportOf(exports), "fetch") !== undefined;
+/**
+ * Whether the default export has `fetch`. Such a program is served through it, even if it starts servers too. That does
+ * not apply if it exports one of `servers`, or an app of Elysia that has one, because their `fetch` lacks routes.
+ */
+export function exportsFetch(exports: ModuleExports, servers: readonly unknown[]): boolean {
+  const main = mainExportOf(exports);
+  const isServer = servers.includes(main) || servers.includes(propertyOf(main, "server"));
+  return !isServer && methodOf(main, "fetch") !== undefined;
 }
 
 /** Returns the exported app of Express, Koa or Fastify, or an exported server or listener of node:http. */
