@@ -48,12 +48,9 @@ test.each([
   expect(await running.ask()).toBe("200 hello");
 });
 
-const EXPRESS_APP = `const app = express().use(express.json()).set("view engine", "ejs").set("views", process.env.TMPDIR);
+const EXPRESS_APP = `const app = express().use(express.json()).set("view engine", "ejs");
   app.post("/", (req, res) => res.json([req.ip, req.protocol, req.body]));
-  app.get("/", (req, res) => {
-    require("node:fs").writeFileSync(process.env.TMPDIR + "/page.ejs", "<%= 1 + 2 %>");
-    res.render("page");
-  });`;
+  app.get("/", (req, res) => res.render("page"));`;
 const POST_FROM_INGRESS = {
   method: "POST",
   body: '{"kg":2}',
@@ -64,7 +61,7 @@ test.each([
   ["listens", `import express from "express"; ${EXPRESS_APP} app.listen(process.env.PORT);`],
   ["is exported", `const express = require("express"); ${EXPRESS_APP} module.exports = app;`],
 ])("an app of Express that %s reads JSON, sees its client and renders a view", async (_, source) => {
-  const running = await start({ "server.js": source });
+  const running = await start({ "server.js": source, "views/page.ejs": "<%= 1 + 2 %>" });
   expect(await running.ask("/", POST_FROM_INGRESS)).toBe('200 ["203.0.113.9","https",{"kg":2}]');
   expect(await running.ask()).toBe("200 3");
 });

@@ -220,7 +220,12 @@ test("a folder with a server of node:http sees its client through the ingress, a
     server.listen(3000, "localhost");`;
   mkdirSync(join(cwd, "chat"));
   writeFileSync(join(cwd, "chat", "server.js"), source);
-  await davit("function", "deploy", "chat", "--host", "chat.test", "--env", "WORD=one");
+  const deployWord = (word: string): Promise<string> => {
+    const service = `{ environment: [WORD=${word}], x-davit: { function: ./chat, drain: 1s, ingress: [{ host: chat.test }] } }`;
+    writeFileSync(join(cwd, "chat.yaml"), `services: { chat: ${service} }`);
+    return davit("deploy", "-f", "chat.yaml", "--name", "chat");
+  };
+  await deployWord("one");
   await untilServed("chat");
   const clientAddress = lab.ip("n1").replace(/\d+$/, "1");
   for (const node of cluster.nodes) expect(await ask("chat", "/", node)).toBe(`200 one ${clientAddress}`);
@@ -228,9 +233,9 @@ test("a folder with a server of node:http sees its client through the ingress, a
   const socket = new WebSocket(`wss://${lab.ip("n1")}/`, options);
   await once(socket, "open");
   const closed = once(socket, "close");
-  await davit("function", "deploy", "chat", "--host", "chat.test", "--env", "WORD=two");
+  await deployWord("two");
   expect(((await closed)[0] as CloseEvent).code).toBe(1_001);
-  await davit("function", "rm", "chat");
+  await davit("stack", "rm", "chat");
 });
 
 test("`function dev` reloads when a file changes, keeps running after an error, and exits on Ctrl-C", async () => {

@@ -124,13 +124,14 @@ async function serve(folder: string, logError: LogError, stopped: Promise<void>)
   process.on("uncaughtException", (error) => logError("an error was not caught", error));
   watchdog.startHeartbeat(timeoutMs);
   process.send?.(port);
-  const hasOwnCleanup = Promise.withResolvers<boolean>();
-  process.prependOnceListener("SIGTERM", () => hasOwnCleanup.resolve(process.listenerCount("SIGTERM") > 1));
+  // Counted before the program's listeners run, because some remove themselves. One listener is the runtime's.
+  const cleanup = { isNeeded: false };
+  process.prependOnceListener("SIGTERM", () => void (cleanup.isNeeded = process.listenerCount("SIGTERM") > 1));
   await stopped;
   await server.stop();
   await background.finish();
   ownServers.unref();
-  if (await Promise.race([hasOwnCleanup.promise, false]))
+  if (cleanup.isNeeded)
     await untilIdleOr(watchdog, new Promise((resolve) => setTimeout(resolve, CLEANUP_TIMEOUT_MS).unref()));
   return 0;
 }

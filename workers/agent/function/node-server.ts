@@ -67,8 +67,8 @@ class NodeServer {
     // Programs exit when their server has closed, so `close` must wait for the function's requests too.
     const close = ownServer.close.bind(ownServer);
     overrideProperties(ownServer, {
-      close: (callback?: () => void) => {
-        void this.stop().then(() => close(callback));
+      close: (onClosed?: () => void) => {
+        void this.stop().then(() => close(onClosed));
         return ownServer;
       },
     });
