@@ -73,15 +73,30 @@ export function packFolder(
     return { kind, path, mode, ...(locations.get(path) ?? { layer: 0, offset: 0, sizeBytes: 0 }) };
   });
   const layers = [
-    addBlob(() => Buffer.from(canonicalJson(index))),
-    ...groups.map((files) => addBlob(() => Buffer.concat(files.map(readUnchanged)))),
+    addBlob(() => utf8(canonicalJson(index))),
+    ...groups.map((files) => addBlob(() => concat(files.map(readUnchanged)))),
   ];
   const rootfs = { diff_ids: layers.map(({ digest }) => digest) };
-  const config = addBlob(() => Buffer.from(canonicalJson({ os: OS, architecture: ARCHITECTURE, rootfs })));
+  const config = addBlob(() => utf8(canonicalJson({ os: OS, architecture: ARCHITECTURE, rootfs })));
   const content = { config, layers, platform: FOLDER_PLATFORM };
   const name = `files/${toNamePart(stack)}/${toNamePart(label)}:latest`;
-  const reference = referenceOf(name, hash(Buffer.from(manifestOf(content))));
+  const reference = referenceOf(name, hash(utf8(manifestOf(content))));
   return { label, name, reference, content, read: ({ digest }) => readers.get(digest)?.() ?? new Uint8Array() };
+}
+
+// The dashboard's page imports this file, so it cannot use `Buffer`.
+function utf8(text: string): Uint8Array {
+  return new TextEncoder().encode(text);
+}
+
+function concat(parts: readonly Uint8Array[]): Uint8Array {
+  const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
+  let offset = 0;
+  for (const part of parts) {
+    bytes.set(part, offset);
+    offset += part.length;
+  }
+  return bytes;
 }
 
 function groupIntoLayers(
@@ -90,7 +105,7 @@ function groupIntoLayers(
 ): readonly (readonly LocalFile[])[] {
   const files = entries.filter((entry) => entry.kind === "file").filter(({ sizeBytes }) => sizeBytes > 0);
   const layerOf = ({ path, sizeBytes }: LocalFile): string | number =>
-    sizeBytes >= OWN_LAYER_BYTES ? path : Number.parseInt(hash(Buffer.from(path)).slice(0, 8), 16) % SHARED_LAYERS;
+    sizeBytes >= OWN_LAYER_BYTES ? path : Number.parseInt(hash(utf8(path)).slice(0, 8), 16) % SHARED_LAYERS;
   return [...Map.groupBy(files, layerOf).values()];
 }
 
