@@ -42,6 +42,13 @@ export function translateSwarm(swarm: Swarm): Translation {
   const owners = ownersOf(swarm, stacks);
   const imported = stacks.map((stack) => translateStack(swarm, owners, stack, differenceOf));
   reportUnusedObjects(swarm, differenceOf);
+  for (const network of swarm.networks) {
+    const [owner, creator] = [stacks.find(({ name }) => name === owners.ofNetwork(network)), stackOf(network.Labels)];
+    if (owner !== undefined && creator !== undefined && owner.swarmName !== creator)
+      differenceOf(`network ${network.Name}`)(
+        `the stack ${owner.name} now declares it instead of ${creator}, because ${owner.name} is deployed first`,
+      );
+  }
   const secrets = new Set(swarm.services.flatMap(secretNamesOf));
   const sharedSecrets = [...secrets].filter((name) => owners.ofSecret(name) === undefined).toSorted();
   return { stacks: imported, sharedSecrets, differences };

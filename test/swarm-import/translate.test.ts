@@ -238,6 +238,10 @@ test("stacks that use each other's networks and volumes deploy in the order of t
   const networks = ["a", "b"].map((stack) => swarmNetwork(`${stack}_net`, { Internal: true, Labels: inStack(stack) }));
   const [first] = imported(swarmOf([serviceOf("a", "b"), serviceOf("b", "a")], { networks })).stacks;
   expect(first?.networks.map(({ internal }) => internal)).toEqual([true, true]);
+  expect(translateSwarm(swarmOf([serviceOf("a", "b"), serviceOf("b", "a")], { networks })).differences).toContainEqual({
+    subject: "network b_net",
+    text: "the stack a now declares it instead of b, because a is deployed first",
+  });
   expect(first?.volumes).toMatchObject([
     { name: "a_data", external: false },
     { name: "b_data", external: true },

@@ -91,7 +91,7 @@ function dataSections(volumes: readonly HostData[]): readonly (readonly [string,
       : [quoteArgv(["davit", "volume", "adopt", volume.name, "--node", nodeName(copy.node)])];
   };
   return [
-    ["On the same hosts, use the data where it is", commands(adopt)],
+    ["On the same hosts, use the data where it is. Only a volume with a new name is copied", commands(adopt)],
     [
       "On new hosts, copy the data instead. NODE is the node that gets it",
       commands((volume, copy) => [importCommand(volume, copy, "NODE")]),
