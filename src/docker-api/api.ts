@@ -138,6 +138,11 @@ function refusal(method: string, path: string, noun: string): Response {
   return Response.json({ message }, { status: isLookup ? 404 : 400 });
 }
 
+/** Matches the refusals that a token for one stack gets if an object lacks that stack's label or prefix. */
+const LACKS_STACK = /names no stack|secrets that stacks share|is not the stack's own/;
+const STACK_LABEL_HINT =
+  "hint: the objects of your stack need a name like STACK_NAME and --label com.docker.stack.namespace=STACK. A new volume needs it as volume-label in --mount";
+
 function errorResponse(error: unknown): Response {
   if (!(error instanceof DavitError)) return Response.json({ message: reasonOf(error) }, { status: 500 });
   const { code, details, hint } = error;
@@ -149,6 +154,9 @@ function errorResponse(error: unknown): Response {
       .slice(0, MAX_DETAILS)
       .map(({ where, message }) => `  ${where === undefined ? "" : `${where}: `}${message}`),
     ...(hint === undefined ? [] : [`hint: ${hint}`]),
+    ...(code === "forbidden" && LACKS_STACK.test([error.message, ...details.map((one) => one.message)].join())
+      ? [STACK_LABEL_HINT]
+      : []),
   ];
   return Response.json({ message: lines.join("\n") }, { status: STATUS_BY_CODE[code] ?? 500 });
 }

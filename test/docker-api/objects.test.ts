@@ -159,6 +159,7 @@ describe("tokens", () => {
     await deployStack(docker, "ci", { secret: "two", config: "two" });
     for (const path of ["/services", "/tasks", "/networks", "/secrets", "/configs"])
       expect(JSON.stringify(await docker.call(`GET ${path}`))).not.toContain("shop");
+    expect(await docker.refusal("POST /services/create", plainService("ci_web"))).toContain("--label com.docker.stack");
     const { Secrets, Configs, Mounts } = shop.TaskTemplate.ContainerSpec;
     const hash = new Bun.CryptoHasher("sha256").update("one").digest("hex");
     const other = { ...own, Name: "ci_other" };
