@@ -34,7 +34,7 @@ export const CONDITION_TEXTS = {
     label: "mesh down",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy:
-      "run 'davit node check'; firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0",
+      "if the reason names a repair, do that. Otherwise run 'davit node check --all': firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0",
     recoveryMessage: "the mesh reports no fault any more",
   },
   ingress: {
