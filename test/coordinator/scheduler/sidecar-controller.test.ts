@@ -172,6 +172,7 @@ test.each<[string, object, object]>([
   ["which would start new tasks without their sidecars", { deploy: { update_config: { order: "start-first" } } }, {}],
   ["which has network mode 'host'", { network_mode: "host" }, {}],
   ["which mounts /etc/hosts", { volumes: ["/etc/hosts:/etc/hosts:ro"] }, {}],
+  ["cannot scale with its own load", {}, { "x-davit": { scale: { min: 1, max: 3, cpu: 0.5 } } }],
   ["which is global", { deploy: { mode: "global" } }, {}],
   ["which depends on it", { depends_on: ["side"] }, {}],
   ["calls with the address of shop_main", { "x-davit": { policy: [{ from: "side", ports: [80] }] } }, {}],

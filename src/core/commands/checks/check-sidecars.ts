@@ -25,6 +25,7 @@ export function validateSidecar(spec: ServiceSpec): readonly ValidationError[] {
   };
   return [
     ...Object.entries(settings).flatMap(([key, value = []]) => (value.length === 0 ? [] : `set '${key}' there`)),
+    ...(spec.autoscale === undefined ? [] : ["it cannot scale with its own load"]),
     ...(mode.kind === "replicated" ? [] : [`it must be replicated, not ${mode.kind}`]),
     ...(spec.autoscale === undefined ? [] : ["it has as many replicas: remove x-davit.scale"]),
     ...(hasOverlappingUpdates(spec) ? [`its old and new tasks cannot run at once: ${STOP_FIRST_ADVICE}`] : []),
