@@ -192,6 +192,18 @@ test("a function with --data gets a volume whose backups copy SQLite files, and 
   expect(await run("function", "rm", "a", "--detach")).toContain("these volumes stay: fn-a_data");
 });
 
+test("a function with data can neither scale by load nor start its new task first", async () => {
+  const { cwd, run } = await cluster({ "a.ts": HELLO });
+  const keys = "function: {file: ./a.ts, data: notes}";
+  for (const [service, message] of [
+    [`x-davit: {${keys}, scale: {min: 1, max: 3, cpu: 0.7}}`, "it cannot have 3 replicas"],
+    [`x-davit: {${keys}}, deploy: {update_config: {order: start-first}}`, "must stop the old task first"],
+  ]) {
+    write(cwd, { "compose.yaml": `services: {a: {${service}}}\nvolumes: {notes: {}}` });
+    expect(await run("deploy", "--detach")).toContain(message);
+  }
+});
+
 test.each([
   ["--data --replicas 2", "its data has one writer, so it cannot have 2 replicas"],
   ["--data --schedule @daily", "its data has one writer, so it cannot have a schedule"],

@@ -4,21 +4,15 @@ import { functionHas } from "../../model/function-files.ts";
 import type { ServiceSpec } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
-export function validateFunctionData({
-  name,
-  mode,
-  update,
-  rollback,
-  template,
-}: ServiceSpec): readonly ValidationError[] {
-  if (!functionHas(template.container, "data")) return [];
-  const reason =
-    mode.kind !== "replicated"
-      ? "it cannot have a schedule, be a job or be global. Use a timer in its code"
-      : mode.replicas > 1
-        ? `it cannot have ${mode.replicas} replicas`
-        : [update, rollback].some(({ order }) => order === "start-first")
-          ? "its updates must stop the old task first"
-          : undefined;
-  return reason === undefined ? [] : [validationError(name, `its data has one writer, so ${reason}`)];
+export function validateFunctionData(spec: ServiceSpec): readonly ValidationError[] {
+  const reason = functionHas(spec.template.container, "data") ? findSecondWriter(spec) : undefined;
+  return reason === undefined ? [] : [validationError(spec.name, `its data has one writer, so ${reason}`)];
+}
+
+function findSecondWriter({ mode, autoscale, update, rollback }: ServiceSpec): string | undefined {
+  if (mode.kind !== "replicated") return "it cannot have a schedule, be a job or be global. Use a timer in its code";
+  const replicas = Math.max(mode.replicas, autoscale?.max ?? 0);
+  if (replicas > 1) return `it cannot have ${replicas} replicas`;
+  const overlaps = [update, rollback].some(({ order }) => order === "start-first");
+  return overlaps ? "its updates must stop the old task first" : undefined;
 }
