@@ -1,4 +1,5 @@
-// SQL files, shell scripts and the manual are imported as text: Bun does it with `with { type: "text" }`, vitest with a plugin.
+// SQL files, shell scripts and the manual are imported as text. Bun supports such imports through
+// `with { type: "text" }`, and vitest through a plugin.
 declare module "*.sql" {
   const text: string;
   export default text;

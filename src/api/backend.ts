@@ -179,7 +179,7 @@ export interface Backend {
     onMessage: (message: ReadLogsMessage) => unknown,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Starts a process that matches lines against a user's pattern. It ends when `signal` aborts. */
+  /** Starts a process that matches lines against a user's pattern. The process ends when `signal` aborts. */
   startLineMatcher(pattern: { readonly grep: string; readonly ignoreCase: boolean }, signal: AbortSignal): LineMatcher;
   /**
    * Runs a command in a task's container. Returns a duplex stream of exec frames: 1 byte type, 4 bytes big-endian
@@ -216,7 +216,7 @@ export interface Backend {
    * nodes' current state.
    */
   checkVolumeMove(transfer: VolumeTransfer): Promise<void>;
-  /** Lists the backups of a volume, oldest first. The given node reads them, and needs restic for that. */
+  /** Lists the backups of a volume, oldest first. `viaNode` reads the list, and needs restic to do so. */
   volumeSnapshots(
     volume: Volume,
     viaNode: NodeId,
@@ -252,7 +252,7 @@ export interface Backend {
   nodeSessionStatus(id: NodeId): NodeSessionStatus;
   /** Encrypts a confidential string for storage. */
   encrypt(text: string): string;
-  /** Encrypts the value of a secret. Its id is a keyed digest that only this cluster can compute. */
+  /** Encrypts the value of a secret. The result's id is a keyed digest that only this cluster can compute. */
   encryptSecret(name: string, bytes: Uint8Array): SecretValue;
   /** Validates a user-supplied certificate and encrypts it. Throws `invalid_input` with all validation errors. */
   encryptCertificate(name: string, certificatePem: string, keyPem: string): SealedCertificate;

@@ -149,7 +149,7 @@ function checkAccess(api: BindContext, c: ApiContext, access: Access, action: st
   if (!allowed) throw auditAndCreateForbiddenError(api.deps, actor, action, new URL(c.req.url).pathname);
 }
 
-/** Throws `forbidden` if the caller is confined and the endpoint is closed to such callers. */
+/** Throws `forbidden` if the caller is confined (sees only certain stacks) and the endpoint refuses such callers. */
 function checkConfinement({ deps }: BindContext, c: ApiContext, { route }: AnyEndpoint, action: string): void {
   const reason = confinedRefusalOf(route);
   if (reason !== undefined) refuseIfConfined(deps, c.get("actor"), { action, subject: c.req.path, reason });

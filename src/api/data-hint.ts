@@ -76,9 +76,9 @@ function hintForSplitVolumes({ state }: World, volumes: readonly Volume[]): stri
 }
 
 /**
- * Returns the hint for a task that is blocked by outdated copies of its volumes. After a volume's data is abandoned,
- * the volume is not assigned to any node. It then needs a node that has no outdated copy of it, because davit never
- * starts a task on an outdated copy automatically.
+ * Returns the hint for a task that is blocked by outdated copies of its volumes. After a user abandons a volume's
+ * data, the volume is not assigned to any node. The task then needs a node without an outdated copy of the volume,
+ * because davit never starts a task on an outdated copy automatically.
  */
 function hintForOldCopies({ state, presence }: World, nowMs: number, volumes: readonly Volume[]): string | undefined {
   const pins = volumes.map((volume) => ({ volume, nodeIds: [], staleNodeIds: [], ...state.volumePin.get(volume.id) }));

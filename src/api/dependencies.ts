@@ -21,7 +21,7 @@ export type ApiOptions = {
   readonly log: Log;
   readonly clock: Pick<Clock, "after">;
   /**
-   * Accept any Host header. Set when the TCP listener is not on loopback, because clients may then use any name for it.
+   * Accept any Host header. Set when the TCP listener is not on loopback, because clients may then use any host name.
    */
   readonly allowAnyHost?: boolean;
   /** Returns false once a standby may have replaced this coordinator. Every request then gets status 503. */
@@ -52,6 +52,9 @@ export type ViewDependencies = {
     "world" | "nowMs" | "nodeSessionStatus" | "renewalJitterOf" | "controllers" | "storageStatus" | "notifications"
   > &
     Partial<Pick<Backend, "standby">>;
-  /** Set for a confined token. Its backend lacks the other stacks, on which it depends whether a grant is needed. */
+  /**
+   * Set for a confined token, whose backend shows only the token's own stacks. That backend cannot tell which grants
+   * (permissions from an admin) a stack needs, because the answer depends on the other stacks.
+   */
   readonly confinedGrantViews?: () => readonly StackGrantsView[];
 };

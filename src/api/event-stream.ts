@@ -85,7 +85,7 @@ export function eventStream(
   });
 }
 
-/** `reads` emits an event each time that the client has read from the stream. */
+/** `readEvents` emits an event each time that the client has read from the stream. */
 function createSink(
   write: (text: string) => void,
   bufferedBytes: () => number,

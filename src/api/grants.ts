@@ -1,4 +1,5 @@
-// Handles the API endpoints for the grants of stacks, and builds their views.
+// Handles the API endpoints for the grants of stacks, and builds their views. A grant lets confined tokens (API tokens
+// restricted to certain stacks) use something that is otherwise refused, such as a port.
 
 import type * as contract from "../contract/grants.ts";
 import { changeGrants } from "../core/commands/grants.ts";
@@ -29,7 +30,7 @@ export function visibleGrantViews({
   return confinedGrantViews?.() ?? grantViews(backend.world().state, backend.nowMs());
 }
 
-/** Lists the stacks and patterns that have grants, and the deployed stacks of confined tokens that lack some. */
+/** Lists the stacks and patterns that have grants. Also lists confined tokens' deployed stacks that lack a grant. */
 export function grantViews(state: State, nowMs: number, visiblePattern = "*"): readonly contract.StackGrantsView[] {
   const patterns = [...state.userToken.values()].flatMap((token) =>
     token.confined === true && isActiveToken(token, nowMs) ? (token.stack ?? []) : [],

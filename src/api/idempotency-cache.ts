@@ -1,7 +1,7 @@
 // Implements the Idempotency-Key header for POST and PUT: a request that is repeated with the same key gets the
-// response of the first one, even while that is in progress. Responses are cached per token id, because token names can
-// be reused. The cache is bounded and in memory, so it covers lost responses and early retries, but not a restart of
-// the coordinator.
+// response of the first request, even if the first request is still in progress. Responses are cached per token id,
+// because token names can be reused. The cache is bounded and in memory, so it covers lost responses and early retries,
+// but not a restart of the coordinator.
 
 import { createHash } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";

@@ -80,7 +80,7 @@ function certificateWriteHandlers(deps: ApiDependencies, toView: (record: Certif
 function trafficHandlers(deps: ApiDependencies) {
   const { backend } = deps;
   let inFlight: ReturnType<typeof collectTrafficStats> | undefined;
-  // Concurrent requests share one query of the nodes, so that callers cannot overload them.
+  // Concurrent requests share one query of the nodes, so that callers cannot overload the nodes.
   const collectSharedStats = (): ReturnType<typeof collectTrafficStats> =>
     (inFlight ??= collectTrafficStats(backend).finally(() => void (inFlight = undefined)));
 

@@ -1,6 +1,6 @@
 // Handles the API endpoints for jobs and their runs, builds their views, and reports a job's progress to waiting CLI
-// commands. A command that starts a run waits until the run ends. It does not wait for runs that start on a schedule or
-// after other jobs; it only reports when the job runs next.
+// commands. A command that starts a run waits until the run ends. For runs that start on a schedule or after other
+// jobs, the command does not wait, and only reports when the job runs next.
 
 import { cancelJobRuns, resolveJob, runJob, setJobSuspended } from "../core/commands/jobs.ts";
 import { currentVersion } from "../core/commands/versions.ts";
@@ -221,7 +221,7 @@ function describeNextRun(world: World, service: Service): string {
   return nextTickAtMs === undefined ? "it has a schedule" : `it runs next at ${toIsoTime(nextTickAtMs)}`;
 }
 
-/** Selects the requested run. Without one, it selects the latest run, or all runs for a search of the history. */
+/** Selects the requested run. If none is requested, selects the latest run, or all runs for a history search. */
 function jobLogSubject(
   world: World,
   ref: string,

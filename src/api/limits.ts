@@ -23,7 +23,7 @@ export const MAX_STREAMS = 64;
  */
 const MAX_NODE_STREAMS_PER_TOKEN = 40;
 const MAX_NODE_STREAMS_ALL_TOKENS = 56;
-/** All viewers together get no more than one token, so that they cannot lock out deployers and admins. */
+/** All viewers together get only as many streams as a single token, so they cannot lock out deployers and admins. */
 const MAX_NODE_STREAMS_ALL_VIEWERS = MAX_NODE_STREAMS_PER_TOKEN;
 /** Maximum bytes of one caller's request bodies in memory at once: four bodies of the maximum size. */
 export const MAX_BUFFERED_BODY_BYTES = 64 * 1_048_576;

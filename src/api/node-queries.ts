@@ -5,6 +5,7 @@ import { SerialQueue } from "../core/model/serial-queue.ts";
 import type { Actor } from "./context.ts";
 import type { OpenStreams } from "./open-streams.ts";
 
+/** The queries of one caller and one kind. `waiting` has the results of those that have not started, by subject. */
 type Lane = { readonly queue: SerialQueue; readonly waiting: Map<string, Promise<unknown>> };
 
 export class NodeQueries {
@@ -17,7 +18,7 @@ export class NodeQueries {
 
   /**
    * Runs `query` after the caller's earlier queries of this kind. Waiting requests about the same `subject` share one
-   * run. A request never joins a run that has started, because its result might lack a change that the caller has made.
+   * run. A request never joins a run that has started, because that run might miss a change that the caller has made.
    */
   run<Result>(actor: Actor, kind: string, subject: string, query: () => Promise<Result>): Promise<Result> {
     const key = `${actor.id} ${kind}`;

@@ -267,7 +267,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     subnet: node.subnet,
     meshAddress: mesh?.meshAddress ?? "",
     meshEndpoint: mesh === undefined ? "" : `${mesh.endpoint.host}:${mesh.endpoint.port}`,
-    // A confined token sees neither the address nor the key.
+    // A token that is confined to certain stacks sees neither the address nor the key.
     hostKeyFingerprint: node.address.host === "" ? "" : fingerprintOf(node.hostKey),
     agentKey: node.agentKey,
     resources: withGenericResources(status?.resources ?? NO_RESOURCES, node.generic),
@@ -371,7 +371,7 @@ function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): Jo
 }
 
 /**
- * Builds the view of a removed node. It includes the state of the cleanup of its host.
+ * Builds the view of a removed node, including whether its host has been cleaned up.
  */
 function removedNodeView(state: State, removed: RemovedNode, lastCleanupError: string): RemovedNodeView {
   const { id, name, address, removedAtMs, cleanup } = removed;

@@ -1,4 +1,5 @@
-// Defines what the API needs from the coordinator for notifications. The channels themselves are changed by commands.
+// Defines what the API needs from the coordinator for notifications. A channel is a destination for
+// notifications. Channels are changed by commands, not through this interface.
 
 import type { NotificationChannelView, NotificationView } from "../contract/notifications.ts";
 import type { NotificationChannel } from "../core/model/notification-channel.ts";

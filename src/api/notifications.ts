@@ -15,7 +15,7 @@ import type { ApiDependencies } from "./dependencies.ts";
 import { allowedStackOf } from "./status.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
 
-/** Standard Webhooks allows 24 to 64 bytes. */
+/** The Standard Webhooks specification allows 24 to 64 bytes. */
 const SIGNING_KEY_BYTES = 32;
 
 export function notificationHandlers(deps: ApiDependencies): Handlers<typeof contract> {

@@ -17,7 +17,7 @@ import { MAX_BUFFERED_BODY_BYTES, PerCallerLimit } from "./limits.ts";
 const LIFETIME_MS = 60_000;
 /** The number of stored templates is limited, because each may contain several megabytes of config files. */
 const MAX_TEMPLATES = 32;
-/** Each template counts as at least this much, so that one caller can hold only half of them. */
+/** Each template counts as at least this much, so that one caller can store only half of MAX_TEMPLATES. */
 const MIN_TEMPLATE_BYTES = MAX_BUFFERED_BODY_BYTES / (MAX_TEMPLATES / 2);
 
 export class OneOffTemplates {

@@ -54,7 +54,7 @@ export class OpenStreams {
     };
   }
 
-  /** Passes on an upload, and throws once the caller's token has ended, even while it waits for data. */
+  /** Passes on an upload, and throws once the caller's token is invalid, even if no data is arriving. */
   async *whileAuthorized<Chunk>(actor: Actor, chunks: AsyncGenerator<Chunk>): AsyncGenerator<Chunk> {
     let next = Promise.withResolvers<IteratorResult<Chunk>>();
     const close = this.open(actor, { end: (reason) => next.reject(reason), bufferedBytes: () => 0 });

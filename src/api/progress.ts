@@ -315,8 +315,8 @@ function persistentFailureOutcome(world: World, summary: ServiceSummary, rollout
 }
 
 /**
- * Returns a failure if a task has completed successfully more than once and its restart policy keeps restarting it. It
- * was probably meant to run once, so waiting is pointless.
+ * Returns a failure if a task has completed successfully more than once and its restart policy keeps restarting it.
+ * The task was probably meant to run once, so waiting is pointless.
  */
 function restartLoopOutcome(world: World, { service, version, activeTasks }: ServiceSummary): Outcome | undefined {
   if (version.spec.template.restart.condition !== "any") return undefined;

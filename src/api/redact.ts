@@ -1,5 +1,6 @@
 // Redacts a service for callers who may not deploy it. Values that are often passwords are masked, and their names stay
-// visible. Hashes of hidden values are replaced with keyed ones, so that nobody can test a guess against them. Pure.
+// visible. Hashes of hidden values are hashed again with a secret key, so that nobody can use them to test a guess.
+// Pure.
 
 import { REDACTED_ID_PREFIX } from "../contract/constants.ts";
 import type { ContainerSpec, Probe } from "../contract/container.ts";

@@ -8,8 +8,8 @@ import type { Actor } from "./context.ts";
 import { PerCallerLimit, MAX_BUFFERED_BODY_BYTES } from "./limits.ts";
 
 /**
- * In each period of this length, a body must deliver at least MIN_PROGRESS_BYTES or end. It is long enough to tolerate
- * a connection that stalls for a few seconds.
+ * In each period of this length, a body must deliver at least MIN_PROGRESS_BYTES or end. The period is long enough
+ * to tolerate a connection that stalls for a few seconds.
  */
 export const PROGRESS_INTERVAL_MS = 30_000;
 /** Minimum bytes per period. This equals 137 bytes per second, which is slower than any real connection. */

@@ -12,8 +12,8 @@ import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
 const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
 
 /**
- * The state at one point in time. `revision` is the revision of `world`; `nowMs` can come from any clock that moves
- * forward.
+ * The state at one point in time. `revision` is the number of the last commit in `world`. `nowMs` can come from any
+ * clock that moves forward.
  */
 type WorldSnapshot = { readonly world: World; readonly revision: number; readonly nowMs: number };
 
@@ -31,7 +31,7 @@ export class RoutePropagation {
 
   /**
    * Keeps a service's `done` false until all connected nodes have applied its routes. The nodes must reach the revision
-   * at which the service was first seen to be done. The timeout is the same as for deregistering a task.
+   * at which the service was first seen to be done. The timeout is the same as for removing a task from the routes.
    */
   apply(observation: WorldSnapshot, views: readonly ProgressView[]): readonly ProgressView[] {
     this.#isWaiting = false;

@@ -205,7 +205,7 @@ function replacementProblem({ state }: World, task: Task): ServiceView["problem"
   };
 }
 
-/** Returns a problem if a task that should run has exited and will not be restarted. */
+/** Returns a problem if a task that should run has exited, and davit will not restart the task. */
 function endedTaskProblem(world: World, service: Service, liveTasks: readonly Task[]): ServiceView["problem"] {
   const ended = liveTasks.find((task) => hasCompletedUnexpectedly(world.state, task));
   if (ended === undefined) return undefined;

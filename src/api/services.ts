@@ -87,7 +87,8 @@ function readHandlers(deps: ApiDependencies) {
       const service = findService(deps, params.ref);
       const view = serviceDetailView(backend.world(), backend.nowMs(), service);
       if (isAllowed(actor.scopes, "api:deploy", service.stack)) return view;
-      // No secret can have this name, so nobody can make the cluster compute these digests for values of their choice.
+      // The view's hashes are replaced with keyed digests, computed like the ID of a secret's value. No real secret can
+      // have the name used here, so nobody can make the cluster compute these digests for values of their choice.
       return redactService(view, (hash) => backend.encryptSecret(`hashes of ${service.id}`, Buffer.from(hash)).id);
     },
     "GET /v1/services/{ref}/tasks": ({ params, query }) => {
@@ -119,7 +120,7 @@ function writeHandlers(deps: ApiDependencies) {
     "POST /v1/services/{ref}/scale": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.scale", params.ref);
       const { state } = deps.backend.world();
-      // The planner creates the volumes right after the commit, so this must be looked up before.
+      // The planner creates the volumes right after the commit, so the warnings must be computed before it.
       const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
       const command = scaleService({ ref, ifMatch, replicas: body.replicas });
       const { result } = await mutate(deps, actor, "service.scale", command);
@@ -398,7 +399,7 @@ export function serviceViews(world: World, nowMs: number, stack?: string): reado
     .map((service) => serviceView(world, nowMs, summarizeService(world, service, tasks.get(service.id) ?? []), usage));
 }
 
-/** Builds the view of a service's endpoints. `standing` is an endpoint's load-balancing state. */
+/** Builds the view of a service's endpoints. `standing` says whether an endpoint gets new connections. */
 function endpointsView(state: State, service: Service, tasks: readonly Task[]): EndpointsView {
   const routes = buildServiceSection(state, service.id, tasks);
   const taskNames = new Map(tasks.map((task) => [task.id, taskName(task, state)]));

@@ -1,5 +1,6 @@
 // Handles GET /v1/status, which returns the problems of the cluster and the state of the controllers. A token that is
-// limited to a stack sees only that stack's problems. Also dismisses the warnings of a restore.
+// limited to a stack sees only that stack's problems. Also handles the request that dismisses the warnings left after
+// the coordinator was restored from a backup.
 
 import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";
@@ -42,7 +43,7 @@ export function statusHandlers(deps: ApiDependencies): Handlers<typeof contract>
 
 export function clusterViews(deps: ViewDependencies): ClusterViews {
   const world = deps.backend.world();
-  // `pause` is set while the coordinator has paused all changes, because too few nodes accept it.
+  // `pause` is set while the coordinator has paused all changes, because too few nodes accept this coordinator.
   const coordinatorPauses = new Map(
     [...world.state.node.values()].map(({ id }) => [String(id), deps.backend.nodeSessionStatus(id).pause]),
   );

@@ -1,6 +1,7 @@
-// Counts for each token the layers that it has uploaded and that belong to no image yet. It refuses an upload above the
-// token's limit before a byte is read, and deletes the layers when the token ends. The counts are in memory: after a
-// restart, older layers count for nobody, and are deleted after a day like those of any interrupted push.
+// Counts each token's uploaded layers that belong to no image yet. An upload that would exceed the token's limit is
+// refused before a byte is read. The layers are deleted when the token expires or is revoked. The counts are in memory.
+// So after a restart, older layers count against no token. Like the layers of any interrupted push, they are deleted
+// after a day.
 
 import { isAllowed, stackOfScopes } from "../auth/roles.ts";
 import { limitSettingsOf } from "../core/commands/limits.ts";
@@ -38,12 +39,12 @@ export class UploadQuotas {
     this.#options = options;
   }
 
-  /** Runs an upload. It counts with its declared size while it runs, and then with the bytes that were stored. */
+  /** Runs an upload. Its declared size counts against the quota while it runs. Afterwards, the stored bytes count. */
   async run(actor: Actor, blob: ImageBlob, upload: () => Promise<void>): Promise<void> {
     this.#checkLimit(actor, blob);
     const { files } = this.#uploaderOf(actor);
     const running = { bytes: blob.sizeBytes, atMs: this.#backend.nowMs() };
-    // A second request for a running upload is refused by the store, and must not change what the first one counts.
+    // The store refuses a second request for a running upload. That request must not change the first request's count.
     if (this.#backend.blobs.isReceiving(blob.digest)) return await upload();
     files.set(blob.digest, running);
     try {
@@ -54,7 +55,7 @@ export class UploadQuotas {
     }
   }
 
-  /** Counts stored layers that a push relies on, because they are kept for it even if their image is removed. */
+  /** Counts the stored layers that a push reuses. They are kept for the push even if their image is removed. */
   async relyOn(actor: Actor, digests: readonly string[]): Promise<void> {
     const { blobs } = this.#backend;
     for (const digest of new Set(digests)) {
@@ -95,7 +96,10 @@ export class UploadQuotas {
       .reduce((sum, [, { bytes }]) => sum + Math.max(bytes, MIN_FILE_BYTES), 0);
   }
 
-  /** Callers ask for each file or token, and a push can finish between two files. So the set is kept for one revision. */
+  /**
+   * Cached, because this is called for each file or token. The cache lasts only until the state changes, because a push
+   * can finish between two calls.
+   */
   #digestsInImages(): ReadonlySet<string> {
     const revision = this.#backend.revision();
     if (this.#inImages?.revision !== revision) {
@@ -129,7 +133,7 @@ export class UploadQuotas {
     });
   }
 
-  /** Deletes the files of tokens that have ended, unless an image or another push needs them. */
+  /** Deletes the files of expired or revoked tokens, unless an image or another push needs them. */
   async #dropEndedUploads(): Promise<void> {
     const { blobs } = this.#backend;
     for (const [id, { actor, files }] of this.#uploaders) {

@@ -1,5 +1,6 @@
-// Slows down repeated logins. Each key, such as a client's address, has a few free attempts. After those, the wait
-// between attempts doubles, up to a minute. Keys do not affect each other, so one client cannot lock out the others.
+// Slows down repeated logins. Each key, such as a client's address, has a few attempts without a wait. After those,
+// the wait between attempts doubles, up to a minute. Keys do not affect each other, so one client cannot lock out the
+// others.
 
 export const FREE_ATTEMPTS = 5;
 const FIRST_WAIT_MS = 2_000;

@@ -1,7 +1,7 @@
 // Creates and parses the recovery key, and uses it to encrypt and decrypt backups of the coordinator's state. Error
 // messages call such a backup a "copy". The nodes store these backups but do not have the key. So an attacker with root
-// on one node cannot use the backup there to control the other nodes. Users write the key down, so it has no letters
-// that look like digits.
+// on one node cannot use the backup there to control the other nodes. Users write the key down, so the key has no
+// letters that look like digits.
 
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { DavitError } from "../core/model/errors.ts";

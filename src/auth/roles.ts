@@ -1,4 +1,5 @@
-// Maps each role to its scopes, and checks whether scopes allow a requested kind of access. Pure.
+// Maps each role to its scopes (the permissions signed into a token), and checks whether scopes allow a requested kind
+// of access. A confined token may see and change only the stacks that match one name or pattern. Pure.
 
 import type { Role, UserToken } from "../core/model/records.ts";
 import { matchesStack } from "../core/model/stack-name.ts";
@@ -21,14 +22,15 @@ export function scopesOfRole(role: Role, stack?: string): readonly string[] {
 }
 
 /**
- * Returns the scopes of a token. A confined token has one more than its role. Earlier releases do not know that scope,
- * so they find that the signed scopes differ from the record's, and refuse the token instead of leaving it unconfined.
+ * Returns the scopes of a token. A confined token has one more scope than its role. Earlier releases do not know that
+ * scope, so they find that the signed scopes differ from the scopes of the stored token. They then refuse the token
+ * instead of treating it as unconfined.
  */
 export function scopesOfToken({ role, stack, confined }: UserToken): readonly string[] {
   return [...scopesOfRole(role, stack), ...(confined === true ? [`${CONFINED_PREFIX}${stack}`] : [])];
 }
 
-/** Returns the name or pattern of the stacks that these scopes are confined to, if they are. */
+/** Returns the name or pattern of the stacks that these scopes are confined to, or undefined if unconfined. */
 export function confinementOfScopes(scopes: readonly string[]): string | undefined {
   return scopes.find((scope) => scope.startsWith(CONFINED_PREFIX))?.slice(CONFINED_PREFIX.length);
 }

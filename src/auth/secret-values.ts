@@ -22,8 +22,9 @@ export function createSecretEncrypter(key: Uint8Array): EncryptSecret {
 }
 
 /**
- * Returns the default password of volume backups. It is derived from the cluster's key, so a coordinator that was restored
- * from a backup older than the password generates the same one. It is hex-encoded, so that a person can type it.
+ * Returns the default password of volume backups. The password is derived from the cluster's key. So a coordinator
+ * generates the same password even if it was restored from a backup made before the password existed. The password is
+ * hex-encoded, so that a person can type it.
  */
 export function deriveBackupPassword(key: Uint8Array): Uint8Array {
   return Buffer.from(createHmac("sha256", key).update(BACKUP_PASSWORD_LABEL).digest("hex"));

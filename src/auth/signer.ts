@@ -1,4 +1,4 @@
-// Implements the Signer interface with jose: signs compact JWTs with the issuer's newest key. Keys are read on every
+// Implements the Signer interface with jose: signs compact JWTs with the newest signing key. Keys are read on every
 // call, so key rotation needs no restart.
 
 import { importJWK, type JWK, SignJWT } from "jose";

@@ -62,7 +62,7 @@ export class UserTokenCache {
 
 /**
  * Returns why a token is no longer valid, as the end of a sentence ("was revoked"), or undefined if it is still valid.
- * `scopes` are the scopes it had when it was accepted.
+ * `scopes` are the scopes that the token had when it was accepted.
  */
 export function invalidationReason(record: UserToken | undefined, scopes: string, nowMs: number): string | undefined {
   if (record === undefined || record.revokedAtMs !== undefined) return "was revoked";

@@ -17,10 +17,10 @@ import { renewalIdOf } from "./inspect.ts";
 import { certificateRequest } from "./x509.ts";
 
 const REQUEST_TIMEOUT_MS = 30_000;
-/** Timeout for polling an authorization or order. Validation takes seconds; a stuck order is retried later. */
+/** Timeout for polling an authorization or an order. Validation takes seconds; a stuck order is retried later. */
 const POLL_TIMEOUT_MS = 120_000;
 const POLL_INTERVAL_MS = 1_000;
-/** How long renewal advice is valid if the server sends no Retry-After. Let's Encrypt uses the same value. */
+/** How long a suggested renewal window is valid if the server sends no Retry-After. Same value as Let's Encrypt. */
 const DEFAULT_RENEWAL_INFO_TTL_MS = 6 * 3_600_000;
 /**
  * Maximum attempts of a request whose nonce is rejected. A server may reject a nonce at any time; its error response

@@ -11,7 +11,7 @@ const GLOBAL_FLAGS: ReadonlyMap<string, string> = new Map([
     (flag) => [flag, flag] as const,
   ),
 ]);
-/** The commands that read a whole Compose file. Their flag for the stack's name is --name. */
+/** The commands that read a whole Compose file. Their flag for the stack's name is `--name`. */
 const FILE_COMMANDS = ["deploy", "export", "stack config"];
 const PROJECT_COMMANDS = "ps logs exec run cp port-forward restart stop start down".split(" ");
 
@@ -21,8 +21,8 @@ const SET_IN_FILE = "set it in the Compose file, and run davit deploy";
 const USE_JSON = "use --json";
 
 /**
- * For each davit command, the Docker Compose flags that it does not support. Each inner key lists flags separated by
- * spaces, and its value says what to do instead.
+ * For each davit command, the Docker Compose flags that the command does not support. Each inner key lists flags
+ * separated by spaces, and its value says what to do instead.
  */
 const UNSUPPORTED_FLAGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   deploy: {

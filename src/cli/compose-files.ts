@@ -1,5 +1,5 @@
-// Finds and loads the Compose files of a command: the files given with -f, or else the default file in the current
-// directory or the nearest parent, and its override file. Reports all problems together.
+// Finds and loads the Compose files of a command: the files given with `-f`. Without `-f`, loads the default file and
+// its override file from the current directory or the nearest parent that has one. Reports all problems together.
 
 import { existsSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -68,7 +68,7 @@ export type ComposeFlags = {
   readonly profile?: readonly string[];
   readonly projectDirectory?: string;
 };
-/** The profiles of the requested services are active. */
+/** Loading also activates the profiles of the services in `requestedServices`. */
 type LoadOptions = ComposeFlags & { readonly requestedServices?: readonly string[] };
 
 const DEFAULT_FILE_NAMES = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];

@@ -1,5 +1,5 @@
 // Parses the address of a coordinator and creates a client for it. An address is a socket path,
-// ssh://…, ssh+token://… or http(s)://…. A primary and its standby are given as a list with commas.
+// ssh://…, ssh+token://… or http(s)://…. A primary coordinator and its standby are given as a comma-separated list.
 
 import { accessSync, constants, existsSync } from "node:fs";
 import { homedir } from "node:os";
@@ -17,6 +17,7 @@ import findSocketScript from "./find-socket.sh" with { type: "text" };
 export type CoordinatorAddress =
   | { readonly kind: "socket"; readonly path: string }
   | { readonly kind: "url"; readonly url: string }
+  // An ssh+token:// address: requests go through SSH, and need a token.
   | { readonly kind: "relay"; readonly target: string }
   | { readonly kind: "ssh"; readonly target: string; readonly path: string };
 

@@ -65,7 +65,7 @@ export interface CliContext extends CommandContext {
   readonly isCoordinatorLocal: () => boolean;
   /**
    * Returns a way to run commands as root on the coordinator's machine, or undefined if only its HTTP API is reachable.
-   * Of several addresses it takes the first that works. From then on, `client` uses only that one.
+   * If the cluster has several addresses, uses the first that works. From then on, `client` uses only that address.
    */
   readonly openCoordinatorHost: (sudoPassword?: string) => Promise<CoordinatorHost | undefined>;
   /** Returns the restorer, which creates this machine's coordinator data from a backup. */
@@ -79,7 +79,10 @@ export interface CliContext extends CommandContext {
   readonly writeStdoutBytes: ((bytes: Uint8Array) => Promise<void>) | undefined;
   /** Streams standard input. Undefined if standard input is a terminal. */
   readonly readStdinBytes: (() => AsyncIterable<Uint8Array>) | undefined;
-  /** Streams standard input from its start, any number of times. Returns undefined unless it is a regular file. */
+  /**
+   * Streams standard input from its start, any number of times. Returns undefined unless standard input is a regular
+   * file.
+   */
   readonly openStdinFile: () => AsyncIterable<Uint8Array> | undefined;
   /** Reads all of standard input as text. Rejects with `too_large` after a few megabytes. */
   readonly readStdin: () => Promise<string>;

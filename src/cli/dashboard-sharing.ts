@@ -1,5 +1,5 @@
-// Defines the `davit dashboard` commands that share the dashboard with colleagues: they enable it at a host name of the
-// ingress, show its state, create invitation links, and disable it.
+// Defines the `davit dashboard` commands that share the dashboard with colleagues. The commands enable the dashboard at
+// a host name of the ingress, show its state, create invitation links, and disable the dashboard.
 
 import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../client/types.ts";

@@ -135,7 +135,7 @@ const jobHistory = buildCommand<{ readonly json: boolean }, [string], CliContext
 
 /**
  * Renders the table of runs. `wanted` is the number of tasks that must complete. `missed` counts the earlier scheduled
- * times that passed without a run. If it is 3, the CAUSE column shows "scheduled (3 missed)".
+ * times that passed without a run. If `missed` is 3, the CAUSE column shows "scheduled (3 missed)".
  */
 export function renderRuns(runs: readonly RunView[], nowMs: number): string {
   const rows = runs.map((run) => [

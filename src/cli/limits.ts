@@ -1,4 +1,4 @@
-// Defines `davit limits`, which shows how much stacks and tokens use of their limits, and lets an admin change them.
+// Defines `davit limits`, which shows the limits and the usage of stacks and tokens. An admin can change the limits.
 
 import { buildCommand } from "@stricli/core";
 import { parseBytes } from "../compose/spec/values.ts";
@@ -8,7 +8,7 @@ import { formatAmount, LIMIT_NAMES, type LimitName, LIMITS } from "../core/model
 import { type CliContext, JSON_FLAG, printJson, printResult } from "./context.ts";
 import { renderTable } from "./render/table.ts";
 
-/** A smaller size is probably a number whose unit was forgotten. */
+/** A user who gives a smaller size has probably forgotten the unit. */
 const MIN_BYTES = 1024;
 
 type NewLimit = number | "default";

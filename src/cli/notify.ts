@@ -1,5 +1,5 @@
 // Defines the `davit notify` commands, which manage the channels to which the coordinator reports problems. A channel's
-// address is a secret: it is never shown again, and no error quotes an argument that may be an address.
+// address is a secret: davit never shows the address again, and no error quotes an argument that may be an address.
 
 import { resolve } from "node:path";
 import { buildCommand } from "@stricli/core";

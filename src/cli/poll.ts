@@ -1,7 +1,7 @@
 // Helpers for commands that wait. `poll` repeats a request until `isDone` accepts the result or the timeout expires.
-// `waitForOperation` also prints progress lines and retries while the coordinator restarts. In `waitForOperation`, Ctrl-C
-// stops the waiting but not the operation. The code in `wait.ts` reads a stream instead of polling, but shares the
-// Ctrl-C and retry helpers.
+// `waitForOperation` also prints progress lines and retries while the coordinator restarts. In `waitForOperation`,
+// Ctrl-C stops the waiting but not the operation. The code in `wait.ts` reads a stream instead of polling, but shares
+// the Ctrl-C and retry helpers.
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { type CliContext, printInfo, delay } from "./context.ts";
@@ -37,7 +37,7 @@ export async function poll<Value>(
 type BackgroundOperation = {
   /** The operation's name in messages, such as "the drain". */
   readonly operation: string;
-  /** The command that shows its progress. */
+  /** The command that shows the operation's progress. */
   readonly progressCommand: string;
 };
 

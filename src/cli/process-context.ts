@@ -14,7 +14,7 @@ import type { CliContext, StreamName, Terminal } from "./context.ts";
 /** The size to assume if a terminal does not report one. */
 const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
 
-/** The size limit of a Compose file. Secrets, passwords and tokens are smaller. */
+/** The size limit of a Compose file. Other input (secrets, passwords and tokens) is smaller. */
 const MAX_STDIN_BYTES = 2 * 1024 * 1024;
 
 const UNUSED_TOKEN_WARNING =

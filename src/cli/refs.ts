@@ -65,8 +65,8 @@ export const completeScaleArguments = createCompleter(async (client) =>
 );
 
 /**
- * Creates a completer from a function that lists names. It returns no names if the request fails or times out, because
- * completion must not print errors.
+ * Creates a completer from a function that lists names. The completer returns no names if the request fails or times
+ * out, because completion must not print errors.
  */
 export function createCompleter(
   listNames: (client: DavitClient, context: CliContext) => Promise<readonly string[]>,

@@ -30,7 +30,8 @@ const registryLogin = buildCommand<LoginFlags, [string], CliContext>({
     const client = await this.client();
     const view = await client("PUT /v1/registries/{host}", { host, body: { username, password } });
     printResult(this, `nodes now log in to ${view.host} as ${view.username}`);
-    // Confined tokens now need a grant for the registry's images. An earlier coordinator has no grants.
+    // After this login, a confined token (one that sees only its own stack) needs a grant, which is an admin's
+    // permission, to use the registry's images. The request fails if the coordinator's version is too old for grants.
     const grants = await client("GET /v1/grants").catch(() => []);
     warnOfMissingGrants(
       this,

@@ -1,5 +1,5 @@
-// Decides when a waiting command gives up on a service: when one of its tasks has failed three times in a row for the
-// same reason. Only the command ends; the task keeps restarting. Pure.
+// Decides when a CLI command stops waiting for a service. The command gives up once a task of the service has failed
+// three times in a row for the same reason. Only the command ends; the task keeps restarting. Pure.
 
 import type { ProgressView } from "../contract/system.ts";
 import type { TaskView } from "../contract/tasks.ts";
@@ -22,7 +22,7 @@ export class RepeatedFailures {
   /** Counts new failures and returns the progress. A service that keeps failing is marked as failed in the result. */
   markFailingServices(progress: readonly ProgressView[]): readonly ProgressView[] {
     return progress.map((service) => {
-      // A task may crash only because a service that it calls is not ready yet.
+      // A crash may just mean that the task calls another service that is not ready yet.
       const isOtherServiceStarting = progress.some((other) => other !== service && this.#isStarting(other));
       const counts = this.#newTasks(service).map((task) => ({
         task,

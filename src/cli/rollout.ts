@@ -51,8 +51,8 @@ export function renderRollouts(rollouts: readonly RolloutView[], nowMs: number):
 }
 
 /**
- * Returns the rollout's message, followed by when its next step happens or which command continues it. `keptUntil` is
- * the time until which the old tasks are kept for a rollback.
+ * Returns the rollout's message. Appends the time until the next step, or the command that continues the rollout.
+ * `keptUntil` is the time until which the old tasks are kept for a rollback.
  */
 function describeNextStep(rollout: RolloutView, nowMs: number): string {
   const { message, service, waitsForPromotion, promotesAt, keptUntil } = rollout;

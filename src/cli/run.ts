@@ -63,7 +63,7 @@ function withSanitizedOutput(context: CliContext): CliContext {
     ...context,
     process: { stdout: sanitizedStream("stdout"), stderr: sanitizedStream("stderr"), exitCode: null },
     prompt: (question, options) => {
-      // If the user may have several clusters, the question starts with the one that this command uses.
+      // If the user may have several clusters, the question starts with the name of the cluster in use.
       const cluster = context.cluster.currentIfSelected;
       const prefix = cluster !== undefined && isNamedOrRemote(cluster) ? `[${cluster.name ?? cluster.host}] ` : "";
       return context.prompt(sanitize(prefix + question), options);

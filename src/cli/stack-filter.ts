@@ -11,8 +11,8 @@ export const STACK_FLAG = {
 } as const;
 
 /**
- * Prints that the stack has no `pluralNoun`, or prints `messageWithoutStack` if no stack is given. Throws `not_found` if the
- * stack does not exist.
+ * Prints a message such as "stack shop has no services". If no stack is given, prints `messageWithoutStack` instead.
+ * Throws `not_found` if the stack does not exist.
  */
 export async function printEmptyList(
   context: CliContext,

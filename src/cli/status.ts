@@ -1,5 +1,5 @@
-// Defines `davit status`, which shows the problems that the coordinator has found, and with --verbose the state of its
-// controllers.
+// Defines `davit status`, which shows the problems that the coordinator has found. With `--verbose`, the command also
+// shows the state of the coordinator's controllers (its background loops).
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";

@@ -4,7 +4,8 @@ const LOCAL_TIME = /^(?:(today|yesterday)(?: |$))?(?:([01]?\d|2[0-3]):([0-5]\d)(
 
 /**
  * Returns milliseconds since 1970, or undefined if the text has another form. A day without a time means 00:00.
- * A time without a day means its most recent occurrence or, if `afterMs` is given, its first one after `afterMs`.
+ * A time without a day means the most recent occurrence of that time. If `afterMs` is given, such a time means the
+ * first occurrence after `afterMs` instead.
  */
 export function parseLocalTimeMs(text: string, nowMs: number, afterMs?: number): number | undefined {
   const match = LOCAL_TIME.exec(text);

@@ -83,7 +83,10 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
   },
 });
 
-/** Users expect that of an admin, but not of a deployer for one stack. */
+/**
+ * Warns that a deployer token without `--confined` can become root on the nodes. Users expect root access of an admin,
+ * but not of a deployer for one stack.
+ */
 export function warnOfUnconfinedDeployer(context: CliContext, { role, confined }: TokenView): void {
   if (role === "deployer" && confined !== true)
     printInfo(

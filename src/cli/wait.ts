@@ -1,5 +1,5 @@
 // Waits for services to converge (reach their desired state) and shows their progress. The wait also ends on a failure,
-// a timeout or Ctrl-C. Then it prints what the user can do next.
+// a timeout or Ctrl-C. In those cases, the command prints what the user can do next.
 
 import type { ServiceView } from "../contract/services.ts";
 import type { ProgressView } from "../contract/system.ts";
@@ -20,7 +20,7 @@ export type AwaitedService = {
   readonly name: string;
   /**
    * The version and mode right after this command's change. If set, the wait fails when a later change has replaced
-   * them.
+   * this version or mode.
    */
   readonly expected?: Pick<ServiceView, "version" | "mode">;
   /**
@@ -60,7 +60,7 @@ export const WAIT_FLAGS = {
   },
 } as const;
 /**
- * The --timeout flag of commands that wait for a volume transfer. It has no default, so without it the wait for the
+ * The --timeout flag of commands that wait for a volume transfer. It has no default. Without the flag, the wait for the
  * transfer has no time limit.
  */
 export const TRANSFER_TIMEOUT_FLAG = {
@@ -142,7 +142,7 @@ export async function waitForServices(
 
 /**
  * Treats rollbacks from earlier updates as successes. The coordinator keeps reporting an automatic rollback as a
- * failure until the service's next change, even to commands that did not cause it.
+ * failure until the service's next change, even to commands that did not cause the rollback.
  */
 async function acceptEarlierRollbacks(
   context: CliContext,

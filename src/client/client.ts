@@ -46,10 +46,10 @@ const CHANNEL_TEST_TIMEOUT_MS = 60_000;
 /** Timeout for requests that resolve image tags. The coordinator waits up to 10 s for slow nodes and registries. */
 const IMAGE_LOOKUP_TIMEOUT_MS = 30_000;
 
-/** The coordinator finishes copying an image's layers to its standby before it answers. */
+/** Timeout for adding an image. The coordinator copies the image's layers to its standby before it answers. */
 const LAYER_COPY_TIMEOUT_MS = 110_000;
 
-/** The agents of a primary and its standby hash a large binary, for which they get 60 s. */
+/** Timeout for listing the primary coordinator and its standby. Their agents get 60 s to hash a large binary. */
 const MEMBERS_TIMEOUT_MS = 70_000;
 
 const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([

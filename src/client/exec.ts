@@ -35,8 +35,8 @@ export interface ExecStream {
   end(): void;
   resize(cols: number, rows: number): void;
   /**
-   * Sets the listener that receives each output chunk, in order. Call it right after opening; output is buffered until
-   * then.
+   * Sets the listener that receives each output chunk, in order. Call this method right after the stream opens. Until
+   * then, output is buffered.
    */
   onOutput(receive: (stream: "stdout" | "stderr", bytes: Uint8Array) => void): void;
   /** Pauses or resumes the output, for backpressure. */
@@ -138,7 +138,7 @@ class ExecFrameHandler {
       this.#resolveExit = resolve;
       this.#rejectExit = reject;
     });
-    // avoid an unhandled rejection if the caller never awaits `exited`
+    // Avoid an unhandled rejection if the caller never awaits `exited`.
     this.exited.catch(() => undefined);
   }
 

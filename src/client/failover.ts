@@ -11,14 +11,14 @@ export type FailoverOptions = {
   readonly nowMs: () => number;
   /** Resolves after the delay, or when the signal aborts. */
   readonly pause: (delayMs: number, signal: AbortSignal | undefined) => Promise<void>;
-  /** Gets a sentence for the user when a request begins to wait for a primary. */
+  /** Called with a message for the user when a request begins to wait for a primary. */
   readonly onWait?: ((message: string) => void) | undefined;
 };
 
-/** How long a request is repeated. The standby of a primary with a hanging disk takes over after about 7 s. */
+/** How long a request is repeated. If the primary's disk hangs, the standby takes over after about 7 s. */
 const RETRY_TIMEOUT_MS = 15_000;
 const RETRY_DELAY_MS = 500;
-/** How long an address has for the health check before the next one is asked too. */
+/** How long to wait for the health check of one address before the next address is checked too. */
 const NEXT_ADDRESS_DELAY_MS = 1_000;
 const HEALTH_CHECK = { method: "GET", path: "/v1/health" } as const;
 
@@ -53,14 +53,15 @@ async function repeat<Result>(
     let isSent = false;
     try {
       const { transport, noPrimaryError } = await choose();
-      // An archive can be read only once, so it is not sent to a member that would refuse it.
+      // An archive can be read only once, so it is not sent to a coordinator that would refuse it.
       if (call.archive !== undefined && noPrimaryError !== undefined) throw noPrimaryError;
       isSent = true;
       return await run(transport);
     } catch (error) {
       if (error instanceof NoAnswerError && !isRead) throw unknownOutcomeError(error);
       const isRefused = hasNoPrimary(error) && !(isSent && call.archive !== undefined);
-      // During a takeover, both addresses may be closed for a moment. Without a sign of one, they are more likely wrong.
+      // During a takeover, both addresses may be closed for a moment. If nothing has indicated a takeover, closed
+      // addresses are more likely to be wrong.
       const isTakeoverRunning = !isSent && deadlineMs !== undefined;
       if (!(isRefused || isTakeoverRunning || error instanceof NoAnswerError) || call.signal?.aborted === true)
         throw error;
@@ -75,8 +76,8 @@ async function repeat<Result>(
 type Choice = { readonly transport: Transport; readonly noPrimaryError?: unknown };
 
 /**
- * Resolves with the first transport that has a primary, or else with one that answers at all. A cluster without nodes is
- * the last choice, because a member that has lost its data starts one.
+ * Resolves with the first transport that has a primary, or else with any transport that answers. A coordinator whose
+ * cluster has no nodes is the last choice, because a coordinator that has lost its data starts a new, empty cluster.
  */
 async function findAnswering(transports: readonly Transport[], { pause }: FailoverOptions): Promise<Choice> {
   const abort = new AbortController();

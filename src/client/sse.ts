@@ -41,8 +41,8 @@ function parseBlock(block: string): ServerEvent[] {
 }
 
 /**
- * Yields the events of a response until it ends. An abort ends it without an error. A `problem` event or a broken
- * connection throws.
+ * Yields the events of a response until the response ends. Returns without an error if `signal` aborts. Throws on a
+ * `problem` event or a broken connection.
  */
 export async function* readEvents(
   message: IncomingMessage,

@@ -31,7 +31,10 @@ export type ClientOptions = {
   readonly headersTimeoutMs?: number;
   /** Appears in the server's log and audit trail, for example "davit/1.2.3". */
   readonly userAgent?: string;
-  /** With several targets, gets a sentence for the user when a request begins to wait for a primary. */
+  /**
+   * Called with a message for the user when a request begins to wait for a primary (the active coordinator). Used only
+   * if the client has several targets.
+   */
   readonly onWait?: ((message: string) => void) | undefined;
 };
 
@@ -281,8 +284,8 @@ function headersOf(
     headers["content-length"] = String(payload.length);
   }
   if (call.archive !== undefined) headers["content-type"] = "application/x-tar";
-  // With "close", the server would end the connection right after it has refused an upload. The client's next write would
-  // then fail before it has read the reason.
+  // With "close", the server would end the connection right after it has refused an upload. The client's next write
+  // would then fail before the client has read the reason.
   if (headers["upgrade"] === undefined) headers["connection"] = call.archive === undefined ? "close" : "keep-alive";
   return headers;
 }

@@ -49,7 +49,7 @@ export interface DavitClient extends CallRoute {
     onProgress: (progress: JoinProgress) => void,
     signal?: AbortSignal,
   ): Promise<void>;
-  /** Resolves when the standby coordinator is installed. It pairs with the primary a little later. */
+  /** Resolves when the standby coordinator is installed. The standby pairs with the primary a little later. */
   addStandby(request: StandbyRequest, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
   removeStandby(ref: string, onProgress: (progress: JoinProgress) => void): Promise<NodeView>;
   /** Streams the data of a volume as a tar archive. Throws if the archive is truncated. */

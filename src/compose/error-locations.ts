@@ -17,7 +17,7 @@ export function withSourceLocations(error: unknown, stack: string, mergedCompose
   // A single problem has the same hint as the error, so do not print it twice.
   const shownDetails = firstDetail !== undefined && otherDetails.length === 0 ? [withoutHint(firstDetail)] : details;
   const count = `${details.length} ${details.length === 1 ? "problem" : "problems"}`;
-  // Only the message says that the token is the cause.
+  // Keep the message of a `forbidden` error, because the details do not say that the user's token is the cause.
   const message = code === "forbidden" ? error.message : `cannot deploy ${stack}: ${count}`;
   return new DavitError(code, message, {
     kind,
@@ -41,7 +41,7 @@ function coordinatorNamesOf(section: string, key: string, node: ComposeNode, sta
 }
 
 /**
- * Adds the file location to one detail. Its `where` is a full service name, or a name prefixed with "volumes.",
+ * Adds the file location to one detail. `detail.where` is a full service name, or a name prefixed with "volumes.",
  * "networks." or "secrets.".
  */
 function withLocation(detail: ErrorDetail, stack: string, mergedCompose: MapNode): ErrorDetail {

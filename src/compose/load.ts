@@ -169,8 +169,8 @@ function readContextName(reader: ComposeReader, merged: MapNode): string | undef
 }
 
 /**
- * Reports an empty `x-davit.context`. It may come from an unset variable, and ignoring it would allow a deployment to
- * the wrong cluster.
+ * Reports an empty `x-davit.context`. The empty value may come from an unset variable. Ignoring it would allow a
+ * deployment to the wrong cluster.
  */
 function reportEmptyContext(reader: ComposeReader, { at }: ComposeNode): undefined {
   return reader.reportProblem(at, "x-davit.context", "is empty: write the name of a context, or remove the key");

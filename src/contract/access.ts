@@ -30,9 +30,12 @@ const tokenRequestSchema = z
   .strictObject({
     name: z.string(),
     role: z.enum(["admin", "deployer", "viewer"]),
-    /** Limits a deployer token to one stack. A confined token may be a viewer, and have a pattern such as `shop-pr*`. */
+    /**
+     * Limits a deployer token to one stack. With `confined`, the role may also be `viewer`, and the value may be a
+     * pattern such as `shop-pr*`.
+     */
     stack: optional(z.string()),
-    /** The token sees and changes only its stacks, and can use only what these are granted. */
+    /** The token sees and changes only its own stacks. It can use only what an admin has granted to those stacks. */
     confined: optional(z.boolean()),
     /** Default: 90 days. */
     expiresInSeconds: optional(z.number()),

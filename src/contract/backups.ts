@@ -21,7 +21,10 @@ export const volumeBackupSchema = z
     bytes: optional(integer),
     /** Warnings about backup settings that had no effect in the last backup. Absent if there are none. */
     warnings: optional(z.array(text)),
-    /** Set while old backups are kept because most of the volume's data was deleted, rewritten or replaced with an older copy. */
+    /**
+     * Set if most of the volume's data was deleted, rewritten or replaced with an older copy. While this field is set,
+     * davit removes no old backups.
+     */
     hasShrunk: optional(z.literal(true)),
     /** The reasons why backups cannot work with the current settings. Absent if none is known. */
     obstacles: optional(z.array(text)),
@@ -69,7 +72,7 @@ const snapshotSchema = z
     bytes: optional(integer),
     /** Set if the snapshot is from a failed backup and lacks files that could not be read. */
     isIncomplete: optional(z.literal(true)),
-    /** Set if the snapshot may have data that the volume lacks, so that `keep` does not remove it. */
+    /** Set if the snapshot may have data that the volume lacks. The retention policy (`keep`) does not remove it. */
     isKept: optional(z.literal(true)),
   })
   .openapi("VolumeSnapshot");

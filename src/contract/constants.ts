@@ -1,5 +1,5 @@
 // Defines the constants and limits that the API schemas share with the rest of the code. This file imports no package,
-// so the agent and the CLI can load it at run time. From the other files in `src/contract`, they import only types.
+// so the agent and the CLI can load it at run time. They import only types from the other files in `src/contract`.
 
 export const NODE_CONDITIONS = ["engine", "disk", "memory", "mesh", "ingress"] as const;
 export const DEPENDENCY_CONDITIONS = ["service_started", "service_healthy", "service_completed_successfully"] as const;
@@ -53,8 +53,8 @@ export type TaskState = (typeof TASK_STATES)[number];
 /** The states of a rollout. In "watching", all new tasks are healthy and are still being monitored for failures. */
 export const ROLLOUT_STATES = [
   /**
-   * New tasks run beside all the old tasks until the rollout is promoted. The new tasks are the canaries, or the full
-   * new set in a blue-green rollout.
+   * New tasks run beside all the old tasks until the rollout is promoted (allowed to continue). The new tasks are the
+   * canaries, or the full new set in a blue-green rollout.
    */
   "trial",
   /** Blue-green: the new tasks receive the traffic, and the old ones are kept for a rollback. */
@@ -90,12 +90,12 @@ export type ErrorKind =
   | "no_space_for_both"
   /** A backup was refused, because a new or empty volume could displace earlier backups. */
   | "backup_refused"
-  /** The coordinator that got the request is not the primary, and reaches none. Nothing was done. */
+  /** The coordinator that got the request is not the primary, and cannot reach a primary. Nothing was done. */
   | "no_primary";
 
 /**
- * Why an attempt of a task has ended. `image_unknown` means that the registry lacks or denies the image, which is the
- * same on every node. `container_runtime` is a failure to start that comes from runc or containerd.
+ * Why an attempt of a task has ended. `image_unknown` means that the registry lacks the image or denies access, so
+ * the pull fails on every node. `container_runtime` means that runc or containerd failed to start the container.
  */
 export const TASK_FAILURE_CAUSES = [
   "image_unknown",
@@ -140,7 +140,10 @@ export type ErrorCode =
 export const LIMIT_NAMES = ["tasks", "ports", "routes", "volumes", "specifications", "images", "uploads"] as const;
 export type LimitName = (typeof LIMIT_NAMES)[number];
 
-/** Starts the IDs of configs that a viewer sees. Unlike the real IDs, they cannot be computed from the contents. */
+/**
+ * The prefix of the config IDs that users with the role `viewer` see. Unlike the real IDs, these IDs cannot be computed
+ * from a config's content.
+ */
 export const REDACTED_ID_PREFIX = "keyed:";
 
 /** The values of `node.role` in placement constraints. A role has no other effect. */

@@ -124,8 +124,8 @@ export const secretInputSchema = z.strictObject({
 });
 
 /**
- * A command that runs in a task's container, beside its main process. It runs at least once: if the agent dies
- * meanwhile, the command runs again.
+ * A command that runs in a task's container, beside its main process. The command may run more than once: if the
+ * agent dies while the command runs, the command runs again.
  */
 const hookSchema = z.strictObject({
   argv: texts.min(1),

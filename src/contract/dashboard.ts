@@ -31,7 +31,7 @@ export type DashboardView = Infer<typeof dashboardSchema>;
 const dashboardRequestSchema = z
   .strictObject({
     host: shortText,
-    /** As for ingress routes, but without `off`. Default: `auto`. */
+    /** Accepts the same values as `tls` of an ingress route, except `off`. Default: `auto`. */
     tls: optional(z.union([z.enum(["auto", "internal"]), z.strictObject({ certificate: shortText })])),
   })
   .openapi("DashboardRequest");

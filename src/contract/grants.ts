@@ -1,4 +1,5 @@
-// Defines the API schemas and endpoints for grants, which say what confined tokens may use beyond their stack's own.
+// Defines the API schemas and endpoints for grants. A confined token may use only the resources of its own stacks. A
+// grant permits a stack one more thing, such as a host name or a published port.
 
 import { z } from "@hono/zod-openapi";
 import { endpoint } from "./endpoint.ts";
@@ -10,7 +11,7 @@ const stackGrantsSchema = z
     /** The name of a stack, or a pattern such as `shop-pr*`. */
     stack: text,
     grants: z.array(text),
-    /** The grants that the deployed stack needs and lacks. Until it has them, confined tokens cannot change it. */
+    /** The grants that the deployed stack needs and lacks. While any is missing, confined tokens cannot change it. */
     missing: z.array(text),
   })
   .openapi("StackGrants");

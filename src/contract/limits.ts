@@ -14,13 +14,13 @@ const limitsSchema = z
         name: z.enum(LIMIT_NAMES),
         /** A count, or bytes. */
         limit: integer,
-        /** What the requested stack uses. For a request without a stack, the most that any stack or token uses. */
+        /** The usage of the requested stack. If the request names no stack, the highest usage of any stack or token. */
         used: integer,
-        /** The stack, or for `uploads` the token, that uses this much. */
+        /** The stack whose usage `used` shows. For the limit `uploads`, this is a token instead of a stack. */
         usedBy: optional(text),
       }),
     ),
-    /** The limits that an admin has set and that concern the request. Without `stack`, they are for all stacks. */
+    /** The limits, set by an admin, that apply to the request. An entry without `stack` applies to all stacks. */
     settings: z.array(z.object({ stack: optional(text), name: z.enum(LIMIT_NAMES), limit: integer })),
   })
   .openapi("Limits");

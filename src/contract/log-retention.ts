@@ -1,4 +1,4 @@
-// Defines the API schemas and endpoints for the limits on the logs that nodes keep of removed containers.
+// Defines the API schemas and endpoints for log retention: the age and size limits for logs of removed containers.
 
 import { z } from "@hono/zod-openapi";
 import { endpoint } from "./endpoint.ts";

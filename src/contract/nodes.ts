@@ -13,8 +13,8 @@ import type { Problem } from "./problem.ts";
 const availability = z.enum(["active", "pause", "drain"]);
 
 /**
- * A node in API responses. `presence` is its reachability: "silent" means that it is not responding but does not count
- * as lost yet. The mesh is the overlay network between the nodes.
+ * A node in API responses. `presence` is the node's reachability: "silent" means that the node is not responding but
+ * does not count as lost yet. The mesh is the overlay network between the nodes.
  */
 const nodeSchema = z
   .object({
@@ -71,7 +71,7 @@ const nodeSchema = z
       ]),
     ),
     /**
-     * Set if the node refuses this coordinator because it has accepted another coordinator. The message includes the
+     * Set if the node has accepted another coordinator and therefore refuses this one. The message includes the
      * command that fixes the problem.
      */
     refusal: optional(text),
@@ -150,9 +150,9 @@ const removedNodeSchema = z
     removedAt: z.iso.datetime(),
     /** `cleaning`: the agent and containers may still be on the host. They are removed when the host is reachable. */
     state: z.enum(["clean", "cleaning", "given_up"]),
-    /** Why the host is not cleaned up yet. Empty if it is. */
+    /** Why the host is not cleaned up yet. Empty if the host is clean. */
     message: text,
-    /** Names of volumes whose data is on its host. */
+    /** Names of volumes whose data is on the removed node's host. */
     volumes: z.array(text),
   })
   .openapi("RemovedNode");
@@ -197,7 +197,7 @@ const joinRequestSchema = z
     jump: z.array(z.strictObject({ user: shortText, host: shortText, port })).max(8),
     /** OpenSSH known_hosts lines that the client already trusts, for the host and its jump hosts. */
     knownHosts: z.array(z.string().max(32_768)).max(10_000),
-    /** Accept an unknown host key, which is then shown and pinned. A changed key is always refused. */
+    /** Accept an unknown host key, which is then shown and saved for later logins. A changed key is always refused. */
     acceptNewHostKey: z.boolean(),
     sudoPassword: optional(z.string().max(1_024)),
     /**
@@ -268,7 +268,8 @@ const nodePatchSchema = z
     labels: optional(patchMap),
     address: optional(z.strictObject({ host: shortText, port })),
     /**
-     * The fingerprint of a new SSH host key of the node or of one of its jump hosts. The coordinator logs in to check it.
+     * The fingerprint of a new SSH host key of the node or of one of its jump hosts. The coordinator logs in to check
+     * the fingerprint.
      */
     hostKeyFingerprint: optional(
       z.string().regex(/^SHA256:[A-Za-z0-9+/]{43}$/, "must be 'SHA256:' followed by 43 characters"),

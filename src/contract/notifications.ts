@@ -1,5 +1,6 @@
 // Defines the API schemas and endpoints for notification channels and for the messages that davit has sent to them. A
-// channel's address is a secret, so no response contains it.
+// channel is a destination for messages, such as a webhook or a mailbox. A channel's address is a secret, so no
+// response contains it.
 
 import { z } from "@hono/zod-openapi";
 import { NOTIFICATION_CHANNEL_KINDS } from "./constants.ts";
@@ -10,10 +11,13 @@ import { integer, optional, text, timestamp } from "./response-fields.ts";
 const channelSchema = z
   .object({
     name: text,
-    /** A channel of the kind `ping` gets no messages, but a request each minute while the coordinator works. */
+    /** A channel of the kind `ping` gets no messages. The running coordinator requests its URL each minute. */
     kind: z.enum(NOTIFICATION_CHANNEL_KINDS),
     createdAt: timestamp,
-    /** `unused`: nothing was sent yet. `retrying`: the last attempt failed. `failing`: this is reported as a problem. */
+    /**
+     * `unused`: nothing was sent yet. `retrying`: the last attempt failed. `failing`: davit reports the channel's
+     * failures as a problem of the cluster.
+     */
     state: z.enum(["unused", "ok", "retrying", "failing"]),
     lastDeliveredAt: optional(timestamp),
     /** Why the last attempt failed. */

@@ -43,7 +43,7 @@ export type RolloutView = Infer<typeof rolloutSchema>;
 /** A version is `stable` once it was fully rolled out and its monitor period passed without a failure. */
 const versionSchema = z.object({
   version: integer,
-  /** True if the service should run this version. After a failed update, its tasks may still run another one. */
+  /** True if the service should run this version. After a failed update, its tasks may still run another version. */
   isCurrent: z.boolean(),
   /** The number of running tasks with this version. */
   running: optional(integer),
@@ -58,7 +58,7 @@ const versionSchema = z.object({
   outcome: optional(z.object({ state: rolloutStateSchema, message: text, at: timestamp })),
   /** Set if a manual or automatic rollback has replaced this version. */
   wasRolledBack: optional(z.literal(true)),
-  /** The previous stored version. `changes` lists the differences from it. */
+  /** The number of the previous stored version. `changes` lists how this version differs from that one. */
   comparedTo: optional(integer),
   changes: z.array(text),
 });

@@ -1,5 +1,5 @@
 // Defines the API schemas and endpoints for secrets. Responses contain names and the services that use a secret, but
-// never a value. A secret's `index` is its version counter, which is used as its ETag.
+// never a value. A secret's `index` field is a version counter, and serves as the ETag.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text, timestamp, integer } from "./response-fields.ts";

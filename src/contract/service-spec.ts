@@ -143,11 +143,15 @@ const templateSchema = z.strictObject({
    */
   settleMs: durationMs,
   /**
-   * What a node does with the task when the node is cut off from the coordinator and the lease expires. `keep` leaves
-   * the task running. `stop` stops the task, so that two copies of a replica never run at the same time.
+   * What a node does with the task when the lease expires, which means that the node has been cut off from the
+   * coordinator for too long. `keep` leaves the task running. `stop` stops the task, so that two copies of a replica
+   * never run at the same time.
    */
   onLeaseLost: z.enum(["keep", "stop"]),
-  /** Only with `onLeaseLost: stop`: how long a node runs the task without a lease renewal, from 20 s to 1 h. Default: 60 s. */
+  /**
+   * How long a node runs the task without a lease renewal, from 20 s to 1 h. Default: 60 s. Applies only with
+   * `onLeaseLost: stop`.
+   */
   leaseMs: optional(durationMs),
 });
 export type TaskTemplate = Infer<typeof templateSchema>;
@@ -165,7 +169,7 @@ export const jobSpecSchema = z.strictObject({
   after: texts,
   /** What to do if a run is due while another run is in progress. */
   overlap: z.enum(["forbid", "allow", "replace"]),
-  /** How long after its scheduled time a run may still start. A later run is skipped. */
+  /** How long after its scheduled time a run may still start. A run that misses this deadline is skipped. */
   startingDeadlineMs: durationMs,
   /** A run that takes longer fails; 0 means no limit. */
   timeoutMs: durationMs,
@@ -276,8 +280,8 @@ export const serviceSpecSchema = z
     /** The service's ingress routes, sorted by host, then path. Absent if there are none. */
     ingress: optional(z.array(ingressSpecSchema).max(MAX_ITEMS)),
     /**
-     * How long a lost node must have been silent before its tasks are replaced. If absent, they are replaced as soon as
-     * the node is lost.
+     * How long a lost node must be unresponsive before its tasks are replaced. If absent, the tasks are replaced as
+     * soon as the node is lost.
      */
     replaceAfterMs: optional(durationMs),
     /** Scale down while the service is idle. If absent, all replicas always run. */
@@ -337,8 +341,8 @@ export const volumeSpecSchema = z.strictObject({
   /** The volume was created outside davit. davit uses it but never removes it. */
   external: z.boolean(),
   /**
-   * Gives each replica of a service its own volume. This volume then holds no data and is only the template for those
-   * volumes. If absent, all replicas share this volume.
+   * Gives each replica of a service its own volume. This volume then holds no data and is only the template for the
+   * replicas' volumes. If absent, all replicas share this volume.
    */
   perReplica: optional(z.literal(true)),
   /** Keeps a second, recent copy of the data on another node. */

@@ -76,7 +76,7 @@ const serviceExplainSchema = z
         node: text,
         nodeId: text,
         takes: z.boolean(),
-        /** Why the node is not eligible. Empty if it is. */
+        /** Why the node cannot run the task. Empty if the node can run it. */
         reason: text,
         /** The label that the node lacks, if that is the reason. */
         missingLabel: optional(nodeLabelSchema),
@@ -172,7 +172,9 @@ const changedServiceSchema = z
 const serviceVersionSchema = z.object({
   version: integer,
   hash: text,
+  /** Hash of the task template. Tasks are replaced only if this hash changes. */
   templateHash: text,
+  /** True once the version has been rolled out and its monitor period has passed without a failure. */
   stable: z.boolean(),
   createdAt: timestamp,
   spec: serviceSpecSchema,

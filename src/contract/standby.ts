@@ -9,13 +9,16 @@ import { integer, optional, text } from "./response-fields.ts";
 const standbySchema = z
   .object({
     /**
-     * `none`: there is no standby. `protected`: any one machine may fail. `unprotected`: a primary is active, but its
-     * loss would need a manual takeover. `waiting`: the responding coordinator knows of no active primary.
+     * `none`: there is no standby. `protected`: any one machine may fail. `unprotected`: a primary is active, but if it
+     * fails, a user must start the takeover. `waiting`: the responding coordinator knows of no active primary.
      */
     state: z.enum(["none", "protected", "unprotected", "waiting"]),
-    /** True if each acknowledged change is on both disks. */
+    /** True if each acknowledged change is on the disks of both the primary and the standby. */
     isPaired: z.boolean(),
-    /** The names of the nodes, as far as the responding coordinator knows their roles. */
+    /**
+     * The name of the node that has each role, if the responding coordinator knows it. The witness is the node that
+     * decides which coordinator continues when the two lose contact.
+     */
     primary: optional(text),
     standby: optional(text),
     witness: optional(text),
@@ -36,7 +39,7 @@ const memberSchema = z
     role: z.enum(["primary", "standby"]),
     nodeId: text,
     node: text,
-    /** What runs on that machine. Absent if its agent does not answer. */
+    /** The davit build that runs on this node. Absent if the node's agent does not answer. */
     installation: optional(
       z.object({
         /** The version and the SHA-256 of the running binary. Both are empty if the service does not run. */
@@ -54,9 +57,9 @@ const nodeRef = z.string().min(1).max(255);
 
 const standbyRequestSchema = z
   .strictObject({
-    /** The name or ID of the node that gets the standby, and with it all keys of the cluster. */
+    /** The name or ID of the node that will run the standby. This node receives all keys of the cluster. */
     node: nodeRef,
-    /** The node that breaks ties. Default: davit chooses one. */
+    /** The node that decides which coordinator continues when the two lose contact. Default: davit chooses a node. */
     witness: optional(nodeRef),
   })
   .openapi("StandbyRequest");

@@ -11,7 +11,7 @@ export const healthSchema = z
   .object({
     status: z.literal("ok"),
     revision: integer,
-    /** False for a new cluster, which a coordinator also starts if it has lost its data. */
+    /** False for a new cluster. A coordinator that has lost its data also starts with a new cluster. */
     hasNodes: z.boolean(),
   })
   .openapi("Health");
@@ -32,6 +32,7 @@ export const versionSchema = z
         name: text,
         role: z.enum(["admin", "deployer", "viewer"]),
         stack: optional(text),
+        /** Set if the caller's token may see and change only the stacks that match `stack`. */
         confined: optional(z.literal(true)),
       }),
     ),
@@ -85,7 +86,7 @@ const auditSchema = z
     subject: text,
     outcome: z.enum(["ok", "refused"]),
     message: text,
-    /** Repeated refusals are combined into one entry. `count` is their number, and `firstAt` is when they began. */
+    /** Repeated refusals share one entry. `count` is the number of refusals, and `firstAt` is the time of the first. */
     count: optional(integer),
     firstAt: optional(timestamp),
   })

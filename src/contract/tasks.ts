@@ -39,12 +39,13 @@ export const taskSchema = z
     desiredReason: text,
     state: z.enum(TASK_STATES),
     stateAt: timestamp,
+    /** The number of the current attempt. Each restart of the task's container is a new attempt. */
     attempt: integer,
     /** Why the task is not running normally, for example because it is waiting, has failed, or its node is lost. */
     reason: text,
     /** Why the last attempt ended. Absent once the next attempt runs, unless its health check fails. */
     failureCause: optional(z.enum(TASK_FAILURE_CAUSES)),
-    /** The reason and output of the last failed attempt. They stay while later attempts run. */
+    /** The reason and output of the last failed attempt. Both remain set while later attempts run. */
     lastFailure: optional(z.object({ reason: text, lastOutput: optional(text) })),
     /** Set while the task is being removed from load balancing, before it is stopped. */
     isDeregistering: optional(z.literal(true)),

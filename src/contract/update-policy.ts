@@ -5,7 +5,7 @@ import { durationMs, optional } from "./fields.ts";
 import type { Infer } from "./infer.ts";
 
 /**
- * A number of a service's tasks, or a percentage of them. A percentage is rounded down, but gives at least one task.
+ * A number of a service's tasks, or a percentage of them. A percentage is rounded down, but never below one task.
  */
 const countOrPercentSchema = z.union([z.strictObject({ tasks: z.number() }), z.strictObject({ percent: z.number() })]);
 export type CountOrPercent = Infer<typeof countOrPercentSchema>;
@@ -48,8 +48,8 @@ const requiredFields = {
 } as const;
 const optionalFields = {
   /**
-   * Overrides `parallelism` with a percentage of the tasks, from 1 to 100. It is rounded down, but gives at least one
-   * task.
+   * Overrides `parallelism` with a percentage of the tasks, from 1 to 100. The result is rounded down, but never
+   * below one task.
    */
   parallelismPercent: optional(z.number()),
   /** If absent, tasks are updated in batches. A rollback policy never has a strategy. */

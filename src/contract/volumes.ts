@@ -30,8 +30,8 @@ const volumeSchema = z
     /** Names of the nodes that have its data. */
     nodes: z.array(text),
     /**
-     * Set if a global service has given the volume separate data on several nodes, and other services mount it too: the
-     * names of the nodes with the data of those services.
+     * Names of the nodes whose data the volume's non-global services use. Set only if a global service mounts the
+     * volume too, and has given the volume separate data on several nodes.
      */
     tiedTo: optional(z.array(text)),
     /**
@@ -55,7 +55,7 @@ const volumeSchema = z
     isMissing: optional(z.literal(true)),
     /** The nodes on which the separate data of a global service was deleted outside davit. */
     missingOn: optional(z.array(text)),
-    /** Set if the volume has started empty after `volume forget`, so only its old data has the earlier contents. */
+    /** Set if the volume started empty after `davit volume forget`. Only its stale data has the earlier contents. */
     isForgotten: optional(z.literal(true)),
     /**
      * Why no node can hold the second copy of the data. The setting `x-davit.copies` requests that copy. Absent if a

@@ -15,9 +15,9 @@ import { listTasks } from "./tasks.ts";
 import { listVolumes } from "./volumes.ts";
 
 /**
- * Returns the schema for the changes to one list. `answer` is the response schema of the list's endpoint. `set` holds
- * the new and changed items. `removed` holds the keys of removed items. The whole object is absent if the list is
- * unchanged.
+ * Returns the schema for the changes to one list. `answer` is the response schema of the list's endpoint. The field
+ * `set` holds the new and changed items. The field `removed` holds the keys of removed items. The whole object is
+ * absent if the list is unchanged.
  */
 function listChangesSchema<List extends z.ZodType>({ answer }: { readonly answer: List }) {
   return optional(z.object({ set: answer, removed: z.array(text) }));

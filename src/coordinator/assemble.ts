@@ -46,7 +46,7 @@ export async function initializeState(input: {
   readonly initialRecords?: (state: State) => Promise<readonly Change[]>;
   /** Called once if the coordinator must exit, for example because the outcome of a commit is unknown. */
   readonly onFatalError: (error: DavitError) => void;
-  /** Lets the coordinator start, revoke and remove on a full disk. */
+  /** Reserved disk space. On a full disk, it lets the coordinator start and commit revocations and removals. */
   readonly reserve?: Pick<DiskReserve, "use">;
 }): Promise<InitializedState> {
   const { store, loaded, clock, random, initialRecords, onFatalError, reserve } = input;
@@ -76,7 +76,10 @@ export type CoordinatorPorts = InitializedState &
     /** Returns a verifier for one public key (JWK text). */
     readonly verifierOf: (publicJwk: string) => Verifier;
     readonly newIssuerKey: () => Promise<IssuerKey>;
-    /** See `PairMember.whenOtherWorkedAlone`. */
+    /**
+     * Resolves with the name of the other coordinator (primary or standby) if `davit takeover` replaced that
+     * coordinator while it worked on its own. See `PairMember.whenOtherWorkedAlone`.
+     */
     readonly whenOtherWorkedAlone?: Promise<string> | undefined;
   };
 

@@ -152,7 +152,7 @@ export function createBackend(input: BackendInput): Backend {
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
-    nodeSessionStatus: (id) => nodeContact(input, id),
+    nodeSessionStatus: (id) => nodeSessionStatusOf(input, id),
     encrypt: input.encrypt,
     encryptSecret: input.encryptSecret,
     encryptCertificate: (...args) => encryptCertificate(input, ...args),
@@ -172,7 +172,7 @@ async function readAudit(
   return await store.audit(sinceSeq, limit);
 }
 
-function nodeContact(input: BackendInput, id: NodeId): ReturnType<Backend["nodeSessionStatus"]> {
+function nodeSessionStatusOf(input: BackendInput, id: NodeId): ReturnType<Backend["nodeSessionStatus"]> {
   const { coordinator } = input;
   return {
     ...connectionStatus(input, id),
@@ -289,7 +289,7 @@ const DRAIN_POLL_INTERVAL_MS = 100;
 
 /**
  * Drains the node and cleans its host before deleting the node record, so that the command can be repeated after a
- * failure. With --force it does not wait for the drain, and deletes the record even if the host cannot be cleaned. The
+ * failure. With `--force`, does not wait for the drain, and deletes the record even if the host cannot be cleaned. The
  * host is then cleaned when it is reachable again.
  */
 async function drainAndRemoveNode(
@@ -363,8 +363,8 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
   ].join("; ");
 }
 
-/** Throws if the node's Docker is down, because its containers can then be neither stopped nor removed. */
-function requireEngine({ state, presence }: World, { id, name }: Node): void {
+/** Throws if the node's Docker is down, because the node's containers can then be neither stopped nor removed. */
+function assertEngineUp({ state, presence }: World, { id, name }: Node): void {
   const condition = presence.get(id) === "ready" ? engineDownCondition(state, id) : undefined;
   if (condition === undefined) return;
   throw new DavitError(
@@ -394,7 +394,7 @@ async function waitForDrain(
     const remaining = [...queue.state.task.values()].filter(
       (task) => task.nodeId === node.id && !hasReleasedResources(queue.state, task) && !isCompleted(queue.state, task),
     );
-    if (remaining.every(({ desired }) => desired !== "running")) requireEngine(coordinator.worldOf(queue.state), node);
+    if (remaining.every(({ desired }) => desired !== "running")) assertEngineUp(coordinator.worldOf(queue.state), node);
     const elapsedMs = clock.bootMs() - startedMs;
     if (remaining.length === 0)
       return report({ step: "drain", state: "done", message: "no task is left on the node", elapsedMs });

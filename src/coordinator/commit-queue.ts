@@ -73,7 +73,7 @@ export class CommitQueue {
     readonly revision: number;
     /** Called once if the outcome of a commit is unknown, or if another coordinator has taken over the store. */
     readonly onFatalError: (error: DavitError) => void;
-    /** Disk space for revocations and removals on a full disk. */
+    /** Reserved disk space, so that a user can still revoke a token or remove a stack on a full disk. */
     readonly reserve?: Pick<DiskReserve, "use"> | undefined;
   }) {
     this.#store = input.store;
@@ -205,7 +205,7 @@ export class CommitQueue {
     }
   }
 
-  /** On a full disk, writes a transaction with the reserve if it revokes or removes something and stores nothing new. */
+  /** Writes a transaction. It may use the reserved disk space if it revokes or removes, and stores nothing new. */
   #withReserve<Result>(
     reserve: Pick<DiskReserve, "use">,
     prepared: readonly PreparedCommit[],
@@ -221,8 +221,8 @@ export class CommitQueue {
     return reserveUseOf(this.#state, request);
   }
 
-  /** A user's revocation or removal must not fail because others in its transaction did not fit on the disk. */
-  #deservesOwnTry(entry: PreparedCommit): boolean {
+  /** A user's revocation or removal must not fail because the rest of its transaction did not fit on the disk. */
+  #mayRetryAlone(entry: PreparedCommit): boolean {
     const isFromUser = (entry.request.audit ?? []).length > 0;
     return this.#reserve !== undefined && isFromUser && !entry.isAlone && this.#reserveUseOf(entry) !== "forbidden";
   }
@@ -233,7 +233,7 @@ export class CommitQueue {
         ? error
         : new DavitError("storage_failed", `cannot save the change: ${reasonOf(error)}`, { cause: error });
     if (davitError instanceof DiskFullError) this.#writeError = davitError.message;
-    const retried = davitError instanceof DiskFullError ? prepared.filter((entry) => this.#deservesOwnTry(entry)) : [];
+    const retried = davitError instanceof DiskFullError ? prepared.filter((entry) => this.#mayRetryAlone(entry)) : [];
     this.#pending.unshift(...retried.map((entry) => ({ ...entry, isAlone: true as const })));
     for (const entry of prepared) if (!retried.includes(entry)) entry.reject(davitError);
     // The store rejected the commit before writing anything, so the state is unchanged.

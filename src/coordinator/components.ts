@@ -1,5 +1,5 @@
-// Puts the coordinator of `davit up` together: loads its state, and creates its controllers, the operations on hosts and
-// the API's backend. main.ts passes the real adapters, and starts and stops what is created here.
+// Assembles the coordinator that `davit up` runs: loads the state, and creates the controllers, the operations on hosts
+// and the API's backend. main.ts passes in the real adapters, and starts and stops these components.
 
 import { hostname } from "node:os";
 import type { Backend } from "../api/backend.ts";
@@ -60,7 +60,7 @@ export type Adapters = {
   readonly log: Log;
 };
 
-/** Loads the state, begins a new epoch (leadership term), and creates the cluster at the first start. */
+/** Loads the state, begins a new epoch (one run of the coordinator), and creates the cluster at the first start. */
 export async function loadState(
   store: Store,
   options: UpOptions,

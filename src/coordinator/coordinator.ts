@@ -170,7 +170,7 @@ export class Coordinator {
     };
   }
 
-  /** Returns the state to show to users. While the disk is full, it includes the agents' unsaved reports. */
+  /** Returns the state to show to users. While the disk is full, that state includes the agents' unsaved reports. */
   displayedState(): State {
     return this.#reports.withUnsavedReports(this.#input.queue.state);
   }

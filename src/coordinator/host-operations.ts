@@ -45,7 +45,7 @@ import { createVolumeClient, type VolumeClientInput } from "./volumes/volume-cli
 import { createVolumeStoreClient } from "./volumes/volume-store-client.ts";
 import { AddressChangeController } from "./nodes/address-change-controller.ts";
 
-/** The SSH connections to the nodes, and the cluster's key that authenticates them. */
+/** The SSH connections to the nodes, and the cluster's SSH key with which the coordinator logs in. */
 export type SshConnections = {
   readonly clusterKey: { readonly publicKey: string; readonly privateKey: string };
   readonly handshakeLimits: HandshakeLimits;

@@ -1,6 +1,6 @@
-// Implements `davit up`: parses the options, opens the data directory, waits while it is a standby, starts the
-// coordinator with its real adapters, serves the API, and shuts down gracefully on a signal. Errors are printed without
-// a stack trace.
+// Implements `davit up`: parses the options, opens the data directory, starts the coordinator with its real adapters,
+// serves the API, and shuts down gracefully on a signal. If this process is the standby (the spare coordinator), the
+// start waits until the process becomes the primary. Errors are printed without a stack trace.
 
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -43,7 +43,7 @@ import { createSshPairNetwork } from "./pair/hosts/network.ts";
 import { PairMember, PlannedRestart } from "./pair/member.ts";
 import { type Adapters, createComponents, loadState } from "./components.ts";
 
-/** How long a failed start waits for the database to close. Its disk may hang. */
+/** How long a failed start waits for the database to close. The limit is needed because the disk may hang. */
 const CLOSE_TIMEOUT_MS = 5_000;
 
 /** Restores the state from the newest state backup on a node. Resolves with an exit code. */
@@ -183,7 +183,8 @@ async function runAsPrimary(
   const onFatalError = shutdown.resolve;
   const loadedState = await loadState(parts.store, options, adapters, onFatalError);
   const dashboard = new LazyDashboardServer(() => ({ ...adapters, ...backendAndAuth, dataDir, api }));
-  // The database may have a write that the standby lacks. Wait, so that a backup has no change that a failover undoes.
+  // The snapshot may contain a write that the standby lacks. Wait until that write is committed. Otherwise a backup
+  // could contain a change that a failover undoes.
   const committedSnapshot = (): ReturnType<typeof snapshot> =>
     snapshot().then((s) => member.whenCommitted().then(() => s));
   const components = createComponents({

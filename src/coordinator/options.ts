@@ -109,7 +109,7 @@ function rawOptionsOf(values: ReturnType<typeof parseFlags>): UpOptions["rawOpti
   return Object.fromEntries(entries);
 }
 
-/** Flags of `docker compose up`. They belong to `davit deploy`, so the error for them suggests that command. */
+/** Flags of `docker compose up`. They belong to `davit deploy`, so the error message suggests `davit deploy`. */
 const COMPOSE_UP_FLAGS = new Set("-d --detach -f --file -p --build --wait --no-deps --remove-orphans".split(" "));
 
 function parseFlags(argv: readonly string[]) {
@@ -141,7 +141,7 @@ function parseFlags(argv: readonly string[]) {
       },
     }).values;
   } catch (error) {
-    // Keep only the first sentence, because Node appends advice about its own syntax.
+    // Keep only the first sentence, because Node.js appends advice about its own syntax.
     const reason = reasonOf(error).replace(/\. .*$/s, "");
     throw new DavitError("invalid_input", `cannot start the coordinator: ${reason}`, {
       hint: "davit up --help shows its options. To start a Compose file, run davit deploy -f compose.yaml",

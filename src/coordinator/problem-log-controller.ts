@@ -1,5 +1,6 @@
-// Writes an event when a problem starts and when it ends. It polls, because many problems start or end without a
-// commit. After a restart, the stored events tell it which problems are open.
+// Writes an event when a cluster problem (as `davit status` shows it) starts and when it ends. The controller polls,
+// because many problems start or end without a commit. After a restart, it finds the open problems in the stored
+// events.
 
 import type { ClusterProblem } from "../contract/status.ts";
 import { DiskFullError } from "../core/model/errors.ts";

@@ -1,6 +1,7 @@
-// Watches the coordinator's own storage for `davit status` and the metrics. It measures the free space of the data
-// directory. After a write has failed because the disk was full, it keeps testing whether the store can be written
-// again, because an idle cluster may have nothing else to write. While there is room, it refills the disk reserve.
+// Watches the coordinator's own storage for `davit status` and the metrics. The controller measures the free space of
+// the data directory. After a write has failed on a full disk, the controller repeats a test write until one succeeds,
+// because an idle cluster may have nothing else to write. While there is room, the controller refills the disk reserve:
+// files that occupy space, so that davit can free that space when the disk is full.
 
 import { RESERVE_BYTES } from "../core/facts/reserve-use.ts";
 import { DiskFullError } from "../core/model/errors.ts";

@@ -1,5 +1,5 @@
-// Bundles the dashboard's static files from page/. When davit runs from source, this happens at the start of the
-// dashboard. For the binary, scripts/build.ts replaces this module with the bundled result.
+// Bundles the dashboard's static files from page/. When davit runs from source, the files are bundled when the
+// dashboard starts. For the binary, scripts/build.ts replaces this module with the bundled result.
 
 import { basename, join } from "node:path";
 

@@ -24,8 +24,8 @@ const NOT_UPLOADED_MESSAGE =
 const NEEDS_PROGRAM_MESSAGE = "needs a program on this machine, and the dashboard runs none: use davit deploy";
 
 /**
- * Returns the deploy plan, or applies it if the upload is confirmed. Throws if the stack has changed since the
- * confirmed plan was made.
+ * Returns the deploy plan. If the user has confirmed the plan, applies the plan. Throws if the stack has changed since
+ * the confirmed plan was made.
  */
 export async function deployUpload(upstream: Upstream, upload: ComposeUpload): Promise<DeployView> {
   const { client } = upstream;

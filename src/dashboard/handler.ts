@@ -29,7 +29,7 @@ const STATUS_BY_CODE: Partial<Record<ErrorCode, number>> = { unauthenticated: 40
 /** The WebSocket close code for a violated policy. */
 const CLOSE_POLICY_VIOLATION = 1008;
 
-/** Decides where the dashboard answers, and who is logged in. */
+/** Decides at which host names the dashboard answers, and who is logged in. */
 export type AccessPolicy = {
   /** Returns the page's origin for a Host header, or undefined if the dashboard does not answer at that host. */
   readonly originOf: (host: string) => string | undefined;
@@ -151,7 +151,7 @@ function textResponse(status: number, text: string, headers: Readonly<Record<str
   return new Response(text, { status, headers: { ...SECURITY_HEADERS, "content-type": "text/plain", ...headers } });
 }
 
-/** Returns a Failure as JSON. The text of an unexpected error is not sent, because the caller may be anybody. */
+/** Returns the error as JSON. The text of an unexpected error is not sent, because the caller may be anybody. */
 function errorResponse(error: unknown): Response {
   const { code, message, hint } =
     error instanceof DavitError ? error : new DavitError("internal", "the request failed");

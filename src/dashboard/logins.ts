@@ -14,7 +14,7 @@ export function sessionDigest({ cookie, key }: Session): string {
   return digest(cookie, key);
 }
 
-/** Exchanges one-time codes for sessions, which end with the process. */
+/** Exchanges one-time codes for sessions. The sessions end when this process exits. */
 export class LoginSessions {
   #code = randomSecret();
   readonly #sessions = new Set<string>();

@@ -31,7 +31,7 @@ export class Outbox {
     if (!this.#isPageBusy) this.flush();
   }
 
-  /** Resolves when the buffer is at most half full. A sender that waits for this after each item loses none. */
+  /** Resolves when the buffer is at most half full. A sender that awaits this after each item loses no items. */
   async waitForBufferSpace(): Promise<void> {
     if (this.#isCancelled || this.#bufferedChars <= MAX_BUFFERED_CHARS / 2) return;
     await new Promise<void>((resolve) => (this.#onBufferSpace = resolve));

@@ -1,5 +1,5 @@
-// Defines the messages between the dashboard page and its server. All calls of a tab share one
-// WebSocket, because browsers allow only six HTTP connections per origin, and a few tabs with logs would use them up.
+// Defines the messages between the dashboard page and its server. All calls of a browser tab share one WebSocket.
+// Browsers allow only six HTTP connections per origin, and a few tabs that stream logs would use up all six.
 
 import type { Api, JsonRoute } from "../contract/api.ts";
 import type { ErrorCode, ErrorDetail } from "../core/model/errors.ts";
@@ -74,8 +74,8 @@ export type ComposeUpload = {
   /** Files next to the Compose file; `data` is base64. */
   readonly files: readonly { readonly name: string; readonly data: string }[];
   /**
-   * Set after the user has confirmed the plan. Without it, the deploy is a dry run. `index` is the revision number of
-   * the stack at the time of the plan.
+   * Set after the user has confirmed the plan. Without this field, the deploy is a dry run. `index` is the revision
+   * number of the stack at the time of the plan.
    */
   readonly confirmed?: { readonly index: number | undefined };
 };

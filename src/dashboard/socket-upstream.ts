@@ -1,4 +1,5 @@
-// Connects a session of the coordinator's own dashboard to the API, over a Unix socket and with the session's token.
+// Creates the API client for one login session of the dashboard that the coordinator itself serves. The client
+// connects over a Unix socket and uses the session's token.
 
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";

@@ -1,5 +1,6 @@
-// Reserves disk space and inodes for the writes that must succeed on a full disk. Without them an agent could not store
-// its assignments or stop tasks, and the coordinator could not revoke a token or remove a stack.
+// Reserves disk space and inodes for the writes that must succeed on a full disk. Without this reserve, an agent could
+// not store its assignments (what to run) or stop tasks, and the coordinator could not revoke a token or remove a
+// stack.
 
 import { randomBytes } from "node:crypto";
 import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
@@ -21,7 +22,7 @@ export class DiskReserve {
     this.#partCount = sizeBytes / PART_BYTES;
   }
 
-  /** Creates the parts that are missing. Their content is random, because file systems may compress it. */
+  /** Creates the parts that are missing. Their content is random, so that a file system cannot compress it. */
   async fill(): Promise<void> {
     const existing = await this.#parts();
     if (existing.length === 0) await mkdir(this.#directory, { recursive: true, mode: 0o700 });
@@ -31,8 +32,8 @@ export class DiskReserve {
   }
 
   /**
-   * Runs `write`. While that fails because the disk is full, deletes one part and runs it again. The last `keptBytes`
-   * of the reserve are left for more important writes.
+   * Runs `write`. Each time it fails because the disk is full, deletes one part and runs `write` again. The last
+   * `keptBytes` of the reserve are left for more important writes.
    */
   async use<Result>(write: () => Promise<Result>, keptBytes = 0): Promise<Result> {
     for (;;) {

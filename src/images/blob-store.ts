@@ -13,7 +13,7 @@ import { type ByteStream, readRange } from "./streams.ts";
 const PARTIAL_SUFFIX = ".part";
 /** How long an interrupted push can be resumed. */
 export const UPLOAD_RETENTION_MS = 24 * 3_600_000;
-/** Disk space that is kept free for the database, which is on the same disk. */
+/** The reserve: disk space that is kept free for the database, which is on the same disk. */
 const RESERVED_BYTES = 512 * 1024 * 1024;
 /** An upload checks the free space again after this many bytes. So 64 uploads together use at most half the reserve. */
 const SPACE_CHECK_BYTES = 4 * 1024 * 1024;
@@ -24,7 +24,7 @@ export type MissingBlob = { readonly digest: string; readonly offset: number };
 export class BlobStore implements BlobSource {
   readonly #folder: string;
   /** The digests of the running uploads. */
-  readonly #remainingBytesByUpload = new Set<string>();
+  readonly #uploadingDigests = new Set<string>();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -41,7 +41,7 @@ export class BlobStore implements BlobSource {
   }
 
   isReceiving(digest: string): boolean {
-    return this.#remainingBytesByUpload.has(digest);
+    return this.#uploadingDigests.has(digest);
   }
 
   /** Deletes a blob and its unfinished upload. */
@@ -76,8 +76,8 @@ export class BlobStore implements BlobSource {
   }
 
   /**
-   * Returns the blobs that a push must upload. Updates the modification time of existing blobs, so that `deleteUnused` keeps
-   * them for this push.
+   * Returns the blobs that a push must upload. Updates the modification time of existing blobs, so that `deleteUnused`
+   * keeps those blobs for this push.
    */
   async findMissing(digests: readonly string[], nowMs: number): Promise<readonly MissingBlob[]> {
     const missingBlobs: MissingBlob[] = [];
@@ -102,8 +102,8 @@ export class BlobStore implements BlobSource {
    */
   async receive(blob: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
     const { digest, sizeBytes } = blob;
-    if (this.#remainingBytesByUpload.has(digest)) throw conflictError(`another upload of ${digest} is under way`);
-    this.#remainingBytesByUpload.add(digest);
+    if (this.#uploadingDigests.has(digest)) throw conflictError(`another upload of ${digest} is under way`);
+    this.#uploadingDigests.add(digest);
     try {
       await mkdir(this.#folder, { recursive: true, mode: 0o700 });
       await this.#checkFreeSpace(sizeBytes - offset);
@@ -112,7 +112,7 @@ export class BlobStore implements BlobSource {
       if (cause instanceof DavitError) throw cause;
       throw new DavitError("storage_failed", `cannot store a layer in ${this.#folder}: ${reasonOf(cause)}`, { cause });
     } finally {
-      this.#remainingBytesByUpload.delete(digest);
+      this.#uploadingDigests.delete(digest);
     }
   }
 
@@ -121,7 +121,7 @@ export class BlobStore implements BlobSource {
     for (const name of await readdir(this.#folder).catch(() => [])) {
       const path = join(this.#folder, name);
       const { mtimeMs } = await stat(path).catch(() => ({ mtimeMs: nowMs }));
-      const isUploading = this.#remainingBytesByUpload.has(`sha256:${name.replace(PARTIAL_SUFFIX, "")}`);
+      const isUploading = this.#uploadingDigests.has(`sha256:${name.replace(PARTIAL_SUFFIX, "")}`);
       if (nowMs - mtimeMs > UPLOAD_RETENTION_MS && !isUploading && !isNeeded(`sha256:${name}`))
         await rm(path, { force: true });
     }
@@ -157,7 +157,10 @@ export class BlobStore implements BlobSource {
     await folder.sync();
   }
 
-  /** Other uploads count only with what they have written, so that declaring a size takes no space from anybody. */
+  /**
+   * Throws if `remainingBytes` and the reserve do not fit on the disk. For other uploads, only the bytes already
+   * written count. So a client cannot take space from other clients just by declaring a large size.
+   */
   async #checkFreeSpace(remainingBytes: number): Promise<void> {
     const { bavail, bsize } = await statfs(this.#folder);
     const shortfallBytes = RESERVED_BYTES + Math.max(0, remainingBytes) - bavail * bsize;

@@ -87,7 +87,7 @@ export async function* withIdleTimeout(
   }
 }
 
-/** Throws the error of `tooLarge` as soon as the stream has had more than `maxBytes`, and stops reading it. */
+/** Passes the stream through. Once the stream exceeds `maxBytes`, stops reading and throws `tooLarge()`. */
 export async function* limited(bytes: ByteStream, maxBytes: number, tooLarge: () => Error): AsyncGenerator<Uint8Array> {
   let size = 0;
   for await (const chunk of bytes) {

@@ -7,7 +7,8 @@ import { dnsLabel, MAX_SUBDOMAIN_LENGTH, shortName } from "./names.ts";
 import type { NfsShare, VolumePlan } from "./volumes.ts";
 
 /**
- * Returns the standalone claims, which are not created from a StatefulSet's template. Leaves out existing claims.
+ * Returns the standalone claims, which are not created from a StatefulSet's template. Leaves out the claims that are
+ * expected to exist already.
  */
 export function claimManifests(context: StackContext): readonly Manifest[] {
   return [...context.volumes]

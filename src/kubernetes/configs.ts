@@ -1,5 +1,5 @@
 // Converts config files and mounted folders to ConfigMaps. Each name contains a hash of the contents, so a changed file
-// gives a new ConfigMap and its pods are replaced. Pure.
+// gives a new ConfigMap, and Kubernetes replaces the pods that mount the file. Pure.
 
 import { decodeFolder, FOLDER_ROOT } from "../core/model/folder-contents.ts";
 import { shortReference } from "../core/model/image.ts";
@@ -26,7 +26,7 @@ export function configKey({ name }: Pick<ConfigMount, "name">): string {
   return /^\.*$/.test(key) ? "config" : key;
 }
 
-/** One file of a folder in a ConfigMap: its key there, and its path below the mount point. */
+/** One file of a folder in a ConfigMap: the file's key in the ConfigMap, and its path below the mount point. */
 export type FolderFile = {
   readonly key: string;
   readonly path: string;

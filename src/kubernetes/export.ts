@@ -43,16 +43,16 @@ export function exportStack(stack: StackSpec, options: ExportOptions): ExportRes
   const context = createStackContext(withoutBundles(stack), options, notes);
   checkRoutes(options, context.services);
   checkSecretEnv(stack, options);
-  const exposures = new Map<ServiceContext, ServicePorts>(
+  const portsByService = new Map<ServiceContext, ServicePorts>(
     context.services.map((service) => [service, servicePortsOf(service, routesTo(service))]),
   );
   const manifests = [
-    ...context.services.flatMap((service) => manifestsOf(context, service, exposures.get(service))),
+    ...context.services.flatMap((service) => manifestsOf(context, service, portsByService.get(service))),
     ...priorityClasses(context),
     ...claimManifests(context),
     ...configMaps(context),
-    ...networkPolicies(context, exposures),
-    ...ingressOf(context, exposures),
+    ...networkPolicies(context, portsByService),
+    ...ingressOf(context, portsByService),
   ];
   return {
     manifests: manifests.map((manifest) => finalizeManifest(manifest, options)).sort(byKindAndName),
@@ -63,9 +63,9 @@ export function exportStack(stack: StackSpec, options: ExportOptions): ExportRes
 function manifestsOf(
   context: StackContext,
   service: ServiceContext,
-  exposure: ServicePorts | undefined,
+  ports: ServicePorts | undefined,
 ): readonly Manifest[] {
-  const { containerPorts, publishedPorts: published } = exposure ?? { containerPorts: [], publishedPorts: [] };
+  const { containerPorts, publishedPorts: published } = ports ?? { containerPorts: [], publishedPorts: [] };
   const dependencies = (service.spec.dependsOn ?? []).map((dependency) => describeDependency(service.spec, dependency));
   addFunctionNotes(service);
   addRouteNotes(service);

@@ -71,13 +71,13 @@ export function checkRoutes({ ingress }: ExportOptions, services: readonly Servi
 /** Throws `invalid_input` if a route has no port and the service does not have exactly one TCP port. */
 export function ingressOf(
   { stack, options, labels, services }: StackContext,
-  exposures: ReadonlyMap<ServiceContext, ServicePorts>,
+  portsByService: ReadonlyMap<ServiceContext, ServicePorts>,
 ): readonly Manifest[] {
   const { ingressClass, ingressTlsSecret } = options;
   const pathsByHost = new Map<string, ManifestValue[]>(options.ingress.map(({ host }) => [host, []]));
   for (const context of services) {
     for (const { host, path = "/", port } of exportedRoutes(context)) {
-      const number = port ?? onlyTcpPort(exposures.get(context)?.containerPorts ?? []);
+      const number = port ?? onlyTcpPort(portsByService.get(context)?.containerPorts ?? []);
       if (number === undefined)
         throw routeError(
           host,

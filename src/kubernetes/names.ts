@@ -54,7 +54,7 @@ export class NameAllocator {
     return this.#usedNames.has(name);
   }
 
-  /** Allocates the valid form of `text` as a name. Appends a number if it is already taken. */
+  /** Allocates the valid form of `text` as a name. Appends a number if the name is already taken. */
   allocate(text: string): string {
     const base = dnsLabel(text, this.#maxLength);
     let name = base;

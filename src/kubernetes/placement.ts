@@ -83,7 +83,7 @@ function affinitiesOf({ spec, addNote }: ServiceContext): readonly Affinity[] {
 
 /**
  * Builds a podAffinity or podAntiAffinity from `requiredTerms` and the affinities to other services. `key` is the
- * `x-davit` setting that notes to the user refer to.
+ * `x-davit` setting that is named in any note for the user.
  */
 function podAffinityOf(
   { addNote, selectorOf }: ServiceContext,

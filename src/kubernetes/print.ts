@@ -1,5 +1,6 @@
-// Formats manifests as YAML, with the notes as comments at the top. It quotes strings that have unprintable characters
-// or that YAML 1.1 parsers would read as a number, date or boolean. Pure.
+// Formats manifests as YAML. The notes (warnings about settings that were not converted exactly) become comments at
+// the top. A string is quoted if it has unprintable characters, or if YAML 1.1 parsers would read it as a number, date
+// or boolean. Pure.
 
 import { Document, isScalar, type Pair, Scalar, visit } from "yaml";
 import type { Manifest, Note } from "./manifest.ts";

@@ -1,5 +1,5 @@
-// Maps davit secrets to Kubernetes Secrets. The manifests only refer to them and the user creates them, so no secret
-// value is written to a file. Pure.
+// Maps davit secrets to Kubernetes Secrets. The manifests only refer to the Secrets, and the user must create them. So
+// no secret value is written to a file. Pure.
 
 import type { ServiceContext } from "./context.ts";
 import { dnsLabel } from "./names.ts";

@@ -1,6 +1,6 @@
-// Builds Kubernetes Services: one with the Compose name for the container ports, and a second one if the published
-// ports differ from them. If no port is known, the Service is headless, so its name resolves directly to the pods.
-// Pure.
+// Builds Kubernetes Services. One Service has the name from the Compose file and exposes the container ports. A second
+// Service is added if the published ports differ from the container ports. If no port is known, the Service is
+// headless, so its name resolves directly to the pods. Pure.
 
 import { isAnyAddress } from "../core/model/published-port.ts";
 import type { PortSpec } from "../core/model/service-spec.ts";
@@ -160,8 +160,8 @@ export function servicesOf(
 }
 
 /**
- * Builds the cluster-internal Service spec. It is headless if no port is known, or for a StatefulSet, whose pods get
- * their DNS names from it.
+ * Builds the cluster-internal Service spec. The Service is headless if no port is known. It is also headless for a
+ * StatefulSet, because the pods get their DNS names from the headless Service.
  */
 function internalSpecOf(
   { selector }: ServiceContext,

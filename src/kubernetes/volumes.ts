@@ -171,8 +171,8 @@ function claimPlan(volume: VolumeSpec, name: string, services: readonly ServiceS
 }
 
 /**
- * Returns the services that must run on one node to share a pinned volume. Returns none if one of them is global,
- * because it runs on every node.
+ * Returns the services that must run on one node to share a pinned volume. Returns an empty list if one of the
+ * services is global, because a global service runs on every node.
  */
 function colocatedServicesOf(volume: VolumeSpec, services: readonly ServiceSpec[]): readonly string[] {
   const podCount = totalPodCount(services);

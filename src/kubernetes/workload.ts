@@ -96,8 +96,8 @@ export function usesHostPorts({ ports, container }: ServiceSpec["template"]): bo
 }
 
 /**
- * Returns minReadySeconds, which stands in for the delay between update batches. Without a health check, it is at least
- * the time that a task must run before it counts as ready.
+ * Returns minReadySeconds, which stands in for the delay between update batches. If the service has no health check,
+ * the value is at least the time that a task must run before it counts as ready.
  */
 function minReadySecondsOf({ template, update }: ServiceSpec): number | undefined {
   // The probe kind "image" means that the service sets no health check of its own.

@@ -1,5 +1,5 @@
-// Defines the clock interface, so that time can be injected. Leases use bootMs, which keeps counting during suspend.
-// Wall time is for display and for delays between steps.
+// Defines the clock interface, so that time can be injected. A lease (a node's time-limited right to run its tasks)
+// uses `bootMs`, which keeps counting during suspend. Wall time is for display and for delays between steps.
 
 /** A cancelled timer never fires. */
 export interface Timer {
@@ -11,7 +11,7 @@ export interface Clock {
   nowMs(): number;
   /** Milliseconds since the machine booted, including suspend (CLOCK_BOOTTIME). Never decreases. */
   bootMs(): number;
-  /** Identifies the boot that bootMs counts from. It differs between boots and between machines. */
+  /** Identifies the boot that bootMs counts from. The ID differs between boots and between machines. */
   bootId(): string;
   /** Calls `run` once, after at least `delayMs`. */
   after(delayMs: number, run: () => void): Timer;

@@ -50,7 +50,7 @@ export type EngineContainer = {
   /** The result of the image's own HEALTHCHECK, if it has one. */
   readonly engineHealth?: { readonly status: "starting" | "healthy" | "unhealthy"; readonly output: string };
   readonly tty?: boolean;
-  /** The host path of the log, if it consists of uncompressed files of Docker's json-file driver. */
+  /** The host path of the log. Set only if Docker's json-file driver writes the log and does not compress it. */
   readonly logPath?: string;
   /** The host PID of the main process. Absent while the container is not running. */
   readonly pid?: number;
@@ -221,8 +221,8 @@ export interface ContainerEngine {
    */
   updateContainer(id: string, resources: ResourceSpec, memorySwapBytes: number | undefined): Promise<void>;
   /**
-   * Sends the stop signal, waits up to `graceMs` (default: the container's stop timeout), then kills it. Succeeds if it
-   * is not running.
+   * Sends the stop signal, waits up to `graceMs` (default: the container's stop timeout), then kills the container.
+   * Succeeds if the container is not running.
    */
   stopContainer(id: string, graceMs?: number): Promise<void>;
   killContainer(id: string): Promise<void>;

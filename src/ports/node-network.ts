@@ -1,6 +1,6 @@
 // Defines the interfaces through which the agent applies routes (the network configuration from the coordinator) on its
-// node. The mesh, firewall, DNS resolver and ingress each have a controller, which gets the whole view and reconciles
-// its own part idempotently. The simulator replaces all of them.
+// node. The mesh, firewall, DNS resolver and ingress each have a controller, which gets the whole `NetworkView` and
+// reconciles its own part idempotently. The simulator replaces all of these controllers.
 
 import type { ServiceId, TaskId } from "../core/model/ids.ts";
 import type {
@@ -66,12 +66,12 @@ export interface NetworkController {
 /** Counts a container's open connections in the kernel, so that a task without connections can stop without waiting. */
 export interface ConnectionCounter {
   /**
-   * Returns the number of connections from other addresses that a stop of the container at this address should wait
-   * for: open ones, and after heavy traffic also those that have just closed.
+   * Counts the open connections from other addresses to this address. After heavy traffic, the count includes
+   * connections that have just closed. The agent should wait for the counted connections before it stops the container.
    */
   countOpenConnectionsTo(address: string): Promise<number>;
   /**
-   * Deletes the kernel's remaining connection entries for this address. It is called after the container with that
+   * Deletes the kernel's remaining connection entries for this address. Called after the container with that
    * address is removed, so that a client's next packet reaches another endpoint.
    */
   deleteConnections(address: string): Promise<void>;

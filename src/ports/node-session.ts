@@ -1,5 +1,5 @@
-// Defines how the coordinator's session loop connects to a node's agent. The SSH adapter and the simulator implement
-// it.
+// Defines the interfaces through which the coordinator connects to a node's agent. The SSH adapter and the simulator
+// implement them.
 
 import type { AgentFrame, CoordinatorFrame } from "../core/protocol/frames.ts";
 

@@ -12,8 +12,8 @@ import type { Signer } from "./signer.ts";
 import type { Store } from "./store.ts";
 
 /**
- * One transaction that is on this member's disk. Only the store reads `text`. It is absent if the transaction cannot be
- * replayed, so that the standby needs a copy.
+ * One transaction that is on this member's disk. `head` says how far the database is written. Only the store reads
+ * `serialized`, which is absent if the transaction cannot be replayed. The standby then needs a copy of the database.
  */
 export type RecordedWrite = { readonly head: DatabaseHead; readonly serialized?: string };
 
@@ -25,12 +25,12 @@ export interface PairMemberStore extends Store {
   /** The newest schema that this davit can open. */
   readonly maxSchemaVersion: number;
   head(): Promise<DatabaseHead>;
-  /** Reads the epochs and the records of MEMBER_RECORD_KINDS. Unlike `load`, it works before `migrate`. */
+  /** Reads the epochs (the coordinator's starts) and MEMBER_RECORD_KINDS. Unlike `load`, it works before `migrate`. */
   loadForMember(): Promise<{ readonly state: State; readonly epochHistory: EpochHistory }>;
   /**
-   * Sets the listener for writes. While the pair record exists, the listener gets each write before that write's
-   * promise resolves. It also gets the write that deletes the record, but not those of
-   * `replay` and `replaceWithDump`.
+   * Sets the listener for writes. While the pair record (which names the primary) exists, the listener gets each write
+   * before that write's promise resolves. The listener also gets the write that deletes the pair record, but not the
+   * writes of `replay` and `replaceWithDump`.
    */
   onWrite(listener: (write: RecordedWrite) => void): void;
   /** Writes or deletes the pair record. */
@@ -51,7 +51,7 @@ export interface PairMemberStore extends Store {
   readFile(name: string): Promise<string | undefined>;
   /** Writes a small JSON file that is not replicated, atomically and durably. */
   writeFile(name: string, text: string): Promise<void>;
-  /** Deletes such a file durably, if it exists. */
+  /** Deletes a file of `writeFile` durably, if it exists. */
   deleteFile(name: string): Promise<void>;
 }
 
@@ -78,7 +78,7 @@ export type AcceptedStream = PeerStream<PairReply, PairRequest>;
 export interface PairNetwork {
   /** Opens a new connection to the other member. Rejects within seconds if it does not answer. */
   dialMember(node: Node, state: State): Promise<DialedStream>;
-  /** Opens a control stream to an agent, which may be the witness. */
+  /** Opens a control stream to an agent, which may be the witness (the tie-breaker between the members). */
   dialAgent(node: Node, state: State): Promise<ControlStream>;
   /** Returns a signer that uses the newest of these keys. */
   signerOf(keys: () => readonly IssuerKey[]): Signer;

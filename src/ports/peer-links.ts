@@ -1,5 +1,5 @@
-// Defines how an agent connects to other agents and probes containers, by TCP over the mesh. The simulator has its own
-// implementation.
+// Defines how an agent connects to other agents and probes containers, by TCP over the mesh (the private network
+// between the nodes). The simulator has its own implementation.
 
 import type { PeerFrame } from "../core/protocol/peer-frames.ts";
 

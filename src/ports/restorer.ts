@@ -13,7 +13,7 @@ export type RestoreRequest = {
   readonly backup?: UnpackedBackup;
   /** Allows replacing newer data, and taking over nodes from a running coordinator. */
   readonly force: boolean;
-  /** Makes a member of a pair continue alone with its present data. */
+  /** Makes one coordinator of a primary/standby pair continue alone, with the data that it has now. */
   readonly isTakeover?: true;
 };
 

@@ -1,5 +1,5 @@
-// Defines the interfaces for signing and verifying JWT claims. They cover only the signature. The claims themselves are
-// checked in src/auth, which is never replaced by a fake.
+// Defines the interfaces for signing and verifying JWT claims. The interfaces cover only the signature. The claims
+// themselves are checked in src/auth, which tests never replace with a fake.
 
 export type Claims = {
   readonly iss: string;

@@ -25,8 +25,8 @@ export type Authentication = {
 };
 
 /**
- * Collects the keys to offer. Unreadable keys are skipped, because another key may work. If no key is left, rejects
- * with `invalid_input` when a key was unreadable, and with `ssh_failed` otherwise.
+ * Collects the keys to offer. Unreadable keys are skipped, because another key may work. Rejects if no key is left.
+ * The error code is then `invalid_input` if a key was unreadable, and `ssh_failed` otherwise.
  */
 export async function prepareAuthentication(target: SshTarget, credentials: Credentials): Promise<Authentication> {
   const parsedKeys = credentials.identities.map((text) => tryParseKey(text));

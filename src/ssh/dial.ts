@@ -19,14 +19,14 @@ const DIAL_ARGUMENT_BY_SOCKET: Readonly<Record<string, string>> = {
 };
 
 /**
- * Maximum number of `davit agent dial` sessions per connection. sshd's MaxSessions defaults to 10, and two are reserved
- * for short commands. Forwarded streams do not count as sessions.
+ * Maximum number of `davit agent dial` sessions per connection. sshd's MaxSessions defaults to 10, and two sessions are
+ * reserved for short commands. Forwarded streams do not count as sessions.
  */
 const MAX_DIAL_SESSIONS = 8;
 const sessionLimits = new WeakMap<Connection, Semaphore>();
 /**
- * Connections on which socket forwarding has worked before. If it fails on one of them, the socket must be unreachable,
- * so the fallback is skipped.
+ * Connections on which socket forwarding has worked before. If forwarding fails on such a connection, the socket must
+ * be unreachable, so the fallback is skipped.
  */
 const connectionsWithWorkingForwarding = new WeakSet<Connection>();
 

@@ -40,7 +40,7 @@ class FrameStream implements ControlStream {
     void connectionClosed.then((reason) => this.close(reason));
   }
 
-  /** True while the queue holds its one oversized frame, so that it cannot take another. */
+  /** True while the queue holds an oversized frame. The queue has room for only one such frame. */
   get hasPendingLargeFrame(): boolean {
     return this.#hasLargeFrameQueued;
   }

@@ -1,6 +1,6 @@
 // Manages the coordinator's SSH connections to its nodes: one control connection per session, and one bulk connection
-// for everything else. Both can be tunnelled through another node if a node does not respond directly. All use the
-// cluster's key, the user `davit` and pinned host keys.
+// for everything else. Both can be tunnelled through another node if a node does not respond directly. All connections
+// use the cluster's key and the user `davit`, and accept only the host key that is stored for the node.
 
 import type { Duplex } from "node:stream";
 import { DavitError, NodeConnectionError, reasonOf } from "../core/model/errors.ts";
@@ -35,17 +35,20 @@ export type NodeTarget = Pick<Node, "id" | "name" | "address" | "hostKey" | "jum
  */
 const CONNECT_TIMEOUT_MS = 3_000;
 /**
- * Timeouts for the SSH login, and for opening a socket stream, which waits until sshd has set up the user's session. Once
- * a node has missed the `normal` one, it gets the `slow` one. Otherwise a small or overloaded host could never connect,
- * and each abandoned login would add to its load.
+ * Timeouts for the SSH login, and for opening a socket stream, which waits until sshd has set up the user's session.
+ * Once a node has exceeded the `normal` timeout, it gets the `slow` timeout. Otherwise a small or overloaded host could
+ * never connect, and each abandoned login would add to its load.
  */
 const TIMEOUTS_MS: Timeouts = { normal: 5_000, slow: 30_000 };
 const REVOKE_KEY_TIMEOUT_MS = 5_000;
 
-/** The key combines the address, host key and jump hosts. If one of them changes, the connection is replaced. */
+/** `connectionKey` combines the address, host key and jump hosts. A change to any of them replaces the connection. */
 type BulkConnection = { readonly connectionKey: string; readonly pendingConnection: Promise<Connection> };
 
-/** A stream to the other coordinator of a pair. `close` does not wait for the other side, which may be dead. */
+/**
+ * A stream between the two members of a pair: the primary coordinator and its standby. `close` does not wait for the
+ * other side, which may be dead.
+ */
 export type MemberStream = { readonly duplex: Duplex; readonly close: () => void };
 
 type Timeouts = { readonly normal: number; readonly slow: number };
@@ -96,8 +99,8 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /**
-   * Opens a stream to the coordinator on a node, on a dedicated connection, so that no other stream delays it. It is
-   * never tunnelled through another node.
+   * Opens a stream to the coordinator on a node, on a dedicated connection, so that no other stream delays it. The
+   * connection is never tunnelled through another node.
    */
   async openMemberStream(target: NodeTarget): Promise<MemberStream> {
     const connection = await this.#connect(target, TRANSFER_KEEP_ALIVE, undefined);
@@ -130,7 +133,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
 
   /**
    * Logs in once and returns the host keys of the node and its jump hosts. A key with the fingerprint `newFingerprint`
-   * is accepted in place of a pinned one.
+   * is accepted in place of a stored host key.
    */
   async readHostKeys(target: NodeTarget, newFingerprint?: string): Promise<Pick<Node, "hostKey" | "jump">> {
     const connection = await this.#connect(target, TRANSFER_KEEP_ALIVE, undefined, newFingerprint);
@@ -203,8 +206,8 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   }
 
   /**
-   * Opens the bulk connection. If the node's control connection is tunnelled through another node, it uses the same
-   * tunnel, because a direct attempt would only time out.
+   * Opens the bulk connection. If the node's control connection is tunnelled through another node, the bulk connection
+   * uses the same tunnel, because a direct attempt would only time out.
    */
   async #openBulk(target: NodeTarget): Promise<Connection> {
     const through = this.#controlConnections.get(target.id)?.relay;

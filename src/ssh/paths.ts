@@ -32,7 +32,7 @@ export const PAIR_MEMBER_SOCKET = `${RUNTIME_DIR}-member.sock`;
 export const DEBIAN_BINARY_PATH = "/usr/lib/davit/davit";
 /** The data directory of a coordinator that `davit install` set up. */
 export const INSTALLED_DATA_DIR = "/var/lib/davit-coordinator";
-/** What the command line asks an SSH server to run for an `ssh+token://` address. A key's forced command replaces it. */
+/** The command that the CLI runs over SSH for an `ssh+token://` address, unless the SSH key has a forced command. */
 export const RELAY_COMMAND = "davit relay";
-/** What the relay writes to standard error when it has reached the API. */
+/** The line that `davit relay` writes to standard error once it has connected to the API. */
 export const RELAY_GREETING = "davit relay: connected";

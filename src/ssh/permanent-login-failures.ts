@@ -3,8 +3,8 @@
 import { DavitError, type ErrorKind } from "../core/model/errors.ts";
 
 /**
- * `no-access`: the host is the expected one, but rejects the login key. `other-host`: the host at this address has a
- * different host key.
+ * `key-rejected`: the host is the expected one, but rejects the login key. `host-key-changed`: the host at this address
+ * has a different host key.
  */
 export type PermanentLoginFailure = "key-rejected" | "host-key-changed";
 

@@ -16,8 +16,8 @@ export type Credentials = {
 };
 
 /**
- * Defines which host key is accepted: exactly the pinned key, or a key from the known_hosts lines. A host without any
- * such line is accepted only if `acceptNew` is set.
+ * Defines which host key is accepted. "pinned" accepts exactly the key in `hostKey`. "known" accepts a key from the
+ * known_hosts lines. A host without any such line is accepted only if `acceptNew` is set.
  */
 export type HostKeyRule =
   | {

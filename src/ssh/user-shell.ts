@@ -1,4 +1,4 @@
-// Opens a shell on a host as the CLI's user, with the keys, jump hosts and known hosts from their own SSH files.
+// Opens a shell on a host as the CLI's user, with the keys, jump hosts and known hosts from that user's SSH files.
 // Unknown host keys are rejected.
 
 import type { Duplex } from "node:stream";
@@ -37,7 +37,8 @@ export async function openUserRootShell(
 
 /**
  * Connects like `openUserShell`, for a key that may run only `davit relay`. Each stream to the API is one SSH session.
- * A stream is returned when the relay has greeted, so that its failure is reported with its own message.
+ * `dial` resolves only after the relay has printed its greeting. So if the relay fails to start, the error contains
+ * the relay's own message.
  */
 export async function openRelay(
   target: string,

@@ -47,7 +47,7 @@ export async function openStore(input: {
   readonly clock: Pick<Clock, "nowMs">;
   /** Allows opening a database whose write-ahead log is missing. The changes that were in the log are lost. */
   readonly allowLostChanges?: boolean;
-  /** Leaves the database of a primary or a standby unmigrated, until `store.migrate` is called. */
+  /** If the coordinator is part of a pair (a primary and a standby), delays the migration until `store.migrate`. */
   readonly defersPairMigration?: boolean;
 }): Promise<OpenedStore> {
   try {

@@ -22,8 +22,8 @@ type ParsedSchedule = {
 };
 
 /**
- * Creates the function that computes next run times. It throws `invalid_input` for an invalid cron expression or time
- * zone.
+ * Creates the function that computes next run times. That function throws `invalid_input` for an invalid cron
+ * expression or time zone.
  */
 export function createNextRunCalculator(): NextRunTime {
   const cache = new Map<string, ParsedSchedule>();

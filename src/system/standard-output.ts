@@ -1,4 +1,4 @@
-// Writes to standard output and reports a failed write, which the stream would otherwise lose when the process exits.
+// Writes to standard output and reports a failed write. The error would otherwise be lost when the process exits.
 
 import { DavitError } from "../core/model/errors.ts";
 

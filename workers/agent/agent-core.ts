@@ -388,7 +388,7 @@ export class AgentCore implements SharedSessionState {
 
   /**
    * Starts a session for a new connection. The coordinator must authenticate first. The stream's listeners keep the
-   * session object alive, and it calls `onSessionOpened` after the handshake.
+   * session object alive, and the session calls `onSessionOpened` after the handshake.
    */
   accept(stream: AgentStream): void {
     // oxlint-disable-next-line no-new -- the listeners of the stream keep the session alive

@@ -37,7 +37,10 @@ export type AgentPorts = {
   readonly probes: ProbeRunner;
   /** Returns the IDs of the containers that have a running process. Works even while Docker is down. */
   readonly runningContainerIds: () => ReadonlySet<string>;
-  /** Kills tasks whose lease has expired if the agent or Docker fails to stop them. */
+  /**
+   * The lease is the node's right to run its tasks, and heartbeats renew it. If the agent or Docker fails to stop a
+   * task that must stop when the lease expires, the watchdog kills the task.
+   */
   readonly watchdog: Watchdog;
   readonly portOwners: CreatePortOwnerLookup;
   readonly containerNetwork: ContainerNetwork;
@@ -55,7 +58,7 @@ export type AgentPorts = {
    * nothing is checked.
    */
   readonly checkAndRecordVolumeUse?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
-  /** Called when a task's container has been stopped: records the end of its use of the volumes. Never rejects. */
+  /** Called after a task's container has stopped: records that the task no longer uses the volumes. Never rejects. */
   readonly releaseTask?: ((volumes: readonly VolumeAssignment[]) => Promise<void>) | undefined;
   /** Keeps the logs of removed containers. If absent, a log is deleted with its container. */
   readonly logStore?: LogStore;

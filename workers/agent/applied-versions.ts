@@ -1,6 +1,6 @@
 // Tracks which versions of the task assignments and routes (network configuration) this node has received and applied,
-// and reports them. The coordinator relies on this, for example to stop a task only after all nodes have removed it
-// from their routes.
+// and reports those versions. The coordinator relies on the reports. For example, it stops a task only after all nodes
+// have removed the task from their routes.
 
 import type { TaskId } from "../../src/core/model/ids.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../src/core/model/assignments.ts";
@@ -38,8 +38,8 @@ export class AppliedVersions {
 
   /**
    * Call this each time the agent has planned the next steps for its tasks. Each task has its own section in the
-   * assignments. A changed section counts as applied once its task matches its assignment or has reported why it does
-   * not. All other tasks are in `unconvergedTaskIds`.
+   * assignments. A changed section counts as applied once the task matches the assignment, or has reported why it does
+   * not match. `unconvergedTaskIds` lists the tasks that have done neither.
    */
   onPlanned(unconvergedTaskIds: ReadonlySet<TaskId>): void {
     const { assignments, runs, onTaskRemoved } = this.#input;

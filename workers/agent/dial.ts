@@ -1,5 +1,5 @@
 // Implements `davit agent dial control|http`, which connects standard input and output to one of the agent's sockets.
-// It is the fallback for hosts whose sshd forbids forwarding, and runs as the user `davit` in an SSH session.
+// The command is the fallback for hosts whose sshd forbids forwarding. It runs as the user `davit` in an SSH session.
 
 import { createConnection } from "node:net";
 

@@ -1,6 +1,6 @@
 // The agent's entry point: creates the adapters and timers and connects them to AgentCore. `davit agent` runs the
 // agent. `davit agent keygen` generates the node's key, `davit agent dial control|http` connects standard input and
-// output to one of its sockets, and `davit agent network-remove` removes davit's network from the host.
+// output to one of the agent's sockets, and `davit agent network-remove` removes davit's network from the host.
 
 import { chmodSync, mkdirSync, readFileSync } from "node:fs";
 import { cpus } from "node:os";
@@ -82,8 +82,8 @@ import { LogArchive } from "./logs/log-archive.ts";
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
 /**
- * How often the mesh is checked for outside changes. It is slightly shorter than the interval at which all network
- * controllers run again.
+ * The minimum time between checks for outside changes to the mesh (the network between the nodes). This time is
+ * slightly shorter than the interval at which all network controllers run again.
  */
 const MESH_RECHECK_INTERVAL_MS = 25_000;
 /**

@@ -1,5 +1,5 @@
-// Tracks which tasks on this node are ready. The set is sent to peers, so that they stop routing to a task without
-// waiting for the coordinator.
+// Tracks which tasks on this node are ready. The set is sent to the other nodes, so that they can stop routing to a
+// task without waiting for the coordinator.
 
 import type { AssignmentStore } from "./state/assignment-store.ts";
 import type { RunStore } from "./state/run-store.ts";
@@ -18,7 +18,7 @@ export class ReadyTasks {
     this.#runs = runs;
   }
 
-  /** The IDs of the ready tasks. Undefined until `refresh` has run while the node has its assignments. */
+  /** The IDs of the ready tasks. Undefined until the node has its assignments (what to run) and `refresh` has run. */
   get ids(): ReadonlySet<string> | undefined {
     return this.#isShuttingDown ? NO_TASKS : this.#ids;
   }

@@ -14,7 +14,7 @@ export type RecordedStatement = readonly [sql: string, ...values: ColumnValue[]]
 export class Connection {
   readonly path: string;
   database: Database;
-  /** Whether the database has the row of a pair, so that its transactions are recorded. */
+  /** Whether the `pair` table has a row. A pair is a coordinator and its standby. If so, transactions are recorded. */
   hasPairRecord: boolean;
   onWrite: (write: RecordedWrite) => void = () => {};
   readonly #statements = new Map<string, Statement>();
@@ -52,7 +52,7 @@ export class Connection {
     }
   }
 
-  /** Gives up the recording of the open transaction, so that the standby gets a copy instead. */
+  /** Discards the recording of the open transaction, so that the standby gets a copy of the database instead. */
   dropRecording(): void {
     this.#recordedStatements = undefined;
   }

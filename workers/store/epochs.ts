@@ -1,7 +1,7 @@
 // Stores a database's epochs. An epoch (a number and a nonce) identifies one run of the coordinator process. A node
 // accepts a coordinator only if the coordinator's database contains the newest epoch that the node has seen. A database
-// restored from a backup may lack epochs, which it then adopts from the nodes. Two epochs can have the same number if
-// two coordinators ran.
+// restored from a backup may lack epochs. The coordinator then adopts (copies) the missing epochs from the nodes. Two
+// epochs can have the same number if two coordinators have run for the same cluster.
 
 import type { Database } from "bun:sqlite";
 import type { Epoch, EpochHistory } from "../../src/core/model/lease.ts";
@@ -20,12 +20,15 @@ export function readEpochHistory(database: Database): EpochHistory {
   ];
 }
 
-/** Adds epochs that nodes have accepted. Returns the newest epoch number; the next start continues from it. */
+/**
+ * Adds epochs that nodes have accepted. Returns the newest epoch number. At its next start, the coordinator continues
+ * counting from that number.
+ */
 export function adoptEpochs(database: Database, epochs: EpochHistory, atMs: number): number {
   return database.transaction(() => {
-    const trustedKeyIds = new Set(readEpochHistory(database).map(keyOf));
+    const knownEpochKeys = new Set(readEpochHistory(database).map(keyOf));
     const missingEpochs = epochs
-      .filter((epoch) => !trustedKeyIds.has(keyOf(epoch)))
+      .filter((epoch) => !knownEpochKeys.has(keyOf(epoch)))
       .toSorted((a, b) => a.epoch - b.epoch);
     const insert = database.query("INSERT OR IGNORE INTO epoch (epoch, nonce, at_ms) VALUES (?, ?, ?)");
     const conflictingEpochs = missingEpochs.filter(({ epoch, nonce }) => insert.run(epoch, nonce, atMs).changes === 0);

@@ -1,5 +1,7 @@
-// Writes the files that a primary or standby coordinator keeps beside its database: a copy of the primary's database,
-// its own old database after the other coordinator forced a takeover, and a few small files that are not replicated.
+// Writes the files that a member (a primary or standby coordinator) stores beside its database:
+// - a copy of the primary's database,
+// - the member's own old database, after the other coordinator has forced a takeover,
+// - a few small files that are not replicated.
 
 import { Database } from "bun:sqlite";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -21,7 +23,7 @@ export function readSmallFile(dataDir: string, name: string): string | undefined
 
 /**
  * Writes a JSON file atomically. On a full disk, it overwrites the file's one sector in place, so that the primary can
- * still give its vote to the standby.
+ * still give its vote to the standby. A vote is the permission to continue without the other coordinator.
  */
 export function writeSmallFile(dataDir: string, name: string, json: string): void {
   const path = join(dataDir, name);
@@ -42,7 +44,10 @@ export function deleteSmallFile(dataDir: string, name: string): void {
   syncPath(dataDir);
 }
 
-/** Throws unless a write would be kept. Writes to an open database succeed even after its file was deleted. */
+/**
+ * Throws if the disk cannot store a write. Also throws if the database file is missing, because writes to an open
+ * database succeed even after its file was deleted.
+ */
 export function testDisk(dataDir: string): void {
   if (!existsSync(join(dataDir, "davit.db")))
     throw new DavitError("storage_failed", `the database in ${dataDir} was deleted, or its disk is no longer mounted`);
@@ -54,7 +59,7 @@ export function testDisk(dataDir: string): void {
   }
 }
 
-/** Saves a copy of a database beside `path`, and returns its path. Throws unless this davit can open it. */
+/** Saves a copy of a database beside `path`, and returns the copy's path. Throws if this davit cannot open it. */
 export function stageDatabaseCopy(path: string, bytes: Uint8Array): string {
   const stagedPath = `${path}.copy`;
   try {
@@ -80,7 +85,7 @@ function checkCopy(path: string): void {
   }
 }
 
-/** Keeps a database and its key in a new folder, as a restore does. */
+/** Saves a database and its `secret.key` in a new `replaced-…` folder, as restoring a backup does. */
 export function archiveReplacedDatabase(dataDir: string, bytes: Uint8Array, atMs: number): void {
   const folder = join(dataDir, `replaced-${new Date(atMs).toISOString().slice(0, 19).replaceAll(":", "-")}`);
   mkdirSync(folder, { recursive: true, mode: 0o700 });

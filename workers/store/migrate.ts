@@ -1,4 +1,4 @@
-// Migrates a database to this binary's schema, or back to an older one. The pre-migration database is saved first. All
+// Migrates a database to this binary's schema, or back to an older one. A backup of the database is saved first. All
 // migrations run in one transaction, so an interruption changes nothing. A database from a newer davit, or with
 // different migrations, is rejected.
 

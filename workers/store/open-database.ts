@@ -1,5 +1,5 @@
-// Opens the SQLite database with the settings that make each commit durable, and checks the file. It also converts a
-// database for an older davit.
+// Opens the SQLite database with the settings that make each commit durable, and checks the file. Also downgrades a
+// database to the schema of an older davit release.
 
 import { Database } from "bun:sqlite";
 import { existsSync } from "node:fs";
@@ -53,7 +53,8 @@ export function openDatabase(path: string, allowLostChanges: boolean): Database 
       );
   }
   if (!hasWalFile && !allowLostChanges) throwIfWalIsNeeded(database, path);
-  clearInUseMark(database); // Clear the in-use mark, so that pre-migration databases lack it.
+  // The copy that is saved before a schema migration must not be marked as in use (see wal-mark.ts).
+  clearInUseMark(database);
   return database;
 }
 

@@ -1,5 +1,5 @@
-// Saves the pre-migration database as davit.db.schema-N next to the database, before its schema changes. An older davit
-// can be started on such a file.
+// Saves a copy of the database before a migration changes the schema. This copy, the pre-migration database, is stored
+// as davit.db.schema-N next to the database. An older davit can be started on such a file.
 
 import { Database } from "bun:sqlite";
 import { readdirSync, renameSync, rmSync } from "node:fs";

@@ -20,8 +20,8 @@ export function syncPath(path: string): void {
 }
 
 /**
- * Removes group and other access from the database, its log and the pre-migration databases. Earlier releases left them
- * readable.
+ * Removes group and other access from the database, its log, and the copies that were saved before schema migrations.
+ * Earlier releases left these files readable.
  */
 export function restrictPermissions(databasePath: string): void {
   const directory = dirname(databasePath);

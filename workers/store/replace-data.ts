@@ -1,5 +1,5 @@
 // Replaces the database and its encryption key (secret.key) in a data directory during a restore, and keeps the old
-// ones. All files are renamed within one file system. After an interruption, no coordinator starts in the directory,
+// files. All files are renamed within one file system. After an interruption, no coordinator starts in the directory,
 // and a second call completes the replacement.
 
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
@@ -7,7 +7,10 @@ import { join } from "node:path";
 import { lockFile } from "./file-lock.ts";
 import { syncPath } from "./private-files.ts";
 
-/** Matches the database, its log, the pre-migration databases, the key, and a primary's or standby's identity. */
+/**
+ * Matches the database, its log, the copies of the database from before schema migrations, the key, and the identity
+ * file of a primary or standby coordinator.
+ */
 const DATA_FILE_PATTERN = /^(davit\.db|secret\.key|member\.json)/;
 
 /**

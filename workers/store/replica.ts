@@ -1,5 +1,6 @@
-// Implements what a member of a pair (a primary coordinator and its standby) does with its database: it writes the pair's
-// row, replays the other member's transactions, and sends or installs a whole copy.
+// Replicates the database within a pair: a primary coordinator and its standby. Each of the two is a member. A member
+// writes the pair record (which names the primary), replays the other member's transactions, and sends or installs a
+// whole copy of the database.
 
 import { renameSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
@@ -17,7 +18,7 @@ const PUT_PAIR_RECORD = "INSERT INTO pair VALUES (1, 0, ?) ON CONFLICT (only) DO
 
 export class Replica {
   readonly #connection: Connection;
-  /** The epoch with which `replay` has marked the file as in use. */
+  /** The epoch (the number of a coordinator's start) that `replay` last wrote to the file's in-use mark. */
   #markedEpoch = 0;
 
   constructor(connection: Connection) {
@@ -61,7 +62,7 @@ export class Replica {
     const stagedPath = stageDatabaseCopy(path, Uint8Array.fromBase64(text));
     try {
       if (keepsOldDatabase) archiveReplacedDatabase(dirname(path), this.#serialize(), atMs);
-      // The old file must be complete without its log, because SQLite would apply that log to the new file.
+      // The old file must be complete without its write-ahead log, because SQLite would apply that log to the new file.
       database.exec("PRAGMA user_version = 0");
       database.exec("PRAGMA wal_checkpoint(TRUNCATE)");
     } catch (error) {
@@ -77,7 +78,7 @@ export class Replica {
       syncPath(dirname(path));
       connection.reopen();
     } catch (error) {
-      // Never throw DiskFullError here. It means that nothing was written, but the database may have changed.
+      // Never throw DiskFullError here. That error means that nothing was written, but the database may have changed.
       throw new DavitError("storage_failed", storageError(error, path).message, { cause: error });
     }
     return this.head();

@@ -41,7 +41,7 @@ export const HISTORY_LIMIT = 10_000;
  */
 export const DENIED_REQUEST_HISTORY_LIMIT = 1_000;
 const IS_DENIED_SQL = "json_extract(record, '$.outcome') = 'refused'";
-/** The number of written rows between two trims. Trimming needs a table scan, so it does not run on every write. */
+/** The number of written rows between two trims of the history. A trim scans a table, so it runs rarely. */
 const TRIM_INTERVAL_ROWS = 500;
 
 export type LoadedRows = {
@@ -60,7 +60,10 @@ export class StoreDatabase {
    */
   #rowsSinceTrim = TRIM_INTERVAL_ROWS;
 
-  /** With `defersPairMigration`, a primary's or standby's database is not migrated, because the two must match. */
+  /**
+   * A pair is a primary coordinator and its standby, whose databases must match. With `defersPairMigration`, the
+   * database of either member is not migrated until `migrate` is called.
+   */
   constructor(dataDir: string, allowLostChanges = false, defersPairMigration = false) {
     const path = join(dataDir, "davit.db");
     this.#unlock = lockFile(join(dataDir, "lock"));
@@ -119,7 +122,8 @@ export class StoreDatabase {
 
   adoptEpochs(epochs: EpochHistory, atMs: number): number {
     return this.connection.write(() => {
-      this.connection.dropRecording(); // Rare, so not recorded: the standby gets a full copy instead.
+      // This write is rare, so its statements are not recorded for the standby. The standby gets a full copy instead.
+      this.connection.dropRecording();
       return adoptEpochs(this.connection.database, epochs, atMs);
     });
   }

@@ -1,7 +1,7 @@
 // Detects a database that was copied without its write-ahead log. While a coordinator runs, the newest changes are in
 // davit.db-wal, so davit.db alone is outdated or empty. The file is therefore marked as in use: SQLite's user_version
-// holds the epoch, the sequence number of the current coordinator run. A clean shutdown resets it to 0. An older davit
-// adds epochs without updating the mark, so a mark is ignored unless it equals the newest epoch.
+// holds the epoch, the sequence number of the current coordinator run. A clean shutdown resets the mark to 0. Older
+// versions of davit add epochs without updating the mark, so a mark counts only if it equals the newest epoch.
 
 import { constants, type Database } from "bun:sqlite";
 import { existsSync, statSync } from "node:fs";
@@ -15,8 +15,8 @@ export function markInUse(database: Database, epoch: number): void {
 }
 
 /**
- * Clears the mark. Call it before closing the database, which deletes the log. If the write fails, for example on a
- * full disk, the log is kept and the result is false.
+ * Clears the mark. Call this before closing the database, because closing deletes the log. If the write fails, for
+ * example on a full disk, this function tells SQLite to keep the log and returns false.
  */
 export function clearInUseMark(database: Database): boolean {
   try {
@@ -38,7 +38,7 @@ export function hasWriteAheadLog(path: string): boolean {
   return existsSync(`${path}-wal`) && statSync(`${path}-wal`).size > 0;
 }
 
-/** Call this when the log is missing. If the mark shows that the database was in use, closes it and throws. */
+/** Call this if the log is missing. If the mark shows that the database was in use, closes the database and throws. */
 export function throwIfWalIsNeeded(database: Database, path: string): void {
   const markedEpoch = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
   if (markedEpoch === 0) return;

@@ -1,5 +1,6 @@
-// Wraps the backend for one confined token. Its handlers are the same as everybody's, but they read a state that has
-// only the token's stacks, and their commands are checked inside the commit. So a handler cannot forget a filter.
+// Wraps the backend for one confined token: a token that may see and change only certain stacks. Such a token uses the
+// normal API handlers. But the handlers read a state that has only the token's stacks, and their commands are checked
+// inside the commit. So a handler cannot forget a filter.
 
 import type { DeployStepView } from "../../contract/stacks.ts";
 import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
@@ -21,7 +22,7 @@ import type { State } from "../../core/model/world.ts";
 import type { Backend, EventPage, TaskLogLine } from "../backend.ts";
 import type { UsageBackend } from "../usage-backend.ts";
 
-/** The number of events that are read at once in the search for a stack's own. */
+/** The number of events that are read at once while searching for the events of the token's stacks. */
 const EVENT_PAGE_SIZE = 500;
 
 /** `changeCount` returns a number that grows with each change of the state. */
@@ -111,13 +112,16 @@ function withFilteredTexts<Result>(pattern: string, command: Command<Result>): C
       );
       return { ...outcome, result: { ...filter(result), steps } };
     } catch (error) {
-      // The refusal about a grant only repeats the names in the request.
+      // A `forbidden` error about a grant (a permission from an admin) only repeats the names in the request.
       throw error instanceof DavitError && error.code === "forbidden" ? error : filteredError(error, filter);
     }
   };
 }
 
-/** These texts only repeat the stack's specifications or grants. Hiding a word in them would confirm that it is a name. */
+/**
+ * Whether the event's text only repeats the stack's own specifications or grants. Such a text is not filtered: hiding a
+ * word would reveal that the word is the name of a hidden object.
+ */
 function isAboutOwnSettings(eventType = ""): boolean {
   return /^(service\.(created|updated)$|grant\.)/.test(eventType);
 }
@@ -130,7 +134,7 @@ function confinedEvents(backend: Backend, pattern: string) {
     return own.map((event) => (isAboutOwnSettings(event.type) ? event : filter(event)));
   };
   return {
-    // Callers take a page that is not full as the end of the log.
+    // Fills the page, because callers treat a page that is not full as the end of the log.
     async events(sinceSeq, limit): Promise<EventPage> {
       const found: DavitEvent[] = [];
       for (let seq = sinceSeq; ;) {

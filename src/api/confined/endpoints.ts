@@ -1,6 +1,7 @@
-// Gives every endpoint its rule for confined tokens. An endpoint without one does not compile. An allowed endpoint
-// still needs the token's role, and its handler gets the backend of backend.ts: before you allow one, check that this
-// backend confines every method that the handler calls.
+// Lists which endpoints a confined token may call. A confined token is an API token that is restricted to certain
+// stacks and has no access to the hosts. If an endpoint has no rule here, the file does not compile.
+// The token's role is still checked for an allowed endpoint. The endpoint's handler gets the restricted backend from
+// backend.ts. Before you allow an endpoint, check that this backend restricts every method that the handler calls.
 
 import type { Api } from "../../contract/api.ts";
 

@@ -1,4 +1,5 @@
-// Keeps the handlers of each confined token, which use a backend that is confined to the token's stacks.
+// Creates and caches the API handlers for each confined token, which is an API token restricted to certain stacks.
+// These handlers use a backend that is restricted to the token's stacks.
 
 import { confinementOfScopes } from "../../auth/roles.ts";
 import type { Contract } from "../../contract/api.ts";
@@ -16,7 +17,7 @@ import { confinedBackend } from "./backend.ts";
 
 type AllHandlers = Handlers<Contract>;
 
-/** Returns a function that gives a caller its handlers. They are kept, because some remember earlier requests. */
+/** Returns a function that looks up a caller's handlers. Handlers are cached, as some remember earlier requests. */
 export function handlersByCaller(
   deps: ApiDependencies,
   createHandlers: (deps: ApiDependencies) => AllHandlers,
@@ -25,7 +26,7 @@ export function handlersByCaller(
   const byToken = new Map<string, { readonly actor: Actor; readonly handlers: AllHandlers }>();
   let notifications = 0;
   deps.backend.onChange(() => void (notifications += 1));
-  // The revision covers the listeners that are told of a commit before this one.
+  // Other listeners may hear of a commit before the listener above does. The revision changes the count for them.
   const changeCount = (): number => deps.backend.revision() + notifications;
   return (actor) => {
     const pattern = confinementOfScopes(actor.scopes);
@@ -63,7 +64,7 @@ function withoutAddressesInErrors({ backend }: ApiDependencies, pattern: string,
   return Object.fromEntries(Object.entries(handlers).map(([route, handle]) => [route, wrap(handle)])) as AllHandlers;
 }
 
-/** Streams report the failure of a node in a note, which does not pass the filter of the handlers' errors. */
+/** Hides node addresses in backend errors. A stream sends such errors as notes, which bypass the handlers' filter. */
 function withoutAddressesInRejections({ backend }: ApiDependencies, pattern: string, confined: Backend): Backend {
   const rethrow = (error: unknown): never => {
     throw filteredError(error, addressFilter(backend.world().state, pattern));
@@ -80,7 +81,7 @@ function withoutAddressesInRejections({ backend }: ApiDependencies, pattern: str
   return { ...confined, ...(Object.fromEntries(methods) as Partial<Backend>) };
 }
 
-/** These answers would be wrong without the other stacks, so they are computed from the whole state and then reduced. */
+/** These responses depend on the other stacks too, so they are computed from the whole state, then filtered. */
 function wholeStateHandlers({ backend }: ApiDependencies, confined: ApiDependencies, pattern: string) {
   return {
     "GET /v1/services/{ref}/explain": ({ params }) => {

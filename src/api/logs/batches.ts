@@ -1,7 +1,7 @@
 // Turns a function that reports items through a callback into an iterator over batches of items. The function is paused
 // while a full batch waits, so a slow consumer slows down the source and memory use stays bounded.
 
-/** The caller must wait for the returned promise before it reports the next item. */
+/** If a promise is returned, the caller must wait for it before reporting the next item. */
 export type OnItem<Item> = (item: Item) => Promise<void> | undefined;
 
 /** Log lines have at most 64 KiB, and usually about 100 bytes. */

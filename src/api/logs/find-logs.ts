@@ -1,5 +1,5 @@
-// Asks the nodes which logs they have, and selects those that a request reads. For a node with an older agent, which
-// cannot list or archive logs, the logs are derived from the coordinator's tasks.
+// Asks the nodes which logs they have, and selects the logs that a request asks for. An older agent cannot list or
+// archive logs, so its list is derived from the coordinator's task records.
 
 import { isAllowed, stackOfScopes } from "../../auth/roles.ts";
 import type { LogNote } from "../../contract/tasks.ts";

@@ -21,7 +21,8 @@ import type { ReadPositions } from "./past-lines.ts";
 const MAX_FOLLOWED_TASKS = 200;
 /**
  * With `since` alone, Docker reads a log from its start. To avoid that, the follower passes this number as `tail` if
- * the client requested few past lines. Sending a few lines is quick, so a task cannot write this many in the meantime.
+ * the client requested few past lines. Those lines are sent quickly, so a task cannot write this many new lines before
+ * the follower starts.
  */
 const CATCH_UP_LINES = 10_000;
 

@@ -61,7 +61,7 @@ export class LogRequest {
     }
   }
 
-  /** Uses the endpoint that all agent versions support, which cannot filter. */
+  /** Reads a task's log from the endpoint that all agent versions support. That endpoint cannot filter. */
   async *readUnfilteredTaskLog(log: NodeLog, options: TaskLogOptions): AsyncGenerator<readonly LogLine[]> {
     const batches = this.readFromNode<TaskLogLine>(log.node, (onLine, signal) =>
       this.deps.backend.taskLogs(asId<"task">(log.taskId), options, onLine, signal),

@@ -1,4 +1,4 @@
-// Handles the API endpoints for the limits on the logs that nodes keep of removed containers.
+// Handles the API endpoints for log retention. Nodes keep the logs of removed containers, up to these limits.
 
 import type * as contract from "../../contract/log-retention.ts";
 import { logRetentionOf, setLogRetention } from "../../core/commands/log-retention.ts";

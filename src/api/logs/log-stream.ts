@@ -23,7 +23,7 @@ export type LogSubject = Pick<LogSelection, "stack" | "run"> & {
   /** Names or IDs of services, or names of removed services. */
   readonly serviceRefs?: readonly string[];
   readonly taskRef?: string;
-  /** The error to throw if no node has a log. Set it if the coordinator does not know the subject. */
+  /** The error to throw if no node has a log. Set it if the coordinator does not know the requested object. */
   readonly notFound?: DavitError;
 };
 

@@ -1,5 +1,5 @@
 // Sends the past lines of the selected logs, sorted by time. Each node filters and sorts its own lines, and the
-// coordinator merges them. For older agents, the coordinator filters too.
+// coordinator merges them. Older agents cannot filter, so the coordinator filters their lines.
 
 import type { LogLine } from "../../contract/tasks.ts";
 import { toLogTime } from "../../core/logs/line-filter.ts";

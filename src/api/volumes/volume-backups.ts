@@ -92,7 +92,7 @@ export function volumeBackupHandlers(deps: ApiDependencies): Handlers<typeof con
 
 /**
  * The node that lists the backups gets restic and the repository's password. So a caller who may not change the volume
- * can neither choose that node nor have restic installed there.
+ * may not choose that node, and may not make davit install restic there.
  */
 async function listSnapshots(
   { backend, nodeQueries, nodeStreamLimits }: ApiDependencies,

@@ -109,7 +109,7 @@ async function prepareMoveCommand(
 
 /**
  * Whether the target node lacks space because it holds an outdated copy of one of the volumes. A volume replica does not
- * count, because a move never deletes it.
+ * count, because a move never deletes a replica.
  */
 function isBlockedByOldCopy(error: unknown, state: State, { volumeIds, to }: VolumeTransfer): error is DavitError {
   const volumes = volumeIds.flatMap((id) => state.volume.get(id) ?? []);
@@ -173,7 +173,7 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   try {
     yield* backend.readVolume(nodeId, volume);
   } catch (error) {
-    // A confined token is refused before anything is read.
+    // A confined token (a token restricted to certain stacks) is refused before anything is read.
     if (error instanceof DavitError && error.code === "forbidden") throw error;
     const { id, name } = volume;
     const message = `cannot export ${name}: ${reasonOf(error)}`;
@@ -184,7 +184,7 @@ async function* readVolume(backend: Backend, nodeId: NodeId, volume: Volume): As
   }
 }
 
-/** `register` gets the function that ends the stream early, and returns the function to call at its end. */
+/** `register` gets the function that ends the stream early, and returns a function to call when the stream ends. */
 function toReadableStream(
   first: IteratorResult<Uint8Array, void>,
   chunks: AsyncGenerator<Uint8Array, void>,

@@ -25,7 +25,8 @@ const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is
  * Builds the view of a volume. A service can have a separate volume for each of its replicas. `replicas` lists the
  * names of those volumes, and `replica` is the number of the replica that such a volume belongs to. `copy` is the
  * standby copy of the data on another node. `oldOn` lists the nodes with outdated data. `replaced` is set if this
- * volume preserves data that an import or restore overwrote; it names the original volume.
+ * volume preserves data that an import or restore overwrote, and names the original volume. `tiedTo` lists the nodes
+ * whose data the non-global services use, if a global service also mounts the volume.
  */
 export function volumeView(state: State, volume: Volume): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;

@@ -23,8 +23,8 @@ export type ClusterInput = {
   readonly composeFileContext: string | undefined;
   /**
    * The value of `x-davit.context` in the current folder's Compose file, for commands that do not otherwise use that
-   * file. It overrides `davit context use`. Unlike `composeFileContext`, it is overridden by `--host`, `--context`,
-   * `DAVIT_HOST` and `DAVIT_CONTEXT`.
+   * file. This value overrides `davit context use`. `--host`, `--context`, `DAVIT_HOST` and `DAVIT_CONTEXT` override
+   * this value, but they do not override `composeFileContext`.
    */
   readonly currentFolderContext?: string | undefined;
   /**
@@ -101,7 +101,7 @@ export function describeCluster({ name, host = "the coordinator on this machine"
 
 /**
  * True if the cluster is named or remote. The user may then have several clusters, so plans and confirmation prompts
- * should say which one is meant.
+ * should name the cluster.
  */
 export function isNamedOrRemote({ name, host = "" }: Cluster): boolean {
   return name !== undefined || /^(?:ssh|https?):\/\//.test(host);

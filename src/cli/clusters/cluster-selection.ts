@@ -34,8 +34,8 @@ export class ClusterSelection {
   }
 
   /**
-   * Sets the default context to the one named in the current folder's Compose file. It is for commands that do not
-   * otherwise read a Compose file.
+   * Sets the default context to the one named in the current folder's Compose file. This method is for commands that
+   * do not otherwise read a Compose file.
    */
   setDefaultContext(name: string): void {
     this.#folderContext = name;

@@ -117,6 +117,6 @@ export function parseTime(text: string, nowMs: number, rangeStartMs?: number): s
       "invalid_input",
       `'${text}' is not a time: write 10m, 03:00, yesterday or 2026-01-31T12:00:00Z`,
     );
-  // A time that --timestamps has printed keeps its nanoseconds.
+  // Keep the nanoseconds of a time that the user copied from the output of `--timestamps`.
   return /\.\d{9}Z$/.test(text) ? toLogTime(text) : new Date(atMs).toISOString();
 }

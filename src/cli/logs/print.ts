@@ -67,7 +67,10 @@ function printLogMessage(context: CliContext, message: LogMessage, flags: LogFla
   context.terminal.write(message.stream, new TextEncoder().encode(line));
 }
 
-/** Returns a line's prefix. It includes the version and attempt when reading the log history, and after a restart. */
+/**
+ * Returns a line's prefix. It includes the service's version and the task's attempt number if the command reads the log
+ * history, or if the task has restarted.
+ */
 function linePrefixOf({ task, node, version, attempt }: LogLine, flags: LogFlags): string {
   const isDetailed = attempt !== undefined && (attempt > 1 || readsHistory(flags));
   return `${task}@${node}${isDetailed ? ` (v${version}, attempt ${attempt})` : ""} |`;

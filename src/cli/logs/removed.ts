@@ -7,8 +7,8 @@ import { DavitError } from "../../core/model/errors.ts";
 export type LogTarget = { readonly stack?: string; readonly services?: string; readonly task?: string };
 
 /**
- * Handles the error of a lookup by name. If it is `not_found`, returns the first candidate with logs on some node.
- * Otherwise, or if there is none, throws the error.
+ * Handles the error of a lookup by name. If the error is `not_found`, returns the first candidate with logs on some
+ * node. Throws the error if it has another code, or if no candidate has logs.
  */
 export async function findRemovedLogTarget(
   client: DavitClient,

@@ -38,7 +38,7 @@ import upgrades from "../../../docs/upgrades.md" with { type: "text" };
 import volumeBackups from "../../../docs/volume-backups.md" with { type: "text" };
 import volumes from "../../../docs/volumes.md" with { type: "text" };
 
-/** The Markdown of each page by its topic, which is its file's name. The index has the topic `topics`. */
+/** Maps each topic to the Markdown of its page. A topic is the page's file name. The index has the topic `topics`. */
 export const PAGES: ReadonlyMap<string, string> = new Map(
   Object.entries({
     topics,

@@ -1,5 +1,5 @@
-// Renders `davit help TOPIC`. Pages stay Markdown, which reads well in a terminal. Only their links change, to the
-// commands that show the linked pages. Pure.
+// Renders `davit help TOPIC`. Pages stay Markdown, which reads well in a terminal. Each link is replaced by the
+// command that shows the linked page. Pure.
 
 import type { Application } from "@stricli/core";
 import { closestMatch } from "../../core/model/closest-match.ts";
@@ -15,8 +15,8 @@ const IMAGE = /^!\[.*\]\(.*\)\n+/gm;
 const LINK = /\[([^\]]+)\]\(([\w./-]*)(?:#([\w-]+))?\)/g;
 
 /**
- * Returns the page that `word` names. If a command has the same name, its help comes first. Returns undefined if there
- * is no such page, and throws `invalid_input` if `word` looks like a mistyped one.
+ * Returns the page that `word` names. If a command has the same name, the command's help precedes the page. Returns
+ * undefined if there is no such page. Throws `invalid_input` if `word` looks like a mistyped page name.
  */
 export function renderTopic(word: string, root: CommandTree): string | undefined {
   // Coordinators and agents of earlier releases name pages by their path.

@@ -141,7 +141,7 @@ type JoinJob = {
 };
 
 /**
- * Joins one host. After a failure it prompts for missing input and retries, as long as the answers change the request.
+ * Joins one host. After a failure, prompts for missing input and retries, as long as the answers change the request.
  * `lockedKeys` are the key files that need a passphrase.
  */
 async function joinHost(job: JoinJob, target: string): Promise<NodeView> {

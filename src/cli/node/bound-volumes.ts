@@ -81,7 +81,10 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
 /** Matches the paths that hold no data of a service, such as Docker's socket. */
 const SYSTEM_PATH = /^\/(dev|proc|sys|run|var\/run|etc\/localtime|etc\/timezone)(\/|$)/;
 
-/** Returns the services that run on the node with writable bind mounts, such as "shop_db (/srv/db)". Global services stay. */
+/**
+ * Returns the services that run on the node with writable bind mounts, such as "shop_db (/srv/db)". Leaves out global
+ * services, because they do not move to another node.
+ */
 async function findHostFolders(context: CliContext, { id }: NodeView): Promise<readonly string[]> {
   const client = await context.client();
   const tasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(({ desired }) => desired === "running");
@@ -99,7 +102,7 @@ async function findHostFolders(context: CliContext, { id }: NodeView): Promise<r
 
 type IdleData = { readonly withBackups: readonly VolumeView[]; readonly unused: readonly VolumeView[] };
 
-/** Returns the volumes whose backups are on this node, and those without a service whose only data is there. */
+/** Returns the volumes whose backups are on this node, and the unused volumes that have data only on this node. */
 export async function findIdleData(context: CliContext, { name }: NodeView): Promise<IdleData> {
   const client = await context.client();
   const volumes = await client("GET /v1/volumes");
@@ -120,7 +123,7 @@ export function namesOf(volumes: readonly VolumeView[]): string {
 
 /**
  * Returns the volumes that a service mounts and whose current data is only on this node. Unlike `findBoundVolumes`, it
- * includes those of services that have no task there, as after an earlier drain.
+ * includes the volumes of services that have no task on the node, for example after an earlier drain.
  */
 export async function findVolumesOnlyOnNode(context: CliContext, { name }: NodeView): Promise<readonly VolumeView[]> {
   const client = await context.client();

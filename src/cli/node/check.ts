@@ -1,5 +1,5 @@
-// Defines `davit node check`, which tests the mesh connections between nodes, one pair at a time, and explains the
-// problems it finds.
+// Defines `davit node check`, which tests the mesh (the network between nodes), one pair of nodes at a time, and
+// explains the problems it finds.
 
 import { buildCommand } from "@stricli/core";
 import type { NodeView, PeerCheckView } from "../../contract/nodes.ts";

@@ -328,8 +328,8 @@ async function parseAddress(text: string): Promise<{ host: string; port: number 
 }
 
 /**
- * davit node confirm-dead: the user confirms that the host is off. Its tasks are replaced immediately, and it no longer
- * counts as an unresponsive node that may return.
+ * davit node confirm-dead: the user confirms that the host is off. Its tasks are replaced immediately, and the node no
+ * longer counts as an unresponsive node that may return.
  */
 const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>({
   docs: {

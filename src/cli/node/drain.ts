@@ -85,8 +85,8 @@ async function requireNoRemainingData(context: CliContext, node: NodeView): Prom
 
 /**
  * Moves the node's volumes one at a time, so that only a few services are stopped at the same time. Returns false if
- * the user stops waiting. Throws `conflict` if a volume did not move, unless `--yes` is set or the user can be
- * prompted.
+ * the user stops waiting. If a volume did not move, the drain needs the user's consent. The function then throws
+ * `conflict`, unless `--yes` is set or the user can be prompted.
  */
 async function moveVolumes(context: CliContext, ref: string, { timeout, yes }: Flags): Promise<boolean> {
   const client = await context.client();
@@ -136,7 +136,10 @@ async function confirmDrain(
   return yes || !context.canPrompt || (await askYesNo(context, `Drain ${name}?`));
 }
 
-/** Waits until all tasks have left the node, and prints the result. Returns false if the user stops waiting. Throws `timeout`. */
+/**
+ * Waits until all tasks have left the node, and prints the result. Returns false if the user stops waiting. Throws
+ * `timeout`.
+ */
 async function waitUntilDrained(context: CliContext, node: NodeView, timeoutMs: number): Promise<boolean> {
   const client = await context.client();
   const seenTaskNames = new Set<string>();
@@ -231,8 +234,8 @@ function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[])
 }
 
 /**
- * Whether the task still blocks the drain. A task that has ended does not block it, and is in the node's task list only
- * as history. A task in the state `complete` does not block it either, because such a task never moves.
+ * Whether the task still blocks the drain. Two kinds of task do not. A task that has ended is in the node's task list
+ * only as history. A task in the state `complete` never moves.
  */
 function blocksDrain(task: TaskView): boolean {
   if (task.state === "complete") return false;

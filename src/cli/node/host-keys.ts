@@ -1,5 +1,5 @@
-// Asks the user to accept unknown SSH host keys. When several hosts join, their keys arrive at different times. They
-// are collected until every host has presented its key or failed, so that the user is asked only once.
+// Asks the user to accept unknown SSH host keys. When several hosts join, their keys arrive at different times. The
+// keys are collected until every host has presented its key or failed, so that the user is asked only once.
 
 import type { JoinRequest } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";

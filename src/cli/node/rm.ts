@@ -1,5 +1,5 @@
 // Defines `davit node rm`, which removes a node from the cluster and uninstalls davit from its host. Docker stays
-// installed. Volumes are deleted only with --volumes.
+// installed. Volumes are deleted only with `--volumes`.
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
@@ -68,7 +68,10 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   printResult(this, `removed ${name}`);
 }
 
-/** Throws `conflict` if the node has a second or old copy of a volume whose current data is not available. */
+/**
+ * Throws `conflict` if the node has a copy of a volume whose current data is not available. The copy may be the synced
+ * second copy (`copy`) or outdated data (`oldOn`).
+ */
 async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
   const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];

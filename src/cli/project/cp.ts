@@ -1,5 +1,5 @@
-// Defines `davit cp`, which copies files between this machine and a service's containers with the rules of `docker
-// cp`. The files travel as a tar archive, which this machine's tar program writes or extracts.
+// Defines `davit cp`, which copies files between this machine and a service's containers with the rules of
+// `docker cp`. The files travel as a tar archive, which this machine's tar program writes or extracts.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -163,7 +163,7 @@ async function writeArchive(stream: ExecStream, archive: AsyncIterable<Uint8Arra
 
 /**
  * Whether the path is a directory in the container. Docker rejects a download of `PATH/.` unless the path is a
- * directory. So this starts such a download, and returns true as soon as any data arrives.
+ * directory. So this function starts such a download, and returns true as soon as any data arrives.
  */
 async function isContainerDirectory(open: OpenArchive, path: string): Promise<boolean> {
   const stream = await open("download", `${path.replace(/\/+$/, "")}/.`);

@@ -38,7 +38,10 @@ export async function findUndeclaredVolumes(
   return volumes.filter((volume) => !isDeclared(volume)).map(({ name }) => name);
 }
 
-/** A folder's volume gets another name in the cluster if the derived one is taken, so that name does not identify it. */
+/**
+ * Whether the volume's name is derived from the path of a mounted local folder. Such a name does not identify the
+ * volume: if the name is already taken, the volume gets a different name in the cluster.
+ */
 function hasDerivedName({ folder }: VolumeSpec): boolean {
   return folder !== undefined && folder.isDevice !== true;
 }

@@ -137,7 +137,7 @@ async function groupInDependencyOrder(context: CliContext, services: readonly Se
   return groups;
 }
 
-/** Changes one group after the other. After each, it waits for the services that `change` returns. */
+/** Changes one group of services at a time. After each group, waits for the services that `change` returns. */
 async function changeInGroups(
   context: CliContext,
   groups: readonly (readonly ServiceView[])[],

@@ -1,4 +1,4 @@
-// Defines `davit logs`, which merges the logs of the services of the current folder's stack.
+// Defines `davit logs`, which shows the merged logs of the services in the current folder's stack.
 
 import { buildCommand } from "@stricli/core";
 import type { CliContext } from "../context.ts";

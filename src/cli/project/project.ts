@@ -1,6 +1,6 @@
-// Finds the stack and the services that a command such as `davit logs web` refers to. As in Docker Compose, the stack
-// is that of the Compose file in this directory or a parent, and services have their short names. "Project" is Docker
-// Compose's word for a stack.
+// Finds the stack and the services that a command such as `davit logs web` refers to. As in Docker Compose, the Compose
+// file in the current directory or a parent selects the stack, and services go by their short names (`web` for
+// `shop_web`). "Project" is Docker Compose's word for a stack.
 
 import type { ServiceView } from "../../contract/services.ts";
 import { closestMatch } from "../../core/model/closest-match.ts";
@@ -55,7 +55,7 @@ export function toComposeFlags({ projectName, ...flags }: ProjectFlags): Compose
   return { ...flags, ...(projectName !== undefined && { name: projectName }) };
 }
 
-/** Like `findProject`, but throws `invalid_input` if there is none. */
+/** Like `findProject`, but throws `invalid_input` if nothing names a stack. */
 export async function requireProject(context: CliContext, flags: ProjectFlags): Promise<string> {
   const stack = await findProject(context, flags);
   if (stack !== undefined) return stack;
@@ -64,7 +64,7 @@ export async function requireProject(context: CliContext, flags: ProjectFlags): 
   });
 }
 
-/** Returns the named services, or all of the stack if `names` is empty. Throws `not_found`. */
+/** Returns the named services, or all services of the stack if `names` is empty. Throws `not_found`. */
 export async function findServices(
   context: CliContext,
   flags: ProjectFlags,

@@ -61,7 +61,7 @@ async function taskFilter(
     const [service] = await findServices(context, flags, []);
     return ({ stack }) => stack === service?.stack;
   }
-  // The Compose file may choose the cluster, so it is read before the first request.
+  // The Compose file may choose the cluster, so the file is read before the first request.
   await findProject(context, flags);
   const client = await context.client();
   const stacks = hasProjectFlag ? [] : (await client("GET /v1/stacks")).filter(({ name }) => names.includes(name));

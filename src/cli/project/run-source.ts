@@ -21,7 +21,7 @@ export type RunSourceFlags = ProjectFlags & {
 
 /**
  * `name` is the full name of the service. `template` is the ID under which the coordinator holds the definition from
- * the Compose file. It is absent for the deployed service.
+ * the Compose file. `template` is absent if the deployed definition is used.
  */
 type RunSource = { readonly name: string; readonly template?: string };
 

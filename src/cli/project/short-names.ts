@@ -1,4 +1,5 @@
-// Lets commands such as `davit service scale` and `davit job run` take the short names of the folder's Compose file.
+// Lets commands such as `davit service scale` and `davit job run` accept short service names. A short name is the
+// name in the current folder's Compose file, without the stack's prefix.
 
 import { findStackWithService } from "../compose-files.ts";
 import type { CliContext } from "../context.ts";

@@ -1,5 +1,5 @@
-// Shows the progress of services while a command waits. On a terminal the lines are updated in place; otherwise one
-// line is printed per change, and a task that fails again in the same way prints nothing.
+// Shows the progress of services while a command waits. On a terminal the lines are updated in place. Otherwise one
+// line is printed per change. Nothing is printed for a task that fails again in the same way.
 
 import type { ProgressView } from "../../contract/system.ts";
 import type { TaskView } from "../../contract/tasks.ts";
@@ -52,7 +52,7 @@ export class ProgressPrinter {
 
   /**
    * Prints the service's summary line. Until the service is done, the line is not printed again if only the number of
-   * healthy tasks has changed. The task lines already show that.
+   * healthy tasks has changed. The task lines already show that change.
    */
   #printService(service: ProgressView): void {
     const stateAndMessage = service.done ? "done" : `${service.state}/${deduplicatedMessage(service)}`;

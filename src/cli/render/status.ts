@@ -1,4 +1,5 @@
-// Formats the cluster's problems and the table of controllers for `davit status`. Pure.
+// Formats the cluster's problems and the table of controllers (the coordinator's background work) for `davit status`.
+// Pure.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { ClusterProblem, StatusView } from "../../contract/status.ts";

@@ -182,7 +182,7 @@ type UpdateFlags = WaitFlags & {
 
 /**
  * davit service update: changes one service without its Compose file. The next deployment of the file reverts the
- * change, and shows that in its plan.
+ * change. The plan of that deployment lists the reverted change.
  */
 const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
   docs: { brief: "change a service's image or environment, or replace its tasks" },

@@ -117,8 +117,8 @@ function attachTerminal(
 }
 
 /**
- * Returns the first running task of the service `ref`, or else the task `ref`. Skips tasks on lost nodes (`unseenSince`
- * is set). Throws `not_found` or `unavailable`.
+ * Returns the first running task of the service `ref`. If there is no such service, `ref` names a task. Skips tasks on
+ * lost nodes (`unseenSince` is set). Throws `not_found` or `unavailable`.
  */
 async function findRunningTask(client: DavitClient, ref: string): Promise<TaskView> {
   const tasks = await client("GET /v1/services/{ref}/tasks", { ref }).catch(async (error: unknown) => {

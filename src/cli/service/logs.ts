@@ -27,7 +27,7 @@ async function showLogs(this: CliContext, flags: LogFlags, ref: string): Promise
   await printLogs(this, flags, (client, query, signal) => openLogStream(client, ref, query, signal));
 }
 
-/** Opens the log stream of the service `ref`, or else of the task `ref`, or else of a removed service or task. */
+/** Opens the log stream for `ref`. Looks first for a service, then for a task, then for a removed service or task. */
 async function openLogStream(
   client: DavitClient,
   ref: string,

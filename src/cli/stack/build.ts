@@ -210,8 +210,8 @@ export function describeUnbuiltImages(description: string): string {
 }
 
 /**
- * Builds and uploads all images. Names in the cluster are assigned to the new images only after everything has
- * succeeded, so that a failure leaves no mix of old and new images.
+ * Builds and uploads all images. The image names in the cluster move to the new images only after every build and
+ * upload has succeeded. So a failure leaves no mix of old and new images.
  */
 async function buildAndSend(context: CliContext, stack: string, builds: readonly BuildSpec[]): Promise<BuildResults> {
   const { nodesByPlatformForPush, describePushedImage, nodesByPlatform, uploadLocalImage } =

@@ -116,8 +116,8 @@ export const deploy = buildCommand<DeployFlags, string[], CliContext>({
       );
     };
     // --expires creates a preview (a temporary stack). The coordinator refuses a preview that has the name of a
-    // permanent stack. Do a silent dry run first to get that error early. Otherwise the build would reassign that
-    // stack's image names to the new images.
+    // permanent stack. Do a silent dry run first to get that error early. Otherwise the build would reassign the
+    // permanent stack's image names to the new images.
     if (flags.build && flags.expires !== undefined && !flags.dryRun) await buildAndDeploy(withoutOutput(this), true);
     await buildAndDeploy(this, flags.dryRun);
   },
@@ -168,9 +168,9 @@ export async function deployStack(
   // Also wait for the removal of services that are no longer in the file.
   const servicesAfter = await client("GET /v1/services", { stack: stack.name });
   const withExpectedVersions = servicesAfter.map((service) => {
-    // For an unchanged service, a rollback to its version from before the deployment does not fail the wait. Use the
-    // plan to decide whether a service was unchanged. Its current version cannot show that, because a failed update
-    // may already have been rolled back.
+    // If the deployment did not change a service, the wait also accepts a rollback to the version that the service had
+    // before the deployment. Use the plan to decide whether a service was unchanged. The service's current version
+    // cannot show that, because a failed update may already have been rolled back.
     const isUnchanged = plan.steps.some(
       ({ kind, subject }) => kind === "unchanged" && subject.kind === "service" && subject.name === service.name,
     );
@@ -210,8 +210,8 @@ async function restartUnchanged(
 }
 
 /**
- * Waits for the deployed services. If the deployment updated several services and then fails, the error suggests `davit
- * stack rollback`, which rolls back all of them.
+ * Waits for the deployed services. If the deployment updated several services and then fails, the error suggests
+ * `davit stack rollback`, which rolls back all updated services.
  */
 function waitForDeployment(
   context: CliContext,
@@ -349,7 +349,10 @@ export async function confirmRemoval(context: CliContext, { yes }: StackRmFlags,
   return false;
 }
 
-/** Removes a stack, prints the plan, and waits until its services, and with --volumes its data, are gone. */
+/**
+ * Removes a stack, prints the plan, and waits until the services are gone. With `--volumes`, also waits until the data
+ * of the volumes is deleted.
+ */
 export async function removeStack(
   context: CliContext,
   stack: string,

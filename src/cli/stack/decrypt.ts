@@ -14,7 +14,10 @@ export function decryptCommand(tool: Decrypter, file: string, env: Environment):
   return tool === "sops" ? sopsCommand(file, text) : ageCommand(file, text, env);
 }
 
-/** SOPS infers a file's format from its extension, and treats unknown extensions as binary data. So name the format. */
+/**
+ * SOPS infers a file's format from its extension, and treats a file with an unknown extension as binary data. For such
+ * a file, the command therefore states the format.
+ */
 function sopsCommand(file: string, text: string): DecryptCommand {
   const format = /\.(ya?ml|json|env|ini)$/.test(file) ? undefined : sopsFormatOf(text);
   const options = format === undefined ? [] : ["--input-type", format, "--output-type", format];

@@ -1,5 +1,5 @@
-// Removes stack fields that an older coordinator does not support. A coordinator rejects unknown fields, so a newer CLI
-// could otherwise not deploy a Compose file that worked before.
+// Removes stack fields that an older coordinator does not support. A coordinator rejects unknown fields. Without this
+// step, a newer CLI could not deploy a Compose file that worked before.
 
 import type { DavitClient } from "../../client/types.ts";
 import type { StackSpec } from "../../core/model/service-spec.ts";

@@ -1,4 +1,4 @@
-// Defines the flag --expires of a deployment, which makes a preview: a stack that removes itself.
+// Defines the deploy flag `--expires`. The flag creates a preview: a stack that davit removes after the given time.
 
 import type { DavitClient } from "../../client/types.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -25,7 +25,7 @@ function parseLifetime(text: string): string {
   return String(Math.floor(ms / 1_000));
 }
 
-/** Returns the query parameter for the flag's value. Throws `not_supported` if the coordinator is too old for it. */
+/** Returns the query parameter for the flag's value. Throws `not_supported` if the coordinator is too old. */
 export async function lifetimeQuery(
   client: DavitClient,
   expiresIn: string | undefined,

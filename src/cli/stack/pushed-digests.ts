@@ -1,6 +1,6 @@
 // Finds the digests for images that `davit deploy --build` pushes to a registry. A tag stays the same when the code
-// changes, so without a digest the deployment would replace no task, and each node would keep the image it pulled
-// first. Pure.
+// changes. Without a digest, the deployment would therefore replace no task, and each node would keep the image that
+// it pulled first. Pure.
 
 import { normalizeImageName, splitDigest } from "../../core/model/image.ts";
 
@@ -12,8 +12,9 @@ export function parsePushedDigest(output: string): string | undefined {
 }
 
 /**
- * Returns the digest that `service` should use when `image` is not rebuilt. A service that already uses this tag keeps
- * its current digest, or none if it has none. Any other service gets the digest of a deployed service with this tag.
+ * Returns the digest that `service` should use when `image` is not rebuilt. If the service already uses this tag, the
+ * result is its current digest, which may be undefined. Otherwise the result is the digest of another deployed service
+ * with this tag.
  */
 export function deployedDigest(
   deployedServices: readonly DeployedService[],

@@ -11,7 +11,10 @@ import type { StackSpec } from "../../core/model/service-spec.ts";
 import type { CliContext } from "../context.ts";
 import { decryptCommand } from "./decrypt.ts";
 
-/** A program is stopped after this much output. A value that is only slightly too large gets an error with its size. */
+/**
+ * A program is stopped after this much output. The limit exceeds the maximum size of a secret, so that the error for a
+ * slightly too large value can state the value's size.
+ */
 const MAX_OUTPUT_BYTES = 2 * MAX_SECRET_BYTES;
 
 type Program = { readonly argv: readonly string[]; readonly directory: string; readonly stdin?: string };

@@ -8,7 +8,7 @@ import type { ComposeResult } from "../compose-files.ts";
 import { askYesNo, type CliContext, printInfo } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 
-/** Returns false if the user declines. It asks only on a terminal, so that scripts work. */
+/** Returns false if the user declines. Asks only on a terminal, so that the question does not block scripts. */
 export async function confirmRemovals(
   context: CliContext,
   { stack, merged }: ComposeResult,

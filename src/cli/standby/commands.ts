@@ -33,7 +33,7 @@ const standbyAdd = buildCommand<{ readonly witness?: string }, [string], CliCont
   async func({ witness }, node) {
     const client = await this.client();
     const request = { node, ...(witness === undefined ? {} : { witness }) };
-    const { name } = await client.addStandby(request, progressPrinter(this, node)).catch(explainCut);
+    const { name } = await client.addStandby(request, progressPrinter(this, node)).catch(explainBrokenConnection);
     const witnessName = witness && (await client("GET /v1/nodes/{ref}", { ref: witness })).name;
     const hasExpectedRoles = (view: StandbyView): boolean =>
       view.standby === name && (witnessName === undefined || view.witness === witnessName);
@@ -74,12 +74,16 @@ const standbyRm = buildCommand<Record<never, never>, [string], CliContext>({
   },
   parameters: { positional: singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames) },
   async func(_flags, node) {
-    const { name } = await (await this.client()).removeStandby(node, progressPrinter(this, node)).catch(explainCut);
+    const client = await this.client();
+    const { name } = await client.removeStandby(node, progressPrinter(this, node)).catch(explainBrokenConnection);
     printResult(this, `${name} is no longer the standby`);
   },
 });
 
-/** Waits until the pair has the expected roles and is protected (with only two nodes: paired), then prints it. */
+/**
+ * Waits until the primary and the standby have the expected roles and the cluster is protected against the failure of
+ * any one machine. With only two nodes, it is enough that the standby has every change. Then prints the roles.
+ */
 async function showWhenSettled(
   context: CliContext,
   operation: string,
@@ -87,7 +91,7 @@ async function showWhenSettled(
 ): Promise<void> {
   const client = await context.client();
   const nodes = await client("GET /v1/nodes").catch(() => undefined);
-  // A node that is gone cannot become the witness, so waiting for it does not help.
+  // A node that is gone cannot become the witness (the third node, which breaks ties), so waiting for it does not help.
   const nodeCount = nodes?.filter(({ presence }) => presence === "ready" || presence === "silent").length ?? Infinity;
   const isSettled = (view: StandbyView): boolean =>
     hasExpectedRoles(view) && (view.state === "protected" || isUnavoidable(view.problem, nodeCount));
@@ -98,8 +102,8 @@ async function showWhenSettled(
     throw notCompleteError(operation, view, "davit keeps trying. See journalctl -u davit on both machines");
 }
 
-/** The standby stops during `add` and `rm`, which cuts a connection that went through it. */
-function explainCut(error: unknown): never {
+/** The standby stops during `add` and `rm`, which breaks any connection that went through the standby. */
+function explainBrokenConnection(error: unknown): never {
   if (!(error instanceof NoAnswerError)) throw error;
   throw new DavitError(error.code, error.message, {
     hint: "davit standby ls shows the result. This command stops the standby, so send it to the primary's address only",

@@ -1,5 +1,6 @@
-// Defines `davit standby-host add|rm`, which the help does not show. The primary runs it as root on a node, through the
-// agent, to install or remove the standby's service. Each verb can be repeated after an interruption.
+// Defines `davit standby-host add|rm`, which the help does not show. The command installs or removes the systemd
+// service of a standby: a second coordinator that can take over from the primary coordinator. The primary runs the
+// command as root on a node, through the agent. Both `add` and `rm` can be repeated after an interruption.
 
 import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { execFileSync } from "node:child_process";
@@ -34,7 +35,7 @@ import {
   UNIT_NAME,
 } from "../system/unit.ts";
 
-/** What a coordinator writes to its data directory, except the folders `replaced-…` with earlier data. */
+/** The files that a coordinator writes to its data directory, except the `replaced-…` folders with earlier data. */
 const COORDINATOR_FILE_PATTERNS = [
   /^davit\.db(\.copy|\.schema-\d+)?(-wal|-shm)?$/,
   /^(davit\.sock(-network|-loopback)?|dashboard\.sock|token\.sock)$/,
@@ -78,7 +79,7 @@ async function addStandby(context: CliContext, setup: StandbySetup): Promise<Sta
     throw error;
   });
   writeFileIfChanged(context, OPTIONS_FILE, options);
-  // The unit of an earlier standby would override that of the package.
+  // The systemd unit of an earlier standby would override the unit of the Debian package.
   const previousUnit = readFileOrEmpty(UNIT_PATH);
   if (isPackaged) rmSync(UNIT_PATH, { force: true });
   else writeFileIfChanged(context, UNIT_PATH, renderUnit(binary));
@@ -103,7 +104,7 @@ function checkPackageVersion(): void {
   });
 }
 
-/** Throws if the coordinator running here manages another cluster that has nodes, so that it is not stopped. */
+/** Throws if the coordinator on this host manages another cluster that has nodes. That coordinator must not stop. */
 async function assertNoOtherCluster({ env }: CliContext, dataDir: string, clusterId: string): Promise<void> {
   const client = await connectTo({ kind: "socket", path: join(dataDir, "davit.sock") }, env);
   const version = await client("GET /v1/version").catch(() => undefined);
@@ -111,7 +112,7 @@ async function assertNoOtherCluster({ env }: CliContext, dataDir: string, cluste
   throw new DavitError("conflict", "the coordinator of another cluster runs there", { hint: "choose another node" });
 }
 
-/** Opening the data of a stopped coordinator would migrate it, although it may belong to another cluster. */
+/** Opening the data of a stopped coordinator would migrate the data, which may belong to another cluster. */
 export function assertNoStoppedCoordinator(dataDir: string): void {
   if (!existsSync(join(dataDir, "davit.db")) || existsSync(join(dataDir, MEMBER_FILE))) return;
   throw new DavitError("conflict", `${dataDir} there has the data of a stopped coordinator`, {
@@ -119,7 +120,10 @@ export function assertNoStoppedCoordinator(dataDir: string): void {
   });
 }
 
-/** Disables the standby's service and deletes its data. Throws if the data does not belong to the given pair. */
+/**
+ * Disables the standby's service and deletes its data. `pair` identifies a primary and its standby. If the data does
+ * not belong to that pair, changes nothing and returns the directory as `keptDataDir`.
+ */
 function removeStandby({ pair }: StandbyRemoval): StandbyRemovalResult {
   const dataDir = findSystemdService()?.dataDir ?? DATA_DIR;
   const text = readFileOrEmpty(join(dataDir, MEMBER_FILE));

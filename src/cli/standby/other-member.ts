@@ -1,9 +1,10 @@
-// Keeps `davit restore` from replacing the data of one coordinator of a pair while the other one runs.
+// Prevents `davit restore` from replacing the data of one member of a pair while the other member runs. A pair is a
+// primary coordinator and its standby.
 
 import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError } from "../../core/model/errors.ts";
 
-/** `view` is what the coordinator on this machine answers, or undefined if it does not. */
+/** `view` is the pair's status from this machine's coordinator, or undefined if that coordinator does not answer. */
 export function throwIfOtherMemberRuns(view: StandbyView | undefined): void {
   if (view === undefined || view.state === "none") return;
   const kind = view.problem?.kind;

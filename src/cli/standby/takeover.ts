@@ -1,5 +1,6 @@
-// Defines `davit takeover`, the last resort when automatic failover is blocked: this machine's coordinator becomes the
-// primary without the witness's vote. Like a restore, it asks the nodes what they run, but it uses the local database.
+// Defines `davit takeover`, the last resort when automatic failover is blocked. This machine's coordinator becomes the
+// primary without the vote of the witness (the node that normally decides which of two coordinators is the primary).
+// Like a restore, a takeover asks the nodes what they run. Unlike a restore, it uses the local database.
 
 import { join } from "node:path";
 import { buildCommand } from "@stricli/core";

@@ -1,4 +1,5 @@
-// Shows the progress of the commands that change a pair (a primary and its standby), and waits for their result.
+// Shows the progress of the commands that change a pair (the primary coordinator and its standby), and waits for the
+// result.
 
 import type { JoinProgress } from "../../contract/nodes.ts";
 import type { StandbyView } from "../../contract/standby.ts";
@@ -6,7 +7,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { waitForOperation } from "../poll.ts";
 
-/** How long a command waits while nothing is being copied. After that, the user must intervene. */
+/** How long a command waits while no data is being copied to the standby. After that, the user must intervene. */
 const SETTLE_TIMEOUT_MS = 60_000;
 
 /** Prints each progress message, unless it repeats the previous one. */

@@ -195,7 +195,7 @@ function parseEventEnd({ since = "", until, follow }: EventFlags, nowMs: number)
     throw new DavitError("invalid_input", "--until and --follow cannot be used together", {
       hint: "leave out one of them",
     });
-  // A time of day means the first such time after --since, if that is a time too.
+  // If `--since` is a time, a time of day in `--until` means its first occurrence after `--since`.
   const sinceMs = since.endsWith("Z") ? Date.parse(since) : undefined;
   return Date.parse(parseTime(until, nowMs, sinceMs));
 }

@@ -68,7 +68,7 @@ function hasSameContent(path: string, otherPath: string): boolean {
 
 /**
  * Removes the binaries of an earlier `davit install`, because they would shadow the Debian package's binary in `PATH`.
- * `unit` is the text of the systemd unit that started them.
+ * `unitText` is the text of the systemd unit that started them.
  */
 export function removeInstalledBinaries(context: CliContext, unitText: string): void {
   const path = [DEFAULT_PATH, FALLBACK_PATH].find((candidate) => unitText.includes(`ExecStart=${candidate} `));

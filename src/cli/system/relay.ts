@@ -1,5 +1,5 @@
-// Defines `davit relay`, the forced command of an SSH key that opens only the API. It passes one connection between
-// its standard streams and the API's TCP port, where every request needs a token.
+// Defines `davit relay`, which connects its standard input and output to the API's TCP port. Every request on that port
+// needs a token. An SSH key with `davit relay` as its forced command gives access to the API and nothing else.
 
 import { once } from "node:events";
 import { connect } from "node:net";

@@ -269,8 +269,9 @@ function defaultDataDir({ env }: CliContext): string {
 }
 
 /**
- * Throws if the other coordinator of a pair runs, or, without `force`, if this one has connected nodes. Does not throw if
- * it has none (as after an installation) or does not answer. The caller then stops the coordinator without asking.
+ * Throws if the other coordinator of a pair (a primary and its standby) is running. Without `force`, also throws if
+ * this machine's coordinator has connected nodes. Does not throw if this coordinator has no connected nodes (as after
+ * an installation) or does not answer. The caller then stops this coordinator without asking.
  */
 async function checkRunningCoordinator(
   { env }: CliContext,

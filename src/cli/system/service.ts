@@ -28,7 +28,10 @@ const READY_TIMEOUT_MS = 15_000;
  */
 const SLOW_START_TIMEOUT_MS = 120_000;
 
-/** A member of a pair that has no primary after this time waits for another machine, or for a person. */
+/**
+ * How long a pair (the primary coordinator and its standby) may take to choose a primary. If there is none after this
+ * time, the coordinator is waiting for another machine or for a person.
+ */
 const PRIMARY_TIMEOUT_MS = 10_000;
 
 export type InstalledService = { readonly dataDir: string; readonly flags: UpFlags };
@@ -91,13 +94,13 @@ export function systemctl(...args: string[]): void {
 }
 
 /**
- * Waits until the coordinator answers. With `mayWait`, a member of a pair that runs but has no primary counts too, and
- * the result is then what it says about the pair.
+ * Waits until the coordinator answers. With `acceptsNoPrimary`, the wait also ends if the coordinator runs but
+ * its pair has no primary. The result is then the state of the pair, as this coordinator reports it.
  */
 export async function waitUntilReady(
   context: CliContext,
   dataDir: string,
-  mayWait = false,
+  acceptsNoPrimary = false,
 ): Promise<StandbyView | undefined> {
   const client = await connectTo({ kind: "socket", path: `${dataDir}/davit.sock` }, context.env);
   const pid = readProperty("MainPID");
@@ -108,7 +111,7 @@ export async function waitUntilReady(
       await client("GET /v1/health");
       return {};
     } catch (error) {
-      if (!mayWait || context.nowMs() - startMs < PRIMARY_TIMEOUT_MS) return { error };
+      if (!acceptsNoPrimary || context.nowMs() - startMs < PRIMARY_TIMEOUT_MS) return { error };
       const view = await client("GET /v1/standby").catch(() => undefined);
       return view?.state === "waiting" ? { view } : { error };
     }

@@ -1,5 +1,5 @@
 // Renders the coordinator's systemd unit, and renders and parses the file with its options. `davit install` writes both
-// files; packages ship them. Pure.
+// files. davit's packages also contain both files. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { INSTALLED_DATA_DIR } from "../../ssh/paths.ts";
@@ -115,7 +115,7 @@ export function restoredOptions(
   };
 }
 
-/** A standby keeps its own values for these options instead of copying the primary's. */
+/** A standby coordinator keeps its own values for these options, instead of copying those of the primary. */
 const MACHINE_SPECIFIC_OPTIONS: readonly string[] = ["--data-dir", "--listen", "--log-level"];
 
 /**

@@ -1,4 +1,4 @@
-// Finds the binaries for an upgrade. The main binary is the file given with --binary, or else the running binary.
+// Finds the binaries for an upgrade. The main binary is the file given with `--binary`, or else the running binary.
 // Binaries for other CPU architectures are looked up in the same folder.
 
 import { closeSync, existsSync, openSync, readSync } from "node:fs";

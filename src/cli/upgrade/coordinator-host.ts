@@ -21,8 +21,8 @@ export type CoordinatorHost = {
 };
 
 /**
- * Opens a root shell on the first of these machines that allows it. Returns undefined if all addresses are those of the
- * HTTP API. Rejects with the first error if root access is not possible.
+ * Opens a root shell on the first of these machines that allows it. Returns undefined if every address leads only to
+ * the HTTP API. Rejects with the first error if root access is not possible.
  */
 export async function openCoordinatorHost(
   addresses: readonly CoordinatorAddress[],
@@ -87,7 +87,7 @@ export type CoordinatorInstallation = {
   readonly runningHash: string;
   /** The path of the binary that the unit starts. */
   readonly binaryPath: string;
-  /** The hash of the file at `binary`. */
+  /** The hash of the file at `binaryPath`. */
   readonly installedHash: string;
   /** True if a previous version is stored next to the binary. */
   readonly hasPreviousBinary: boolean;

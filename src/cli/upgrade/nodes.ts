@@ -32,8 +32,8 @@ export class NodeUpgrader {
   }
 
   /**
-   * Returns a problem for each node that needs an SSH login but has no key available. It does not check whether the
-   * node accepts the key.
+   * Returns a problem for each node that needs an SSH login but has no key available. Does not check whether a
+   * node accepts an available key.
    */
   async findLoginProblems(steps: readonly NodeStep[]): Promise<readonly ErrorDetail[]> {
     const problems: ErrorDetail[] = [];

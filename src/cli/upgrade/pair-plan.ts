@@ -1,5 +1,5 @@
-// Plans the upgrade of a pair (a primary and its standby), and finds its problems before anything is changed. The own
-// member is the one on the machine that the command reaches. Pure.
+// Plans the upgrade of a pair (a primary and its standby), and finds its problems before anything is changed. The "own"
+// member is the coordinator on the machine that the command reaches. Pure.
 
 import type { MemberView, StandbyView } from "../../contract/standby.ts";
 import type { ErrorDetail } from "../../core/model/errors.ts";
@@ -23,7 +23,7 @@ export function planPair(
   return { own, other, otherStep: other.installation.sha256 === hashFor(other.nodeId) ? "none" : "replace" };
 }
 
-/** Whether the standby could take over if the primary hands over. That needs no witness. */
+/** Whether the standby could take over if the primary hands over. A handover needs no witness (tie-breaking node). */
 export function canSwitch({ state, problem }: StandbyView): boolean {
   return state === "protected" || (state === "unprotected" && problem?.kind === "no_witness");
 }

@@ -1,7 +1,8 @@
-// Runs the steps of `davit upgrade` for a pair (a primary and its standby). The command replaces the member on the machine
-// that it reaches, like a single coordinator; a primary hands over when it restarts. That member then becomes the primary,
-// and installs its own version on the other machine, as `davit standby add` does. So a new version first runs as the
-// standby, and the command needs no login on the other machine. Each step follows from what runs now, so none is recorded.
+// Runs the steps of `davit upgrade` for a pair: a primary coordinator and its standby, the two "members". The command
+// reaches the machine of one member, the "own" member, and upgrades that member like a single coordinator. If the own
+// member is the primary, it hands that role over when it restarts. The upgraded member then becomes the primary, and
+// installs its version on the other machine, as `davit standby add` does. So a new version first runs as the standby,
+// and the command needs no login on the other machine. Each step follows from what runs now, so no progress is stored.
 
 import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
@@ -16,7 +17,7 @@ import type { NodeUpgrader } from "./nodes.ts";
 import { canSwitch, findOtherProblem, needsSwitch, type Pair, planPair } from "./pair-plan.ts";
 import { type CoordinatorStep, type TargetBinary, throwIfProblems } from "./plan.ts";
 
-/** How long the check waits for members that have just restarted, as after apt or an interrupted upgrade. */
+/** How long the check waits for members that have just restarted, for example after `apt` or an interrupted upgrade. */
 const PAIRING_TIMEOUT_MS = 20_000;
 const RESUME_HINT = "see davit standby ls, and journalctl -u davit on both machines. Then run the same command again";
 
@@ -27,7 +28,7 @@ export class PairUpgrade {
   readonly #targets: ReadonlyMap<Architecture | undefined, TargetBinary>;
   readonly #version: string;
 
-  /** `version` is that of the new binaries. */
+  /** `version` is the version of the new binaries. */
   constructor(
     context: CliContext,
     { memberNode }: CoordinatorInstallation,
@@ -40,7 +41,7 @@ export class PairUpgrade {
     this.#version = version;
   }
 
-  /** Returns the plan, or throws what stands in its way. `nodes` is empty if the coordinator does not answer. */
+  /** Returns the plan, or throws if the upgrade is blocked. `nodes` is empty if the coordinator does not answer. */
   async check(nodes: readonly NodeView[], ownStep: CoordinatorStep): Promise<Pair | undefined> {
     const pair = await this.#plan(nodes);
     if (pair === undefined) return undefined;
@@ -58,8 +59,8 @@ export class PairUpgrade {
   }
 
   /**
-   * Call it when the own member runs the new version. `readNodes` waits until the nodes have connected to the primary.
-   * Returns early after Ctrl-C.
+   * Upgrades the other member. The own member must already run the new version. `readNodes` waits until the nodes have
+   * connected to the primary. Returns early after Ctrl-C.
    */
   async upgradeOther(readNodes: () => Promise<readonly NodeView[]>, upgrader: NodeUpgrader): Promise<void> {
     if (this.#ownNodeId === "") return;
@@ -96,7 +97,7 @@ export class PairUpgrade {
     });
   }
 
-  /** Asks again until the roles are exchanged, because a primary that cannot hand over stays the primary. */
+  /** Repeats the request until the roles are exchanged, because a primary that cannot hand over stays the primary. */
   async #switchTo(node: string): Promise<boolean> {
     const client = await this.#context.client();
     printInfo(this.#context, `coordinator  switch: ${node} takes over with the new version …`);
@@ -112,7 +113,7 @@ export class PairUpgrade {
     );
   }
 
-  /** The standby gets its binary from the agent on its node, so that agent comes first. */
+  /** The standby gets its binary from the agent on its node, so that agent is upgraded first. */
   async #replaceStandby(nodeId: string, nodes: readonly NodeView[], upgrader: NodeUpgrader): Promise<void> {
     const node = nodes.find(({ id }) => id === nodeId);
     if (node === undefined) throw new DavitError("not_found", "cannot upgrade the standby: its node was removed");

@@ -18,7 +18,7 @@ export type TargetBinary = { readonly path: string; readonly sha256: string; rea
 export type CoordinatorStep = "none" | "restart" | "replace";
 
 /**
- * How a node is upgraded. `agent`: through the agent, with the cluster's key. `login`: over SSH as a user, because the
+ * How a node is upgraded. `agent`: through the agent, with the cluster's key. `ssh`: over SSH as a user, because the
  * agent is too old. `skip`: not at all, because the node is disconnected.
  */
 export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "ssh" | "skip" };

@@ -240,7 +240,7 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
       !(await askConfirmation(this, "Delete this data?", "review the list, then run the command again with --yes"))
     )
       return printInfo(this, "nothing was changed");
-    // While the question was open, a node may have failed, or a promotion may have left a new old copy.
+    // While the question was open, a node may have failed, or a promotion may have left another outdated copy.
     if (!yes && !isSameSelection(selection, selectForPrune(await readPruneInput(this), { all, force })))
       throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
         hint: "run the command again",
@@ -316,7 +316,7 @@ const volumeForget = buildCommand<{ readonly node?: string }, [string], CliConte
   func: abandonData,
 });
 
-/** davit volume adopt VOLUME --node NODE. Releases up to 0.2.0 have it only as `volume forget --node`. */
+/** davit volume adopt VOLUME --node NODE. Releases up to 0.2.0 offer this command only as `volume forget --node`. */
 const volumeAdopt = buildCommand<{ readonly node: string }, [string], CliContext>({
   docs: {
     brief: "start the services of a volume with data that you have put on a node",

@@ -131,8 +131,8 @@ export const volumeImport = buildCommand<
 });
 
 /**
- * Reads the whole archive before the upload, so that no data is deleted for one that is damaged or cannot fit. Returns
- * the disk space that its files need.
+ * Reads the whole archive before the upload, so that no data is deleted for a damaged or oversized archive. Returns
+ * the disk space that the archive's files need.
  */
 async function checkArchiveFile(context: CliContext, ref: string): Promise<number> {
   const file = context.openStdinFile();
@@ -215,8 +215,8 @@ export const volumeMove = buildCommand<
 });
 
 /**
- * Prints whether davit keeps or deletes the old copies on the target node of a move. `volumesBefore` is the list from
- * before the move started. `oldOn` lists the nodes that have an old copy of a volume.
+ * Prints whether davit keeps or deletes the old copies (stale volume data) on the target node of a move.
+ * `volumesBefore` is the list from before the move started. `oldOn` lists the nodes that have an old copy.
  */
 async function printOldCopies(
   context: CliContext,
@@ -306,7 +306,7 @@ function describeTransfer({ name, services = [], transfer }: VolumeView, inactiv
   return transfer?.message === undefined ? status : `${status}; the last try failed: ${transfer.message}`;
 }
 
-/** Prints the volume's last event of these types. Throws `conflict` if it says that a transfer ended without completing. */
+/** Prints the volume's last event of these types. Throws `conflict` if that event reports an incomplete transfer. */
 export async function printTransferOutcome(
   context: CliContext,
   id: string,

@@ -1,5 +1,5 @@
 // Selects the data that `davit volume prune` deletes. Old data that may be the last copy of a volume's contents stays.
-// Old data means outdated copies (`oldOn`), and volumes that hold data which something has replaced (`replaced`).
+// Old data means outdated copies (`oldOn`), and volumes that hold another volume's previous data (`replaced`).
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
@@ -46,7 +46,7 @@ export function selectForPrune(input: PruneInput, { all, force }: PruneOptions):
   }
   return {
     unused: candidates.filter(({ replaced }) => !keepReasons.has(replaced?.volume ?? "")),
-    // `isForgotten` is set by `davit volume forget`. Deleting the outdated copies clears it, even if there are none.
+    // `isForgotten` is set by `davit volume forget`. Pruning clears the flag, even if there is no outdated copy.
     withStaleData: withOldData.filter(
       ({ name, oldOn, isForgotten }) => (oldOn ?? isForgotten) && !keepReasons.has(name),
     ),
@@ -85,12 +85,12 @@ export function unavailableDataReason(input: PruneInput, volume: VolumeView): st
 }
 
 /** Returns a reason if the volume's current data lacks its earlier contents. */
-function emptiedDataReason(facts: PruneInput, volume: VolumeView): string | undefined {
-  const { volumes, nowMs } = facts;
+function emptiedDataReason(input: PruneInput, volume: VolumeView): string | undefined {
+  const { volumes, nowMs } = input;
   const oldSizes = [
-    ...(volume.oldOn ?? []).map((node) => sizeOf(facts, volume.name, node)),
+    ...(volume.oldOn ?? []).map((node) => sizeOf(input, volume.name, node)),
     ...volumes.flatMap(
-      ({ name, nodes, replaced }) => (replaced?.volume === volume.name && sizeOf(facts, name, nodes[0])) || [],
+      ({ name, nodes, replaced }) => (replaced?.volume === volume.name && sizeOf(input, name, nodes[0])) || [],
     ),
   ];
   const hasKeptCopy = volumes.some(
@@ -102,7 +102,7 @@ function emptiedDataReason(facts: PruneInput, volume: VolumeView): string | unde
     volume.isForgotten === true &&
       "it may have started empty after davit volume forget, davit volume rm --keep-data or davit node rm --volumes",
     hasKeptCopy && "it has lost most of its data during the last day",
-    describeShrinkage(facts, volume.name, Math.max(0, ...oldSizes.map((size) => size?.bytes ?? 0))) ?? false,
+    describeShrinkage(input, volume.name, Math.max(0, ...oldSizes.map((size) => size?.bytes ?? 0))) ?? false,
   ];
   const cause = causes.find((text) => text !== false);
   return (
@@ -117,9 +117,9 @@ export function sizeWarning(input: PruneInput, volume: string, oldDataName: stri
 }
 
 /** Returns undefined unless the volume's current data has less than half of `oldBytes`. */
-function describeShrinkage(facts: PruneInput, volume: string, oldBytes = 0): string | undefined {
-  const { nodes = [], tiedTo = nodes } = facts.volumes.find((other) => other.name === volume) ?? {};
-  const currentBytes = sizeOf(facts, volume, tiedTo[0])?.bytes;
+function describeShrinkage(input: PruneInput, volume: string, oldBytes = 0): string | undefined {
+  const { nodes = [], tiedTo = nodes } = input.volumes.find((other) => other.name === volume) ?? {};
+  const currentBytes = sizeOf(input, volume, tiedTo[0])?.bytes;
   if (currentBytes === undefined || currentBytes >= oldBytes / 2) return undefined;
   return `the current data of ${volume} has only ${formatBytes(currentBytes)} instead of ${formatBytes(oldBytes)}`;
 }

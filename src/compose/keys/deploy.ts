@@ -8,7 +8,7 @@ const UPDATE_POLICY_KEYS = "parallelism delay order failure_action monitor max_f
 
 /**
  * One row per key: the support level, a note for users, and the rule for merging several files. The level "davit" means
- * that davit implements the key; "engine" means that it is passed to Docker.
+ * that davit implements the key; "engine" means that davit passes the key to Docker.
  */
 export const DEPLOY_KEYS: KeyTable = {
   [`${DEPLOY}.endpoint_mode`]: keyRow(

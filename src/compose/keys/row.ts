@@ -43,7 +43,10 @@ export function keyRow(support: SupportLevel, note = "", options: RowOptions = {
   return { support, note, ...options };
 }
 
-/** Gives several keys of one parent the same row: `rowsForChildKeys("services.*.healthcheck", row, "interval timeout")`. */
+/**
+ * Gives the same row to several keys of one parent. `names` is separated by spaces:
+ * `rowsForChildKeys("services.*.healthcheck", row, "interval timeout")`.
+ */
 export function rowsForChildKeys(parent: string, row: KeyRow, names: string): KeyTable {
   return Object.fromEntries(names.split(" ").map((name) => [`${parent}.${name}`, row]));
 }

@@ -7,9 +7,9 @@ export type SupportLevel =
   | "davit"
   /** davit ignores the key, which is safe, and gives a warning. */
   | "ignored"
-  /** Not implemented yet. A file that uses it is rejected. */
+  /** Not implemented yet. A file that uses the key is rejected. */
   | "not yet"
-  /** A file that uses it is rejected. */
+  /** Not supported. A file that uses the key is rejected. */
   | "refused";
 
 /**

@@ -67,7 +67,7 @@ export function readBuild(
   return {
     service: name,
     image,
-    context: readDockerContext(input, map, path, node),
+    context: readBuildContext(input, map, path, node),
     args: readArgs(input, get(map, "args"), `${path}.args`),
     labels: reader.textMap(get(map, "labels"), `${path}.labels`),
     extraHosts: [...reader.pairs(get(map, "extra_hosts"), `${path}.extra_hosts`)].map(
@@ -112,7 +112,7 @@ function expandShortSyntax(node: ComposeNode): MapNode {
   return { kind: "map", at: node.at, entries: new Map([["context", { keyAt: node.at, node }]]) };
 }
 
-function readDockerContext(
+function readBuildContext(
   { reader, directory, environment }: BuildReaderInput,
   map: MapNode,
   path: string,
@@ -122,7 +122,7 @@ function readDockerContext(
   return isRemote(context) ? context : absolutePath(context, directory, environment["HOME"]);
 }
 
-/** An argument without a value takes its value from the environment of the command. */
+/** A build argument without a value takes its value from the environment of the `davit` command. */
 function readArgs(
   { reader, environment }: BuildReaderInput,
   node: ComposeNode | undefined,

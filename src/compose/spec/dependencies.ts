@@ -57,8 +57,8 @@ function checkJobCycles(reader: ComposeReader, activeServices: readonly (readonl
 }
 
 /**
- * Returns the entries of `x-davit.after`: the jobs that this job waits for. They are not validated here, but by the
- * code that reads jobs.
+ * Returns the entries of `x-davit.after`: the jobs that this job waits for. The entries are validated later,
+ * by the code that reads jobs.
  */
 function predecessorJobs(service: MapNode): readonly string[] {
   const after = get(mapAt(service, "x-davit"), "after");

@@ -1,6 +1,6 @@
-// Checks `ipv4_address` and `ipv6_address`. davit ignores them and assigns addresses itself, which is harmless unless
-// something relies on the fixed address. So a file that uses the address elsewhere, for example as a DNS server, is
-// rejected. Pure.
+// Checks `ipv4_address` and `ipv6_address`. davit ignores both keys and assigns addresses itself. That is harmless
+// unless something relies on the fixed address. So davit rejects a Compose file that uses the address elsewhere, for
+// example as a DNS server. Pure.
 
 import { type ComposeNode, get, type MapNode, type ScalarNode } from "../tree/node.ts";
 import type { ComposeReader } from "./reader.ts";

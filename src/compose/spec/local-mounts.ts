@@ -40,8 +40,8 @@ type LocalFolder = Omit<LocalMount, "mustExist"> & {
 };
 
 /**
- * Checks whether the deployed stack already has a volume for a folder. `volume` is set if the Compose file declares a
- * volume whose `device` is this folder. It is that volume's name, and a deployed volume with this name also counts.
+ * Checks whether the deployed stack already has a volume for a folder. The Compose file may declare a volume whose
+ * `device` is this folder. Then `volume` is the declared name, and a deployed volume with that name also counts.
  */
 export type HasVolume = (stack: string, folder: string, volume?: string) => boolean;
 

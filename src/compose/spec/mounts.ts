@@ -1,5 +1,5 @@
 // Reads the `volumes` of a service (short and long syntax) and its `tmpfs` into mounts. A path that is not absolute
-// refers to the user's machine, not to the node; local-mounts.ts handles it. Pure.
+// refers to the user's machine, not to the node; local-mounts.ts handles such paths. Pure.
 
 import { posix } from "node:path";
 import type { BindMount, Mount, TmpfsMount } from "../../core/model/mounts.ts";

@@ -30,10 +30,10 @@ const MAX_SUGGESTED_PATHS = 3;
 export class ComposeReader {
   readonly problems: Problem[] = [];
   readonly warnings: Problem[] = [];
-  readonly #trustedKeyIds: KnownKeys;
+  readonly #knownKeys: KnownKeys;
 
   constructor(known: KnownKeys) {
-    this.#trustedKeyIds = known;
+    this.#knownKeys = known;
   }
 
   /**
@@ -186,7 +186,7 @@ export class ComposeReader {
     return Object.fromEntries([...this.pairs(node, path)].map(([name, value]) => [name, value ?? ""]));
   }
 
-  /** Reads a mapping and checks its keys against the rows of the key table under `pattern`. */
+  /** Reads a mapping and checks its keys against the table of known keys. `pattern` is a path such as `services.*`. */
   section(node: ComposeNode | undefined, path: string, pattern: string): MapNode | undefined {
     const map = this.map(node, path);
     if (map !== undefined) this.checkKeys(map, path, pattern);
@@ -195,7 +195,7 @@ export class ComposeReader {
 
   /** Reports keys that are unknown, unsupported or ignored. Keys that start with x- are extension fields. */
   checkKeys(map: MapNode, path: string, pattern: string): void {
-    const rowsByKey = this.#trustedKeyIds.childrenOf(pattern);
+    const rowsByKey = this.#knownKeys.childrenOf(pattern);
     for (const [key, { keyAt }] of map.entries) {
       if (key.startsWith("x-")) {
         this.#checkExtensionKey(keyAt, path, key, EXTENSION_PARENTS.has(pattern));
@@ -250,11 +250,9 @@ export class ComposeReader {
     validKeys: readonly string[],
     pattern?: string,
   ): undefined {
-    const suggestion = this.#shouldSuggest ? suggestKey(key, validKeys, pattern, this.#trustedKeyIds) : undefined;
+    const suggestion = this.#shouldSuggest ? suggestKey(key, validKeys, pattern, this.#knownKeys) : undefined;
     const correctPath =
-      suggestion === undefined && pattern !== undefined
-        ? pathInParent(path, key, pattern, this.#trustedKeyIds)
-        : undefined;
+      suggestion === undefined && pattern !== undefined ? pathInParent(path, key, pattern, this.#knownKeys) : undefined;
     if (correctPath !== undefined) return this.reportProblem(at, path, `unknown key; write it as ${correctPath}`);
     const hint = suggestion === undefined ? `known: ${formatKeyList(validKeys)}` : `did you mean ${suggestion}?`;
     this.reportProblem(at, path, `unknown key; ${hint}`);
@@ -269,11 +267,11 @@ function suggestKey(
   key: string,
   validKeys: readonly string[],
   pattern: string | undefined,
-  trustedKeyIds: KnownKeys,
+  knownKeys: KnownKeys,
 ): string | undefined {
   const typoMatch = closestMatch(key, validKeys, 1);
   if (typoMatch !== undefined) return typoMatch;
-  const nestedPaths = pattern === undefined ? [] : trustedKeyIds.findNested(pattern, key);
+  const nestedPaths = pattern === undefined ? [] : knownKeys.findNested(pattern, key);
   return nestedPaths.length > 0 && nestedPaths.length <= MAX_SUGGESTED_PATHS
     ? joinWithOr(nestedPaths)
     : closestMatch(key, validKeys);
@@ -283,11 +281,11 @@ function suggestKey(
  * Returns the correct path for a key that is nested one level too deep: `services.web.ports` for
  * `services.web.deploy.ports`.
  */
-function pathInParent(path: string, key: string, pattern: string, trustedKeyIds: KnownKeys): string | undefined {
+function pathInParent(path: string, key: string, pattern: string, knownKeys: KnownKeys): string | undefined {
   const splitIndex = pattern.lastIndexOf(".");
   const suffix = `${pattern.slice(Math.max(0, splitIndex))}.${key}`;
   const isValidInParent =
-    splitIndex !== -1 && path.endsWith(suffix) && trustedKeyIds.childrenOf(pattern.slice(0, splitIndex)).has(key);
+    splitIndex !== -1 && path.endsWith(suffix) && knownKeys.childrenOf(pattern.slice(0, splitIndex)).has(key);
   return isValidInParent ? `${path.slice(0, -suffix.length)}.${key}` : undefined;
 }
 

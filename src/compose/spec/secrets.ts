@@ -68,7 +68,7 @@ export class Secrets {
     return reader.list(node, path).flatMap((item, index) => this.#readMount(item, `${path}[${index}]`) ?? []);
   }
 
-  /** Reads `x-davit.secret_env` of a service. `env` holds its other variables. */
+  /** Reads `x-davit.secret_env` of a service. `env` holds the service's other variables. */
   readVariables(
     node: ComposeNode | undefined,
     path: string,

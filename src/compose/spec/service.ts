@@ -254,7 +254,7 @@ function readImage(reader: ComposeReader, map: MapNode, path: string): string | 
   return image;
 }
 
-/** Returns all mounts, sorted by target. Two mounts with the same target are a problem. */
+/** Returns all mounts, sorted by target. Reports a problem if two mounts have the same target. */
 function readAllMounts(context: ServiceContext, map: MapNode, path: string): readonly Mount[] {
   const { reader, configs, secrets } = context;
   const mountContext = { ...context, service: path.slice("services.".length) };
@@ -315,7 +315,7 @@ function readPullPolicy(reader: ComposeReader, node: ComposeNode | undefined, pa
 
 /**
  * Applies env files first, then `environment`. An entry without a value gets its value from the CLI's environment. If
- * the variable is not set there, it is removed.
+ * the CLI's environment does not have the variable either, the variable is removed.
  */
 function readEnvironment(context: ServiceContext, map: MapNode, path: string): Readonly<Record<string, string>> {
   const env: Record<string, string> = { ...readEnvFiles(context, get(map, "env_file"), `${path}.env_file`) };

@@ -88,7 +88,7 @@ export type VolumeNamingContext = {
 
 /**
  * Derives a volume name from a path: `./data/db` → `shop_data-db`. If that name is already taken, `id` is used to make
- * it unique.
+ * the name unique.
  */
 export function nameVolume({ stack, hash, usedNames }: VolumeNamingContext, path: string, id: string): string {
   const part = path

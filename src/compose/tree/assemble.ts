@@ -1,6 +1,6 @@
-// Builds one tree from the files given with -f. Each file is parsed and interpolated, its `extends` keys are resolved,
-// and it is merged onto the previous files. Included files are then added, each with its own directory and variables.
-// Pure except for reading files.
+// Builds one tree from the Compose files given with `-f`. Each file is parsed and interpolated, its `extends` keys are
+// resolved, and the result is merged onto the previous files. Included files are then added, each with its own
+// directory and variables. Pure except for reading files.
 
 import { posix } from "node:path";
 import type { KeyRow } from "../keys/row.ts";
@@ -33,7 +33,7 @@ const MAX_STACK_NODES = 2 * MAX_NODES;
 const MAX_INCLUDE_DEPTH = 20;
 
 export type SourceFile = {
-  /** The name shown in problems. */
+  /** The file name that error messages and warnings show. */
   readonly name: string;
   /** The absolute path. Absent for standard input. */
   readonly path?: string;

@@ -6,7 +6,7 @@ import type { LocalEntry } from "../../core/model/stored-folder.ts";
 /** The result of reading a path. `isExecutable` means that the file has at least one execute bit set. */
 export type FileContent =
   | { readonly kind: "file"; readonly bytes: Uint8Array; readonly isExecutable: boolean }
-  /** `contents` reads the files in the directory. */
+  /** `readContents` reads the files in the directory. */
   | { readonly kind: "directory"; readonly readContents?: () => FolderContents }
   | { readonly kind: "missing" }
   /** Not read, because it is larger than MAX_FILE_BYTES. */
@@ -16,8 +16,8 @@ export type FileContent =
 
 export type FolderContents<Entry = FolderEntry> =
   /**
-   * The folder is within the size limits and was read. `entries` includes the folder itself, unless it is empty.
-   * `skippedPaths` lists skipped paths, such as .git and sockets. `from` is the link target if the folder is a symbolic
+   * The folder is within the size limits and was read. `entries` includes the folder itself, unless the folder is
+   * empty. `skippedPaths` lists paths such as .git and sockets. `symlinkTarget` is set if the folder is a symbolic
    * link.
    */
   | {

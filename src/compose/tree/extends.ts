@@ -29,7 +29,7 @@ export type ExtendScope = {
   readonly directory: string;
   readonly home: string | undefined;
   /**
-   * Opens another file as a scope. If it cannot be read, reports a problem at the given location and returns undefined.
+   * Opens another file as a scope. If the file cannot be read, reports a problem at `at` and returns undefined.
    */
   readonly open: (path: string, at: SourceLocation, keyPath: string) => ExtendScope | undefined;
   readonly report: (problem: Problem) => void;

@@ -121,7 +121,7 @@ export type ProblemCauses = {
   readonly unicodeSpaces: Map<string, ReadonlyMap<number, string>>;
 };
 
-/** Collects problems and warnings.  */
+/** Collects problems and warnings. */
 export type Diagnostics = {
   readonly problems: Problem[];
   readonly warnings: Problem[];

@@ -1,6 +1,6 @@
 // Merges Compose files (chapter 13 of the specification), and merges a service with the base service that it extends
 // (chapter 5). Mappings are merged, lists are appended, commands are replaced, and in some lists an item overrides a
-// matching earlier item. The key table, which describes all Compose keys, assigns each of them a merge rule. Pure.
+// matching earlier item. The key table, which describes all Compose keys, assigns a merge rule to each key. Pure.
 
 import { type ComposeNode, get, type ListNode, type MapEntry, type MapNode, canonicalForm, textNode } from "./node.ts";
 import { parsePortText } from "./port-text.ts";

@@ -4,7 +4,7 @@
 import { posix } from "node:path";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, nonNull } from "./node.ts";
 
-/** Checks whether a path is relative to its file: it is not absolute, not remote, and does not start with ~. */
+/** Checks whether a path is relative to its Compose file: not absolute, not remote, and not starting with `~`. */
 export function isRelative(path: string): boolean {
   return path !== "" && !path.startsWith("/") && !path.startsWith("~") && !isRemote(path);
 }

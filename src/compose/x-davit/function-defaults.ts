@@ -5,7 +5,7 @@ import { FUNCTION_IMAGE, FUNCTION_PORT } from "../../core/model/function.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 import { type ComposeNode, get, type MapNode, textNode, withEntry, withoutEntry, nonNull } from "../tree/node.ts";
 
-/** A default value for a key. It is skipped if the file sets `path` or any of the `overridingPaths`. */
+/** A default value for a key. The default is not applied if the file sets `path` or any of the `overridingPaths`. */
 type KeyDefault = readonly [path: string, value: string, ...overridingPaths: string[]];
 
 const FORBIDDEN_KEYS = ["image", "build", "pull_policy", "entrypoint", "command", "working_dir"];

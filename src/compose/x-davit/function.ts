@@ -231,8 +231,8 @@ function scheduledJob(context: Context, spec: ServiceSpec, keys: JobKeys, path: 
 }
 
 /**
- * Extends a service's network policy (`reach.policy`), which lists the services that may connect to it. If a function
- * with a schedule is on the list, its scheduled job is added too.
+ * Extends a service's network policy (`reach.policy`), which lists the callers that may connect to the service. If a
+ * function with a schedule is on the list, the function's scheduled job is added too.
  */
 function allowScheduledJobs(spec: ServiceSpec, scheduledFunctionNames: ReadonlySet<string>): ServiceSpec {
   const policy = spec.reach?.policy?.flatMap((caller) =>

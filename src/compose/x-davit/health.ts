@@ -44,7 +44,7 @@ const PROBE_READERS: Readonly<Record<string, ProbeReader>> = {
   },
 };
 
-/** The key table's row for a key that is an extension of davit. */
+/** The row that describes an `x-davit` key in the table of all Compose keys. */
 const EXTENSION_ROW = keyRow("davit");
 
 export const HEALTH_KEYS: KeyTable = {

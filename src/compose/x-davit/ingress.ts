@@ -17,7 +17,7 @@ import { type ComposeNode, get, type MapNode } from "../tree/node.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";
 import type { ComposeReader } from "../spec/reader.ts";
 
-/** The path of a route in the key table. */
+/** The path of `x-davit.ingress` in the table of Compose keys. The star stands for any service name. */
 const INGRESS_KEY_PATTERN = "services.*.x-davit.ingress";
 
 export const INGRESS_KEYS: KeyTable = {

@@ -1,5 +1,5 @@
-// Reads `x-davit.policy`, which lists the services that may connect to a service, and on which ports. Without it, all
-// services on a common network may connect to every port.
+// Reads `x-davit.policy`, which lists the services that may connect to a service, and on which ports. Without a policy,
+// all services on a common network may connect to every port.
 
 import type { AllowedCaller, PortProtocol, EndpointSpec } from "../../core/model/service-spec.ts";
 import { type KeyTable, rowsForChildKeys, keyRow } from "../keys/row.ts";

@@ -1,6 +1,6 @@
 // Reads `x-davit.update` and `x-davit.rollback`, which add options to `deploy.update_config` and `rollback_config`:
 // canary and blue-green strategies, percentages, and a progress deadline. Unset options are omitted, so that they do
-// not change the spec hash.
+// not change the hash of the service's specification.
 
 import type { CountOrPercent, UpdatePolicy, UpdateStrategy } from "../../core/model/update-policy.ts";
 import { type KeyTable, keyRow } from "../keys/row.ts";

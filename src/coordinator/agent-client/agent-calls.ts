@@ -21,19 +21,19 @@ import type {
 import type { AgentClient } from "./client.ts";
 import { openTaskStream } from "./task-streams.ts";
 
-/** Timeout for the state and the list of logs. An agent that takes longer is hung, or its node is down. */
+/** Timeout for the requests `state` and `listLogs`. An agent that takes longer is hung, or its node is down. */
 const STATE_TIMEOUT_MS = 10_000;
 /** Timeout for statistics requests. It is shorter than the usual scrape interval of metrics collectors. */
 const STATS_TIMEOUT_MS = 4_000;
 /** Timeout for a peer measurement. It is long because each step may wait for an unresponsive peer. */
 const MEASURE_TIMEOUT_MS = 30_000;
-/** Timeouts for requests about images. They are short because a deployment waits for them. */
+/** Timeouts for requests about images. The timeouts are short, because a deployment waits for these requests. */
 const IMAGE_TIMEOUT_MS = { inspect: 3_000, resolve: 7_000 } as const;
 
 export type AgentCalls = {
   /** Rejects with `not_found` if the agent is too old. */
   inspectImage(node: Node, request: InspectImageRequest): Promise<InspectImageResponse>;
-  /** Makes the node ask the image's registry for its digest. Rejects with `not_found` if the agent is too old. */
+  /** Makes the node ask the registry for the image's digest. Rejects with `not_found` if the agent is too old. */
   resolveImage(node: Node, image: string): Promise<ResolveImageResponse>;
   /** Calls `onLine` for each line, in order. Resolves at the end of the log, or when `signal` aborts. */
   logs(

@@ -49,7 +49,7 @@ export type AgentClient = {
     timeoutMs?: number,
   ): Promise<AgentResponse<Name>>;
   /**
-   * Calls `onLine` for each line, in order, and pauses while a promise that it returned is pending. Resolves after the
+   * Calls `onLine` for each line, in order, and pauses while a promise from `onLine` is pending. Resolves after the
    * last line, or when `signal` aborts the stream.
    */
   streamLines<Name extends EndpointWithFormat<"lines">>(

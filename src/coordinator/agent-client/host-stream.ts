@@ -21,8 +21,8 @@ export type HostStream = (
 ) => AsyncGenerator<Uint8Array, void>;
 
 /**
- * The stream throws `not_supported` if the agent is too old, and rethrows errors of `input`. After a non-zero exit code
- * it throws an error with the program's last error output.
+ * The stream throws `not_supported` if the agent is too old, and rethrows errors of `input`. After a non-zero exit
+ * code, the stream throws an error with the program's last error output.
  */
 export function createHostStream(client: AgentClient): HostStream {
   return async function* (node, argv, input = [], signal) {

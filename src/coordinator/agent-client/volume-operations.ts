@@ -16,7 +16,7 @@ import { type InputChunks, readFrames, sendInput } from "./host-stream.ts";
 
 export type OperationOptions = {
   readonly input?: InputChunks;
-  /** Aborting it ends the operation. */
+  /** Aborting this signal ends the operation. */
   readonly signal?: AbortSignal | undefined;
 };
 

@@ -224,8 +224,8 @@ export class CertificateController extends Controller {
   }
 
   /**
-   * Publishes the challenge response and resolves when the ACME server can validate it. Returns text about problems on
-   * nodes, to append to an error message.
+   * Publishes the challenge response and resolves when the ACME server can validate it. Returns a description of the
+   * nodes' problems. The caller appends that text to the error message if the order fails.
    */
   async #publishChallenge(
     requiredCertificate: RequiredCertificate,

@@ -29,7 +29,7 @@ export function createCertificateController(input: {
   readonly hasher: Hasher;
   readonly coordinator: Coordinator;
   readonly secretKey: Uint8Array;
-  /** Returns false once a standby may have replaced this coordinator, which must then order no certificates. */
+  /** Returns false once a standby coordinator may have taken over. This coordinator must then order no certificates. */
   readonly isActingPrimary: () => boolean;
 }): CertificateController {
   const { options, context, hasher, coordinator, secretKey, isActingPrimary } = input;

@@ -1,4 +1,4 @@
-// Starts the dashboard's server when it is first needed, so that a coordinator without the dashboard never loads it.
+// Starts the dashboard's server on first use. A coordinator without the dashboard never loads the server's code.
 
 import type { TunnelSocket } from "../../core/protocol/tunnel.ts";
 import type { DashboardServer, DashboardServerInput } from "./server.ts";

@@ -1,5 +1,5 @@
 // Runs the dashboard's server inside the coordinator, on a private Unix socket that only the tunnels from the nodes
-// connect to. Each session calls the API with its own token, over a second socket that requires one. So the API
+// connect to. Each session calls the API with its own token, over a second socket that requires a token. So the API
 // enforces roles and limits exactly as it does for the command line.
 
 import { connect, isIP } from "node:net";

@@ -1,5 +1,5 @@
-// Logs browsers in to the dashboard that the ingress serves, with a token or an invitation. Failed logins are slowed
-// down for each client address, and written to the audit log.
+// Logs browsers in to the dashboard that the ingress serves, with a token or an invitation (a link that works
+// once). Failed logins are rate-limited for each client address, and written to the audit log.
 
 import type { Backend } from "../../api/backend.ts";
 import { LoginThrottle } from "../../auth/login-throttle.ts";
@@ -33,7 +33,7 @@ export type DashboardSessionsInput = {
 export class DashboardSessions {
   readonly #input: DashboardSessionsInput;
   readonly #addressThrottle = new LoginThrottle();
-  /** Counts successful logins. Each writes an audit entry, so a viewer could otherwise push out the older entries. */
+  /** Limits successful logins. Each login writes an audit entry, so a viewer could otherwise displace older entries. */
   readonly #tokenThrottle = new LoginThrottle();
 
   constructor(input: DashboardSessionsInput) {
@@ -100,7 +100,7 @@ export class DashboardSessions {
     return error;
   }
 
-  /** Commits the command with an audit entry, unless it changes nothing. */
+  /** Commits the command, and adds an audit entry if the command changes anything. */
   async #commit<Result>(
     command: Command<Result>,
     entry: Readonly<Record<"actor" | "action" | "subject" | "message", string>>,

@@ -1,5 +1,6 @@
 // Keeps one tunnel open to each node while the dashboard is enabled. A node's ingress passes the dashboard's requests
-// to its agent, and the tunnel brings them here over SSH. So the coordinator needs no open port, and need not be a node.
+// to the node's agent, and the tunnel carries the requests to the coordinator over SSH. So the coordinator needs no
+// open port, and need not be a node.
 
 import type { DashboardView } from "../../contract/dashboard.ts";
 import { dashboardOf } from "../../core/model/dashboard.ts";
@@ -62,7 +63,7 @@ export class DashboardTunnelController extends Controller {
     return undefined;
   }
 
-  /** Returns undefined while the dashboard is disabled or has no certificate (`encryptedPem`, which is encrypted). */
+  /** Returns undefined while the dashboard is disabled or has no certificate yet. */
   #hostToServe(): string | undefined {
     const { state } = this.context.queue;
     const settings = dashboardOf(state);

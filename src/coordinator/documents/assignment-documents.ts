@@ -34,7 +34,7 @@ export class AssignmentDocuments {
 
   /**
    * Returns all sections of a node's assignments, or none if the node does not exist. `taskIds` are the tasks placed on
-   * it.
+   * the node.
    */
   sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): Assignments["sections"] {
     const node = state.node.get(id);
@@ -76,7 +76,7 @@ export class AssignmentDocuments {
   }
 }
 
-/** Returns the record of which nodes hold the volume's data. */
+/** Returns the volume's pin: the record that says which nodes have the volume's data. */
 function pinOf(state: State, volumeName: string): VolumePin | undefined {
   for (const volume of state.volume.values()) if (volume.name === volumeName) return state.volumePin.get(volume.id);
   return undefined;
@@ -101,8 +101,8 @@ export function configContentForTasks(state: State, taskIds: Iterable<string>, c
 }
 
 /**
- * Returns the images that the stored service versions refer to. Nodes keep them, because a rollback may need any of
- * them.
+ * Returns the images that the stored service versions refer to. Nodes do not delete these images, because a rollback
+ * may need any of them.
  */
 export function imagesToKeep({ serviceVersion }: State): readonly string[] {
   const images = [...serviceVersion.values()].map(({ spec: { template }, imageDigest }) =>

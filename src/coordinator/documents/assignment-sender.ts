@@ -87,7 +87,7 @@ export class AssignmentSender {
       bytes,
       isLast,
     } = nextAssignmentsPart(missing, base === undefined ? this.#input.statusOf : undefined);
-    // Only the last part advances the version, because a version implies that the agent has the complete change.
+    // Only the last part advances the version, because a new version implies that the agent has the complete change.
     const sentVersion = isLast ? target : (base ?? target);
     if (!isLast && this.#isAgentAhead()) return this.resync();
     const baseFields = base === undefined ? { known: knownStatuses } : { base };

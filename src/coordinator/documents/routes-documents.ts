@@ -49,7 +49,7 @@ export class RoutesBuilder {
   #isMeshDirty = true;
   #areNetworksDirty = true;
   #sections: Record<string, Section> = {};
-  #version = 0;
+  #changeCount = 0;
 
   /** `decrypt` decrypts values that are stored encrypted. */
   constructor(hasher: Hasher, state: State, decrypt: (encrypted: string) => string, log?: Log) {
@@ -120,7 +120,7 @@ export class RoutesBuilder {
     this.#dirtyServices.clear();
     this.#dirtyCertificates.clear();
     this.#applyUpdates(updates);
-    return { changeCount: this.#version, sections: this.#sections };
+    return { changeCount: this.#changeCount, sections: this.#sections };
   }
 
   /** One error message for each service whose ingress routes are too large to send. */
@@ -130,7 +130,7 @@ export class RoutesBuilder {
 
   /**
    * Drops a service's ingress routes if they are too large. The state may contain such routes, because davit 0.2.0
-   * accepted them. Agents cannot read a section of that size, so sending it would close every session.
+   * accepted them. Agents cannot read an oversized section, so sending one would close the session with every agent.
    */
   #dropIfOversized(serviceId: string, routes: IngressRoutes | undefined): IngressRoutes | undefined {
     const bytes = routes === undefined ? 0 : jsonBytes(routes);
@@ -158,7 +158,7 @@ export class RoutesBuilder {
       else sections[key] = section;
     }
     this.#sections = sections;
-    this.#version += 1;
+    this.#changeCount += 1;
   }
 
   #certificateSections(state: State): [string, RoutesSection | undefined][] {
@@ -194,8 +194,8 @@ export class RoutesBuilder {
   }
 
   /**
-   * Marks a node's services as dirty when the node is lost, returns or is removed, because the state of their endpoints
-   * changes.
+   * Marks a node's services as dirty when the node is lost, comes back or is removed. Each of these events changes the
+   * state of the services' endpoints.
    */
   #trackNodeLoss(nodeId: NodeId, state: State): void {
     const isLost = isNodeLost(state, nodeId);

@@ -1,7 +1,7 @@
-// Sends the routes (the network configuration) over one session, and tracks which revision the agent has received and
-// applied. Only one update is in flight at a time, split into parts. Later commits are merged into the next update, so
-// a slow connection builds no backlog. Each update is computed and encoded once for all nodes that need it
-// (`RoutesUpdateCache`).
+// Sends the routes (the network configuration) to one agent, and tracks which revision the agent has received and
+// applied. Each update is split into parts. Only one update is in flight at a time. Later commits are merged into the
+// next update, so a slow connection builds no backlog. Each update is computed and encoded once for all nodes that need
+// it (`RoutesUpdateCache`).
 
 import type { Routes, RoutesDelta } from "../../core/model/routes.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../core/model/assignments.ts";
@@ -26,7 +26,7 @@ export type RoutesSenderInput = {
   readonly epoch: number;
   readonly snapshot: () => RoutesSnapshot;
   readonly updateCache: RoutesUpdateCache;
-  /** Called when the node can receive the next update. The owner should then call `sendChanges` soon. */
+  /** Called when the node can receive the next update. The caller should then call `sendChanges` soon. */
   readonly onReady: () => void;
   readonly bootMs: () => number;
   readonly send: (frame: RoutesFrame) => void;

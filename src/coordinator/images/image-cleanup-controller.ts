@@ -23,7 +23,7 @@ export class ImageCleanupController extends Controller {
     const neededDigests = (): ReadonlySet<string> =>
       new Set([...queue.state.image.values()].flatMap(blobsOf).map(({ digest }) => digest));
     const neededAtStart = neededDigests();
-    // Check the current state too, because a push may finish during the sweep.
+    // Check the current state too, because a push may finish while `deleteUnused` runs.
     await this.#blobs.deleteUnused((digest) => neededAtStart.has(digest) || neededDigests().has(digest), clock.nowMs());
     return CLEANUP_INTERVAL_MS;
   }

@@ -31,7 +31,7 @@ export class ImageDeliveryController extends Controller {
   readonly #input: ImageDeliveryInput;
   /** The list of images to keep that each node last applied, keyed by node ID. */
   readonly #appliedKeepLists = new Map<string, string>();
-  /** False while the cluster uses no stored image. Then only image changes wake the controller. */
+  /** False while the cluster uses no stored image. The controller then runs only when an image record changes. */
   #usesStoredImages = true;
 
   constructor(context: ControllerContext, input: ImageDeliveryInput) {

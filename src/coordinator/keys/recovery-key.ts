@@ -1,5 +1,5 @@
 // Loads the recovery key, which encrypts the coordinator's backups on the nodes, or creates it if the cluster has none
-// yet. It is stored in the database, encrypted with `secretKey`.
+// yet. The recovery key is stored in the database, encrypted with `secretKey`.
 
 import { newRecoveryKey } from "../../auth/recovery-key.ts";
 import { encrypt, decrypt } from "../../auth/encryption.ts";

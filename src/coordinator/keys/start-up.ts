@@ -15,7 +15,7 @@ import type { Signer } from "../../ports/signer.ts";
 import type { LoadedState, Store } from "../../ports/store.ts";
 import { createKeyPair } from "../../ssh/key-pair.ts";
 
-/** The number of recent epochs that are sent to agents. If a node has missed more epochs, it must be joined again. */
+/** The number of recent epochs that are sent to agents. A node that has missed more must join the cluster again. */
 export const MAX_EPOCHS_SENT = 1_000;
 
 /** Appends a new epoch to the stored history, and returns the part of the history that is sent to agents. */

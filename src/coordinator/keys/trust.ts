@@ -64,7 +64,8 @@ export function createSigners(
 }
 
 /**
- * The scope "agent:work" allows opening a session. The scope "agent:held" allows only reading the node's stored state.
+ * The token scope "agent:work" allows opening a session with the agent. The scope "agent:held" allows only reading the
+ * node's stored state.
  */
 export function createTrust(input: TrustInput): AgentAuth {
   const { cluster, epoch, clock, signerFor } = input;

@@ -1,7 +1,7 @@
-// Finds the new address of a lost node. WireGuard records the source address of each peer's last packet, so the other
-// nodes know the new address. The controller asks them for it, checks that the node's SSH server answers at that
-// address, and suggests the command that updates the node. The controller does not change the address itself, because
-// the new one may be temporary.
+// Finds the new address of a lost node (a node whose heartbeats have stopped). WireGuard records the source address of
+// each peer's last packet, so the other nodes know the new address. The controller asks those nodes for the address,
+// and checks that the lost node's SSH server answers there. It then suggests the command that updates the node. The
+// controller does not change the address itself, because the new address may be temporary.
 
 import { isIPv4 } from "node:net";
 import type { NodeId } from "../../core/model/ids.ts";

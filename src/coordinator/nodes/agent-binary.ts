@@ -59,8 +59,8 @@ export function createAgentBinaryProvider(
   }
 
   /**
-   * Deletes the archives of other versions, which would otherwise pile up. A running upload can still read its deleted
-   * file.
+   * Deletes the compressed binaries of other versions, which would otherwise pile up. A running upload can still read
+   * its deleted file.
    */
   async function deleteOtherVersions(architecture: Architecture, currentPath: string): Promise<void> {
     const names = (await readdir(dataDir)).filter((name) => name.startsWith(`agent-${architecture}-`));

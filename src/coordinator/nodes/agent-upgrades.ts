@@ -38,8 +38,8 @@ export class AgentUpgrades {
   }
 
   /**
-   * Resolves when the node is ready with the requested version. Does nothing if it already runs that version. After an
-   * error, call it again to continue.
+   * Resolves when the node is ready with the requested version. Does nothing if the node already runs that version.
+   * After an error, call `upgrade` again to continue.
    */
   async upgrade(
     node: Node,

@@ -1,5 +1,6 @@
 // Uninstalls davit from a host that was unreachable when its node was removed. Connects with the cluster's key, checks
-// that the agent still belongs to that node, and runs the removal script that the join installed. Volumes are kept.
+// that the agent still belongs to that node, and runs the removal script. That script was installed when the host
+// joined the cluster. Volumes are kept.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { RemovedNode } from "../../core/model/host-leftovers.ts";
@@ -18,7 +19,7 @@ export function createHostCleanupController(context: ControllerContext, links: N
   });
 }
 
-/** How long to wait for the agent's first frame, its challenge. */
+/** How long to wait for the agent's first frame. That frame is a `challenge`, which contains the node's ID. */
 const CHALLENGE_TIMEOUT_MS = 5_000;
 
 /**

@@ -16,7 +16,7 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
  */
 export type CleanupResult = { readonly kind: "cleaned" | PermanentLoginFailure; readonly message: string };
 
-/** Bounds of the retry delay. It starts short because a host that was just removed may boot at any moment. */
+/** Bounds of the retry delay. The first delay is short, because a host that was just removed may boot at any moment. */
 const MIN_RETRY_DELAY_MS = 5_000;
 const MAX_RETRY_DELAY_MS = 300_000;
 /** The retry delay as a fraction of the time since the removal. */
@@ -29,8 +29,8 @@ const FINAL_LOGIN_FAILURE_AFTER_MS = 600_000;
 
 export type HostCleanupControllerInput = {
   /**
-   * Uninstalls davit from the host. It calls `mayProceed` before it starts to uninstall, and resolves with undefined if
-   * that returns false. Rejects on errors that a retry may fix.
+   * Uninstalls davit from the host. Calls `mayProceed` before the uninstall starts, and resolves with undefined if
+   * `mayProceed` returns false. Rejects on errors that a retry may fix.
    */
   readonly cleanHost: (removedNode: RemovedNode, mayProceed: () => boolean) => Promise<CleanupResult | undefined>;
 };
@@ -82,8 +82,8 @@ export class HostCleanupController extends Controller {
   }
 
   /**
-   * Pauses the cleanup during a join, and waits until no uninstall is running. Returns a function that resumes the
-   * cleanup. Call that function when the join has finished.
+   * Pauses the cleanup while a host joins the cluster, and waits until no uninstall is running. Returns a function that
+   * resumes the cleanup. Call that function when the join has finished.
    */
   async pauseForJoin(): Promise<() => void> {
     this.#activeJoins += 1;
@@ -122,8 +122,8 @@ export class HostCleanupController extends Controller {
     this.#loginFailingSinceMs.set(id, sinceMs);
     this.#lastErrors.set(id, result.message);
     if (clock.bootMs() - sinceMs < FINAL_LOGIN_FAILURE_AFTER_MS) return;
-    // If the host rejects the cluster's key, it counts as clean: either an earlier cleanup succeeded but its response
-    // was lost, or the owner cleaned the host.
+    // If the host rejects the cluster's key, the host counts as clean. Either an earlier cleanup succeeded but its
+    // response was lost, or the owner cleaned the host.
     if (result.kind === "key-rejected") await this.#saveResult(id, true, "the host no longer belongs to this cluster");
     else await this.#saveResult(id, false, result.message);
   }

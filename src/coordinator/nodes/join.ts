@@ -1,6 +1,6 @@
 // Joins a host to the cluster. The code in `ssh/bootstrap` sets up the host itself. This file reserves a name and a
-// subnet, commits the node record and waits for the first session. Several joins can run at once, and their
-// reservations never overlap.
+// subnet, commits the node record and waits for the first session (the coordinator's connection to the node's agent).
+// Several joins can run at once, and their reservations never overlap.
 
 import { isIP } from "node:net";
 import type { JoiningHost } from "../../api/backend.ts";
@@ -197,7 +197,7 @@ export class NodeJoiner {
     };
   }
 
-  /** Pins the host key that the user has accepted for a host that is already a node. */
+  /** Stores the new SSH host key of an existing node. The user has already accepted the key. */
   async #replaceHostKey(
     { id, name, jump }: Node,
     hostKey: string,
@@ -291,7 +291,10 @@ export class NodeJoiner {
     }
   }
 
-  /** A deployment that comes before the host's volumes are recorded could start a service on another node, without its data. */
+  /**
+   * Waits until the host's volumes are recorded. An earlier deployment could start a service on another node, without
+   * the service's data.
+   */
   async #waitForVolumes(name: string, report: (progress: JoinProgress) => void): Promise<void> {
     const { clock, queue } = this.#input;
     const startedMs = clock.bootMs();

@@ -10,7 +10,7 @@ import { formatTarget } from "../../ssh/target.ts";
 
 export type AccessLinks = Pick<NodeLinks, "readHostKeys" | "revokeKeyOnJumpHost">;
 
-/** Returns the current host keys of the node and its jump hosts. Rejects unless one of them has the fingerprint. */
+/** Returns the current host keys of the node and its jump hosts. Rejects if no key has the fingerprint. */
 export async function verifyHostKey(
   links: AccessLinks,
   node: Node,
@@ -57,7 +57,7 @@ export async function removeKeyFromUnusedJumpHosts(
 
 /**
  * Removes the cluster's key from the last of these jump hosts. Logging in is enough, because the key's forced command
- * there removes it. Returns the reason if the key could not be removed.
+ * in authorized_keys deletes the key. Returns the reason if the key could not be removed.
  */
 async function removeKey(links: AccessLinks, jumpHosts: Node["jump"]): Promise<string | undefined> {
   try {

@@ -1,5 +1,5 @@
-// Explains why a connection to a channel failed. The messages of libraries contain host names and URLs, which are
-// secret here, so they are only searched and never passed on.
+// Explains why a connection to a notification channel failed. Error messages from libraries contain the channel's host
+// name and URL, which are secret. So this module only searches those messages and never passes them on.
 
 /** The time limit for a request, and for each step of an SMTP session. */
 export const SEND_TIMEOUT_MS = 10_000;

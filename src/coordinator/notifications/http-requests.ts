@@ -1,5 +1,5 @@
-// Builds the HTTP request for each kind of channel. A message contains text from users and their programs, so each
-// request switches off whatever its service would interpret: mentions, markup and link previews.
+// Builds the HTTP request for each kind of notification channel. A message contains text from users and their programs.
+// So each request turns off whatever the receiving service would interpret: mentions, markup and link previews.
 
 import { createHmac } from "node:crypto";
 import type { NotificationChannelKind } from "../../contract/constants.ts";
@@ -74,7 +74,7 @@ function jsonRequest(payload: object): HttpRequest {
   return { headers: { "content-type": "application/json" }, body: JSON.stringify(payload) };
 }
 
-/** Chat messages have no title. The text begins with the same words as the title, so it needs only the sender. */
+/** Chat messages have no title. The text begins with the same words as the title, so only the sender is added. */
 function chatText(message: Message): string {
   return senderPrefix(message) + message.text;
 }

@@ -1,6 +1,6 @@
 // Reports the cluster's problems to the notification channels, and sends heartbeat pings. The rules are in
 // core/notifications. The notification state is stored as one setting instead of records, so that saving it wakes no
-// other controller. If saving fails, pings stop, but messages are still sent, so that a full disk gets reported.
+// other controller. If saving fails, the pings stop. Messages are still sent, so that a full disk gets reported.
 
 import type { NotificationBackend } from "../../api/notification-backend.ts";
 import type { ControllerStatus } from "../../contract/controllers.ts";
@@ -33,16 +33,19 @@ import type { Retry } from "../controllers/work-queue.ts";
 
 const SETTING_NAME = "notifications";
 const CHECK_INTERVAL_MS = 5_000;
-/** A longer gap between two checks means that the process was suspended. It does not count as running time. */
+/** A longer gap between two checks means that the process was suspended. The excess is not running time. */
 const MAX_CHECK_GAP_MS = 3 * CHECK_INTERVAL_MS;
-/** How often the state is saved while only the timers of problems advance. A crash delays a message by this much. */
+/**
+ * How often the state is saved if only the durations of problems have changed. A crash of the coordinator can delay a
+ * message by this long.
+ */
 const SAVE_INTERVAL_MS = 30_000;
 /** How far back to look in logs. A crash loop is reported up to this long after its first crash. */
 const LOG_LOOKBACK_MS = 1_800_000;
 /** How long a message waits for the store before it is sent unsaved. */
 const SAVE_TIMEOUT_MS = 5_000;
 
-/** Sends a message, or a ping if there is none. Resolves with undefined on success, and never rejects. */
+/** Sends `message`, or a ping if it is undefined. Resolves with undefined on success, and never rejects. */
 export type Send = (channel: NotificationChannel, message: Message | undefined) => Promise<SendFailure | undefined>;
 
 export type NotificationControllerInput = {
@@ -112,7 +115,7 @@ export class NotificationController extends Controller implements NotificationBa
       const { id, createdAt, kind, severity, title, text } = message;
       return { id, createdAt, kind, severity, title, text, deliveries };
     });
-    // A test message is stored when its channel has answered, which can be out of order.
+    // A test message is stored only after its channel has answered, so the entries can be out of order.
     return views.sort((a, b) => b.createdAt.localeCompare(a.createdAt));
   }
 

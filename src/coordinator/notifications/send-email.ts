@@ -1,5 +1,5 @@
-// Sends a message as a plain-text e-mail over SMTP, and explains failures. It never quotes the server's reply, which
-// may contain parts of the SMTP URL (a secret). nodemailer is loaded on first use.
+// Sends a message as a plain-text e-mail over SMTP, and explains failures. An explanation never quotes the server's
+// reply, which may contain parts of the SMTP URL (a secret). nodemailer is loaded on first use.
 
 import type { SmtpAddress } from "../../core/notifications/address.ts";
 import type { Message } from "../../core/notifications/message.ts";

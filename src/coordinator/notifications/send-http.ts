@@ -1,5 +1,5 @@
-// Sends one HTTP request to a channel and explains its failure. The explanation comes from the status code alone,
-// because the body of a response may repeat the secret address.
+// Sends one HTTP request to a notification channel, and explains why the request failed. The explanation comes from the
+// status code alone, because the body of a response may repeat the channel's URL, which is secret.
 
 import type { NotificationChannelKind } from "../../contract/constants.ts";
 import type { HttpAddress } from "../../core/notifications/address.ts";

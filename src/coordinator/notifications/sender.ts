@@ -1,4 +1,5 @@
-// Sends a message or a ping to a channel of any kind. This is the only place that decrypts a channel's address.
+// Sends a message or a ping to a notification channel of any kind, such as email. This is the only place that decrypts
+// a channel's address.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { parseHttpAddress, parseSmtpAddress } from "../../core/notifications/address.ts";

@@ -1,5 +1,6 @@
-// Sends requests over a stream, one at a time, and waits for the reply to each. It connects when a request needs it,
-// and closes a stream whose reply is late. The primary talks to the standby this way, and both talk to the witness.
+// Sends requests over a stream, one at a time, and waits for the reply to each. A channel connects on demand, and
+// closes the stream if a reply is late. The primary coordinator uses channels to talk to its standby. Both also use
+// channels to talk to the witness, the agent that breaks ties between them.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { SerialQueue } from "../../core/model/serial-queue.ts";

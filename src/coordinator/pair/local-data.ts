@@ -1,4 +1,5 @@
-// Caches the state of a primary's or standby's own database and disk, so that heartbeats never wait for the disk.
+// Caches the state of this coordinator's own database and disk, so that heartbeats never wait for the disk. Both
+// coordinators of a pair use this cache: the primary and the standby.
 
 import { DavitError, DiskFullError, reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
@@ -33,7 +34,7 @@ export type LocalDataInput = {
 
 export class LocalData {
   readonly store: PairMemberStore;
-  /** The failover votes that this coordinator stores itself while no third node is the witness. */
+  /** Failover votes. This coordinator stores them while there is no witness (a third node that stores the votes). */
   readonly votes: VoteStore;
   head: DatabaseHead;
   /** The records of MEMBER_RECORD_KINDS, at most a few seconds old. */
@@ -85,7 +86,7 @@ export class LocalData {
     return node;
   }
 
-  /** Tests the disk and reads the records again when that is due. */
+  /** Tests the disk if a test is due, and reloads the records if a reload is due. */
   tick(): void {
     const { nowMs } = this.#input.time;
     const testEveryMs = this.#lastDiskState === "ok" ? DISK_TEST_INTERVAL_MS : REFRESH_INTERVAL_MS;
@@ -134,7 +135,7 @@ export class LocalData {
     return this.#pairRecordQueue.run(work);
   }
 
-  /** Writes `next` if the record still equals `expected` and `shouldReplace` returns true. Returns whether it did. */
+  /** Writes `next` if the record still equals `expected` and `shouldReplace` returns true. Returns true if written. */
   replacePairRecord(
     expected: PairRecord | undefined,
     next: PairRecord | undefined,

@@ -1,6 +1,7 @@
-// Manages a coordinator process's membership in a pair (a primary and its standby). It decides when
-// the process may act as the coordinator, gives it a replicated Store, and adds, removes and switches the standby.
-// Without a standby it only wraps the local store, and runs no timer. `davit up` and the simulator both use it.
+// Manages a coordinator process's membership in a pair (a primary and its standby). `PairMember` decides when the
+// process may act as the coordinator, gives the process a replicated Store, and adds, removes and switches the standby.
+// Without a standby, the class only wraps the local store and runs no timer. `davit up` and the simulator both use the
+// class. The witness is an agent whose vote breaks ties between the two members. The pair record names the primary.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
@@ -39,13 +40,13 @@ export type MemberInput = {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Called at most once, if this process must stop acting at once, call `stop`, and start again. */
+  /** Called at most once. The process must then stop acting as the coordinator at once, call `stop`, and restart. */
   readonly restart: (error: DavitError) => void;
 };
 
 export type StandbyChoice = { readonly primary: NodeId; readonly standby: NodeId; readonly witness?: NodeId };
 
-/** Ends the process because the user has asked for it. It is no failure of the service. */
+/** Ends the process at the user's request. This error does not mean that the service has failed. */
 export class PlannedRestart extends DavitError {}
 
 export class PairMember {
@@ -83,12 +84,12 @@ export class PairMember {
     const identity = await readMemberIdentity(store, head.row);
     const records = identity === undefined ? { state: emptyState(), epochHistory: [] } : await store.loadForMember();
     const member = new PairMember(input, head, records);
-    // Without a pair record, only an empty database belongs to a member: a new standby that awaits its first copy.
+    // A member has a pair record. The exception is a new standby, whose database is empty until its first copy arrives.
     if (identity !== undefined && (head.row !== undefined || records.state.cluster.size === 0)) {
       member.#startRoles(identity, false);
       return member;
     }
-    // An interrupted `davit standby add` or `rm` leaves the file behind.
+    // An interrupted `davit standby add` or `rm` leaves MEMBER_FILE behind.
     if (identity !== undefined) await member.#deleteIdentity();
     member.#storeWhenPrimary.resolve(member.#createStore());
     return member;
@@ -99,7 +100,7 @@ export class PairMember {
     return this.#storeWhenPrimary.promise;
   }
 
-  /** Resolves with the other member's name if it turns out to have worked alone, and has lost to `davit takeover`. */
+  /** Resolves with the other member's name if `davit takeover` replaced that member while it worked on its own. */
   whenOtherWorkedAlone(): Promise<string> {
     return this.#replacedCoordinator.promise;
   }
@@ -182,8 +183,8 @@ export class PairMember {
   }
 
   /**
-   * Registers a standby, and returns the content of its MEMBER_FILE. The members pair as soon as the standby runs. For
-   * the current standby, this changes only the preferred witness.
+   * Registers a standby, and returns the content of its MEMBER_FILE. The members form a pair as soon as the standby
+   * runs. If the node is already the standby, only the preferred witness changes.
    */
   addStandby(choice: StandbyChoice): Promise<string> {
     return this.#commandQueue.run(async () => {
@@ -261,7 +262,7 @@ export class PairMember {
     return (this.#handOverResult ??= this.#handOver());
   }
 
-  /** With the file, a coordinator whose database is missing would wait for a copy, instead of refusing to start. */
+  /** If MEMBER_FILE stayed, a coordinator without its database would wait for a copy instead of refusing to start. */
   async #deleteIdentity(): Promise<void> {
     const { store, log } = this.#input;
     await store

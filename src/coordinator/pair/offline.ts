@@ -10,7 +10,10 @@ import {
 } from "../../core/pair/pair-record.ts";
 import type { PairMemberStore } from "../../ports/pair.ts";
 
-/** Makes this member the primary without the witness's vote (`davit takeover`). Returns the previous pair record. */
+/**
+ * Makes this member the primary (`davit takeover`) without the vote of the witness, the node that breaks ties. Returns
+ * the previous pair record, which names the previous primary.
+ */
 export async function forceTakeover(store: PairMemberStore): Promise<PairRecord> {
   const { row: pairRecord } = await store.head();
   const identity = await readMemberIdentity(store, pairRecord);
@@ -22,7 +25,7 @@ export async function forceTakeover(store: PairMemberStore): Promise<PairRecord>
   return pairRecord;
 }
 
-/** Reads which member this machine is. Throws if the database belongs to a pair, and this machine is not its member. */
+/** Reads which member this machine is. Throws if the database belongs to a pair that this machine is not part of. */
 export async function readMemberIdentity(
   store: PairMemberStore,
   pairRecord: PairRecord | undefined,

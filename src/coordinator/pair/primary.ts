@@ -1,5 +1,7 @@
-// Runs the primary's side of the pair: it sends heartbeats and so keeps its lease, continues alone when the standby
-// fails, pairs again when the standby has caught up, and replaces votes.
+// Runs the primary's side of a pair: a primary coordinator and its standby, the two "members". The primary sends
+// heartbeats to renew its lease, the period in which the standby promises not to take over. The primary continues alone
+// when the standby fails, pairs again when the standby has caught up, and replaces votes. A vote is a tie-breaker that
+// a witness (normally the agent on a third node) grants to only one member. A member needs the votes to continue alone.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -39,9 +41,9 @@ export type PrimaryEvents = {
   /** Called after each answer and each failed heartbeat. */
   readonly onChange: () => void;
   readonly onStepDown: (reason: StepDownReason) => void;
-  /** Called if the member that a forced takeover has replaced was alone, and so may have acknowledged other changes. */
+  /** Called if a forced takeover replaced a member that worked alone. That member may have acknowledged changes. */
   readonly onOtherWorkedAlone: () => void;
-  /** Called with the epochs of a primary that a forced takeover has replaced. Resolves when they are stored. */
+  /** Stores the epochs (start numbers) of a primary that a forced takeover has replaced. */
   readonly saveOtherMemberEpochs: (epochs: EpochHistory) => Promise<void>;
 };
 
@@ -49,7 +51,7 @@ type Waiter = { readonly resolve: () => void; readonly reject: (error: unknown) 
 
 export class Primary {
   readonly replicator: Replicator;
-  /** The last answer, until a heartbeat fails. */
+  /** The last heartbeat reply. Cleared when a heartbeat fails. */
   lastHeartbeatReply: HeartbeatReply | undefined;
   /** While set, the primary continues without its standby as soon as it can. */
   isRemovingStandby = false;
@@ -92,7 +94,7 @@ export class Primary {
     return this.#hasReceivedReply || this.#context.runningTime.nowMs - this.#startedMs >= START_WAIT_MS;
   }
 
-  /** Whether this member is alone, is about to be, or has the standby's lease. */
+  /** Whether this member works alone, has the votes to do so, or has a lease from the standby. */
   get mayRunCoordinator(): boolean {
     return !isPaired(this.#context.localData.head.row) || this.#hasAllVotes || this.hasLease;
   }
@@ -101,7 +103,7 @@ export class Primary {
     return this.#context.clock.bootMs() < this.#leaseEndsBootMs;
   }
 
-  /** Whether both members should try all nodes, to find a witness. */
+  /** Whether both members should try to connect to all nodes, to find a witness. */
   get needsWitness(): boolean {
     const input = this.#witnessChoiceInput();
     if (input === undefined) return false;
@@ -158,7 +160,7 @@ export class Primary {
     for (const { reject } of this.#confirmationWaiters.splice(0)) reject(error);
   }
 
-  /** Call this after `stop`. Asks the standby to take over now, and resolves with whether it has. */
+  /** Call this after `stop`. Asks the standby to take over now, and resolves with true if the standby did. */
   async handOver(): Promise<boolean> {
     const { localData, identity, log } = this.#context;
     try {
@@ -320,7 +322,7 @@ export class Primary {
     }
   }
 
-  /** Returns the next change of the votes, if one is needed and the standby has confirmed the last one. */
+  /** Returns the next change of the votes, if a change is needed and the standby has confirmed the previous change. */
   #nextVoteStep(): VoteStep | undefined {
     const input = this.#witnessChoiceInput();
     if (

@@ -1,5 +1,6 @@
-// Wraps a member's database in the Store that the coordinator uses. While the members are paired, no call resolves
-// before the standby has the data, so that memory, agents and clients never see what a takeover could undo.
+// Wraps the database of a member (the primary coordinator or its standby) in the Store that the coordinator uses. While
+// the standby may take over, no call resolves before the standby has the data. The in-memory state, agents and clients
+// therefore never see a write that a takeover could undo.
 
 import type { StoredImage } from "../../core/model/image.ts";
 import type { Change } from "../../core/model/records.ts";

@@ -1,6 +1,7 @@
-// Sends the primary's writes to the standby, and reports when a write is committed. A write that was made while paired
-// is committed when both disks have it, or when the primary has continued alone. If the standby lacks more than the
-// recent writes, it gets a copy of the database. Image layers always arrive before the data that refers to them.
+// Sends the primary's writes to the standby, and reports when a write is committed. While the two coordinators are
+// paired (the standby may take over), a write is committed when both disks have it, or when the primary has continued
+// alone. If the standby lacks more than the recent writes, the standby gets a copy of the database. Image layers always
+// arrive before the data that refers to them. A "head" says how far a database has been written.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -20,11 +21,11 @@ import { StandbyLink } from "./standby-link.ts";
 
 /** Size limit for the writes kept in memory. Beyond it, the standby gets a copy of the database instead. */
 const MAX_BACKLOG_CHARS = 32 * 1024 * 1024;
-/** The last part of a copy is answered only when the standby has checked and synced the whole file. */
+/** Long, because the standby checks and syncs the whole file before it answers the last part of a database copy. */
 const ANSWER_TIMEOUT_MS = 60_000;
 const FIRST_RETRY_MS = 250;
 const MAX_RETRY_MS = 30_000;
-/** The members are paired only when the standby is at most this many writes behind, so that no write waits long. */
+/** The coordinators pair up only when the standby is at most this many writes behind, so that no write waits long. */
 const MAX_LAG_WRITES = 16;
 
 type Waiter = { readonly position: number; readonly resolve: () => void; readonly reject: (error: unknown) => void };
@@ -131,7 +132,7 @@ export class Replicator {
     for (const { reject } of this.#waiters.splice(0)) reject(error);
   }
 
-  /** Each heartbeat wakes the loop, so it needs no timer of its own. */
+  /** Each heartbeat wakes the loop, so the loop needs no timer of its own. */
   async #run(): Promise<undefined> {
     const { runningTime } = this.#context;
     if (!this.#maySend() || runningTime.nowMs < this.#retryAtMs) return;

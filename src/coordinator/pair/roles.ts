@@ -1,5 +1,6 @@
-// Decides which role a member of a pair has. The pair record names the primary, which may run the coordinator while it
-// has the standby's lease or is alone. A process that has run the coordinator must restart to become the standby.
+// Decides whether this process is the primary or the standby. These two members form a pair, and the replicated pair
+// record names the primary. The primary may run the coordinator while it has a lease (a time-limited permission) from
+// the standby, or while it runs alone. A process that has run the coordinator must restart to become the standby.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -59,7 +60,7 @@ export class RoleManager {
     this.#tick();
   }
 
-  /** Returns why this member knows no acting primary. */
+  /** Returns why, as far as this member knows, no primary is running the coordinator. */
   waitingCause(): PairProblemCause {
     const { localData, identity } = this.context;
     if (localData.head.row?.primary !== identity.node) return this.standby.waitingCause();
@@ -149,7 +150,10 @@ export class RoleManager {
     void Promise.resolve(handedOver).then(() => primary?.disconnect());
   }
 
-  /** Nodes that were connected to the other member accept only a coordinator whose history has that member's epochs. */
+  /**
+   * Adds the other member's epochs (its starts as coordinator) to this member's history. Nodes that were connected to
+   * the other member accept only a coordinator whose history has those epochs.
+   */
   async #addMissingEpochs(epochs: EpochHistory): Promise<void> {
     const { localData, log } = this.context;
     const known = new Set(localData.epochHistory.map(({ nonce }) => nonce));

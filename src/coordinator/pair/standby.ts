@@ -24,9 +24,9 @@ import type { PairContext } from "./context.ts";
 import { retryDelayMs, type WitnessClient } from "./witnesses.ts";
 
 export type StandbyEvents = {
-  /** Called with the data of a member that claims to be the primary. Returns false if this process must not follow it. */
+  /** Called with the data of a member that claims to be the primary. Returns false to reject that member. */
   readonly onPrimarySeen: (head: DatabaseHead) => boolean;
-  /** Called when the pair record on this member's disk says that it is the primary. */
+  /** Called when the pair record on this member's disk says that this member is the primary. */
   readonly onTookOver: () => void;
 };
 
@@ -45,14 +45,14 @@ export class Standby {
   /** The primary's boot ID, and how far this member's boot clock is ahead of the primary's. */
   #primaryClock: { readonly bootId: string; readonly offsetMs: number } | undefined;
   #newestConnection = 0;
-  /** Counts the answers to the primary. Each cancels an attempt to take over. */
+  /** Counts the answers to the primary. Each answer cancels a running attempt to take over. */
   #answerCount = 0;
   /** The votes that the primary has given to this member from its own disk. */
   #grantedVoteIds: readonly string[] = [];
   #takeoverAttempt: Promise<void> | undefined;
   #takeoverFailure: PairProblemCause | undefined;
   #retryAtMs = 0;
-  /** The pair record that makes this member the primary is being written. */
+  /** True while this member writes the pair record that makes it the primary. */
   #isTakingOver = false;
   #isStopped = false;
 
@@ -112,7 +112,7 @@ export class Standby {
     this.#grantedVoteIds = request.given;
     await this.#takeoverAttempt;
     if (connection.number === this.#newestConnection) {
-      // The primary has stopped acting, so its lease need not be awaited.
+      // The primary has stopped acting, so the standby need not wait for the primary's lease to expire.
       this.#lastHeartbeatAtMs = -Infinity;
       await this.#takeOver();
     }

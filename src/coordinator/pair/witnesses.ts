@@ -16,15 +16,18 @@ import type { PairContext } from "./context.ts";
 
 /** Well below the time after which an agent closes a silent stream. */
 const WITNESS_CHECK_INTERVAL_MS = 2_000;
-/** For the other nodes. It is long because each check is an SSH login, which only detects a blocking firewall. */
+/** For the other nodes. Their checks are rare, because each costs an SSH login and only detects a blocking firewall. */
 const IDLE_CHECK_INTERVAL_MS = 300_000;
-/** For an agent that is too old or could not write a vote, and for a node that stays unreachable and is not watched. */
+/**
+ * Applies to an agent that is too old or could not write a vote. Also applies to a node that stays unreachable, unless
+ * that node is the witness or a new witness is needed.
+ */
 const FAILED_CHECK_INTERVAL_MS = 30_000;
 const ANSWER_TIMEOUT_MS = 3_000;
 /** A large cluster needs no more candidates than this. */
 const MAX_WITNESS_CANDIDATES = 20;
 
-/** Returns the delay before the next vote request. Each one costs synced writes, and a refusal rarely changes. */
+/** Returns the delay before the next vote request. Each request costs an fsync, and a refusal rarely changes. */
 export function retryDelayMs(failure: PairProblemCause | undefined): number {
   return failure?.kind === "vote_refused" || failure?.kind === "primary_unreachable" ? 3_000 : 500;
 }
@@ -54,7 +57,7 @@ function checkIntervalMs({ lastCheckResult, failureCount }: AgentLink, isWatched
 export class WitnessClient {
   readonly #context: PairContext;
   readonly #links = new Map<NodeId, AgentLink>();
-  /** The newest vote that its witness has already granted or does not know. */
+  /** The newest vote that cannot be requested, because the witness has already granted the vote or does not know it. */
   #unavailableVoteId: string | undefined;
 
   constructor(context: PairContext) {
@@ -92,7 +95,7 @@ export class WitnessClient {
     for (const id of this.#links.keys()) if (!ids.has(id)) this.#removeLink(id);
     for (const id of ids) {
       const isPairMember = id === pairRecord.primary || id === pairRecord.standby;
-      // The standby cannot check a vote on the primary's disk, and the primary needs no connection for it.
+      // The standby cannot check a vote on the primary's disk, and the primary checks that vote without a connection.
       const vote =
         isPairMember && id !== identity.node ? undefined : pairRecord.votes.findLast(({ witness }) => witness === id);
       const link = this.#linkTo(id);

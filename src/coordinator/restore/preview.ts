@@ -20,7 +20,7 @@ export function previewOf(
     .map((result) => nodePreviewOf(result, restoredVersion))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
   const unreachable = nodes.filter(({ taskCount }) => taskCount === undefined).map(({ name }) => name);
-  // A takeover has been confirmed by now, and it expects that the other coordinator's node is off.
+  // For `davit takeover`, the user has already confirmed, and the other coordinator's node is expected to be off.
   const nodeNotes = isTakeover === true ? [] : unreachableNotes(unreachable);
   return { clusterId: clusterOf(state).id, revision, nodes, notes: [...notes, ...nodeNotes] };
 }

@@ -1,6 +1,6 @@
 // Removes leftover temporary services of `davit run`. Normally the API removes such a service when the user's
-// connection closes. This controller removes those from before a restart of the coordinator, and those whose command
-// has ended.
+// connection closes. This controller removes the temporary services that were created before the coordinator restarted,
+// and the temporary services whose command has ended.
 
 import { removeOneOffs } from "../../core/commands/one-off.ts";
 import { runKey } from "../../core/model/job.ts";

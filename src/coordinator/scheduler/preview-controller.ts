@@ -1,4 +1,4 @@
-// Removes previews (stacks that were deployed with --expires) when they expire.
+// Removes previews (stacks that were deployed with `--expires`) when they expire.
 
 import { type CommandContext, withAudit } from "../../core/commands/command.ts";
 import { previewExpiries, removeExpiredPreview } from "../../core/commands/stacks/previews.ts";

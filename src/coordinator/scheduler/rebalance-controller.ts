@@ -23,7 +23,7 @@ const CHECK_INTERVAL_MS = 10_000;
 
 /** Tracking data for a service whose tasks all run on one node. */
 type Candidate = {
-  /** Identifies the service's version and its count of forced restarts (`forceUpdateCount`). A change resets the attempt count. */
+  /** The service's version and its count of forced restarts (`forceUpdateCount`). A new key resets `attempts`. */
   readonly versionKey: string;
   readonly attempts: number;
   /** Since when other nodes have had free capacity (boot clock). Undefined if they have none. */

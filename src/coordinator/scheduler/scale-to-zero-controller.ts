@@ -29,7 +29,7 @@ export class ScaleToZeroController extends Controller {
 
   /**
    * Records an agent's traffic report. `active` lists the services with traffic, and `waiting` lists the services with
-   * queued connections. A waiting service that is scaled to zero is scaled up.
+   * queued connections. If a service in `waiting` has been scaled to zero, this method scales it up.
    */
   recordActivity(nodeId: NodeId, { waiting, active }: Pick<ActivityFrame, "waiting" | "active">): void {
     const { queue, clock, log } = this.context;

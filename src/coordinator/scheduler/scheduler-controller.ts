@@ -1,6 +1,7 @@
-// Runs the planner and commits its steps until the plan is empty. Each run starts from the current state, so a missed
-// wake-up only causes a delay. Only one run is active at a time. If a step is due at a later time, the controller wakes
-// up at exactly that time.
+// Runs the planner, which computes the steps towards the desired state, and commits those steps until the plan is
+// empty. Each run starts from the current state, so a missed wake-up only causes a delay. Only one run is active at a
+// time. If a step is due at a later time, the controller wakes up at exactly that time. The planner skips services that
+// a cache lists as up to date, except for a periodic recheck.
 
 import { idFromBytes, ID_BYTES, idSourceFrom } from "../../core/model/ids.ts";
 import type { NextRunTime } from "../../core/model/job.ts";

@@ -1,6 +1,6 @@
-// Caches which services the planner can skip: their last plan was empty, and its inputs have not changed since. A
-// needless plan is cheap, but a wrongly skipped plan leaves work undone. The cache is therefore cleared after any
-// change with unknown effects. Every service is also rechecked periodically.
+// Caches which services the planner can skip. A service can be skipped if its last plan was empty and the inputs of
+// that plan have not changed since. A needless plan is cheap, but a wrongly skipped plan leaves work undone. The cache
+// is therefore cleared after any change with unknown effects. Every service is also rechecked periodically.
 
 import { mainServiceOf } from "../../core/facts/sidecars.ts";
 import type { NodeId } from "../../core/model/ids.ts";

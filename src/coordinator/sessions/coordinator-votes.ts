@@ -1,7 +1,7 @@
 // Records which nodes accept or refuse this coordinator, and acts on the majority decision (see
 // core/lease/acceptance.ts). A node refuses if it has already accepted another coordinator. If most nodes refuse, this
-// coordinator exits. While the vote is undecided, it keeps no session open, so nothing is sent, replaced or deleted
-// based on possibly stale data.
+// coordinator exits. While the vote is undecided, the coordinator keeps no session with a node open, so nothing is
+// sent, replaced or deleted based on possibly stale data.
 
 import {
   type Acceptance,
@@ -60,7 +60,7 @@ export class CoordinatorVotes {
       : undefined;
   }
 
-  /** Returns why the coordinator is paused and whether this node accepts it. Undefined if it is not paused. */
+  /** Returns why the coordinator is paused and whether this node accepts it. Undefined if there is no pause. */
   coordinatorPauseOf(id: NodeId): CoordinatorPause | undefined {
     const reason = this.pauseReason;
     return reason === undefined ? undefined : { reason, isAcceptedByNode: this.#votes.get(id) === "accepts" };
@@ -96,9 +96,9 @@ export class CoordinatorVotes {
   }
 
   /**
-   * Counts the votes again if the result is undecided. Call it when nodes have changed. After the majority has accepted
-   * this coordinator, only a new refusal can change the result. The removal of a node does not change it, because a
-   * removal is no sign that the coordinator's data is stale.
+   * Counts the votes again if the result is undecided. Call this when nodes have changed. After the majority has
+   * accepted this coordinator, only a new refusal can change the result. Removing a node does not change the result,
+   * because a removal is no sign that the coordinator's data is stale.
    */
   recountIfUndecided(): void {
     if (this.#acceptance.verdict === "undecided") this.#evaluate();

@@ -1,6 +1,7 @@
 // Runs one session with one agent. The session starts with a handshake of three frames: `challenge`, `open` and
-// `welcome`. It then answers heartbeats with lease renewals, and sends the node its assignments (tasks to run) and
-// routes (network configuration). The agent's reports are passed to the `SessionEvents` callbacks.
+// `welcome`. The session then answers each heartbeat by renewing the node's lease (its time-limited right to run its
+// tasks). It also sends the node its assignments (tasks to run) and routes (network configuration). The agent's reports
+// are passed to the `SessionEvents` callbacks.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
@@ -31,8 +32,8 @@ import { HandshakeReader } from "./handshake-reader.ts";
 export interface SessionEvents {
   onHeartbeat(id: NodeId): void;
   /**
-   * Called when the node has connected. No further event for this node follows until the promise resolves. If it
-   * rejects, the handshake fails.
+   * Called when the node has connected. No further event for this node follows until the promise resolves. If the
+   * promise rejects, the handshake fails.
    */
   onWelcome(id: NodeId, welcome: Pick<Welcome, "node" | "tasks">): Promise<void>;
   onTaskStatuses(id: NodeId, frame: TaskStatusFrame): void;
@@ -43,7 +44,10 @@ export interface SessionEvents {
   /** Called with true when the node's host begins to shut down. Called with false each time the agent connects. */
   onShuttingDown(id: NodeId, isShuttingDown: boolean): void;
   onClosed(session: NodeSession, reason: string): void;
-  /** Called when the agent refuses this coordinator for another one. The proof is the other coordinator's token. */
+  /**
+   * Called when the agent refuses this coordinator because the agent has accepted another coordinator. `hasProof` is
+   * true if the agent has shown a valid token of that other coordinator.
+   */
   onRefused(id: NodeId, message: string, hasProof: boolean): void;
 }
 
@@ -56,7 +60,10 @@ export interface SessionTrust {
   sessionToken(node: Node, challenge: string, trustedKeyIds: readonly string[] | undefined): Promise<string>;
   /** Rejects with `unauthenticated` unless the node's key signed this challenge. */
   checkWelcome(node: Node, token: string, challenge: string): Promise<void>;
-  /** Resolves with the epoch's nonce if the cluster's key signed this token to open a session with this node. */
+  /**
+   * Resolves with the nonce of the epoch (one run of a coordinator) that issued the token. Resolves with undefined
+   * unless the cluster's key signed the token to open a session with this node.
+   */
   epochNonceOf(node: Node, token: string): Promise<string | undefined>;
   /** Returns the public keys (JWK texts) that agents must trust from now on. */
   issuerKeys(): readonly string[];
@@ -255,8 +262,8 @@ export class NodeSession {
   }
 
   /**
-   * Responds to a heartbeat with a lease renewal. Its `assignmentsVersion` field is the version of the assignments that
-   * the agent must have.
+   * Responds to a heartbeat with a lease renewal. The renewal's `assignmentsVersion` is the version of the assignments
+   * that the agent must have.
    */
   #renewLease(seq: number): void {
     const { clock, epochHistory } = this.#context;

@@ -1,6 +1,6 @@
-// Monitors the leases of the nodes. Each heartbeat renews a node's lease. The controller probes silent (unresponsive)
-// nodes through other nodes, and records when a node is lost or returns. The code in `core/lease` decides each node's
-// presence: `ready`, `silent` or `lost`.
+// Monitors the leases of the nodes. A lease is the period for which a node counts as alive, and each heartbeat renews
+// the lease. The controller probes silent (unresponsive) nodes through other nodes, and records when a node is lost or
+// returns. The code in `core/lease` decides each node's presence: `ready`, `silent` or `lost`.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
@@ -28,7 +28,7 @@ const LOSS_HISTORY_LIMIT = 5;
 const SAVE_RETRY_MS = 1_000;
 
 export type PresenceControllerInput = {
-  /** Tries to reach a silent node through other nodes. Resolves with true if it is connected afterwards. */
+  /** Tries to reach a silent node through other nodes. Resolves with true if the node is connected afterwards. */
   readonly probeViaPeers: (id: NodeId) => Promise<boolean>;
   /** True if the node's host announced a normal shutdown. */
   readonly isShuttingDown: (id: NodeId) => boolean;
@@ -95,7 +95,7 @@ export class PresenceController extends Controller {
   }
 
   /**
-   * Refreshes presence if a lease check is overdue. Call it before planning. Without it, the planner could use stale
+   * Refreshes presence if a lease check is overdue. Call this before planning. Otherwise the planner could use stale
    * presence after this process was paused. Nodes would then seem silent only because of the pause, or seem connected
    * although they are not.
    */
@@ -187,8 +187,8 @@ export class PresenceController extends Controller {
     queue
       .commit((state) => {
         this.#isSavePending = false;
-        // Use the time of the evaluation, which is earlier than now if the disk is slow. Round it, because boot time is
-        // fractional.
+        // Use the time of the evaluation, which is earlier than now if the disk is slow. Round the result, because
+        // `bootMs()` returns fractions.
         const evaluatedAtMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#leases.lastTickMs));
         const { isShuttingDown, refusesCoordinator } = this.#input;
         return {

@@ -1,5 +1,5 @@
-// Opens the sessions with all nodes when the coordinator starts, and closes them when it stops. In between, `Sessions`
-// handles reconnects.
+// Opens a session (the connection to a node's agent) with every node when the coordinator starts. Closes the sessions
+// when the coordinator stops. In between, `Sessions` handles reconnects.
 
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Sessions } from "./sessions.ts";

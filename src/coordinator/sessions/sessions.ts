@@ -1,6 +1,6 @@
-// Maintains one session with each node. Reconnects with backoff, and tries to reach a node through other nodes when its
-// lease is about to expire. After commits, sends the changed assignments (the tasks to run) and routes (the network
-// configuration).
+// Maintains one session (a connection to the agent) with each node, and reconnects with backoff. When a node's lease
+// (its time-limited right to run its tasks) is about to expire, tries to reach the node through other nodes. After
+// commits, sends the changed assignments (the tasks to run) and routes (the network configuration).
 
 import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
@@ -174,7 +174,7 @@ export class Sessions {
     return this.#connections.get(id)?.session?.routesLagMs ?? 0;
   }
 
-  /** Tries to reach an unresponsive node through connected ones. Resolves with true if it has a session afterwards. */
+  /** Tries to reach an unresponsive node through connected nodes. Resolves with true if a session is then open. */
   async probeThrough(id: NodeId): Promise<boolean> {
     const connection = this.#connections.get(id);
     if (connection === undefined) return false;

@@ -31,7 +31,7 @@ export class ShuttingDownNodes {
     return this.#ids;
   }
 
-  /** Records whether a node's host is shutting down. Run the planner afterwards. */
+  /** Records whether a node's host is shutting down. The caller must then run the planner, which moves the tasks. */
   setShuttingDown(id: NodeId, isShuttingDown: boolean): void {
     const otherIds = [...this.#ids].filter((other) => other !== id);
     if (isShuttingDown) {
@@ -46,7 +46,7 @@ export class ShuttingDownNodes {
   }
 
   /**
-   * Called when the node's session closes. The host is then off, or it no longer waits for its tasks to move. The node
+   * Called when the node's session closes. The host is then off, or no longer waits for its tasks to move. The node
    * counts as shutting down until it reconnects.
    */
   onSessionClosed(id: NodeId): void {

@@ -1,6 +1,6 @@
-// Creates backups of the running coordinator: a consistent snapshot of its database, plus the key that decrypts it.
-// Backups are built in memory and need no free disk space. Each backup records the current epoch, which is the last
-// entry of `epochHistory`.
+// Creates backups of the running coordinator: a consistent snapshot of its database, plus the key to its secrets.
+// Backups are built in memory and need no free disk space. Each backup records the current epoch (the number of the
+// coordinator's current start), which is the last entry of `epochHistory`.
 
 import packageJson from "../../../package.json" with { type: "json" };
 import type { EpochHistory } from "../../core/model/lease.ts";

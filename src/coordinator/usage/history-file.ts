@@ -1,6 +1,6 @@
-// Stores the usage history in its own file next to the database, so that it causes no commits and is not part of any
-// backup. The file holds one line of JSON followed by the values of each series. The file is gzipped, so gzip's
-// checksum detects corruption. It is replaced atomically by renaming.
+// Stores the history of resource usage in its own file next to the database. So the history causes no database commits
+// and is not part of any backup. The file holds one line of JSON followed by the values of each time series. The file
+// is gzipped, so gzip's checksum detects corruption. A write replaces the file atomically by renaming.
 
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";

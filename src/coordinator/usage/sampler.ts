@@ -13,8 +13,8 @@ import { canComputeRates, type NodeSample, usageView } from "../../core/usage/us
 import type { Clock } from "../../ports/clock.ts";
 
 /**
- * Time between the two readings of a node that has no recent reading. It is much longer than 10 ms, the step in which
- * the kernel counts a host's CPU time.
+ * Time between the two readings of a node that has no recent reading. The kernel counts a host's CPU time in steps of
+ * 10 ms, so this interval must be much longer.
  */
 const FIRST_SAMPLE_INTERVAL_MS = 1_000;
 /**
@@ -52,8 +52,8 @@ export async function readNodeCounters(
 }
 
 /**
- * Returns a function that measures the mean usage since its previous call, if that was at most `maxReadingAgeMs` ago. The
- * function never rejects.
+ * Returns a function that measures the mean usage since its previous call. If that call was more than
+ * `maxReadingAgeMs` ago, the function takes two new readings. The function never rejects.
  */
 export function createSampler(input: SamplerInput, maxReadingAgeMs: number): () => Promise<UsageView> {
   const { clock, world } = input;

@@ -1,5 +1,5 @@
-// Measures resource usage once a minute for the history, and on demand for API requests. The two use separate readings,
-// so requests do not affect the history. Nothing here uses the commit queue.
+// Measures resource usage once a minute for the history, and on demand for API requests. API requests get their own
+// readings, so they do not affect the history. Nothing here uses the commit queue.
 
 import { toIsoTime } from "../../api/view-helpers.ts";
 import type { UsageBackend } from "../../api/usage-backend.ts";

@@ -77,8 +77,8 @@ export async function activateTransfer(
 }
 
 /**
- * Keeps what an unfinished move has copied to its target as replaced data, which the inventory controller then records.
- * Returns the names of the volumes that hold it.
+ * Saves the data that an unfinished move has copied to its target node in separate volumes ("replaced data"), and
+ * returns their names. The inventory controller creates the records of these volumes later.
  */
 export async function keepUnfinishedMove(
   store: ActivationClient,

@@ -36,7 +36,7 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   readonly minBytesForRetention: number;
   /** If fewer files than this are unchanged since the previous backup, all snapshots are kept too. */
   readonly minUnchangedFiles?: number;
-  /** If the data on the node does not know of this snapshot, all snapshots are kept too. */
+  /** If the node has not recorded this snapshot as an earlier backup of its data, all snapshots are kept too. */
   readonly requiredSnapshot?: string | undefined;
   /** Snapshots up to this time are kept, whatever the policy says. */
   readonly keepsAllUntilMs?: number | undefined;
@@ -124,7 +124,10 @@ export function createResticClient(client: RepositoryClient): ResticClient {
   };
 }
 
-/** Adds a password to the repository, unless it opens it already. A failure is only noted, and the next backup tries again. */
+/**
+ * Adds a password to the repository, unless that password already works. A failure only adds a note to the outcome, and
+ * the next backup tries again.
+ */
 async function withSecondPassword(
   client: RepositoryClient,
   { target, run }: Repository,

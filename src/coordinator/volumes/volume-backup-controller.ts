@@ -85,7 +85,7 @@ const PERMANENT_ERRORS: ReadonlySet<ErrorCode> = new Set([
 const NO_VOLUME_ID = "listings";
 
 type ReadyBackup = Extract<BackupReadiness, { kind: "proceed" }>;
-/** `repositoryText` is the repository as the user wrote it. */
+/** `repositoryAsWritten` is the repository's address as the user wrote it, before parsing. */
 type Target = BackupTarget & { readonly repositoryAsWritten: string };
 
 export type VolumeBackupControllerInput = {
@@ -175,8 +175,8 @@ export class VolumeBackupController extends Controller {
   }
 
   /**
-   * Checks the repository by listing its snapshots, and records the result. It does not create the repository, because
-   * that would set its password, and the user may still want to choose one.
+   * Checks the repository by listing its snapshots, and records the result. The check does not create the repository,
+   * because that would set the password, and the user may still want to choose one.
    */
   async #checkRepository(readiness: ReadyBackup): Promise<undefined> {
     const { queue, clock } = this.context;
@@ -281,7 +281,8 @@ export class VolumeBackupController extends Controller {
     const usedSettings = repositoryAccess(target.repositoryAsWritten, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
     const isRetentionHeld = suggestsDataLoss(outcome, limits);
-    // Only the user ends the hold. It outlasts backups without old ones to remove, such as those to another repository.
+    // After a data loss, the removal of old backups stays paused until the user resumes it. The pause also continues
+    // after a backup that has no old backups to remove, such as a backup to another repository.
     const heldBackup = run.isForced === true ? undefined : record.lastBackupBeforeDataLoss;
     const lastBackupBeforeDataLoss = heldBackup ?? (isRetentionHeld ? previous : undefined);
     const warnings = [
@@ -307,7 +308,7 @@ export class VolumeBackupController extends Controller {
       : undefined;
   }
 
-  /** Generates the default password if it is needed, and creates the repository if the volume has not used it last. */
+  /** Generates the default password if needed. Creates the repository unless the volume's last backup used it. */
   async #prepareRepository({ usedSettings, run }: VolumeBackup, readiness: ReadyBackup): Promise<Target> {
     const { queue } = this.context;
     const { restic, commandContext, newPassword } = this.#input;
@@ -323,8 +324,9 @@ export class VolumeBackupController extends Controller {
   }
 
   /**
-   * Rejects with `conflict` if other volumes have backups in the same folder of a node, and the newest of these is not
-   * there. The disk is then probably not mounted, and a new repository would fill the folder below it.
+   * Checks a folder on a node to which other volumes were backed up. Rejects with `conflict` if the repository of the
+   * newest such backup is missing. The backup disk is then probably not mounted, and a new repository would fill the
+   * disk that holds the mount point.
    */
   async #checkOtherBackupsExist({ volume, ...location }: ReadyBackup, repositoryText: string): Promise<void> {
     const { state } = this.context.queue;
@@ -345,9 +347,9 @@ export class VolumeBackupController extends Controller {
   }
 
   /**
-   * Claims a repository before the volume's first backup to it. Rejects with `conflict` if it holds backups of another
-   * volume with the same name. Returns the complete backups that it has, or undefined if the repository was already
-   * claimed.
+   * Claims a repository before the volume's first backup to it. Rejects with `conflict` if the repository holds backups
+   * of another volume with the same name. Returns the repository's complete backups, or undefined if the repository was
+   * already claimed.
    */
   async #claimRepository({ id, name }: Volume, target: Target): Promise<readonly Snapshot[] | undefined> {
     const { queue } = this.context;
@@ -431,14 +433,14 @@ function previousBackupOf(
   return { snapshot: newest.id, atMs: newest.atMs, bytes: newest.bytes };
 }
 
-/** Says if other nodes have separate data of the volume, as they do for a global service. */
+/** Returns a note if other nodes have separate data of the volume, as they do for a global service. */
 function otherNodesNote(state: State, { volume, node }: ReadyBackup): readonly string[] {
   const otherNodeIds = state.volumePin.get(volume.id)?.nodeIds.filter((id) => id !== node.id) ?? [];
   const names = otherNodeIds.map((id) => nodeName(state, id)).join(", ");
   return names === "" ? [] : [`the backup has only the data on ${node.name}, not the separate data on ${names}`];
 }
 
-/** Says if the backup may be lost together with the volume. */
+/** Returns a note if the backup may be lost together with the volume. */
 function sameNodeNote({ node, repository, repositoryNode }: ReadyBackup): readonly string[] {
   const isOnOwnNode = repository.kind === "directory" || repositoryNode?.id === node.id;
   return isOnOwnNode

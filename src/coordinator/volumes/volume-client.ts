@@ -36,8 +36,8 @@ export type VolumeClient = {
   ) => Promise<ImportedArchive>;
   /**
    * Runs one copy pass: the first pass copies everything, and later passes copy only the changes. `isFinalPass` means that
-   * nothing writes to the volume any more, so the copy must match it exactly. Rejects with `conflict` if a retry would
-   * not help.
+   * nothing writes to the volume any more, so the copy must match the volume exactly. Rejects with `conflict` if a
+   * retry would not help.
    */
   readonly copy: (from: Node, to: Node, volume: Volume, isFinalPass: boolean, signal?: AbortSignal) => Promise<void>;
   /**

@@ -16,7 +16,7 @@ import type { Retry } from "../controllers/work-queue.ts";
 
 export type VolumeDeletionControllerInput = {
   /**
-   * Deletes a volume's data on a node. `wasUsed` is true if a task has used the volume there. If it is false, the
+   * Deletes a volume's data on a node. `wasUsed` is true if a task has used the volume there. Otherwise the
    * volume is deleted only if this cluster created it. Resolves with false if the node had nothing to delete. Rejects
    * if the data could not be deleted.
    */

@@ -61,7 +61,7 @@ export class VolumeInventoryController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock, worldOf } = this.context;
-    // These list the nodes and hosts that have not reported their volumes since the coordinator was restored.
+    // The first two fields list the nodes and hosts that have not reported their volumes since a coordinator restore.
     const { nodesUnreportedSinceRestore, unreportedHosts, removedVolumesWithData } = clusterOf(queue.state);
     if (
       queue.state.volume.size === 0 &&

@@ -2,7 +2,7 @@
 // allowed. Most data is copied while the services run. If the services write continuously, their containers are paused
 // while the last changes are copied, so that the replica is a consistent snapshot. An interrupted sync leaves the
 // previous replica intact, and the next attempt resumes the sync. `client` runs syncs on the nodes. `store` lists the
-// nodes' volumes and activates copied data.
+// nodes' volumes and activates copied data, which means that the data replaces the previous replica.
 
 import { shouldAutoPromote, autoPromote } from "../../core/commands/volumes/promote-volume-replica.ts";
 import { endFirstCopyAndKeepData } from "../../core/commands/volumes/unfinished-moves.ts";
@@ -70,7 +70,7 @@ export class VolumeReplicaController extends Controller {
 
   #startJob(world: World, replica: VolumeReplica): void {
     const { queue, clock } = this.context;
-    // The job has the key of the replica's sync, so it runs only when nothing writes to the staging volumes any more.
+    // This job has the same job key as the replica's sync, so it runs only after all writes to the staging volumes.
     if (isAbandonedFirstCopy(replica))
       return this.jobs.run(
         replica.id,
@@ -210,7 +210,7 @@ export class VolumeReplicaController extends Controller {
 
   /**
    * Syncs the volumes to the replica's node, and returns the time of the snapshot. The existing data of
-   * `volumeNamesToPreserve` on that node must be kept, so their new copies must not share files with it.
+   * `volumeNamesToPreserve` on that node must be kept, so the new copies must not share files with that data.
    */
   async #sync(
     from: Node,

@@ -1,6 +1,6 @@
 // Transfers volume data to a target node in stages. The `copy` stage copies the data while the services are still
 // running. The `activate` stage puts the new data in place after they have stopped. If the transfer cannot continue,
-// the `unlock` stage lets the services restart on the old node, and the `end` stage cancels the transfer. Each stage is
+// the `unlock` stage lets the services restart on the old node, and the `cancel` stage ends the transfer. Each stage is
 // derived from the cluster state and can safely be repeated, so a transfer continues after a coordinator restart. The
 // controller copies data with its `client` input, and activates the data with its `store` input. An import or a restore
 // is a transfer without a source node (`from`).
@@ -66,7 +66,7 @@ export class VolumeTransferController extends Controller {
     for (const [id, abort] of this.#copyAborts) {
       const transfer = state.volumeTransfer.get(id);
       const stage = transfer && nextTransferAction(worldOf(state), transfer);
-      // Only the stages `end` and `unlock` have a reason.
+      // Only the stages `cancel` and `unlock` have a reason.
       if (stage === undefined || "reason" in stage) abort.abort(new Error(stage?.reason ?? "the transfer has ended"));
     }
     for (const [id, { transfer, volumes }] of this.#transfersToCleanUp) {
@@ -152,7 +152,7 @@ export class VolumeTransferController extends Controller {
     }
   }
 
-  /** Ends a transfer. The copied data stays if the source has lost its own, because it may be the newest that survives. */
+  /** Ends a transfer. If the source's data is unavailable, keeps the copied data, which may be the newest left. */
   async #end({ id, volumeIds, from, to }: VolumeTransfer, reason: string): Promise<void> {
     const { queue, worldOf } = this.context;
     const { state, presence } = worldOf(queue.state);

@@ -138,7 +138,7 @@ function withImageDigest(
   };
 }
 
-/** Resolves per-replica volumes to their actual names, so that agents need no support for them. */
+/** Resolves per-replica volumes to their actual names, so that agents need not know about this feature. */
 function withPerReplicaVolumes(container: ContainerSpec, slot: number): ContainerSpec {
   if (!container.mounts.some((mount) => mount.kind === "volume" && mount.perReplica === true)) return container;
   const mounts = container.mounts.map((mount) => {

@@ -52,8 +52,8 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
 }
 
 /**
- * Derives `tiedNodeIds` from the tasks, for a pin that lacks it although a global service has used the volume. davit
- * 0.2.0 wrote such pins. Without a running task, the most recent one counts.
+ * Derives `tiedNodeIds` (the nodes whose data the volume's non-global services use) from the tasks. davit 0.2.0 wrote
+ * pins without this field, even if a global service had used the volume. If no task runs, the most recent task counts.
  */
 function findTiedNodes(state: State, volume: Volume, { nodeIds }: VolumePin): readonly NodeId[] {
   const services = [...state.service.values()].filter(tiesVolumes);

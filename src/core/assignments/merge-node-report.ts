@@ -38,7 +38,7 @@ export function mergeNodeReport(
 
 /**
  * Returns the fields that come from the container engine. An agent that starts while its engine is down cannot report
- * them. If the labels were dropped, tasks with constraints on those labels would be moved.
+ * these fields. If the labels were dropped, tasks with constraints on those labels would be moved.
  */
 function engineFieldsOf({ engineVersion, engineLabels, platform, kernel, resources }: NodeStatus): Partial<NodeStatus> {
   return { engineVersion, engineLabels, platform, kernel, resources };

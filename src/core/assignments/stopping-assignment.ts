@@ -1,5 +1,6 @@
-// Builds the assignment of a task that must stop. Its node will create no more containers for it, so most of the
-// specification is omitted. This way even a task that is too large to send can be stopped and removed. Pure.
+// Builds the assignment of a task that must stop. An assignment tells a node how to run a task. The node will create no
+// more containers for this task, so most of the specification is omitted. This way even a task that is too large to
+// send can be stopped and removed. Pure.
 
 import type { TaskAssignment } from "../model/assignments.ts";
 import { MAX_SECTION_BYTES } from "../protocol/frames.ts";

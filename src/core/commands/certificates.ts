@@ -20,8 +20,8 @@ const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "encryptedPem">;
 
 /**
- * Stores or replaces a certificate that the user supplies (source "own"). If its name is a host name, it replaces that
- * host's automatic certificate.
+ * Stores or replaces a certificate that the user supplies (source "own"). If `name` is a host name, the certificate
+ * replaces that host's automatic certificate.
  */
 export function putCertificate(name: string, certificate: SealedCertificate): Command<Certificate> {
   return (state) => {
@@ -52,7 +52,7 @@ export function putCertificate(name: string, certificate: SealedCertificate): Co
   };
 }
 
-/** Deletes a user's certificate. Throws `in_use` while a route names it in its `tls` setting. */
+/** Deletes a user's certificate. Throws `in_use` while a route's `tls` setting names the certificate. */
 export function removeCertificate(name: string): Command<Certificate> {
   return (state) => {
     const record = findCertificate(state, "remove", name);

@@ -39,8 +39,9 @@ export type CommandContext = {
   /** Set if a confined token has sent the request. */
   readonly isConfined?: boolean;
   /**
-   * Set for a confined token. Throws `forbidden` if the stack, or a secret that is sent with it, lacks a grant. A
-   * command calls it before its other checks, because their errors describe the objects that the stack refers to.
+   * Set for a confined token. Throws `forbidden` if the stack or one of the sent secrets lacks a grant (an admin's
+   * permission). A command calls this function before its other checks, because their errors would reveal details of
+   * the objects that the stack refers to.
    */
   readonly authorizeStack?: (spec: StackSpec, secrets: readonly SecretSettings[]) => void;
 };
@@ -57,7 +58,7 @@ export type DigestSource = {
   readonly pull: boolean;
   /**
    * Returns the tag's digest, or undefined if the tag could not be resolved. `current` is the digest that the service
-   * has now. The service keeps it if the result is undefined.
+   * has now. The service keeps that digest if the result is undefined.
    */
   readonly digestOf: (lookup: DigestLookup, current: string | undefined) => string | undefined;
 };

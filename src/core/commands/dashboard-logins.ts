@@ -15,7 +15,7 @@ export const MAX_SESSIONS_PER_TOKEN = 10;
 
 type InvitationResult = { readonly token: UserToken; readonly host: string; readonly expiresAtMs: number };
 
-/** Stores an invitation for a token, in place of its previous one. Throws `invalid_input`, `not_found` or `conflict`. */
+/** Stores a token's invitation, and replaces the previous one. Throws `invalid_input`, `not_found` or `conflict`. */
 export function createInvitation(
   ref: string,
   digest: string,

@@ -31,7 +31,7 @@ export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
   for (const service of state.service.values()) {
     if (!isRunningFunction(state, service)) continue;
-    // Skip a paused update (failed, or paused by a user), because a restart would resume it.
+    // Skip a service whose update is paused (after a failure, or by a user), because a restart would resume the update.
     if (state.rollout.get(service.id)?.state.endsWith("paused") === true) {
       changeSet.addEvent(serviceEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));
       continue;

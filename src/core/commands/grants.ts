@@ -1,5 +1,6 @@
-// Defines the command that adds and removes the grants of a stack. They are stored in the cluster's record, so they
-// outlive the stack, and earlier releases keep them. Pure.
+// Defines the command that adds and removes the grants of a stack. A grant lets confined tokens (API tokens
+// restricted to certain stacks) use something that is otherwise refused, such as a port. Grants are stored in the
+// cluster's record, so they outlive the stack, and earlier davit releases do not drop them. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
@@ -13,7 +14,10 @@ const MAX_GRANTS = 5_000;
 
 export type GrantChange = { readonly add?: readonly string[]; readonly remove?: readonly string[] };
 
-/** `stack` is a name or a pattern. Throws `invalid_input`, `too_many`, or `not_found` for a grant that it lacks. */
+/**
+ * `stack` is a name or a pattern. Throws `invalid_input` or `too_many`. Throws `not_found` if `remove` lists a grant
+ * that the stack does not have.
+ */
 export function changeGrants(stack: string, { add = [], remove = [] }: GrantChange): Command<StackGrants> {
   return (state) => {
     if (!isStackPattern(stack))

@@ -1,7 +1,7 @@
-// Implements scale to zero. It finds idle services, scales them down, and decides when to check again. It scales a
-// service up again ("wakes" it) when a connection arrives. Each command checks its services again, and skips those that
-// no longer qualify. While a service is scaled down, its `idleReplicas` field holds the reduced number of replicas.
-// Pure.
+// Implements scale to zero. Finds idle services, scales them down, and decides when to check again. Scales a service up
+// again ("wakes" it) when a connection arrives. The state may change before a command runs, so each command checks its
+// services again and skips those that no longer qualify. While a service is scaled down, its `idleReplicas` field holds
+// the reduced number of replicas. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";

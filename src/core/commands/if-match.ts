@@ -1,5 +1,6 @@
 // Implements conditional changes (If-Match), which apply only if the object is unchanged since the caller read it. Each
-// record has an index, a number that changes with it like an ETag. A stack's index is a hash over its records. Pure.
+// record has an index, a number that changes whenever the record does, like an ETag. A stack's index is a hash over the
+// stack's records. Pure.
 
 import type { Change } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -45,7 +46,7 @@ const INDEX_HEX_DIGITS = 12;
 
 /**
  * Returns a number that changes whenever a service, network or volume of the stack changes, or undefined if the stack
- * has no service. With `changes`, returns the number as it will be after them.
+ * has no service. With `changes`, returns the number as it will be after those changes.
  */
 export function stackIndex(
   state: State,

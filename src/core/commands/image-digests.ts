@@ -12,8 +12,8 @@ import { ChangeSet } from "./change-set.ts";
 import type { CommandContext, CommandOutcome } from "./command.ts";
 
 /**
- * Whether davit resolves the image tag of this specification and records the digest in its versions. It does not for a
- * job with `pull_policy: always`, because each run of the job pulls the tag.
+ * Whether davit resolves the image tag of this specification and records the digest in its versions. False for a job
+ * with `pull_policy: always`, because each run of the job pulls the tag.
  */
 export function shouldResolveTag({ mode, template: { container } }: ServiceSpec): boolean {
   const { image, pullPolicy } = container;
@@ -97,8 +97,8 @@ export function describeDigestChange(
 }
 
 /**
- * Stores the image digest that a version's tasks already use. It is stored in every version of the service that has the
- * same task template and no digest yet. No task is replaced.
+ * Stores the image digest that a version's tasks already use. The digest goes into every version of the service that
+ * has the same task template and no digest yet. No task is replaced.
  */
 export function adoptImageDigest(
   state: State,

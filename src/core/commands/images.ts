@@ -74,8 +74,9 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
 }
 
 /**
- * Whether a push replaces an image that is missing since a restore. A push for one stack does not replace an image that
- * all stacks share. If the restored state has no image of that name, davit does not know whether it was shared.
+ * Whether a push replaces an image that has been missing since the coordinator was restored from a backup. A push for
+ * one stack does not replace an image that all stacks share. If the restored state has no image of that name, davit
+ * does not know whether the missing image was shared.
  */
 function isReplacedBy(state: State, item: MissingItem, { name, stack }: StoredImage): boolean {
   if (item.kind !== "image" || !referenceHasName(item.reference, name)) return false;
@@ -84,8 +85,8 @@ function isReplacedBy(state: State, item: MissingItem, { name, stack }: StoredIm
 }
 
 /**
- * Removes the images with a given name. If a stored service version still needs an image, it is only untagged. Returns
- * the untagged images. Throws `not_found`.
+ * Removes the images with a given name. If a stored service version still needs an image, that image is only untagged.
+ * Returns the untagged images. Throws `not_found`.
  */
 export function removeImage(selector: ImageSelector): Command<readonly StoredImage[]> {
   return (state) => {
@@ -186,10 +187,10 @@ export function checkStoredFolders(state: State, { name, services }: StackSpec):
 }
 
 /**
- * Resolves a name whose image was pushed after the backup from which the coordinator was restored. A service that
- * already uses such an image keeps it. Other services of the stack get that image only if it is the only one of its
- * name on the nodes. Otherwise this throws, because davit does not know which image was pushed last, and the registry's
- * image of that name is a different one.
+ * Resolves an image name after the coordinator was restored from a backup. An image that was pushed after that backup
+ * exists only on nodes. A service that already uses such an image keeps it. Other services of the stack get that image
+ * only if the nodes have no other image of the same name. Otherwise this function throws: davit does not know which
+ * image was pushed last, and the registry's image of that name is a different image.
  */
 function imageOnlyOnNodes(state: State, action: string, spec: ServiceSpec): string | undefined {
   const name = normalizeImageName(spec.template.container.image);

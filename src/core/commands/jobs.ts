@@ -1,5 +1,5 @@
-// Defines the commands for jobs: run now, cancel, suspend and resume. They only save the request, and the scheduler
-// creates the runs. Pure.
+// Defines the commands for jobs: run now, cancel, suspend and resume. The commands only save the request. The
+// scheduler creates the runs (the executions of a job). Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { Service } from "../model/records.ts";

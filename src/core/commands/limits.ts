@@ -1,5 +1,6 @@
 // Enforces the limits of stacks, and defines the command that changes them. A change is refused only if it makes a
-// quantity grow and leaves it above its limit. So a stack that is above a limit still runs, deploys and shrinks. Pure.
+// quantity grow and the quantity ends above its limit. So a stack that is above a limit can still run, be deployed and
+// shrink. A scope is the name of a stack, or a pattern such as `shop-pr*` that matches several stacks. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { MEASURED_KINDS, type MeasuredState, measureStacks, type StackSize, taskCountOf } from "../facts/stack-size.ts";
@@ -49,7 +50,7 @@ export function withinLimits<Result>(command: Command<Result>, pattern?: string)
   };
 }
 
-/** Refuses a specification that exceeds a limit by itself. It only counts, so it runs before all other checks. */
+/** Refuses a specification that exceeds a limit by itself. This check only counts, so it runs before all others. */
 export function checkRequestedSize(state: State, { name, services }: StackSpec): void {
   // A higher limit would not allow more replicas than MAX_REPLICAS, so that mistake gets its own error later.
   const taskCounts = services.map((spec) => taskCountOf(spec, state)).filter((count) => count <= MAX_REPLICAS);

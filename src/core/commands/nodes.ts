@@ -191,7 +191,7 @@ export function removeNode(
 }
 
 /**
- * Stops trying to clean the host of a removed node, because the host's owner will clean it or it no longer exists.
+ * Stops trying to clean the host of a removed node, because its owner will clean the host or the host is gone.
  * Pending deletions of volume data on the host are dropped. Volumes whose data is on the host stay bound to it.
  */
 export function cancelHostCleanup(ref: string): Command<RemovedNode> {

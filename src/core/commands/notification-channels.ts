@@ -1,6 +1,6 @@
-// Defines the commands for notification channels. The address arrives encrypted, so its plain text never appears in the
-// state, an event or the audit log. A user may type the secret address in place of the name, so errors never repeat an
-// invalid name. Pure.
+// Defines the commands for notification channels (destinations such as a webhook). A channel's address is a secret URL.
+// The address arrives encrypted, so its plain text never appears in the state, an event or the audit log. A user may
+// type the address in place of the channel's name, so errors never repeat an invalid name. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";

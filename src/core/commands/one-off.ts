@@ -1,6 +1,6 @@
 // Creates and removes the one-off services of `davit run`. A one-off service is a job with one task, whose container
-// settings are copied from another service. The scheduler places it on the node with its volumes, and it gets no
-// traffic. Its container starts only when a user is attached to it. Pure.
+// settings are copied from another service. The scheduler places the task on the node that has its volumes. The task
+// gets no traffic, and its container starts only when a user has attached. Pure.
 
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";

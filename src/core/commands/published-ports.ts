@@ -13,12 +13,13 @@ import type { State } from "../model/world.ts";
 import { bindingOf } from "../place/node-usage.ts";
 import type { CommandContext } from "./command.ts";
 
-/** A port that is in use. `usage` describes who uses it, and `node` is the host on which a program listens on it. */
+/** A port that is in use. `usedByText` says who uses the port. If a program uses it, `node` is the program's host. */
 type UsedPort = HostPortBinding & { readonly usedByText: string; readonly node?: string; readonly hint?: string };
 
 /**
  * Returns the assigned ports, keyed by full service name. Throws `conflict` if another service or a program uses a
- * port, or if a range has no free port. The error names a program only if `isConfined` is not set.
+ * port, or if a range has no free port. If the caller's token must not reach outside its stack (`isConfined`), the
+ * error does not name the program.
  */
 export function assignPublishedPorts(
   state: State,
@@ -85,8 +86,8 @@ function stackHostPorts(specs: readonly ServiceSpec[]): readonly UsedPort[] {
 }
 
 /**
- * Returns the ports that programs on the hosts listen on, plus the mesh port. A published port would divert their
- * connections.
+ * Returns the ports that programs on the hosts listen on, plus the port of the network between the nodes (the mesh).
+ * Publishing one of these ports would divert its connections to the service.
  */
 function hostListenerPorts(
   { cluster: clusters, node, nodeStatus }: State,

@@ -34,7 +34,7 @@ export function withMissingItemsResolved<Result>(
   return { ...outcome, changes: [...outcome.changes, { op: "put", kind: "cluster", record: { ...cluster, restore } }] };
 }
 
-/** Records that the coordinator on this node, which `davit takeover` has replaced, had been working alone. */
+/** Records that the coordinator on `nodeName` had been working alone. `davit takeover` replaced that coordinator. */
 export function recordReplacedCoordinator(state: State, nodeName: string): CommandOutcome<undefined> {
   const cluster = clusterOf(state);
   const changeSet = new ChangeSet();

@@ -10,7 +10,8 @@ import type { ChangeSet } from "./change-set.ts";
 /**
  * Resumes a failed rollout whose target is the service's current version. Returns the updated service and the failure
  * message, or undefined if there is nothing to retry. `service.rolloutRequest` counts the user's requests.
- * `rollout.handledRequests` counts the requests that were already handled. `forceUpdateCount` counts the forced restarts.
+ * `rollout.handledRequests` counts the requests that were already handled. `forceUpdateCount` counts the forced
+ * restarts.
  */
 export function retryFailedRollout(
   state: State,

@@ -1,6 +1,6 @@
 // Defines the commands for a service's rollout: pause, resume, abort and promote. They save the request in
-// `service.rolloutRequest`. The scheduler executes it and counts the handled requests in `rollout.handledRequests`. A
-// request fails with a reason if it is not possible in the rollout's state. Pure.
+// `service.rolloutRequest`. The scheduler executes the requests and counts them in `rollout.handledRequests`. A
+// command fails with a reason if the rollout's state does not allow the request. Pure.
 
 import { isPaused, isInProgress, phaseOf, manualRollbackVersion } from "../facts/rollouts.ts";
 import { DavitError } from "../model/errors.ts";

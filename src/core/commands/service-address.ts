@@ -16,7 +16,7 @@ export function needsVirtualAddress({ mode, template, reach }: ServiceSpec): boo
   return !isJobMode(mode) && template.container.networkMode === undefined && reach?.endpointMode !== "dnsrr";
 }
 
-/** Releases a service's address. It stays reserved until no node routes to it any more. */
+/** Releases a service's address. The address stays reserved until no node routes to it any more. */
 export function releaseAddress(changeSet: ChangeSet, { address }: Service): void {
   if (address !== undefined) changeSet.addChange({ op: "put", kind: "quarantinedAddress", record: { id: address } });
 }

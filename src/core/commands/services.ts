@@ -1,4 +1,4 @@
-// Defines the commands for a single service: scale, update, restart, roll back and remove. Each increments the
+// Defines the commands for a single service: scale, update, restart, roll back and remove. Each command increments the
 // service's `index` (its revision number) once, or changes nothing. Pure.
 
 import { DavitError } from "../model/errors.ts";
@@ -79,8 +79,8 @@ export function scaleService(input: ServiceRef & { readonly replicas: number }):
 }
 
 /**
- * Applies a patch to the specification. If the patch changes nothing and `force` is not set, the command only retries a
- * failed update, if there is one.
+ * Applies a patch to the specification. Without `force`, a patch that changes nothing only retries the service's failed
+ * update, if there is one.
  */
 export function updateService(input: ServiceRef & { readonly patch: ServicePatch }): Command<Service> {
   return (state, context) => {
@@ -126,7 +126,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
 
 /**
  * Replaces every task with a new one of the same version, following the update policy. It does so by incrementing the
- * service's `force` counter. A stopped service is started. Throws `conflict` for a job.
+ * service's `forceUpdateCount` counter. A stopped service is started. Throws `conflict` for a job.
  */
 export function restartService(input: ServiceRef): Command<Service> {
   return (state, context) => {

@@ -1,7 +1,8 @@
-// Confines a command to the stacks of a token. The command runs as it does for everybody, and then its changes are
-// checked, inside the same commit. So the rules hold for every way in which a specification arrives or comes back,
-// also for commands that are added later. A request with a stack is also checked first, so that no other error can
-// describe what the stack has no grant for. Pure.
+// Restricts a command to the stacks of a confined token, and to the grants (permissions from an admin) of those stacks.
+// The command runs as it does for any other token. Then its changes are checked, inside the same commit. So the rules
+// apply however a specification is deployed or restored, even by a command that is added to davit later. A request that
+// contains a stack specification is also checked beforehand. Otherwise another error message could reveal something
+// that the stack has no grant for. Pure.
 
 import type { Command, CommandContext } from "../commands/command.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -103,7 +104,7 @@ function scopeOf(confinement: Confinement, state: State, stack: string | undefin
   return new StackScope(state, stack);
 }
 
-/** Throws `forbidden` if a change concerns a record that is, before or after it, not in one of the token's stacks. */
+/** Throws `forbidden` if a changed record is outside the token's stacks, either before or after the change. */
 function groupByStack(
   confinement: Confinement,
   before: State,
@@ -131,12 +132,12 @@ function groupByStack(
   return byStack;
 }
 
-/** The last stack that leaves an external network removes its record, whichever stack has created that. */
+/** The last stack to leave an external network deletes the network's record, even if another stack created it. */
 function isUnusedNetwork(before: State, change: Change): boolean {
   return change.op === "delete" && change.kind === "network" && before.network.get(change.id)?.external === true;
 }
 
-/** Stopping and removing need no grant, so that a token can always end what it may not run. */
+/** Stopping and removing need no grant, so that a token can always stop a service that it is not allowed to run. */
 function requiresGrantCheck(before: State, changes: readonly Change[]): boolean {
   const isRemoval = changes.some(({ op, kind }) => op === "delete" && (kind === "service" || kind === "volume"));
   return changes.some((change) => {
@@ -169,7 +170,7 @@ function changeViolations(before: State, after: State, scope: StackScope, change
 /** Every change of the volume counts, because a deployment could give a waiting restore another repository. */
 function pendingRunViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const run = state.volumeBackup.get(volume.id)?.run;
-  // Only unconfined tokens can name a source. A backup without --force stops by itself if it finds earlier ones.
+  // Only unconfined tokens can name a source. A backup without `--force` stops if it finds earlier backups.
   if (run === undefined || run.source !== undefined || (run.kind === "backup" && run.isForced !== true)) return [];
   return earlierBackupViolations(state, scope, volume);
 }
@@ -183,8 +184,8 @@ function usesRepository(before: State, change: Change): boolean {
 }
 
 /**
- * A failed update would return to an earlier version without anybody's command, so a token could bring back a version
- * that it may not deploy. The planner does not return to a version with the flag `lacksGrants`.
+ * A failed update rolls back to an earlier version automatically. A token could use that to bring back a version that
+ * it may not deploy. So the planner never rolls back to a version with the flag `lacksGrants`.
  */
 function flagVersionsWithoutGrants(after: State, scope: StackScope): readonly Change[] {
   return [...after.serviceVersion.values()]
@@ -193,7 +194,7 @@ function flagVersionsWithoutGrants(after: State, scope: StackScope): readonly Ch
     .map((version) => ({ op: "put", kind: "serviceVersion", record: { ...version, lacksGrants: true } }));
 }
 
-/** Warns if the change flags the version that an update replaces. */
+/** Warns if the change sets `lacksGrants` on the version that an update replaces, which prevents a rollback. */
 function rollbackWarnings(before: State, after: State, change: Change): readonly string[] {
   if (change.op !== "put" || change.kind !== "serviceVersion") return [];
   const { serviceId, version, spec } = change.record;

@@ -1,5 +1,6 @@
-// Gives every setting of a container its rule for confined tokens. A setting is allowed if it affects only the
-// container itself, or only restricts it. Pure.
+// Defines which container settings a confined token (an API token restricted to certain stacks) may use. A setting is
+// allowed if it affects only the container itself, or only restricts the container. Any other setting is refused, or
+// needs a grant, which is a permission that an admin gives to the stack. Pure.
 
 import { isServerlessFunction } from "../model/function.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
@@ -8,7 +9,7 @@ import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions 
 import type { NamedKind, StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant, type Rule } from "./field-rules.ts";
 
-/** The capabilities that Docker gives every container. Files often drop all and add some of these again. */
+/** The capabilities that Docker gives every container. Compose files often drop all and add some back. */
 const DEFAULT_CAPABILITIES: ReadonlySet<string> = new Set(
   "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT".split(
     " ",
@@ -17,14 +18,14 @@ const DEFAULT_CAPABILITIES: ReadonlySet<string> = new Set(
 /** The limits that give a process neither locked memory nor precedence over the processes of other containers. */
 const ORDINARY_ULIMITS = /^(nofile|nproc|core|stack|fsize|data|cpu|as|rss|locks)$/;
 const ORDINARY_TMPFS_OPTION = /^(rw|ro|(no)?exec|nosuid|nodev|(no|rel)atime|(size|mode|uid|gid|nr_inodes)=[\w%]+)$/;
-/** The drivers that write only to the container's own folder. The others connect to something as the engine. */
+/** The drivers that write only to the container's own folder. The others make Docker itself open connections. */
 const LOCAL_LOG_DRIVERS = /^(json-file|local|none)$/;
 const DEFAULT_CPU_SHARES = 1_024;
 const DEFAULT_BLOCK_IO_WEIGHT = 500;
 /** Docker reads such a name as the ID of any image on the node. */
 const IMAGE_ID = /^(sha256:.*|[0-9a-f]+)$/;
 
-/** Returns the rule for the name of an object that must be the stack's own, or granted. */
+/** Returns the rule for an object's name. The stack must own the object, or have a grant for it. */
 export function own(kind: NamedKind): Rule<string> {
   return (name, scope) => {
     if (scope.owns(kind, name)) return [];
@@ -78,7 +79,7 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   if (scope.hasLoginFor(registry) && !isOfficial)
     return requireGrant(`pulls ${name} with the cluster's login to ${registry}`, "image", name);
   // The node asks the registry from its own address and follows redirects, so a registry of the token's choice could
-  // send it to its loopback address or to any container.
+  // redirect the node to the node's loopback address or to any container.
   return registry === "docker.io"
     ? []
     : requireGrant(`pulls ${name} from another registry than Docker Hub`, "image", name);
@@ -171,7 +172,7 @@ const runtimeRule = fields<RuntimeOptions>({
     }),
   ),
   extraHosts: "allowed",
-  // The node's resolver forwards the queries from the node's own address, which reaches every container and its loopback.
+  // The node's resolver forwards queries from the node itself, so they can reach any container and the node's loopback.
   dns: each((address) => requireGrant(`uses the name server ${address}`, "dns", address)),
   dnsSearch: "allowed",
   dnsOptions: "allowed",

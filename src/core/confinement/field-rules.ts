@@ -1,6 +1,7 @@
-// Provides the means to give every field of a specification a rule: "allowed", or a function that returns the
-// grants which its value requires. A table that lacks a field does not compile, and a field that it does not know is
-// refused. Pure.
+// Builds the rule tables that decide which settings a confined token (an API token restricted to certain stacks) may
+// use. Every field of a specification has a rule: "allowed", or a function that returns the grants (permissions from an
+// admin) that the field's value requires. A table that lacks a field does not compile. At run time, a field that is not
+// in the table is refused. Pure.
 
 import { type GrantKind, grantOf } from "../model/grants.ts";
 import type { StackScope } from "./stack-scope.ts";
@@ -9,7 +10,7 @@ import type { StackScope } from "./stack-scope.ts";
 export type RequiredGrant = {
   /** A phrase that follows the name of a service or volume, such as "mounts /etc of its node". */
   readonly what: string;
-  /** The grant that allows it. Absent if none does. */
+  /** The grant that allows the setting. Absent if no grant does. */
   readonly grant?: string;
   /** Set if a grant with a `*` is not enough. */
   readonly isExact?: true;
@@ -20,7 +21,7 @@ export type RequiredGrant = {
 export type Rule<Value> = (value: Value, scope: StackScope) => readonly RequiredGrant[];
 
 type Scalar = string | number | boolean;
-/** Only a value without fields of its own can be allowed as a whole. Otherwise a new field in it would pass. */
+/** Only a value without fields of its own can be allowed as a whole. Otherwise a new field would go unchecked. */
 type Allowed<Value> = [Value] extends [Scalar | readonly Scalar[]]
   ? "allowed"
   : string extends keyof Value

@@ -1,5 +1,6 @@
-// Filters the texts that davit wrote with the whole cluster in view, such as errors, warnings and events, for a
-// confined token. They lose the names of other stacks and of their objects, and the addresses of nodes. Pure.
+// Filters errors, warnings, events and similar texts for a confined token, which is an API token restricted to certain
+// stacks. Such texts can mention anything in the cluster. The filter hides the names of other stacks, the names of
+// their objects, and the addresses of nodes. Names that an admin has granted to the token's stacks stay visible. Pure.
 
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
@@ -8,7 +9,7 @@ import { matchesStack } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
 import { visibleGrants } from "./stack-scope.ts";
 
-/** Changes all texts of a JSON value. */
+/** Rewrites every string value in a JSON value. */
 export type TextFilter = <Value>(value: Value) => Value;
 
 const HIDDEN = "(hidden)";
@@ -16,10 +17,13 @@ const HIDDEN = "(hidden)";
 const NAME = /(stack )?([a-zA-Z0-9][\w-]*(?:\.[a-zA-Z_][\w-]*)*)/g;
 const SUGGESTION = /; did you mean (\S+(?: or \S+)*)\?/g;
 const LIST_OF_USERS = /(?<=because it is used by ).*/;
-/** The places where a stored text names another service or volume. The text stays after that is removed. */
+/** Matches where a stored text names another service or volume. The text can outlive that service or volume. */
 const OTHER_OBJECT =
   /(?<=(?:preempted|taken) by |no longer has the backups of )[\w-]+_[\w-]+|[\w-]+_[\w-]+(?=, which anti-affinity)/g;
-/** A refused backup advises a restore from the volume's own repository. That works without the refused flag. */
+/**
+ * Matches `--from` in the error of a refused backup, which advises a restore from the volume's own repository.
+ * A confined token may not use `--from`, and that restore also works without the flag.
+ */
 const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume restore \S+) --from \S+(?=\. )/;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 const ADMIN_COMMAND = /davit (standby add|node (add|update)|secret create|certificate add|upgrade)|--from PLACE/;
@@ -37,7 +41,7 @@ export function textFilter(state: State, pattern: string): TextFilter {
   const otherNames = new Set(objects.filter(({ isVisible }) => !isVisible).map(({ name }) => name));
   const otherStacks = new Set(objects.map(({ stack }) => stack).filter((stack) => !matchesStack(pattern, stack)));
   const addresses = new Set(nodeAddresses(state));
-  // A suggestion is left out entirely, because even a hidden one tells that a similar name exists.
+  // A "did you mean" suggestion is removed entirely. Even with the name hidden, it reveals that a similar name exists.
   const isHiddenSuggestion = (name: string): boolean =>
     otherNames.has(name) ||
     addresses.has(name) ||

@@ -1,5 +1,6 @@
-// Finds the settings of a stack that need a grant which the stack lacks. The stack is checked as a whole, because its
-// services share volumes, secrets and networks: whoever can change one of them can affect the others. Pure.
+// Finds the settings of a stack that need a grant which the stack lacks. A grant is an admin's permission to use
+// something outside the stack, such as a host port. The stack is checked as a whole, because its services share
+// volumes, secrets and networks: whoever can change one service can affect the others. Pure.
 
 import type { SecretSettings } from "../commands/command.ts";
 import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
@@ -18,7 +19,7 @@ import { type RequiredGrant, requireGrant } from "./field-rules.ts";
 /** A required grant that the stack lacks. `where` names the service, volume, network or secret. */
 export type Violation = RequiredGrant & {
   readonly where: string;
-  /** Set if it is not the current version that has this setting. */
+  /** Set if the setting belongs to an earlier version of the service. */
   readonly isInEarlierVersion?: true;
 };
 
@@ -41,8 +42,9 @@ export function volumeViolations(scope: StackScope, volume: VolumeSpec): readonl
 }
 
 /**
- * `davit volume backup --to` stores a repository outside the volume's settings, and so does each backup. It matters
- * only to requests that use it, so the token can still export and move the volume after it has lost the grant.
+ * `davit volume backup --to` records a repository outside the volume's settings, and so does each backup. That
+ * repository matters only to requests that use it. So a token can still export and move the volume after the stack has
+ * lost the grant for the repository.
  */
 export function storedRepositoryViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const { repository, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
@@ -53,8 +55,8 @@ export function storedRepositoryViolations(state: State, scope: StackScope, volu
 }
 
 /**
- * A repository finds backups by the volume's name only, and a name such as `shop_a_data` fits two stacks. So the
- * backups that such a volume has not made itself may be those of a removed stack.
+ * A repository finds backups by the volume's name only, and a name such as `shop_a_data` could belong to the stack
+ * `shop` or `shop_a`. So backups that were not made from this volume may belong to a removed stack.
  */
 export function earlierBackupViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const record = backupRecordOf(state, volume.id);
@@ -113,7 +115,7 @@ export function stackViolations(state: State, scope: StackScope): readonly Viola
       spec.template.container.mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : [])),
     ),
   );
-  // The settings of another stack's volume are that stack's business. Mounting it needs a grant of its own.
+  // The settings of another stack's volume are not checked here. Mounting such a volume needs a separate grant.
   const volumes = [...state.volume.values()].filter(({ name, stack }) => stack === scope.stack && mounted.has(name));
   return [
     ...versions.flatMap((version) => {
@@ -128,7 +130,7 @@ export function stackViolations(state: State, scope: StackScope): readonly Viola
   ];
 }
 
-/** Checks the versions that a change replaces. The planner starts tasks of them until the rollout has ended. */
+/** Checks the service versions that a change replaces. The planner starts their tasks until the rollout ends. */
 export function replacedVersionViolations(before: State, after: State, scope: StackScope): readonly Violation[] {
   return [...before.service.values()]
     .filter(
@@ -138,7 +140,10 @@ export function replacedVersionViolations(before: State, after: State, scope: St
     .flatMap((version) => earlierVersionViolations(scope, version, "deployed"));
 }
 
-/** Only control over a node counts, so that a deployment can drop a port or a secret that is no longer granted. */
+/**
+ * Reports only the settings that give control over a node. So a deployment can still remove a port or a secret that is
+ * no longer granted.
+ */
 function earlierVersionViolations(
   scope: StackScope,
   version: ServiceVersion,
@@ -168,7 +173,7 @@ function hasEnded(state: State, taskId: string, desired: string): boolean {
   return hasTerminated(status) && (desired !== "running" || status?.exhausted === true);
 }
 
-/** Returns the grants for an image that the stacks of the pattern lack, although their services use it. */
+/** Returns the missing `image=` grants of the services that use this image, in the stacks that match `pattern`. */
 export function missingImageGrants(state: State, pattern: string, image: string): readonly string[] {
   const violations = [...state.service.values()].flatMap(({ id, version, stack = "" }) => {
     const current = state.serviceVersion.get(versionKey(id, version));

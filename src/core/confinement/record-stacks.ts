@@ -1,5 +1,6 @@
-// Says for every kind of record which stack it belongs to. A confined token sees and changes only the records of its
-// stacks. Events get their stack here too, when they are committed, because their subject may be deleted later. Pure.
+// Finds the stack that a record belongs to, for every kind of record. A confined token (a token that is restricted to
+// certain stacks) sees and changes only the records of those stacks. This file also adds the stack to each event when
+// the event is committed, because the event's subject may be deleted later. Pure.
 
 import type { Change, EventDraft, RecordKind, RecordKinds } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
@@ -44,7 +45,7 @@ export const STACKS_OF_RECORD: { readonly [Kind in RecordKind]: StacksOf<RecordK
   network: ofItself,
   secret: ofItself,
   image: ofItself,
-  // It lists the volumes that were removed without their data, and what is missing since a restore.
+  // The cluster's record lists the volumes that were removed without their data, and what is missing since a restore.
   cluster: "shared",
   // The keys of these two are digests of their contents.
   configFile: "shared",
@@ -62,7 +63,7 @@ export const STACKS_OF_RECORD: { readonly [Kind in RecordKind]: StacksOf<RecordK
   clusterKey: "none",
 };
 
-/** Adds its stack to each event that is about an object of one. `state` is the state before the changes. */
+/** Sets `stack` on each event whose subject belongs to a stack. `state` is the state before the changes. */
 export function withStacks(state: State, changes: readonly Change[], events: readonly EventDraft[]): EventDraft[] {
   const written = new Map(
     changes.flatMap((change) => (change.op === "put" ? [[change.record.id, change.record]] : [])),

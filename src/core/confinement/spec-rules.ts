@@ -1,5 +1,6 @@
-// Gives every setting of a service, a volume and a network its rule for confined tokens. The settings of containers
-// are in container-rules.ts. Pure.
+// Defines a rule for every setting of a service, a volume and a network. The rules apply to confined tokens, which are
+// restricted to their own stacks. A rule says whether the setting is allowed, is refused, or needs a grant (a
+// permission from an admin). The rules for container settings are in container-rules.ts. Pure.
 
 import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
 import { grantOf, isGranted } from "../model/grants.ts";
@@ -24,7 +25,10 @@ import { containerRule, labelRule, own } from "./container-rules.ts";
 import type { NamedKind, StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant } from "./field-rules.ts";
 
-/** restic runs as root on the node, and other variables, such as RESTIC_PASSWORD_COMMAND, make it start programs. */
+/**
+ * The restic variables that need no grant. restic runs as root on the node, and other variables, such as
+ * `RESTIC_PASSWORD_COMMAND`, make restic start programs.
+ */
 const STORAGE_VARIABLES = /^AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|SESSION_TOKEN|DEFAULT_REGION|REGION)$/;
 
 const scheduleRule = fields<JobSchedule>({ cron: "allowed", timezone: "allowed" });
@@ -49,7 +53,8 @@ const healthRule = fields<HealthSpec>({
     none: {},
     command: { argv: "allowed" },
     shell: { command: "allowed" },
-    // Agents of earlier releases append the path to the container's address. Without a slash, it could change the host.
+    // Agents of earlier releases append the path to the container's address.
+    // A path without a leading slash could change the host.
     http: { port: "allowed", path: (path) => (path.startsWith("/") ? [] : refused("checks a path without a first /")) },
     tcp: { port: "allowed" },
     grpc: { port: "allowed", service: "allowed" },
@@ -65,7 +70,7 @@ const portRule = fields<PortSpec>({
   published: ({ from, to }, scope, { protocol }) => {
     const ports = `${from}${to === from ? "" : `-${to}`}${protocol === "udp" ? "/udp" : ""}`;
     const grant = grantOf("port", ports);
-    // Two services can have one port in host mode. The later one would get it as soon as the other is stopped.
+    // In host mode, two services can publish the same port. The second would take over the port once the first stops.
     if (from !== to || !isGranted(scope.grants, grant) || !scope.takesOthersPort(from, protocol))
       return requireGrant(`publishes port ${ports}`, "port", ports);
     const what = `publishes port ${ports}, which is also used outside the stack`;
@@ -118,7 +123,10 @@ function hostRule(host: string, scope: StackScope, route: IngressSpec): readonly
   return host.startsWith("*") ? refused(what) : [{ what, grant: grantOf("host", host), isExact: true, remedy }];
 }
 
-/** The proxy of all stacks computes the hash for each login and before each reload. These take about 10 ms or less. */
+/**
+ * Matches the password hashes that take at most about 10 ms to compute. The proxy, which all stacks share, computes the
+ * hash for each login and before each reload.
+ */
 const FAST_PASSWORD_HASH = /^\$(1|[56](\$rounds=(\d{1,4}|10000))?|2[aby]\$0[4-7])\$[^$=]+(\$[^$=]+)?$/;
 
 function passwordHashRule(hash: string): readonly RequiredGrant[] {
@@ -259,7 +267,7 @@ function volumeNameRule(name: string, scope: StackScope, volume: VolumeSpec): re
   if (volume.external) return requireGrant("is not the stack's own", "volume", name);
   if (name.startsWith(`${scope.stack}_`) && scope.isUnclaimedVolume(name))
     return [{ what: "belongs to no stack since a restore", remedy: "ask an admin to deploy the stack once" }];
-  // The agent would refuse the task, but agents of 0.2.0 would mount what the removed volume has mounted.
+  // The agent would refuse the task, but agents of 0.2.0 would use the removed volume's driver settings.
   if (!hasDriverSettings(volume) && scope.hasLeftoverDriver(name))
     return [
       {

@@ -1,5 +1,7 @@
 // Decides which services, volumes, networks, secrets, images and host names are a stack's own. An existing object
-// belongs to the stack in its record. A new one belongs to the stack whose name it starts with. Pure.
+// belongs to the stack in its record. A new object belongs to the stack whose name is the prefix of the object's name.
+// A confined token (an API token restricted to certain stacks) may use only a stack's own objects, unless an admin has
+// given the stack a grant (a permission) for another object. Pure.
 
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { dashboardOf } from "../model/dashboard.ts";
@@ -24,7 +26,7 @@ export class StackScope {
   #routes: DeployedRoutes | undefined;
   #ports: { readonly own: ReadonlySet<string>; readonly others: ReadonlySet<string> } | undefined;
 
-  /** `state` is the state before the change that is checked, so that a change cannot make something its own. */
+  /** `state` is the state before the change that is checked, so the change cannot claim an object for the stack. */
   constructor(state: State, stack: string) {
     this.stack = stack;
     this.grants = grantsOf(state, stack);
@@ -41,7 +43,7 @@ export class StackScope {
     return name.startsWith(`${this.stack}_`) && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
   }
 
-  /** Whether an object of this name exists that the stack cannot declare, whatever its grants. */
+  /** Whether an object outside this stack has this name. The stack then cannot declare the name, even with a grant. */
   isTaken(kind: NamedKind, name: string): boolean {
     return [...this.#state[kind].values()].some((record) => record.name === name && record.stack !== this.stack);
   }
@@ -73,8 +75,8 @@ export class StackScope {
   }
 
   /**
-   * Whether the route could get requests that another stack or the dashboard serves now. A route that is already
-   * deployed takes nothing, so a later deployment of another stack does not lock this one.
+   * Whether the route could get requests that another stack or the dashboard serves now. Returns false for a route
+   * that this stack has already deployed, so that a later deployment of another stack cannot block this stack.
    */
   takesOthersRequests({ host, path, protocol }: IngressSpec): boolean {
     const { own } = (this.#routes ??= deployedRoutes(this.#state, this.stack));
@@ -88,7 +90,7 @@ export class StackScope {
     return others.some((route) => coversHost(host, route.host) || coversHost(route.host, host));
   }
 
-  /** Whether another stack publishes this port, also with a stopped service, and this stack does not publish it yet. */
+  /** Whether another stack publishes this port and this stack does not yet. Stopped services count too. */
   takesOthersPort(port: number, protocol: string): boolean {
     const portsOf = (isOwn: boolean): ReadonlySet<string> =>
       new Set(
@@ -139,7 +141,7 @@ function knownStacks(state: State): readonly string[] {
   return [...new Set(records.flatMap(({ stack }) => stack ?? []))];
 }
 
-/** The `stack` of an external volume or network is only the first stack that referred to it, so it has no owner. */
+/** An external volume or network has no owner. Its `stack` field only names the first stack that referred to it. */
 function ownerEntries(state: State, kind: NamedKind): readonly (readonly [string, string | undefined])[] {
   const entryOf = (record: { readonly name: string; readonly stack?: string; readonly external?: boolean }) =>
     [record.name, record.external === true ? undefined : record.stack] as const;

@@ -1,5 +1,6 @@
-// Builds the state as a confined token sees it: its own records, and the nodes without their addresses. Views that are
-// built from it cannot show anything else. Pure.
+// Builds the part of the state that a confined token may see: the records of the token's stacks, and the nodes without
+// their addresses. A confined token is restricted to the stacks that match its pattern, and to what an admin has
+// granted to those stacks. Views that are built from this reduced state cannot show anything else. Pure.
 
 import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
@@ -62,7 +63,10 @@ export function visibleState(state: State, pattern: string): State {
   return visible;
 }
 
-/** The `stack` of an external volume is only the first stack that referred to it, and that may have lost its grant. */
+/**
+ * The `stack` of an external volume is only the first stack that referred to the volume. That stack may since have lost
+ * its grant (permission) to use the volume.
+ */
 function removeUngrantedVolumes(visible: MutableState, state: State): void {
   for (const { id, name, external, stack = "" } of visible.volume.values()) {
     if (!external || isGranted(grantsOf(state, stack), `volume=${name}`)) continue;

@@ -31,7 +31,7 @@ export function backupSettingsErrors(state: State, volume: Volume): readonly str
   ];
 }
 
-/** The user may be about to wipe the removed host that has the volume's backups. */
+/** Warns if the volume's backups are on a removed node, because the user may be about to wipe that host. */
 function removedRepositoryNote(state: State, { id, backup }: Volume): readonly string[] {
   const used = state.volumeBackup.get(id)?.usedSettings?.repository;
   const repository = used !== undefined && used === backup?.repository ? parseRepository(used) : undefined;

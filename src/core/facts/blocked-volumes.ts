@@ -1,5 +1,5 @@
-// Tells whether a volume is blocked because davit does not know which copy of its data is the newest. No new task gets
-// such a volume, and its data is not copied or pruned. Running tasks continue. Pure.
+// Tells whether a volume is blocked because davit does not know which copy of its data is the newest. No new task may
+// mount such a volume, and its data is not copied or pruned. Running tasks continue. Pure.
 
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";

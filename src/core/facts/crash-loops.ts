@@ -1,5 +1,5 @@
-// Records the recent failures of a task, and detects crash loops from them. An agent reports only the current attempt,
-// so without this history a task that keeps crashing would look healthy each time that it runs. Pure.
+// Records the recent failures of a task, and detects crash loops from them. An agent reports only the current attempt
+// (the task's latest start). Without this history, a task that keeps crashing would look healthy while it runs. Pure.
 
 import type { TaskFailureCause } from "../../contract/constants.ts";
 import type { Service, Task, TaskStatus } from "../model/records.ts";
@@ -32,7 +32,7 @@ export function withFailureHistory(stored: TaskStatus | undefined, reported: Tas
 }
 
 export type CrashLoop = {
-  /** The newest task of the slot. It has ended if the slot waits for a replacement. */
+  /** The newest task of the slot (one replica). If the slot waits for a replacement, this task has ended. */
   readonly task: Task;
   /** The reason of the last failure. Empty if it is unknown. */
   readonly reason: string;
@@ -81,7 +81,10 @@ function failureTimesOf(status: TaskStatus): readonly number[] {
   return Array.from({ length: Math.min(failedAttempts(status), CRASH_LOOP_FAILURES) }, () => status.stateAtMs);
 }
 
-/** A crash loop ends after twice its longest interval without a failure, so a slow loop is not reported repeatedly. */
+/**
+ * A crash loop ends when nothing has failed for twice the longest interval between its failures. This keeps a slow loop
+ * from being reported repeatedly.
+ */
 function isCrashLooping(failureTimesMs: readonly number[], nowMs: number): boolean {
   const timesMs = failureTimesMs.toSorted((a, b) => a - b).slice(-CRASH_LOOP_FAILURES);
   const [firstMs, lastMs] = [Math.min(...timesMs), Math.max(...timesMs)];

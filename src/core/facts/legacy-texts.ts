@@ -1,6 +1,6 @@
 // Recovers typed fields from the messages of earlier releases, whose agents and stored records have only text. The
-// patterns match what those releases wrote, so they never change. Nothing else may depend on the wording of davit's
-// own messages. Pure.
+// patterns match what those releases wrote, so the patterns never change. No other code may depend on the wording of
+// davit's own messages. Pure.
 
 import type { TaskFailureCause } from "../../contract/constants.ts";
 import type { ServiceVersion, SupersedeCause } from "../model/records.ts";

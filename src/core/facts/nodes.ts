@@ -11,7 +11,7 @@ import type { State, World } from "../model/world.ts";
 /**
  * Whether a node is lost: it was removed, was confirmed dead, or has not responded since its lease expired. After a
  * coordinator restart, or while failover is suspended, `presence` does not report lost nodes. The stored `lastSeenAtMs`
- * is therefore checked too: it is set only while a node is lost.
+ * is therefore checked too, because that field is set only while a node is lost.
  */
 export function isLost(world: World, nodeId: NodeId): boolean {
   const node = world.state.node.get(nodeId);
@@ -34,7 +34,10 @@ export function isAnyNodeUnresponsive(world: World): boolean {
   return false;
 }
 
-/** Whether an agent that has just started still tests its watchdog. A task with a lease may fit on its node soon. */
+/**
+ * Whether an agent that has just started is still testing its watchdog, which stops tasks whose lease (time limit) has
+ * expired. A task with a lease may fit on that agent's node soon.
+ */
 export function isAnyWatchdogUntested({ state, presence }: World): boolean {
   return [...state.nodeStatus.values()].some(({ id, watchdog }) => watchdog?.isTesting && presence.get(id) === "ready");
 }

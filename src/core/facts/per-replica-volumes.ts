@@ -20,7 +20,7 @@ export function declaredVolumeName({ name, replica }: Pick<Volume, "name" | "rep
   return replica?.templateName ?? name;
 }
 
-/** Whether the template mounts the volume, by its own name or by that of its template. */
+/** Whether the task template mounts the volume, either by the volume's name or by its `replica.templateName`. */
 export function templateMounts({ container }: TaskTemplate, volume: Volume): boolean {
   return container.mounts.some(
     (mount) => mount.kind === "volume" && (mount.volume === declaredVolumeName(volume) || mount.volume === volume.name),

@@ -1,5 +1,6 @@
-// Decides which commits may use the disk space that the coordinator reserves: those that revoke a token, remove
-// something, or complete a removal. Nothing that stores new data may use it. Pure.
+// Decides which commits may use the reserve: the space that the coordinator sets aside in case its disk fills up. A
+// commit may use the reserve to revoke a token, remove something, or complete a removal, but not to store new data.
+// Pure.
 
 import type { AuditDraft, Change, RecordKind } from "../model/records.ts";
 import type { State } from "../model/world.ts";
@@ -12,7 +13,10 @@ export const REVOCATION_RESERVE_BYTES = 2 * 1024 * 1024;
 /** Only a user's request has an audit entry. */
 type Request = { readonly changes: readonly Change[]; readonly audit?: readonly AuditDraft[] };
 
-/** `forbidden` is a user's request that must not be written with the reserve, even beside a removal. */
+/**
+ * `indifferent`: davit's own commit that is not part of a removal. `forbidden`: a user's request that must not use the
+ * reserve, even if it is written together with a removal.
+ */
 export type ReserveUse = "revocation" | "removal" | "indifferent" | "forbidden";
 
 const REMOVABLE_KINDS: ReadonlySet<RecordKind> = new Set(["service", "volume", "network", "secret", "image"] as const);

@@ -1,10 +1,11 @@
-// Warns of a restore to another node after which the volume's services cannot start, or lack newer data. Such a restore
-// is not refused, because the user may change constraints or restore the other volumes afterwards. Pure.
+// Builds the warnings for restoring a volume to another node: the volume's services may be unable to start there, or
+// may lack newer data. Such a restore is not refused, because the user may change constraints or restore the other
+// volumes afterwards. Pure.
 
 import type { ServiceExplainView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 
-/** `placements` are those of the services that mount the volume. `nodeRef` is a node's name, id or start of the id. */
+/** `placements` has one entry for each service that mounts the volume. `nodeRef` is a node's name, ID or ID prefix. */
 export function restoreTargetWarnings(placements: readonly ServiceExplainView[], nodeRef: string): readonly string[] {
   return placements.flatMap(({ service, nodes }) => {
     const target = nodes.find(({ node }) => node === nodeRef) ?? nodes.find(({ nodeId }) => nodeId.startsWith(nodeRef));
@@ -13,7 +14,10 @@ export function restoreTargetWarnings(placements: readonly ServiceExplainView[],
   });
 }
 
-/** Warns if the volume has a second copy that is newer than its backup, and of the volumes that stay behind. */
+/**
+ * Warns if the volume's second copy (on another node) is newer than its backup. Also warns about each other volume of
+ * the same services that stays on a different node.
+ */
 export function restoreDataWarnings(
   volume: VolumeView,
   volumes: readonly VolumeView[],

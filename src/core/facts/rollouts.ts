@@ -19,8 +19,8 @@ export function isPaused({ state }: Rollout): boolean {
 }
 
 /**
- * Whether the rollout was paused by a failure or a missed deadline, rather than by a user. Its version then gets no new
- * tasks.
+ * Whether the rollout was paused by a failure or a missed deadline, rather than by a user. The rollout's target version
+ * then gets no new tasks.
  */
 export function isPausedByFailure(rollout: Rollout): boolean {
   return isPaused(rollout) && rollout.paused?.isManual !== true;
@@ -103,7 +103,7 @@ type VersionLookup = (version: number) => ServiceVersion | undefined;
 /**
  * Returns the target of an automatic rollback: the newest earlier version that was rolled out without a failure
  * (`stable`), or else the previous version. Returns undefined for a first deployment and for a forced restart of the
- * same version.
+ * same version. Skips versions that need a permission that their stack does not have (`lacksGrants`).
  */
 export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;

@@ -1,4 +1,4 @@
-// Finds the running containers of a service on connected nodes, so that their agents can be asked about them. Pure.
+// Finds the running containers of a service on connected nodes, so that the coordinator can query their agents. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion } from "../model/records.ts";

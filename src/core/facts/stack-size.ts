@@ -1,5 +1,5 @@
 // Measures the quantities of a stack that have a limit. The result depends only on what users have asked for, not on
-// what runs at the moment, so stopping, sleeping or losing a node changes nothing. Pure.
+// what runs at the moment, so it stays the same when a service stops or scales to zero, or a node is lost. Pure.
 
 import { usedConfigIds } from "../assignments/assignments.ts";
 import { blobsOf, totalBytes } from "../model/image.ts";
@@ -29,9 +29,9 @@ export type StackSize = Readonly<Record<Exclude<LimitName, "uploads"> | "history
 /** Selects stacks by name. Shared secrets, shared images and some volumes belong to no stack. */
 export type StackSelector = (stack: string | undefined) => boolean;
 
-/** Sizes are rounded up to this, so that small records are not free and a longer image tag is rarely growth. */
+/** Sizes are rounded up to whole blocks, so that small records count too and a longer image tag rarely adds size. */
 const BLOCK_BYTES = 1024;
-/** The size of the record of an image with the most layers. Every image counts as much, which limits their number. */
+/** The size of the largest possible image record. Every image counts with this size, which limits their number. */
 const IMAGE_RECORD_BYTES = 32 * 1024;
 
 /** Records are immutable, so each is serialised only once. */
@@ -100,7 +100,10 @@ export function taskCountOf({ mode, autoscale }: ServiceSpec, { node }: Pick<Sta
   }
 }
 
-/** The template of per-replica volumes also stands for the volumes that the planner has yet to create from it. */
+/**
+ * Returns a function that tells how many volumes a volume record counts as. The template of per-replica volumes counts
+ * as itself plus the volumes that the planner has yet to create from it. Any other record counts as one.
+ */
 function volumeCopies(
   volumes: readonly Volume[],
   services: readonly (ServiceVersion & { readonly tasks: number })[],

@@ -51,7 +51,7 @@ function unfinishedStagingNames(state: State, nodeId: NodeId): readonly string[]
   );
 }
 
-/** Whether an unfinished move still has data in the volume's staging volume on this node, which must not be overwritten. */
+/** Whether an unfinished move left data in the volume's staging volume on this node. Do not overwrite that data. */
 export function hasUnfinishedMove(
   state: State,
   volumeId: VolumeId,

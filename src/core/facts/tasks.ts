@@ -52,7 +52,7 @@ export function awaitsStartOrder({ isPrepareOnly, startsAfter }: Task): boolean 
 
 /**
  * Whether the task's node is lost, so that the task's last status may be wrong. Also true if the task is down during
- * an outage of the container engine, because its node cannot restart it either.
+ * an outage of the container engine, because the node cannot restart the task then.
  */
 export function isOnLostNode(world: World, task: Task): boolean {
   return task.nodeId !== undefined && (isLost(world, task.nodeId) || isDownDuringEngineOutage(world, task));
@@ -61,7 +61,7 @@ export function isOnLostNode(world: World, task: Task): boolean {
 /**
  * Whether the task is down and cannot be restarted because its node's container engine is not responding, although the
  * node is connected. `outage` is a failure that was detected while the engine was down. Always false for a task with
- * a task lease, because it may be replaced only after the engine has responded.
+ * a task lease, because such a task may be replaced only after the engine has responded.
  */
 export function isDownDuringEngineOutage(world: World, task: Task): boolean {
   const { nodeId } = task;
@@ -105,9 +105,9 @@ export function isHealthy(world: World, task: Task): boolean {
 }
 
 /**
- * Whether failover is suspended and the task is on a node that does not respond. Such a node never counts as lost, so
- * the task's stored status may be outdated. False if the task has terminated, or if its node is still expected to
- * connect.
+ * Whether the task's node does not respond while failover (the replacement of such a node's tasks) is suspended. The
+ * node then never counts as lost, so the task's stored status may be outdated. False if the task has terminated, or if
+ * its node is still expected to connect.
  */
 export function isUnreachableWithoutFailover(world: World, { id, nodeId }: Task): boolean {
   if (!world.failoverSuspended || nodeId === undefined || world.connecting?.has(nodeId) === true) return false;
@@ -196,9 +196,9 @@ export function isTaskUpToDate(state: State, service: Service, version: ServiceV
   if (task.specVersion === version.version) return true;
   const taskVersion = state.serviceVersion.get(versionKey(service.id, task.specVersion));
   if (taskVersion?.templateHash !== version.templateHash) return false;
-  // After the coordinator is restored from a backup, a version may be rebuilt from the tasks on the nodes. It has the
-  // original version's hash, but its placement allows only those nodes. So if the task has no node yet, compare the
-  // placement too.
+  // After the coordinator is restored from a backup, a version may be rebuilt from the tasks on the nodes. The rebuilt
+  // version has the original version's hash, but its placement allows only those nodes. So if the task has no node yet,
+  // compare the placement too.
   return task.nodeId !== undefined || deepEqual(taskVersion.spec.template.placement, version.spec.template.placement);
 }
 

@@ -1,5 +1,6 @@
-// Tells which nodes have the data of a volume's replicated services and jobs. A global service creates the volume on
-// every node, but the other services that mount it must stay with their own data. Pure.
+// Finds the nodes that have a volume's data. A volume's pin (`VolumePin`) lists the nodes on which the volume exists.
+// A global service creates the volume on every node. Replicated services and jobs that mount the same volume must stay
+// on the node where they wrote their own data: they are "tied" to that node. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { Service, Volume } from "../model/records.ts";
@@ -13,12 +14,12 @@ export function isGlobalService({ mode }: Pick<Service, "mode">): boolean {
   return mode.kind === "global" || mode.kind === "global-job";
 }
 
-/** Whether the service's first task ties its volumes to a node. A container of `davit run` only visits them. */
+/** Whether the service's first task ties its volumes to a node. Global services and `davit run` do not. */
 export function tiesVolumes(service: Service): boolean {
   return !isGlobalService(service) && service.oneOffSourceId === undefined;
 }
 
-/** Whether a service mounts the volume that must stay with one node's data. */
+/** Whether the volume is mounted by a service that must stay on the node that has its data. */
 export function isMountedByTyingService(state: State, volume: Volume): boolean {
   return [...state.service.values()].filter(tiesVolumes).some(({ id, version }) => {
     const template = state.serviceVersion.get(versionKey(id, version))?.spec.template;
@@ -31,7 +32,7 @@ export function tiedNodesOf({ nodeIds, tiedNodeIds }: PinnedNodes): readonly Nod
   return tiedNodeIds ?? (nodeIds.length === 1 ? nodeIds : []);
 }
 
-/** Returns the nodes that placements and commands mean by the volume's data: the tied ones, or else all that have it. */
+/** Returns the nodes whose data counts for placement and commands: the tied nodes, or else all nodes of the pin. */
 export function dataNodesOf(pin: PinnedNodes | undefined): readonly NodeId[] {
   if (pin === undefined) return [];
   return pin.tiedNodeIds === undefined || pin.tiedNodeIds.length === 0 ? pin.nodeIds : pin.tiedNodeIds;

@@ -114,7 +114,7 @@ export function emptyVolumeErrorMessage(volume: string): string {
 export type RetentionThresholds = {
   readonly minBytesForRetention: number;
   readonly minUnchangedFiles: number;
-  /** A snapshot that the data on the node must know of. Otherwise the data has gone back to an earlier state. */
+  /** The node must list this snapshot as an earlier backup of its data. If not, the data was rolled back. */
   readonly requiredSnapshot?: string | undefined;
 };
 
@@ -125,8 +125,9 @@ export type PreviousBackup = NonNullable<VolumeBackup["lastBackup"]>;
  * Returns the limits below which a new backup must not remove old ones. A volume that was emptied and then written
  * again would otherwise push out the backups that have its data. The size alone does not show that, because a database
  * creates large files when it starts on an empty volume. If the previous backup also found nearly all files rewritten,
- * only the size is checked. A forced backup accepts only a loss that an earlier backup has reported, so it is compared too,
- * unless the data has changed and all earlier backups are kept anyway.
+ * only the size is checked. `--force` accepts only a data loss that an earlier backup has reported, so the limits also
+ * apply to a forced backup. They do not apply if the volume has switched to other data, because all earlier backups are
+ * then kept anyway.
  */
 export function retentionThresholds(
   { run, lastBackupBeforeDataLoss }: VolumeBackup,

@@ -58,8 +58,8 @@ export function primaryNodeOf({ volumePin }: State, { volumeIds }: VolumeReplica
 }
 
 /**
- * Returns how far a volume replica lags behind: from its snapshot time until now or, if the primary node is lost, until
- * it was lost. Returns undefined if no sync has completed.
+ * Returns how far a volume replica lags behind: the time from its snapshot until now. If the primary node is lost, the
+ * lag ends when that node was last seen. Returns undefined if no sync has completed.
  */
 export function replicationLagMs(state: State, replica: VolumeReplica, nowMs: number): number | undefined {
   if (replica.snapshotAtMs === undefined) return undefined;
@@ -78,8 +78,8 @@ export function isOnlyReplicaLeft(state: State, id: VolumeId): boolean {
 }
 
 /**
- * Whether the data was given up or deleted before its replica was complete. What has arrived must then become replaced
- * data, so the record may not change in any other way.
+ * Whether the primary data was given up or deleted before the replica's first sync was complete. The partial copy must
+ * then be saved as a separate volume ("replaced data"), so the replica's record must not change in any other way.
  */
 export function isAbandonedFirstCopy(replica: VolumeReplica | undefined): boolean {
   return replica?.isSourceAbandoned === true && replica.snapshotAtMs === undefined;

@@ -79,7 +79,10 @@ export function transferInProgressError(prefix: string, state: State, { volumeId
   });
 }
 
-/** Throws `conflict` while a restore fills the volume's staging volume on this node, which a move or an import would use too. */
+/**
+ * Throws `conflict` while a restore writes to the volume's staging (temporary) volume on this node. A move or an import
+ * would use the same staging volume.
+ */
 export function checkNoRestore(
   { volumeBackup }: State,
   { id, name }: Volume,

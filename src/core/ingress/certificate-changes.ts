@@ -82,8 +82,8 @@ export function recordChallenge(
 }
 
 /**
- * Removes certificates that no route uses any more. A certificate is kept if its record has changed in the meantime,
- * which a different `index` shows.
+ * Removes certificates that no route uses any more. A certificate is kept if its record has changed in the meantime
+ * (its `index` differs).
  */
 export function removeCertificateRecords(state: State, certificates: readonly Certificate[]): CertificateChangeSet {
   const removableCertificates = certificates.filter(({ id, index }) => state.certificate.get(id)?.index === index);

@@ -8,7 +8,8 @@ import type { Node } from "../model/records.ts";
 
 /**
  * A node's latest vote on this coordinator since the coordinator started. A node that was never reached has no vote.
- * `refusesWithoutProof`: the node refuses without the required proof that another coordinator exists. This counts as no vote.
+ * `refusesWithoutProof` means that the node refuses, but does not prove that another coordinator exists. Such a refusal
+ * counts as no vote.
  */
 export type NodeVote = "accepts" | "refuses" | "refusesWithoutProof";
 

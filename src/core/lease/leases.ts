@@ -1,8 +1,9 @@
 // Tracks node leases in the coordinator and decides which nodes are ready, silent (not responding, but not lost yet) or
-// lost. While more than half of the nodes are silent, failover is suspended and no node counts as lost. The coordinator
-// measures a lease from when it received the heartbeat, and the agent from when it sent it, so the agent's lease
-// expires first (Gray and Cheriton, 1989). After the coordinator starts, resumes or stalls, every node gets a full
-// lease again. All times are milliseconds on the coordinator's boot clock. The functions are pure, except that they
+// lost. A lease is a node's time-limited right to run its tasks, and each heartbeat renews it. While more than half of
+// the nodes are silent, failover is suspended and no node counts as lost. The coordinator measures a lease from the
+// arrival of the heartbeat. The agent measures from the moment of sending, so the agent's lease expires first (Gray and
+// Cheriton, 1989). After the coordinator starts, resumes or stalls, every node gets a full lease again.
+// All times are milliseconds on the coordinator's boot clock. The functions are pure, except that they
 // update single rows of the caller's table in place, because a thousand nodes send 500 heartbeats per second.
 
 import type { NodeId } from "../model/ids.ts";
@@ -84,8 +85,8 @@ function setLease(table: LeaseTable, id: NodeId, lease: NodeLease): LeaseTable {
 }
 
 /**
- * Whether the gap since the last tick shows that the process was suspended or stalled. It may then have missed
- * heartbeats.
+ * Whether the gap since the last tick shows that the process was suspended or stalled. The process may then have
+ * missed heartbeats.
  */
 function isStalled({ lastTickMs }: LeaseTable, bootMs: number): boolean {
   return bootMs - lastTickMs > HEARTBEAT_INTERVAL_MS;

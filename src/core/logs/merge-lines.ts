@@ -8,7 +8,7 @@ import { toLogTime } from "./line-filter.ts";
 /** A log line with its time, in the format of `toLogTime`. */
 type TimestampedLine = { readonly at: string };
 
-/** A sorted sequence of lines. It is opened only when the merge reaches `notBefore`, so few are open at once. */
+/** A sorted sequence of lines. The merge opens a source only on reaching `notBefore`, so few are open at once. */
 export type LineSource<Line> = {
   readonly notBefore: string;
   readonly open: () => AsyncIterable<readonly Line[]>;

@@ -1,5 +1,6 @@
-// Decides which logs a request for logs reads, and which nodes it asks. Nodes also keep logs of tasks and services
-// that the coordinator has deleted, so the rules use the descriptions that the nodes send. Pure.
+// Decides which logs to read and which nodes to ask when a user requests logs. Each attempt (one start of a task) has
+// its own log. Nodes also keep logs of tasks and services that the coordinator has deleted, so the rules use the log
+// descriptions that the nodes send. Pure.
 
 import { isDesiredOrNotTerminated } from "../facts/tasks.ts";
 import type { Node, Service, Task } from "../model/records.ts";
@@ -9,7 +10,7 @@ import type { AttemptLog } from "../protocol/log-calls.ts";
 /** A log must match every field that is set. */
 export type LogSelection = {
   readonly stack?: string;
-  /** Full names. A name also selects the logs of removed services that had it. */
+  /** Full names. A name also selects the logs of removed services with the same name. */
   readonly services?: readonly string[];
   /** Each entry is a task's name, its ID or the start of its ID. The task must match all entries. */
   readonly taskRefs: readonly string[];
@@ -27,7 +28,7 @@ export type NodeLog = AttemptLog & { readonly node: Node; readonly task: string 
 const RECENT_ATTEMPTS = 2;
 
 export function toNodeLog(state: State, node: Node, log: AttemptLog): NodeLog {
-  // Containers that older agents created have no label with the run.
+  // Containers that older agents created have no label with the job's run number.
   const run = log.run ?? state.task.get(log.taskId)?.run;
   const task = `${log.service}${run === undefined ? "" : `.run-${run}`}.${log.slot === 0 ? node.name : log.slot}`;
   return { ...log, ...(run !== undefined && { run }), node, task };
@@ -75,7 +76,7 @@ export function selectedTaskLogs(state: State, selection: LogSelection): readonl
     .filter((log) => belongsToSelectedTask(state, selection, log));
 }
 
-/** Like `selectedTaskLogs`, but returns only the current tasks of each slot, or else its newest ended task. */
+/** Like `selectedTaskLogs`, but covers only each replica's current tasks, or else the replica's newest ended task. */
 export function recentTaskLogs(state: State, selection: LogSelection): readonly NodeLog[] {
   return [...Map.groupBy(selectedTaskLogs(state, selection), slotKey).values()].flatMap((logs) => {
     const current = logs.filter(({ taskId }) => isCurrentTask(state, taskId));
@@ -113,8 +114,9 @@ export function selectLogs(state: State, selection: LogSelection, listed: readon
 }
 
 /**
- * Returns the newest log of each slot, for services without tasks, such as sleeping ones. A removed service counts only
- * if it is named or its whole stack is removed, and only if no new service has its name.
+ * Returns the newest log of each slot, for services without tasks, such as those scaled to zero. A removed service
+ * counts only if the selection names that service, or names a stack that has no services left. A new service with the
+ * same name hides the removed service.
  */
 function lastDeletedTaskLogs(
   state: State,

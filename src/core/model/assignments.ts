@@ -102,7 +102,7 @@ export type VolumeAssignment = {
    * stored with the data.
    */
   readonly lineage?: Lineage;
-  /** Set if the data had a history on this node. The agent then refuses a volume that Docker has created again. */
+  /** Set if this node had stored such a history. The agent then refuses a volume that Docker has created again. */
   readonly hadHistory?: true;
   /** Set if the agent must refuse an existing Docker volume with another driver or other options. */
   readonly checksDriver?: true;

@@ -21,8 +21,8 @@ export type Certificate = {
    */
   readonly challenges?: readonly { readonly token: string; readonly answer: string }[];
   /**
-   * The number of consecutive failures to issue it. `lastError` is the last error, and `nextTryAtMs` the time of the
-   * next retry.
+   * The number of consecutive failures to issue the certificate. `lastError` is the last error, and `nextTryAtMs` is
+   * the time of the next retry.
    */
   readonly failures?: number;
   readonly lastError?: string;

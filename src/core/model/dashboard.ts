@@ -6,14 +6,14 @@ import type { State } from "./world.ts";
 
 export type DashboardSettings = { readonly host: string; readonly tls: Exclude<IngressSpec["tls"], "off"> };
 
-/** Only the SHA-256 `digest` of a link's secret is stored, so a copy of the database logs nobody in. */
+/** A login link. Only the SHA-256 `digest` of its secret is stored, so nobody can log in with a database copy. */
 export type Invitation = { readonly digest: string; readonly expiresAtMs: WallMs };
 
 export const MAX_INVITATION_LIFETIME_S = 30 * 86_400;
 
 /**
- * Stands in for a service's ID and name in the dashboard's route. No service can have it, and it sorts before all IDs,
- * so a node prefers this route to a service's route with the same host.
+ * Stands in for a service's ID and name in the dashboard's route. No service can have this ID. It sorts before all
+ * other IDs, so a node prefers this route to a service's route with the same host.
  */
 export const DASHBOARD_SERVICE_ID: ServiceId = asId("-dashboard");
 

@@ -1,5 +1,5 @@
-// Defines the history that a node stores with its copy of a volume's data, and the rules that compare histories. Which
-// copy is the newest is decided by generation IDs, as in DRBD, and never by clocks. Pure.
+// Defines the history that a node stores with its copy of a volume's data, and the rules that compare histories. As in
+// DRBD, generation IDs decide which copy is the newest. Clocks never decide that. Pure.
 
 /**
  * The number of earlier generations that a history lists. A copy that is further behind counts as unrelated, so davit
@@ -41,8 +41,8 @@ export type DataHistory = {
   /** When a task last had the data, or when a replica was copied. It is only shown to users. */
   readonly usedAtMs?: number;
   /**
-   * How often the data has been read for a copy. A replica has the number of its own copy. If the primary data has a
-   * lower one, its disk has gone back to an earlier state.
+   * How often the data has been read for a copy. A replica stores the count from the time it was copied. If the primary
+   * data has a lower count, the primary's disk has gone back to an earlier state.
    */
   readonly copyCount?: number;
   /** For stale data: the generation that took its place, and the name of that generation's node. */
@@ -52,11 +52,14 @@ export type DataHistory = {
    * as missing, whichever files are left.
    */
   readonly isDeleted?: true;
-  /** Set on a replica that was kept because the next copy lacked most of its data, or was older: the size of its files. */
+  /**
+   * The size of a replica's files. Set only if the replica was kept because the next copy was older or lacked most of
+   * the replica's data.
+   */
   readonly keptBytes?: number;
 };
 
-/** Returns the data version of a new generation that supersedes all of the given ones. */
+/** Returns the lineage of a new generation that supersedes all `earlier` lineages. */
 export function nextLineage(generation: string, ...earlier: readonly (Lineage | undefined)[]): Lineage {
   const lineages = earlier.filter((lineage) => lineage !== undefined);
   const generations = new Set([
@@ -67,12 +70,12 @@ export function nextLineage(generation: string, ...earlier: readonly (Lineage | 
   return { generation, supersedes: [...generations].slice(0, MAX_SUPERSEDED_GENERATIONS) };
 }
 
-/** Whether the version is at this generation or supersedes it. */
+/** Whether the lineage is at this generation or supersedes it. */
 export function includesGeneration(lineage: Lineage | undefined, generation: string): boolean {
   return lineage !== undefined && (lineage.generation === generation || lineage.supersedes.includes(generation));
 }
 
-/** Returns the data versions in a history: the data's own, and the one that superseded it. */
+/** Returns the lineages in a history: the data's own lineage, and the lineage that superseded it. */
 export function lineagesOf({ lineage, supersededBy }: DataHistory): readonly Lineage[] {
   return supersededBy === undefined ? [lineage] : [lineage, supersededBy.lineage];
 }

@@ -1,5 +1,6 @@
-// Defines grants. A grant lets confined tokens use one thing in a stack that they could otherwise not use, such as a
-// host name or a folder of the nodes. It is written as KIND or KIND=VALUE, in commands and in the store. Pure.
+// Defines grants. A confined token may use only the resources of its own stacks. A grant permits a stack one more
+// thing, such as a host name or a folder on the nodes. A grant is written as KIND or KIND=VALUE, both in commands and
+// in the store. Pure.
 
 import { parseRepository } from "./backup-repository.ts";
 import { closestMatch } from "./closest-match.ts";
@@ -25,7 +26,7 @@ const PORTS = /^(\d{1,5})(?:-(\d{1,5}))?(\/udp)?$/;
 const matching = (pattern: RegExp) => (value: string) => pattern.test(value);
 const isWord = matching(/^[^\s*]+$/);
 const isPath = matching(/^\/[^*]*$/);
-const named = (example: string): GrantRule => ({ example, isValid: matching(/^[^\s*]+\*?$/), includes: startsAlike });
+const named = (example: string): GrantRule => ({ example, isValid: matching(/^[^\s*]+\*?$/), includes: coversPrefix });
 
 const GRANT_RULES = {
   host: {
@@ -77,7 +78,10 @@ export function grantOf(kind: GrantKind, value?: string): string {
   return value === undefined ? kind : `${kind}=${value}`;
 }
 
-/** Returns the grants as arguments for a shell. Their values come from users' files, and an admin may paste them. */
+/**
+ * Returns the grants as arguments for a shell. The values come from users' files, and an admin may paste the
+ * result into a shell, so special characters are quoted.
+ */
 export function renderGrants(grants: readonly string[]): string {
   return grants.map((grant) => (/^[\w=./:@-]+$/.test(grant) ? grant : `'${grant.replaceAll("'", "")}'`)).join(" ");
 }
@@ -121,14 +125,14 @@ function splitGrant(text: string): { kind: string; value: string | undefined; ru
   return { kind, value: rest.length === 0 ? undefined : rest.join("="), rule };
 }
 
-function startsAlike(granted: string, needed: string): boolean {
+function coversPrefix(granted: string, needed: string): boolean {
   return granted.endsWith("*") && needed.startsWith(granted.slice(0, -1));
 }
 
 /** Docker Hub's names are compared without `docker.io/`. In the name of a stored image, `-` precedes a registry's port. */
 function coversImage(granted: string, needed: string): boolean {
   const spellings = [granted.replace(/^docker\.io\/(?!\*)/, ""), granted.replace(/:(?=\d+\/)/, "-")];
-  return spellings.some((name) => name === needed || startsAlike(name, needed));
+  return spellings.some((name) => name === needed || coversPrefix(name, needed));
 }
 
 /** A `*` stands for any characters within the first label of a host name. */

@@ -22,7 +22,7 @@ export type RemovedNode = {
     readonly hostKey: string;
   }[];
   readonly removedAtMs: number;
-  /** Set if the agent and its containers may still run there. davit cleans up the host when it is reachable again. */
+  /** Set if the agent and its containers may still run on the host. davit cleans up once the host is reachable. */
   readonly cleanup?: {
     /** The time after which a failed attempt is not retried. */
     readonly untilMs: number;
@@ -53,7 +53,7 @@ export type PendingDataDeletion = {
   readonly nodeId: NodeId;
   /** Set if a task used the volume on this node. If absent, the volume is deleted only if davit created it. */
   readonly isKnownToHaveData?: true;
-  /** Set if the Docker volume is deleted only if this cluster has created it, even though a task has used it. */
+  /** If set, the Docker volume is deleted only if this cluster created it. Use by a task is then not enough. */
   readonly requiresClusterOwnership?: true;
   /** The error of the last attempt. */
   readonly failure?: string;

@@ -1,5 +1,5 @@
 // Validates and inspects ingress routes, which map a host and path to a port of a service's containers. Routes are not
-// part of the task template, so changing them replaces no task. Absent options have their default value. Pure.
+// part of the task template, so a changed route replaces no task. Absent options have their default value. Pure.
 
 import type { IngressOptions, IngressSpec } from "../../contract/ingress-spec.ts";
 

@@ -45,7 +45,7 @@ export type JobRun = {
   readonly missedRunCount?: number;
   /** For a global job: the nodes of the run, fixed when the run was created. */
   readonly nodeIds?: readonly NodeId[];
-  /** A message about how the run ended. Empty while it runs and after a normal success. */
+  /** A message about how the run ended. Empty while the run is active and after a normal success. */
   readonly message: string;
 };
 
@@ -59,7 +59,7 @@ export type JobState = {
   readonly lastRunNumber: number;
   /** Number of the last run that succeeded; 0 for none. */
   readonly lastSucceededRun: number;
-  /** The last value of `Service.job.requested` that was handled. */
+  /** The last value of `Service.job.requestedRunCount` that was handled. */
   readonly requestedRunCount: number;
   /** The deployment key (count of forced updates and template hash) of the last deployment that started a run. */
   readonly deploymentKey: string;
@@ -68,7 +68,7 @@ export type JobState = {
   readonly nextScheduledAtMs?: number;
   /**
    * Has an entry for each job in this job's `after` list. A successful run of a listed job triggers this job. The value
-   * is the number of the last run that did so.
+   * is the number of the listed job's last run that triggered this job.
    */
   readonly triggeringRuns: Readonly<Record<string, number>>;
 };

@@ -1,5 +1,5 @@
-// Defines coordinator epochs and the durations of leases. docs/internals.md explains the rules, and core/lease
-// implements them. Pure.
+// Defines coordinator epochs and the durations of leases. A lease is a node's right to run its tasks, and heartbeats
+// renew it. docs/internals.md explains the rules, and core/lease implements them. Pure.
 
 /** Identifies one period of a coordinator's operation. Each start, restore or takeover begins a new epoch. */
 export type Epoch = { readonly epoch: number; readonly nonce: string };
@@ -12,5 +12,5 @@ export type EpochHistory = readonly Epoch[];
 export const LEASE_MS = 6_000;
 /** Interval between an agent's heartbeats. A lease expires after three lost heartbeats. */
 export const HEARTBEAT_INTERVAL_MS = 2_000;
-/** The default task lease, for tasks with `on_lease_lost: stop` whose service sets no lease. */
+/** How long a task with `on_lease_lost: stop` may run without a lease renewal, unless its service sets a duration. */
 export const DEFAULT_TASK_LEASE_MS = 60_000;

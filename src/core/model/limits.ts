@@ -10,9 +10,10 @@ const MIB = 1024 ** 2;
 const GIB = 1024 ** 3;
 
 type Limit = {
+  /** The default value of the limit. */
   readonly standard: number;
   readonly unit: "count" | "bytes";
-  /** What is counted. It follows an amount in messages. */
+  /** Names what is counted. Messages put this text after the amount. */
   readonly noun: string;
   /** How a user gets below the limit. */
   readonly remedy: string;
@@ -21,7 +22,7 @@ type Limit = {
 export const LIMITS: Readonly<Record<LimitName, Limit>> = {
   /** Ten nodes have addresses for about this many containers. */
   tasks: { standard: 2_500, unit: "count", noun: "tasks", remedy: "use fewer replicas" },
-  /** Five services with the most ports that a service can have. */
+  /** Enough for five services that each have the maximum number of ports. */
   ports: {
     standard: 5_000,
     unit: "count",
@@ -46,7 +47,7 @@ export const LIMITS: Readonly<Record<LimitName, Limit>> = {
   },
   /** Ten versions of an image of 5 GiB that share no layer. */
   images: { standard: 50 * GIB, unit: "bytes", noun: "of images", remedy: "remove images (davit image ls)" },
-  /** This limit counts for each token. A push needs room for all its new layers at once. */
+  /** This limit applies to each token separately. A push needs room for all its new layers at once. */
   uploads: {
     standard: 20 * GIB,
     unit: "bytes",
@@ -71,8 +72,8 @@ export function limitOf(settings: readonly LimitSetting[], name: LimitName, stac
 }
 
 /**
- * Returns the limit for a stack's stored versions. It leaves room for all versions of a stack that is at the limit of
- * its specifications, and is never lower than the default.
+ * Returns the limit for a stack's stored versions. All versions fit even if each is as large as the `specifications`
+ * limit allows. The result is never lower than the default.
  */
 export function historyLimitOf(settings: readonly LimitSetting[], stack: string | undefined): number {
   return 12 * Math.max(limitOf(settings, "specifications", stack), LIMITS.specifications.standard);

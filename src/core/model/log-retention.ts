@@ -1,4 +1,4 @@
-// Defines how long and how much each node keeps of the logs of removed containers. Pure.
+// Defines the age and size limits for the logs of removed containers that each node keeps. Pure.
 
 /** If either limit is 0, nodes keep no logs of removed containers. `maxBytes` counts compressed bytes per node. */
 export type LogRetention = { readonly maxAgeMs: number; readonly maxBytes: number };

@@ -1,4 +1,5 @@
-// Parses the address at which other nodes reach a node's mesh, such as "203.0.113.7" or "n2.example.com:51821". Pure.
+// Parses the address at which other nodes reach a node for the mesh (the network between nodes), such as "203.0.113.7"
+// or "n2.example.com:51821". Pure.
 
 import { DavitError } from "./errors.ts";
 

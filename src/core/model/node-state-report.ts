@@ -8,8 +8,8 @@ import type { TaskAssignment } from "./assignments.ts";
 
 export type NodeStateReport = {
   /**
-   * The coordinator epochs that the node has stored, oldest first. The last is the newest that it accepted. Empty if it
-   * never accepted a coordinator.
+   * The epochs (starts of the coordinator) that the node has stored, oldest first. The last entry is the newest epoch
+   * that the node accepted. Empty if the node never accepted a coordinator.
    */
   readonly epochHistory: EpochHistory;
   /** True if another coordinator is connected and renews the node's lease. */

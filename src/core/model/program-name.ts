@@ -1,4 +1,5 @@
-// Names a command by its program, for events, the audit log and viewers. Arguments often contain passwords. Pure.
+// Shortens a command to its program's name, because arguments often contain passwords. Events, the audit log and users
+// with the viewer role get only this name. Pure.
 
 /** Returns the first word of a command. Returns undefined unless it looks like a program: `PASSWORD=x psql` does not. */
 export function programOf([first = ""]: readonly string[]): string | undefined {

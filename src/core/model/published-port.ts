@@ -24,8 +24,9 @@ export function matchesPortSpec(port: PublishedPort, spec: PortSpec): boolean {
 }
 
 /**
- * Returns the published ports of a service version. Each port specification gets the allocated port that matches it. If
- * none matches, as after a rollback, a specification with a single port gets that port, and one with a range gets none.
+ * Returns the published ports of a service version. Each port specification gets the allocated port that matches it.
+ * There may be no match, for example after a rollback. A specification with a single port then gets that port, and a
+ * specification with a range gets no port.
  */
 export function publishedPortsOf(
   specs: readonly PortSpec[],

@@ -1,7 +1,7 @@
 // Defines the records of the store, which are also held in memory. Each kind of state has its own records and a single
 // writer. API commands write the desired state (Service, Node, Volume, Network and others). The control loop writes the
 // assigned state (Rollout, Task). Sessions with agents write the observed state (TaskStatus, NodeStatus). Only desired
-// records have an `index`. It increases with each change of the record and serves as the ETag. Pure.
+// records have an `index`. The index increases with each change of the record and serves as the ETag. Pure.
 
 import type { TaskFailureCause, TaskState } from "../../contract/constants.ts";
 import type { VersionSource } from "../../contract/service-spec.ts";
@@ -52,7 +52,7 @@ export type Cluster = {
   readonly addressPool: string;
   /** Encryption of traffic between nodes (default: `wireguard`). Cannot be changed later. */
   readonly encryption?: "wireguard" | "off";
-  /** UDP port of the mesh on every node (default: DEFAULT_MESH_PORT). Cannot be changed later. */
+  /** UDP port of the mesh, the network between nodes (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
   /** The limits on the logs of removed containers (default: DEFAULT_LOG_RETENTION). */
   readonly logRetention?: LogRetention;
@@ -71,8 +71,8 @@ export type Cluster = {
    */
   readonly nodesUnreportedSinceRestore?: readonly string[];
   /**
-   * Set together with `nodesUnreportedSinceRestore`: the nodes that the backup lists as dead. They may have returned since with newer
-   * data, so they are awaited until a user confirms them dead again.
+   * Set together with `nodesUnreportedSinceRestore`: the nodes that the backup lists as dead. These nodes may have
+   * returned since with newer data, so the coordinator waits for them until a user confirms them dead again.
    */
   readonly deadInBackupNodeIds?: readonly NodeId[];
   /**
@@ -91,7 +91,7 @@ export type Cluster = {
   readonly notificationChannels?: readonly NotificationChannel[];
   /** Present while the ingress serves the dashboard. */
   readonly dashboard?: DashboardSettings;
-  /** What confined tokens may use in each stack. Sorted by stack. */
+  /** What an admin allows confined tokens (tokens restricted to some stacks) to use in each stack. Sorted by stack. */
   readonly stackGrants?: readonly StackGrants[];
   /** Sorted by name. Read it with `namedConfigsOf`. */
   readonly namedConfigs?: readonly NamedConfig[];
@@ -200,7 +200,10 @@ export type ServiceVersion = {
   };
   /** Set if the version was rebuilt from the tasks on the nodes when the coordinator was restored. */
   readonly isRebuiltFromTasks?: true;
-  /** Set if a confined token changed the stack while this version needed more grants. The planner never returns to it. */
+  /**
+   * Set if a confined token changed the stack while this version needed permissions beyond the stack's `stackGrants`.
+   * The planner never returns to this version.
+   */
   readonly lacksGrants?: true;
 };
 
@@ -237,7 +240,7 @@ export type Task = {
   /** The number of the job run that the task belongs to. Absent if the service is not a job. */
   readonly run?: number;
   readonly specVersion: number;
-  /** The value of `Service.force` when the task was created. */
+  /** The value of `Service.forceUpdateCount` when the task was created. */
   readonly forceUpdateCount: number;
   readonly desired: DesiredState;
   /** The reason for `desired`, such as "replaced: n2 is lost" or "scaled to 2". */
@@ -266,18 +269,18 @@ export type Task = {
    * id.
    */
   readonly generic?: GenericResourceIds;
-  /** Full names of the volumes that it mounts. */
+  /** Full names of the volumes that the task mounts. */
   readonly volumes: readonly string[];
   /** Load-balancing weight of the task's endpoint, 0–100. */
   readonly weight: number;
   /**
-   * The first phase of a planned stop: when the task was removed from the routes, and the first generation of routes
-   * without it.
+   * The first phase of a planned stop: when the task was removed from the routes, and the first generation (version
+   * number) of the routes without the task.
    */
   readonly deregistration?: { readonly startedAtMs: WallMs; readonly routesGeneration: number };
   /**
-   * The first generation of assignments that orders the task to stop. Set only for tasks with a task lease (a time
-   * limit for running without contact to the coordinator).
+   * The first generation (version number) of the node's task list that orders the task to stop. Set only for tasks with
+   * a task lease (a time limit for running without contact to the coordinator).
    */
   readonly stopGeneration?: number;
   /** For a task with a lease: the value of DAVIT_FENCING_TOKEN, which is set when the task is placed. */
@@ -373,7 +376,7 @@ export type Node = {
   /** Unique. Defaults to the host name at the time of the join, unless that is in use. */
   readonly name: string;
   readonly address: SshAddress;
-  /** Pinned at the join and checked strictly afterwards. An OpenSSH public key line: "type base64". */
+  /** Recorded when the node joins, and checked strictly afterwards. An OpenSSH public key line: "type base64". */
   readonly hostKey: string;
   /** Public JWK of the Ed25519 key that signs the agent's responses. The key is generated on the node. */
   readonly agentKey: string;
@@ -401,8 +404,8 @@ export type Node = {
   /** The node's /24 of the cluster's pool. */
   readonly subnet: string;
   /**
-   * The address at which other nodes reach its mesh, for a node behind NAT. Default: its `address` with the cluster's
-   * mesh port.
+   * The address to which other nodes send mesh traffic if this node is behind NAT. Default: the node's `address`
+   * with the cluster's mesh port.
    */
   readonly meshEndpoint?: MeshEndpoint;
   /** The resources that are reserved for the host and not given to tasks. */
@@ -414,8 +417,8 @@ export type Node = {
   readonly generic?: Readonly<Record<string, number | readonly string[]>>;
   readonly joinedAtMs: WallMs;
   /**
-   * Set by `confirm-dead` or removal. The node's tasks are replaced immediately, and it gets no new tasks until a user
-   * activates it.
+   * Set by `confirm-dead` or by the node's removal. The node's tasks are replaced immediately, and the node gets no new
+   * tasks until a user activates it.
    */
   readonly confirmedDeadAtMs?: WallMs;
 };
@@ -463,8 +466,8 @@ export type NodeStatus = {
   /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkError?: string;
   /**
-   * The watchdog that tasks with a lease need. `problem` says why it does not work, and `isTesting` that the agent's
-   * first test is still running. Absent if the agent is too old to have one.
+   * The state of the watchdog, which stops tasks whose lease has expired. `problem` says why the watchdog does not
+   * work. `isTesting` is set while the agent's first test of it runs. Absent if the agent is too old for a watchdog.
    */
   readonly watchdog?: { readonly problem?: string; readonly isTesting?: true };
   /** The node's active problems. Absent if there are none, or if the agent is too old to report them. */
@@ -500,11 +503,11 @@ export type Volume = VolumeSpec & {
    */
   readonly configuredByStack?: string;
   /**
-   * Set if this volume preserves the old data that an import or a restore replaced. It is the name of the volume that
-   * the data came from.
+   * Set if this volume preserves the old data that an import or a restore replaced. The value is the name of the
+   * volume that the data came from.
    */
   readonly originalName?: string;
-  /** Set if that old data is a second copy which was kept because the original volume had lost most of its data. */
+  /** Set if this volume preserves a second copy, because the volume `originalName` had lost most of its data. */
   readonly isKeptAfterDataLoss?: true;
   /** Set if the volume belongs to a preview (a stack deployed with --expires): the time at which it is deleted. */
   readonly expiresAtMs?: WallMs;
@@ -518,7 +521,7 @@ export type Volume = VolumeSpec & {
   readonly isDeclaredExternal?: true;
   /**
    * Set if agents refuse a Docker volume of this name with another driver or other options. Volumes from 0.2.0 and
-   * earlier lack it, because their tasks may depend on such a Docker volume.
+   * earlier lack this field, because their tasks may depend on such a Docker volume.
    */
   readonly checksDriver?: true;
   readonly id: VolumeId;
@@ -539,7 +542,7 @@ export type UserToken = {
   readonly role: Role;
   /** Restricts a deployer to one stack. For a confined token, it may be a pattern such as `shop-pr*`. */
   readonly stack?: string;
-  /** Set if the token sees and changes only its stacks, and can use only what these are granted. */
+  /** Set if the token sees and changes only its stacks, and can use only what `Cluster.stackGrants` allows them. */
   readonly confined?: true;
   readonly createdAtMs: WallMs;
   readonly expiresAtMs: WallMs;

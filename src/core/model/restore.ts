@@ -1,9 +1,9 @@
 // Defines the record of the last restore of the coordinator: the items that the nodes had but the backup lacks.
-// It is stored, because the nodes drop that data as soon as the restored coordinator connects. Types only.
+// The record is stored, because the nodes drop those items as soon as the restored coordinator connects. Types only.
 
 import type { ServiceId } from "./ids.ts";
 
-/** A service that is missing, or whose settings on the nodes were different. A deployment resolves it. */
+/** A service that the backup lacks, or whose settings on the nodes were different. A deployment clears the entry. */
 export type MissingService = {
   readonly kind: "service";
   readonly name: string;
@@ -32,7 +32,10 @@ export type RestoreRecord = {
   readonly backupTime?: string;
   /** Set if the restore was `davit takeover`. */
   readonly isTakeover?: true;
-  /** The node whose coordinator turned out to have worked alone. The changes that only it had are lost. */
+  /**
+   * The node whose coordinator `davit takeover` replaced, if that coordinator had kept working on its own. The changes
+   * that only that coordinator had are lost.
+   */
   readonly replacedCoordinator?: string;
   readonly missing: readonly MissingItem[];
   /** The services and jobs that had no running task, so the nodes could not confirm their version. */

@@ -1,5 +1,5 @@
 // Defines the record of a rollout, which is the change of a service from one version to another, and users' requests
-// for it. Only the control loop writes rollouts. Pure.
+// to pause, resume or promote a rollout. Only the control loop writes rollouts. Pure.
 
 import type { RolloutState } from "../../contract/constants.ts";
 import type { ServiceId, TaskId, WallMs } from "./ids.ts";
@@ -11,7 +11,7 @@ export type Rollout = {
   readonly id: ServiceId;
   readonly fromVersion?: number;
   readonly toVersion: number;
-  /** The service's counter of forced restarts. This is the value of the counter that the rollout applies. */
+  /** The value of the service's counter of forced restarts that this rollout applies. */
   readonly forceUpdateCount: number;
   readonly state: RolloutState;
   readonly startedAtMs: WallMs;
@@ -30,13 +30,13 @@ export type Rollout = {
   /** The number of unhealthy tasks when the rollout completed. Absent means 0. */
   readonly unhealthyCount?: number;
   /**
-   * `done` is the highest number of updated slots so far, `total` is the total number of slots, and `atMs` is when
-   * `done` last increased. The progress deadline is measured from `atMs`.
+   * `done` is the highest number of updated slots (replicas) so far, `total` is the total number of slots, and `atMs`
+   * is when `done` last increased. The progress deadline is measured from `atMs`.
    */
   readonly progress?: { readonly done: number; readonly total: number; readonly atMs: WallMs };
-  /** Since when all canary or blue-green preview tasks have been continuously healthy. */
+  /** Since when all new tasks of a canary or blue-green update have been continuously healthy. */
   readonly healthySinceMs?: WallMs;
-  /** When the canary or preview phase ended with a promotion. */
+  /** When the new tasks of a canary or blue-green update were promoted (accepted), which ended their trial. */
   readonly promotedAtMs?: WallMs;
   /** Set while paused: the previous state, the time of the pause, and whether a user paused it. */
   readonly paused?: { readonly previousState: RolloutState; readonly atMs: WallMs; readonly isManual: boolean };

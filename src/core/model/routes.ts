@@ -1,7 +1,7 @@
 // Defines routes: the network configuration that a node needs to reach, resolve, load-balance and isolate all tasks of
 // the cluster. Routes consist of sections, and each section has a content hash. Every node gets the same sections.
 // Routes are versioned in the same way as a node's task assignments: by epoch (one run of the coordinator process) and
-// generation. Pure.
+// generation (a version number). Pure.
 
 import type { NodeId, ServiceId, TaskId } from "./ids.ts";
 import type { PublishedPort } from "./published-port.ts";
@@ -31,8 +31,8 @@ export type MeshNode = {
   readonly nodeId: NodeId;
   readonly name: string;
   /**
-   * The index of the node's subnet in the pool, 1–254. It is the last byte of its mesh address. Firewall marks and link
-   * addresses are derived from it.
+   * The index of the node's subnet in the pool, 1–254. This number is the last byte of the node's mesh address.
+   * Firewall marks and link addresses are derived from the number.
    */
   readonly number: number;
   readonly subnet: string;
@@ -142,7 +142,7 @@ export type CertificateRoutes = {
   readonly kind: "certificate";
   /** The host name, or the name that the user chose. */
   readonly name: string;
-  /** The host names that it is served for, such as `shop.example.com` or `*.example.com`. */
+  /** The host names that the certificate is served for, such as `shop.example.com` or `*.example.com`. */
   readonly hosts: readonly string[];
   /** PEM of the certificate, its chain, and its private key. */
   readonly pem: string;

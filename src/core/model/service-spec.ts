@@ -14,9 +14,9 @@ export {
 
 export const MAX_PRIORITY = 1_000;
 /**
- * The default time that a task must run before it counts as ready. If a task uses this default and has a known port, it
- * is instead ready as soon as it listens. The value is part of the hash of a service's task template, so it must not
- * change.
+ * The default time that a task must run before it counts as ready. If a task uses this default and has a known port,
+ * the task is instead ready as soon as it listens. This value must not change, because it is part of the hash of a
+ * service's task template.
  */
 export const DEFAULT_SETTLE_MS = 1_000;
 /** The default time that open connections may continue when a task stops. */

@@ -84,7 +84,7 @@ export function nodeNumber(pool: Cidr, subnet: string): number {
   return (parseCidr(subnet).base - pool.base) / 2 ** (32 - NODE_SUBNET_BITS);
 }
 
-/** Returns a node's address on the mesh. It is in subnet 0 of the pool, which no node gets. */
+/** Returns a node's address on the mesh (the network between nodes). The address is in subnet 0, which no node gets. */
 export function meshAddress(pool: Cidr, subnet: string): string {
   return renderAddress(pool.base + nodeNumber(pool, subnet));
 }

@@ -91,14 +91,14 @@ export type FailedBackups = {
   readonly lastCompleteSnapshotId?: string | undefined;
   /** The period in which backups have failed since that snapshot. */
   readonly span?: TimeSpan | undefined;
-  /** The IDs of incomplete snapshots from before `lastCompleteSnapshotId` that are not yet tagged as incomplete in the repository. */
+  /** The IDs of incomplete snapshots before `lastCompleteSnapshotId` that still lack their tag in the repository. */
   readonly untaggedSnapshotIds: readonly string[];
 };
 
 /** A complete snapshot, and the total size of its files. */
 export type SnapshotSize = { readonly snapshot: string; readonly bytes: number };
 
-/** Identifies the data that a backup was made of. `generation` is that of the volume's pin. */
+/** Identifies the data that a backup was made of. `generation` is the data's version in its `VolumePin`. */
 export type DataOrigin = { readonly nodeId: NodeId; readonly generation?: string };
 
 /** The backups of data that is no longer in use: `snapshot`, which was made at `untilMs`, and all older ones. */
@@ -132,19 +132,19 @@ export type VolumeBackup = {
     readonly warnings?: readonly string[];
     /** The number of regular files. Absent if the agent did not count them. */
     readonly files?: number;
-    /** Set if nearly all files were deleted or rewritten between the backup before this one and this one. */
+    /** Set if nearly all files were deleted or rewritten since the previous backup. */
     readonly isRewritten?: true;
     readonly origin?: DataOrigin;
-    /** Set if the node in `origin` has noted the snapshot beside the data. */
+    /** Set if the node in `origin` has saved a note about this snapshot next to the volume's data. */
     readonly isNotedOnNode?: true;
-    /** Set if the repository has a random password of davit 0.2.0, and the derived default password opens it too. */
+    /** Set if two passwords open the repository: a random one from davit 0.2.0, and the derived default password. */
     readonly hasSecondPassword?: true;
   };
   /** The backups that the retention policy does not remove, in the repository of `lastBackup`. */
   readonly keptBackups?: KeptBackups;
   /**
-   * The last backup before the volume lost most of its data. While it is set, the retention policy removes nothing.
-   * A forced backup or a restore clears it.
+   * The last backup before the volume lost most of its data. While this field is set, the retention policy removes
+   * nothing. A forced backup or a restore clears the field.
    */
   readonly lastBackupBeforeDataLoss?: SnapshotSize;
   /**

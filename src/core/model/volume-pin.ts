@@ -13,8 +13,9 @@ export type VolumePin = {
   /** The nodes that the volume is pinned to. May include a removed node whose host still has the data. */
   readonly nodeIds: readonly NodeId[];
   /**
-   * Set once a global service has mounted the volume: those of `nodeIds` that have the data of the other services. There
-   * are several only if these services ran on several nodes under davit 0.2.0.
+   * The nodes in `nodeIds` that have the data of the non-global services. Those services are "tied" to these nodes.
+   * Set once a global service has mounted the volume, because a global service has separate data on each node.
+   * The list has several nodes only if the non-global services ran on several nodes under davit 0.2.0.
    */
   readonly tiedNodeIds?: readonly NodeId[];
   /**
@@ -40,11 +41,12 @@ export type VolumePin = {
    */
   readonly staleUsedAtMs?: Readonly<Record<string, number>>;
   /**
-   * The nodes that have reported a history for their current data. If their volume later has no history file, Docker has
-   * created it again. Without this field, such a volume is data of davit 0.2.0, or data that a user has supplied.
+   * The nodes that have reported a history for their current data. If the volume on such a node later has no history
+   * file, the volume was deleted and Docker has created it again. On other nodes, a volume without a history file
+   * holds data of davit 0.2.0, or data that a user has supplied.
    */
   readonly historyNodeIds?: readonly NodeId[];
-  /** For a volume of a global service: those of `createdOnNodeIds` that no longer have it. */
+  /** For a volume of a global service: the nodes in `createdOnNodeIds` that no longer have the volume. */
   readonly missingOnNodeIds?: readonly NodeId[];
   /** Set if the volume no longer exists on the node where it was created. */
   readonly isMissing?: true;
@@ -65,8 +67,8 @@ export type VolumePin = {
 export type DataConflict = {
   /**
    * `diverged`: several copies may have been written, so a user must choose. `missing`: a node that has not answered may
-   * have newer data. `untied`: a global service has data on several nodes, and a user must say which one has the data of
-   * the other services.
+   * have newer data. `untied`: a global service has data on several nodes, and a user must say which node has the data
+   * of the non-global services.
    */
   readonly kind: "diverged" | "missing" | "untied";
   /** The names of the nodes involved in the conflict. */
@@ -88,11 +90,11 @@ export type UnreportedHost = {
   readonly hasJoinedAfterBackup?: true;
 };
 
-/** A volume that was removed without its data. `nodeIds` lists the nodes that have data, those with the newest first. */
+/** A removed volume whose data was left on the nodes. `nodeIds` lists those nodes, with the newest data first. */
 export type RemovedVolumeWithData = {
   readonly name: string;
   readonly stack?: string;
   readonly nodeIds: readonly NodeId[];
-  /** Set if it had a driver or driver options. Docker keeps them, whatever a later volume of that name declares. */
+  /** Set if the volume had a driver or driver options. Docker applies them to any later volume of that name. */
   readonly hasDriverSettings?: true;
 };

@@ -21,7 +21,7 @@ export type VolumeTransfer = {
   readonly undoFromVolume?: string;
   /** With `undoFromVolume`: the node that had the volume's current data when the transfer was requested. */
   readonly replacedNodeId?: NodeId;
-  /** Set if the transfer puts an empty volume in the place of an old copy, for `davit volume forget`. */
+  /** Set if the transfer replaces an outdated copy with an empty volume, for `davit volume forget`. */
   readonly replacesWithEmptyVolume?: true;
   readonly startedAtMs: number;
   /**
@@ -36,8 +36,8 @@ export type VolumeTransfer = {
 };
 
 /**
- * A move or a first sync of a volume replica that has ended, and whose staging volumes on the node `to` still have to
- * become replaced data.
+ * A move, or the first sync of a volume replica (a standby copy), that ended before it was complete. Its data is still
+ * in temporary staging volumes on the node `to`. davit has yet to save that data as separate volumes ("replaced data").
  */
 export type UnfinishedMove = Pick<VolumeTransfer, "id" | "volumeIds" | "to"> & {
   /** Absent means "incoming", as for a move. */

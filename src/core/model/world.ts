@@ -13,7 +13,7 @@ export type MutableState = { readonly [Kind in RecordKind]: Map<string, RecordKi
 
 /** A node's current reachability as the coordinator sees it. Computed by core/lease and never stored. */
 export type Presence =
-  /** Connected, with a valid lease. */
+  /** Connected, with a valid lease. A lease is the node's right to run its tasks, and heartbeats renew it. */
   | "ready"
   /**
    * Not responding, but not lost yet: its lease is still valid, it is being probed through another node, or failover is
@@ -31,7 +31,7 @@ export type NodeMetrics = {
   readonly diskTotalBytes: number;
 };
 
-/** The generations of routes and assignments that a node has applied. */
+/** The generations (versions) of the routes and of the assignments (the tasks to run) that a node has applied. */
 export type AppliedGenerations = {
   /** The generation of routes that the node has applied. A planned task stop waits for routes that omit the task. */
   readonly routesApplied: number;

@@ -1,5 +1,5 @@
 // Checks and parses the address of a notification channel. Every address is one URL, which contains all that the
-// channel needs. It is a secret, so no error quotes any part of it. Pure.
+// channel needs. The address is a secret, so no error quotes any part of it. Pure.
 
 import type { NotificationChannelKind } from "../../contract/constants.ts";
 import { DavitError } from "../model/errors.ts";

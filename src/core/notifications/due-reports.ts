@@ -1,6 +1,7 @@
 // Decides which ongoing and resolved problems are due for a notification. The rules prevent false alarms and floods:
-// a problem must last, the consequences of a node's problem are listed under it, and a problem that comes and goes is
-// reported at most three times an hour. The rules read only typed fields, never message texts. Pure.
+// a problem must last for a while, problems that a node's problem causes (its consequences) are listed under that
+// problem, and a problem that comes and goes (is flapping) is reported at most three times an hour. The rules read only
+// typed fields, never message texts. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import { HOUR_MS, MINUTE_MS, durationWithoutNodeFailureMs, type TrackedProblem } from "./tracked-problems.ts";
@@ -29,7 +30,7 @@ const FLAPPING_RESOLVED_DELAY_MS = 10 * MINUTE_MS;
 const MIN_FLAPPING_OCCURRENCES = 3;
 /** A flapping problem that lasts this long without a break is reported as a lasting one. */
 const FLAPPING_BECOMES_LASTING_MS = 5 * MINUTE_MS;
-/** How long flapping stays due after an occurrence. It covers the time in which reports are gathered. */
+/** How long a flapping report stays due after an occurrence. This covers the wait for more reports to send with it. */
 const FLAPPING_REPORT_WINDOW_MS = 20_000;
 const MAX_REPORTS_PER_HOUR = 3;
 const REMINDER_INTERVAL_MS = 24 * HOUR_MS;
@@ -40,7 +41,7 @@ type ReportKind = "new" | "flapping" | "changed" | "reminder" | "resolved";
 export type Report = {
   readonly kind: ReportKind;
   readonly entry: TrackedProblem;
-  /** For a node's problem: the problems that it causes. If it is resolved, those that have ended with it. */
+  /** The problems that a node's problem causes. In a "resolved" report, only those that have ended too. */
   readonly consequences: readonly TrackedProblem[];
 };
 
@@ -78,7 +79,7 @@ function findCauses(tracked: readonly TrackedProblem[]): ReadonlyMap<string, Tra
   return new Map(candidates.toReversed().map((entry) => [entry.problem.subject.id, entry]));
 }
 
-/** A problem that has lasted without a node's failure has its own cause, even if its node then fails as well. */
+/** A problem that persisted while no node failure explained it has its own cause, even if its node fails later. */
 function hasPersistedIndependently(entry: TrackedProblem, nowMs: number): boolean {
   return entry.isPresent && durationWithoutNodeFailureMs(entry, nowMs) >= DEFAULT_DELAY_MS;
 }
@@ -93,7 +94,7 @@ function isUnreportedErrorConsequence(
   );
 }
 
-/** A user who has confirmed that a node is dead knows about it. */
+/** A node that is confirmed dead needs no report, because the user who confirmed that already knows. */
 function isMuted({ problem }: TrackedProblem): boolean {
   return problem.kind === "node_down" && problem.presence === "confirmed dead";
 }

@@ -1,4 +1,4 @@
-// Marks a message that reaches its channel late, so that nobody acts on a problem that is long over. Pure.
+// Marks a notification that is delivered late, so that nobody acts on a problem that is long over. Pure.
 
 import { formatTime, type Message, senderPrefix } from "./message.ts";
 import type { NotificationState } from "./plan-notifications.ts";

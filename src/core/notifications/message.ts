@@ -1,5 +1,5 @@
-// Writes the message for a list of reports. It is plain text and fits every channel, so all channels get the same
-// text. A last line says how many reports did not fit. Pure.
+// Writes the notification message for a list of problem reports. The message is plain text and fits every channel (such
+// as Discord or a webhook), so all channels get the same text. A last line says how many reports did not fit. Pure.
 
 import type { NotificationView } from "../../contract/notifications.ts";
 import type { FailureCause } from "../../contract/services.ts";
@@ -35,7 +35,7 @@ const CAUSES_WITH_OUTPUT: ReadonlySet<FailureCause> = new Set([
   "update_paused",
 ]);
 
-/** A problem as programs get it in the body of a webhook. */
+/** A problem as it appears in the body of a webhook request. */
 type ProblemUpdate = Pick<ClusterProblem, "id" | "kind" | "severity" | "subject" | "summary" | "reason" | "remedy"> & {
   readonly status: Report["kind"];
   readonly startedAt: string;

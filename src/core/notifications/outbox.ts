@@ -1,5 +1,6 @@
-// Keeps the latest messages with their delivery to each channel, and decides when to try again. A channel gets its
-// messages in order, so a "resolved" message never arrives before the report of its problem. Pure.
+// Tracks the latest notification messages and their delivery to each channel (a destination, such as a webhook), and
+// decides when to retry. A channel gets its messages in order, so a "resolved" message never arrives before the report
+// of its problem. Pure.
 
 import type { NotificationChannelView, NotificationView } from "../../contract/notifications.ts";
 import type { NotificationChannel } from "../model/notification-channel.ts";
@@ -12,14 +13,14 @@ const MAX_PENDING_MS = 24 * HOUR_MS;
 /** The waits after consecutive failures. The last one repeats. */
 const RETRY_DELAYS_MS = [5_000, 15_000, 30_000, MINUTE_MS, 2 * MINUTE_MS, 5 * MINUTE_MS];
 const MAX_RETRY_AFTER_MS = HOUR_MS;
-/** The wait between two messages to a channel. It is the slowest rate of all channels, that of ntfy.sh. */
+/** The wait between two messages to a channel. It fits ntfy.sh, which has the strictest rate limit. */
 const MESSAGE_INTERVAL_MS = 5_000;
 const PING_INTERVAL_MS = MINUTE_MS;
 /** A channel counts as failing after this many failures in a row. Earlier failures are retried within seconds. */
 const FAILURE_THRESHOLD = 3;
 
 export type SendFailure = {
-  /** Never contains the address, or text from the receiver, which may repeat the address. */
+  /** Never contains the channel's address. Also contains no text from the receiver, which may repeat the address. */
   readonly reason: string;
   /** How long the receiver asks davit to wait. */
   readonly retryAfterMs?: number | undefined;
@@ -79,7 +80,7 @@ export function enqueue(
   return { ...outbox, entries: [...kept, { message, queuedMs: nowMs, deliveries }] };
 }
 
-/** Gives up on deliveries that are too old or whose channel was removed, and forgets removed channels. */
+/** Gives up on deliveries that are too old or whose channel was removed, and drops the health of removed channels. */
 export function expireDeliveries(outbox: Outbox, channels: readonly NotificationChannel[], nowMs: number): Outbox {
   const messageChannelNames = new Set(channels.filter(({ kind }) => kind !== "ping").map(({ name }) => name));
   const entries = outbox.entries.map((entry) =>

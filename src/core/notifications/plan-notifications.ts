@@ -1,6 +1,6 @@
-// Defines the stored state of notifications, and advances it by one observation of the cluster's problems. Reports that
-// become due at about the same time share one message. Also checks the control loop's health, which decides whether
-// "ping" channels get their heartbeat. Pure.
+// Defines the stored state of notifications, and computes the next state from the cluster's current problems. Reports
+// that become due at about the same time share one message. Also checks whether the control loop works, because "ping"
+// channels get their heartbeat only then. Pure.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { NotificationChannel } from "../model/notification-channel.ts";
@@ -39,7 +39,7 @@ export function planNotifications(
   const { nowMs } = observation;
   const outbox = expireDeliveries(state.outbox, channels, nowMs);
   const messageChannels = channels.filter(({ kind }) => kind !== "ping");
-  // Nothing counts as reported without a channel, so the first channel learns of the problems that exist already.
+  // While there is no channel, no problem counts as reported. So the first channel is told about existing problems.
   if (messageChannels.length === 0) return { nowMs, tracked: [], outbox };
   const tracked = trackProblems(state.tracked, observation);
   const reports = dueReports(tracked, nowMs);
@@ -47,7 +47,7 @@ export function planNotifications(
   if (reports.length === 0) return { nowMs, tracked, lastMessageMs, outbox };
   if (nowMs - dueSinceMs < BATCH_WINDOW_MS || nowMs - (lastMessageMs ?? -Infinity) < MIN_MESSAGE_INTERVAL_MS)
     return { nowMs, tracked, dueSinceMs, lastMessageMs, outbox };
-  // Skip a channel if the message is only about its own failure: it would arrive only after the channel has recovered.
+  // Skip a channel if the message is only about that channel's failure. The message would arrive only after recovery.
   const areAllReportsAbout = ({ name }: NotificationChannel): boolean =>
     reports.every(({ entry: { problem } }) => problem.subject.kind === "channel" && problem.subject.name === name);
   const recipients = messageChannels.filter((channel) => !areAllReportsAbout(channel));

@@ -8,7 +8,7 @@ import type { ClusterProblem } from "../../contract/status.ts";
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
-/** Short occurrences of a problem are counted over this time. */
+/** Short occurrences of a problem are counted within a window of this length. */
 const OCCURRENCE_WINDOW_MS = 30 * MINUTE_MS;
 /** Limits the size of an entry. This many occurrences are enough to detect flapping. */
 const MAX_OCCURRENCES = 20;
@@ -35,7 +35,7 @@ export type TrackedProblem = {
   readonly occurrences: readonly { readonly endedMs: number; readonly durationMs: number }[];
   /** Set from the first message about the problem until the message about its end. */
   readonly reported?: SentReport | undefined;
-  /** When its beginning or its end was reported in the last hour. */
+  /** The times in the last hour at which davit reported the problem's beginning or end. */
   readonly recentReportsMs: readonly number[];
 };
 
@@ -118,7 +118,7 @@ export function durationWithoutNodeFailureMs({ sinceMs, causedSinceMs }: Tracked
 function markAbsent(entry: TrackedProblem, { nowMs, now, problems }: Observation): TrackedProblem {
   if (!entry.isPresent) return entry;
   const durationMs = durationWithoutNodeFailureMs(entry, nowMs);
-  // An occurrence is not recorded here if a node's failure caused all of it. It counts as that node's problem.
+  // If a node's failure caused the whole occurrence, it counts as that node's problem and is not recorded here.
   const newOccurrences =
     durationMs > 0 && !isSideEffect(entry.problem, durationMs, problems) ? [{ endedMs: nowMs, durationMs }] : [];
   const occurrences = [...entry.occurrences, ...newOccurrences].slice(-MAX_OCCURRENCES);

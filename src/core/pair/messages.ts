@@ -1,6 +1,7 @@
-// Defines the messages between the two members of a pair. The primary sends requests, one at a time on each of two
-// streams: one for heartbeats and one for data. Each request gets one reply with the same `seq`. A standby may be newer
-// than its primary, so the serialized names must never change.
+// Defines the messages between the two members of a pair: the primary coordinator and its standby. There are two
+// streams, one for heartbeats and one for data. The primary sends one request at a time on each stream. Each request
+// gets one reply with the same `seq`. A standby may be newer than its primary, so the serialized names must never
+// change. A `head` says how far a member's database has been written. The witness is the agent that breaks ties.
 
 import type { NodeId } from "../model/ids.ts";
 import type { EpochHistory } from "../model/lease.ts";
@@ -42,7 +43,7 @@ export type PairRequestBody =
   | DataPart
   /** Asks what the standby has on its disk. */
   | { readonly type: "head" }
-  /** The sender has stepped down as primary. `given` lists the votes on its disk that it granted to the standby. */
+  /** The sender has stepped down as primary. `given` lists the sender's stored votes for the standby. */
   | { readonly type: "handOver"; readonly given: readonly string[] };
 
 /** `to` is the member that the sender means to reach. */
@@ -57,7 +58,7 @@ export type HeartbeatReply = {
   /** The newest schema that this member's davit can open. */
   readonly newestSchema: number;
   readonly reach: NodeReachability;
-  /** The epochs of a member that `davit takeover` has overruled. Nodes may have accepted them. */
+  /** The epochs (start numbers) of a member that `davit takeover` has replaced. Nodes may have accepted them. */
   readonly epochs?: EpochHistory;
 };
 

@@ -1,5 +1,6 @@
-// Defines the replicated record of a pair (a primary coordinator and its standby), and the rules that compare two
-// members' data. docs/internals.md explains the protocol. Pure.
+// Defines the replicated record of a pair (a primary coordinator and its standby), and the rules that compare the
+// data of these two members. The witness is the node that breaks ties between them. docs/internals.md explains the
+// protocol. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 
@@ -16,7 +17,7 @@ export type PairRecord = {
   readonly term: number;
   readonly primary: NodeId;
   readonly standby: NodeId;
-  /** None: the primary is alone. One: the members are paired. Two: the first is being replaced by the second. */
+  /** With no vote, the primary is alone. With one, the members are paired. With two, the second replaces the first. */
   readonly votes: readonly Vote[];
   /** The witness that the user chose. While it is unreachable, another node acts as the witness. */
   readonly preferredWitness?: NodeId;
@@ -26,11 +27,11 @@ export type PairRecord = {
 
 /** Describes the newest write in a member's database. */
 export type DatabaseHead = {
-  /** Absent without a standby, and on a new standby before its first copy. */
+  /** The pair record. Absent without a standby, and on a new standby until it has received the database. */
   readonly row?: PairRecord;
   /** Counts the writes since the pair record was created. */
   readonly position: number;
-  /** The nonce of the newest epoch. It tells two histories with the same position apart. */
+  /** The nonce of the newest epoch (coordinator start). It distinguishes two histories with the same position. */
   readonly epochNonce: string;
   readonly schema: number;
 };
@@ -40,7 +41,7 @@ export type MemberIdentity = { readonly pair: string; readonly node: NodeId };
 export const MEMBER_FILE = "member.json";
 
 export const PAIR_HEARTBEAT_MS = 500;
-/** The duration of the primary's lease, counted from the sending of a heartbeat that the standby answered. */
+/** How long the primary may act (its lease) after it has sent a heartbeat that the standby answered. */
 export const PRIMARY_LEASE_MS = 4_000;
 /** The standby requests the votes after this long without a heartbeat: the lease plus a margin for clock drift. */
 export const STANDBY_WAIT_MS = 4_100;
@@ -111,7 +112,7 @@ export function acceptsData(localData: DatabaseHead, sent: DatabaseHead): boolea
 
 /**
  * Why a primary must stop acting. `replaced`: the other member has a higher term. `tie`: both were forced to the same
- * term. `behind`: its standby has writes that it lacks, so its own data was reverted to an older state.
+ * term. `behind`: the standby has writes that the primary lacks, so the primary's data was reverted to an older state.
  */
 export type StepDownReason = "replaced" | "tie" | "behind";
 
@@ -122,12 +123,12 @@ export function stepDownReason(localData: DatabaseHead, other: DatabaseHead): St
   return other.row.term > localData.row.term || other.position > localData.position ? "behind" : undefined;
 }
 
-/** Whether `localData` is from a term before a `davit takeover`. It may then have changes and epochs that `winner` lacks. */
+/** Whether `localData` is from a term before a `davit takeover`. It may have changes and epochs that `winner` lacks. */
 export function isSupersededByTakeover(localData: DatabaseHead, winner: DatabaseHead): boolean {
   return localData.row !== undefined && localData.row.term < (winner.row?.forcedTerm ?? 0);
 }
 
-/** Whether the member with `loser` was the primary without its standby, until a `davit takeover` replaced it. */
+/** Whether the member whose data is `loser` was the primary without a standby until `davit takeover` replaced it. */
 export function hasWorkedAloneUnseen(loser: DatabaseHead, winner: DatabaseHead): boolean {
   return isSupersededByTakeover(loser, winner) && !isPaired(loser.row) && loser.row?.primary === winner.row?.standby;
 }

@@ -5,7 +5,7 @@ export type StandbySetup = {
   readonly clusterId: string;
   /** The content of `secret.key`, in base64. */
   readonly secretKey: string;
-  /** The content of MEMBER_FILE. */
+  /** The content of MEMBER_FILE, which names the standby's node and its pair (the primary and the standby). */
   readonly memberText: string;
   /** The primary's options of `davit up`, by flag. */
   readonly options: Readonly<Record<string, string>>;
@@ -21,5 +21,8 @@ export type StandbySetupResult = {
 
 export type StandbyRemoval = { readonly pair: string };
 
-/** The last line of the output of `rm`, as JSON. `keptDataDir` has other data than this standby's, so nothing was changed. */
+/**
+ * The last line of the output of `rm`, as JSON. `keptDataDir` is set if that data folder does not belong to this
+ * standby. The command has then changed nothing.
+ */
 export type StandbyRemovalResult = { readonly keptDataDir?: string };

@@ -1,6 +1,9 @@
-// Describes the state of a pair (a primary coordinator and its standby) for users: whether it is protected against
-// the failure of a member, and otherwise why not and which command helps. It is protected while both members have the
-// pair record and can reach the witness (a third node that breaks ties), and neither has claimed its vote. Pure.
+// Describes the state of a pair (a primary coordinator and its standby) for users: whether the pair survives the
+// failure of either member ("protected"), and otherwise why not and which command helps. A pair is protected while:
+// - both members have the pair record, which names the primary,
+// - both members can reach the witness, a third node that breaks ties, and
+// - neither member has claimed the witness's vote.
+// Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { PairRecord } from "./pair-record.ts";
@@ -39,13 +42,13 @@ export type PairProblemCause = { readonly kind: PairProblemKind; readonly detail
 export type PairProblem = { readonly kind: PairProblemKind; readonly message: string; readonly command?: string };
 
 export type PairStatus = {
-  /** `single`: there is no standby. `standby`: it receives heartbeats. `waiting`: it knows no acting primary. */
+  /** `single`: there is no standby. `standby`: this member gets heartbeats. `waiting`: it knows no acting primary. */
   readonly role: "single" | "primary" | "standby" | "waiting";
   readonly self?: NodeId;
   readonly pairRecord?: PairRecord;
-  /** Each acknowledged change is on both disks. */
+  /** True if each acknowledged change is on the disks of both members. */
   readonly isPaired: boolean;
-  /** The pair survives the failure of either member. Only the primary knows this; a standby always says false. */
+  /** True if the pair survives the failure of either member. Only the primary knows; a standby always says false. */
   readonly isProtected: boolean;
   /** The third node that has the newest vote. */
   readonly witness?: NodeId;
@@ -120,7 +123,7 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
 /** A primary, a standby and a witness. */
 const MIN_NODES_FOR_WITNESS = 3;
 
-/** Whether this problem is only that two machines cannot have a witness. For them it is the best state. */
+/** Whether the problem is a missing witness in a cluster that is too small to have one. Nothing can be fixed then. */
 export function isUnavoidable(problem: { readonly kind: string } | undefined, nodeCount: number): boolean {
   return problem?.kind === "no_witness" && nodeCount < MIN_NODES_FOR_WITNESS;
 }

@@ -1,18 +1,19 @@
-// Stores the votes of a witness, the tie-breaker between the primary and the standby coordinator. Each vote is granted
-// once, durably, to the first coordinator that asks. An unknown vote is refused, so a witness that loses its file can
-// block a takeover but never allow two. The witness is an agent, or the primary itself if there is no third node.
+// Stores the votes of a witness, the tie-breaker between the primary and the standby coordinator. The witness gives
+// each vote to the first coordinator that asks, and records that on disk. It refuses a vote that it does not know. So a
+// witness that loses its file can block a takeover, but can never give one vote to both coordinators. The witness is an
+// agent, or the primary itself if there is no third node.
 
 import { SerialQueue } from "../model/serial-queue.ts";
 
 export const VOTES_FILE = "votes.json";
-/** Only the newest two votes can be in use (see `PairRecord.votes`). This many still fit into one disk sector. */
+/** Only the newest two votes can be in use (see `PairRecord.votes`). Six votes still fit into one disk sector. */
 const MAX_STORED_VOTES = 6;
 
-/** `holder` is the member that has the vote. It is absent while the vote is free. */
+/** `holder` is the coordinator that has the vote. The field is absent while the vote is free. */
 export type StoredVote = { readonly id: string; readonly holder?: string };
 
 export type VoteAction =
-  /** The witness chooses the id, so that no late request can bring a forgotten vote back. */
+  /** The witness chooses the id, so that no late request can recreate a vote that the witness has dropped. */
   | { readonly kind: "create" }
   | { readonly kind: "check"; readonly id: string }
   | { readonly kind: "take"; readonly id: string; readonly member: string };

@@ -1,6 +1,6 @@
-// Chooses the witness: the node that stores the tie-breaking vote of a primary and its standby. The choice depends on
-// which nodes both can reach. A vote is replaced in two writes: first the pair's record lists the old and the new vote,
-// then only the new one. Pure.
+// Chooses the witness: the node that stores the vote that breaks a tie between the primary and the standby coordinator
+// (the members of the pair). The choice depends on which nodes both members can reach. A vote is replaced in two
+// writes: first the pair's record lists the old and the new vote, then only the new one. Pure.
 
 import type { NodeId } from "../model/ids.ts";
 import type { PairRecord } from "./pair-record.ts";
@@ -19,13 +19,13 @@ export type WitnessChoiceInput = {
   readonly pairRecord: PairRecord;
   readonly primary: NodeReachability;
   readonly standby: NodeReachability;
-  /** The witness has already granted the newest vote, or has no record of that vote. */
+  /** The witness has already given the newest vote to a member, or has no record of that vote. */
   readonly isVoteUnusable: boolean;
 };
 
 export type VoteStep = { readonly kind: "dropOld" } | { readonly kind: "create"; readonly witness: NodeId };
 
-/** Returns the next change of the votes, if one is needed. Call it only when the standby has confirmed `pairRecord`. */
+/** Returns the next change of the votes, if one is needed. Call only after the standby has confirmed `pairRecord`. */
 export function nextVoteStep(input: WitnessChoiceInput): VoteStep | undefined {
   const { pairRecord, primary, standby, isVoteUnusable } = input;
   if (pairRecord.votes.length > 1) return { kind: "dropOld" };

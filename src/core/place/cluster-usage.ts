@@ -93,7 +93,7 @@ export class ClusterUsage {
     return this.#nodesByService.get(id) ?? [];
   }
 
-  /** Returns the tasks that a slot had before this plan. */
+  /** Returns the tasks that a slot (one replica of a service) had before this plan. */
   tasksInSlot(id: ServiceId, slot: number): readonly Task[] {
     this.#tasksBySlot ??= Map.groupBy(this.#state.task.values(), (task) => `${task.serviceId}/${task.slot}`);
     return this.#tasksBySlot.get(`${id}/${slot}`) ?? [];
@@ -139,7 +139,7 @@ export class ClusterUsage {
       usage.generic.set(kind, (usage.generic.get(kind) ?? 0) + amount);
   }
 
-  /** Reserves quarantined addresses, because some node may still route to them. */
+  /** Reserves quarantined addresses: they were released, but some node may still route to them. */
   #reserveQuarantinedAddresses(): void {
     const bySubnet = new Map([...this.#usages.values()].map((usage) => [subnetPrefixOf(usage.node.subnet), usage]));
     for (const { id, generation = Infinity } of this.#state.quarantinedAddress.values()) {
@@ -152,7 +152,7 @@ export class ClusterUsage {
 
   /**
    * Allocates a task's resources on its node. If the task has already released its resources, only its address is
-   * recorded, so that it is not reused too soon.
+   * recorded, so that the address is not reused too soon.
    */
   allocate(task: Task, nodeId: NodeId): void {
     const usage = this.#usages.get(nodeId);

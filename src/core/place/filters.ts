@@ -107,8 +107,8 @@ function checkEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterF
 }
 
 /**
- * A task with a pinned volume can run only on a node with the volume's data. A global service has a separate volume on
- * each node.
+ * A task with a local volume can run only on a node that has the volume's data. The volume's pin records those nodes.
+ * A global service has a separate volume on each node.
  */
 function checkVolumes(
   { world, cluster, request, pins, deletions, volumeLocks }: SchedulingContext,

@@ -10,8 +10,8 @@ import { parseCidr, renderAddress } from "../model/subnets.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
- * Both tasks and quarantine records reserve an address. `lastAssignedAtMs` is the creation time of the newest task
- * that has had the address.
+ * Both tasks and quarantine records reserve an address. A quarantine record blocks the address of a former task while
+ * nodes may still route to it. `lastAssignedAtMs` is the creation time of the newest task that has had the address.
  */
 type AddressUsage = { readonly reservationCount: number; readonly lastAssignedAtMs: number };
 
@@ -51,14 +51,15 @@ export type NodeUsage = {
   usedAddressCount: number;
   /**
    * Quarantined addresses have no task, but some node may still route to them. Each address maps to the first
-   * generation (version) of the routes that no longer contains it.
+   * generation (version) of the routes that no longer contains the address.
    */
   readonly quarantinedAddresses: Map<string, number>;
 };
 
 /**
- * A volume that is tied to the nodes that hold its data, plus the nodes with stale data. A new volume has no node until
- * the first task that uses it is placed.
+ * A volume whose data is on the local disks of `nodeIds`, so that its tasks must run there. A new volume has no node
+ * until the first task that uses it is placed. If a global service also mounts the volume, `tiedNodeIds` are the nodes
+ * whose data the non-global services use. `staleNodeIds` have outdated data.
  */
 export type PinnedVolume = {
   readonly volume: Volume;

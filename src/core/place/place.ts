@@ -48,8 +48,8 @@ export function place(world: World, cluster: ClusterUsage, nowMs: number, reques
 const CONNECTING_REASON = `more nodes may connect within ${LEASE_MS / 1_000} s, and otherwise the first node would get all tasks`;
 
 /**
- * Whether possibly eligible nodes are about to connect. Placement waits for them, or the first node to connect would
- * get all waiting tasks.
+ * Whether possibly eligible nodes are about to connect. Placement waits for those nodes. Otherwise the first node to
+ * connect would get all waiting tasks.
  */
 function shouldWaitForNodes(context: SchedulingContext): boolean {
   if ((context.world.connecting?.size ?? 0) === 0) return false;
@@ -85,8 +85,8 @@ function allocationOn(usage: NodeUsage, { world, request }: SchedulingContext): 
 }
 
 /**
- * Finds a node where stopping lower-priority tasks makes room for this one, and reserves the resources there. Returns
- * undefined if there is none or preemption is not allowed.
+ * Finds a node where stopping lower-priority tasks makes room for this task, and reserves the resources there. Returns
+ * undefined if there is no such node or preemption is not allowed.
  */
 export function planPreemption(
   world: World,
@@ -136,7 +136,7 @@ export function findBetterNode(
 /**
  * Returns the node for a task that replaces a task on `currentNodeId`. The caller must exclude the old task from the
  * cluster usage. The new task stays on that node unless another is clearly better. If both tasks are on one node, its
- * agent can stop one and start the other without waiting for the coordinator.
+ * agent can stop the old task and start the new task without waiting for the coordinator.
  */
 export function placeReplacement(
   world: World,
@@ -248,8 +248,8 @@ function summariseFailures(failures: readonly FilterFailure[], fixedNodeName: st
 }
 
 /**
- * Returns the reason why a task's volume is unavailable: a transfer has locked it, or all nodes with its data are
- * unavailable. Example: "volume shop_data: its data is on n2, which is down".
+ * Returns the reason why a task's volume is unavailable: a data transfer has locked the volume, or all nodes with its
+ * data are unavailable. Example: "volume shop_data: its data is on n2, which is down".
  */
 export function unavailableVolumeReason(
   world: World,
@@ -291,8 +291,8 @@ function describeDataOnRemovedNodes({ state }: World, ids: readonly NodeId[]): s
 }
 
 /**
- * Describes why a node is unavailable, or returns undefined. "silent" means that it does not respond but is not lost
- * yet.
+ * Describes why a node is unavailable, or returns undefined. "silent" means that the node misses heartbeats but does
+ * not count as down yet.
  */
 export function unavailabilityOf(world: World, node: Node): string | undefined {
   if (node.confirmedDeadAtMs !== undefined) return "confirmed dead";
@@ -368,7 +368,7 @@ function insertionIndex({ nodes, isBetter }: RankedNodes, usage: NodeUsage): num
 
 /**
  * Whether a placement on one node leaves the ranks of the other nodes unchanged. This holds without spread preferences,
- * affinity rules, pinned volumes and fixed nodes.
+ * affinity rules, pinned volumes (whose data is on one node) and fixed nodes.
  */
 function canReuseRanking(context: SchedulingContext): boolean {
   const { request, pins, affinityRules } = context;

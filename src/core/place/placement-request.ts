@@ -1,4 +1,5 @@
-// Defines a placement request: a task's template, its slot, and the nodes to use or avoid, as plain data. Pure.
+// Defines a placement request, the plain data from which a node is chosen for a task: the task's template, its slot
+// (replica number), and the nodes to use or avoid. Pure.
 
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";

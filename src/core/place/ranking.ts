@@ -1,7 +1,7 @@
 // Ranks the eligible nodes for a task. Scores are compared in order, lower is better, and the node ID breaks ties. Each
-// placement strategy adds its own scores to the common ones. One score keeps nodes free for other services: a node
-// ranks lower if another service needs it and anti-affinity forbids that service to share a node with this task. That
-// makes the result independent of the order of placement. Pure.
+// placement strategy adds its own scores to the common ones. One score keeps nodes free for other services.
+// Anti-affinity can forbid another service to share a node with this task. A node that such a service needs ranks
+// lower. So the result does not depend on the order in which tasks are placed. Pure.
 
 import type { Service, ServiceVersion } from "../model/records.ts";
 import type { PlacementStrategy } from "../model/service-spec.ts";
@@ -14,8 +14,8 @@ import { type NodeUsage, reservedFraction } from "./node-usage.ts";
 import { placementRequest } from "./placement-request.ts";
 
 /**
- * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly, so no task
- * leaves its node because of it.
+ * One ranking criterion. `name` describes it to users. `isVolatile` marks a score that changes constantly. Such a
+ * score never makes a task leave its node.
  */
 export type Score = {
   readonly name: string;

@@ -1,7 +1,7 @@
-// Finds tasks that would be placed on another node now, for example because a node joined or came back. It ignores
-// temporary differences such as metrics and recent node losses. It simulates moves one at a time until no move improves
-// the placement. It also finds services whose tasks all run on one node and would fail together, and checks whether
-// another node has room for them. Pure.
+// Finds tasks that would be placed on another node now, for example because a node joined or came back. The search
+// ignores temporary differences between nodes, such as metrics and recent outages. It simulates moves one at a time
+// until no move improves the placement. This file also finds services whose tasks all run on one node and would fail
+// together, and checks whether another node has room for those tasks. Pure.
 
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { isHealthy } from "../facts/tasks.ts";
@@ -133,7 +133,7 @@ function simulatePass(
   return hasMoved;
 }
 
-/** Describes a move with the first score that differs between the two nodes. */
+/** Describes a move. Its reason is the first placement score that differs between the old and the new node. */
 function describeMove(world: World, nowMs: number, state: MutableState, task: Task): RebalancePlan["moves"][number] {
   const movedTask = state.task.get(task.id);
   const service = state.service.get(task.serviceId);

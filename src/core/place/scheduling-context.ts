@@ -20,6 +20,7 @@ export type SchedulingContext = {
   readonly cluster: ClusterUsage;
   readonly nowMs: number;
   readonly request: PlacementRequest;
+  /** The task's volumes whose data is on specific nodes. */
   readonly pins: readonly PinnedVolume[];
   /**
    * Pending deletions of old data. That data belonged to earlier volumes with the same names as the task's volumes. The
@@ -55,7 +56,7 @@ type AffinityRules = {
   readonly antiAffinity: readonly AffinityTerm[];
   /**
    * The services whose mandatory affinity rules form a cycle, including this service. The first of them to be placed
-   * may run alone. Empty if this service is not part of such a cycle.
+   * needs none of the others on its node. Empty if this service is not part of such a cycle.
    */
   readonly affinityCycleServiceIds: readonly ServiceId[];
 };

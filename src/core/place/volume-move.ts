@@ -80,7 +80,8 @@ export function targetNodeProblem(
       );
       const placement = place({ ...world, state }, cluster, nowMs, request);
       if ("placed" in placement) continue;
-      // For an unavailable node, the placement's reason says that the data is there, which is only assumed here.
+      // If the node is unavailable, `placement.reason` says that the data is on that node. That would mislead the user,
+      // because this check only simulates the move.
       const node = state.node.get(to);
       const unavailability = node && unavailabilityOf(world, node);
       return `${service.name} cannot run there: ${unavailability === undefined ? placement.reason : `${node?.name} is ${unavailability}`}`;

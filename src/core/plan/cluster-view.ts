@@ -1,6 +1,6 @@
 // Lets the code that plans one service read the rest of the cluster: time, nodes, other services and allocated
-// resources. It records which of these were read, so that the planner can skip an up-to-date service until one of them
-// may have changed. Each plan has its own instance.
+// resources. The view records which inputs were read, so that the planner can skip an up-to-date service until one of
+// those inputs may have changed. Each plan has its own view.
 
 import { unmetDependency, findServiceByName } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
@@ -176,9 +176,10 @@ export class ClusterView {
 
   /**
    * Whether a container of the task may still be running. A task with a lease must never run in two places at the same
-   * time, so the rule for it is stricter. It counts as stopped when its node reports the stop, was removed or was
-   * confirmed dead. It also counts as stopped when the stop is committed and the node has been unresponsive until the
-   * lease has expired.
+   * time, so such a task counts as stopped only in these cases:
+   * - Its node has reported the stop.
+   * - Its node was removed or confirmed dead.
+   * - The stop is committed, and the node has been unresponsive until the lease expired.
    */
   mayStillRun(task: Task): boolean {
     const world = this.#world;
@@ -223,8 +224,8 @@ export class ClusterView {
   }
 
   /**
-   * Whether a node's engine has been down for at least `ms`, and at least ENGINE_RESTART_MS. If that time is not up
-   * yet, schedules the planner to run again when it is.
+   * Whether a node's engine has been down for at least `ms`, and at least ENGINE_RESTART_MS. If the outage is still
+   * shorter, schedules the planner to run again when that time is up.
    */
   hasEngineBeenDownTooLong(id: NodeId | undefined, ms = 0): boolean {
     const condition = engineDownCondition(this.#world.state, id);
@@ -256,8 +257,8 @@ export class ClusterView {
   }
 
   /**
-   * Whether a lost node has not responded for `ms`. If that time is not up yet, schedules the planner to run again when
-   * it is.
+   * Whether a lost node has not responded for `ms`. If the silence is still shorter, schedules the planner to run again
+   * when that time is up.
    */
   isUnresponsiveFor(id: NodeId, ms: number): boolean {
     if (!isLost(this.#world, id)) return false;
@@ -430,7 +431,8 @@ export class ClusterView {
   }
 
   /**
-   * Returns the reason why a task has to wait for its pinned volumes, for example because their nodes are unavailable.
+   * Returns the reason why a task has to wait for its pinned volumes (volumes whose data is on a node's local disk).
+   * For example, their nodes may be unavailable.
    */
   unavailableDataReason(owner: Pick<PlacementRequest, "serviceId" | "template" | "mode" | "slot">): string | undefined {
     return unavailableVolumeReason(this.#world, this.usage, owner);

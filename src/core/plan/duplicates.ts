@@ -1,5 +1,5 @@
-// Decides which task to keep when a slot (one replica of a service) has several. That happens after a node came back,
-// during a move, or during an update. Pure.
+// Decides which task to keep when a slot (one replica of a service) has several tasks. That happens after a lost node
+// came back, while a task moves to another node, or during an update. Pure.
 
 import type { ClusterView } from "./cluster-view.ts";
 import { drainUntilMs, isDrainDeadlinePassed, reasonToMove, requestedMove } from "./moves.ts";
@@ -89,8 +89,8 @@ export function resolveDuplicates(
 }
 
 /**
- * Returns the version for a moving task's replacement, but only if its template differs from that of the service's
- * current version.
+ * Returns the version for a moving task's replacement. Returns undefined if that version has the same task template as
+ * the service's current version.
  */
 function olderVersionForMove(
   view: ClusterView,
@@ -154,8 +154,8 @@ function resolveRequestedMove(builder: PlanBuilder, { original, replacement }: R
 }
 
 /**
- * Resolves a pair after a lost node came back. The original task is kept, unless the replacement has been healthy for a
- * minute.
+ * Chooses between a task and its replacement after a lost node came back. The original task is kept, unless the
+ * replacement has been healthy for a minute.
  */
 function resolveAfterNodeReturn(builder: PlanBuilder, { original, replacement }: ReplacementPair): void {
   const nodeName = builder.view.nodeName(original.record.nodeId);

@@ -1,6 +1,6 @@
-// Decides which tasks must change nodes although their service was not updated, as in a drain. Tracks the moves that
-// users requested, and limits moves to the service's update parallelism. Also lists the tasks that a host waits for
-// when it shuts down. Pure.
+// Decides which tasks must change nodes although their service was not updated, for example when a node is drained.
+// Tracks the moves that users requested, and limits moves to the service's update parallelism. Also lists the tasks
+// that a host waits for before shutting down. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import { parallelismOf } from "../facts/rollouts.ts";
@@ -56,8 +56,8 @@ export class MoveBudget {
 }
 
 /**
- * Whether a slot is in transition: its task is starting or being replaced. Failed tasks, unplaced tasks, prepared tasks
- * (created but not started) and tasks on lost nodes do not count.
+ * Whether the task of a slot (one replica's position) is starting or being replaced. Failed tasks, unplaced tasks,
+ * prepared tasks (created but not started) and tasks on lost nodes do not count.
  */
 function isInTransition(view: ClusterView, { active, terminating }: Slot): boolean {
   const reachableTasks = active.filter((task) => !task.isOnLostNode);
@@ -135,7 +135,7 @@ export function dropFinishedMoves(builder: PlanBuilder, { service, tasks }: Serv
 
 /**
  * Drops all pending moves if none of them can start and none is in progress. If any move can start, all are kept,
- * because it may make room for the others.
+ * because that move may make room for the others.
  */
 export function dropStuckMoves(builder: PlanBuilder, world: World): void {
   const { state } = world;
@@ -213,8 +213,8 @@ export type ShutdownTasks = {
 };
 
 /**
- * Classifies the tasks on a node whose host is shutting down. Call it when the planner has nothing left to do, because
- * by then every moving task has a replacement. A task whose replacement fails counts as staying.
+ * Classifies the tasks on a node whose host is shutting down. Call this when the planner has nothing left to do,
+ * because by then every moving task has a replacement. A task whose replacement fails counts as staying.
  */
 export function shutdownTasksOf(state: State, nodeId: NodeId): ShutdownTasks {
   const tasks = [...state.task.values()];

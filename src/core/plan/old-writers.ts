@@ -1,5 +1,6 @@
-// Decides whether a new task must wait for an old task with a lease that is not in the same slot of the same service.
-// It must if the old task uses a stale copy of its volume, or if the service was removed and deployed again. Pure.
+// Decides whether a new task must wait for an old task that has a lease (a time-limited right to run). This file covers
+// old tasks outside the new task's slot (its position in its service). The new task waits in two cases: the old task
+// uses a stale copy of the new task's volume, or the service was removed and deployed again. Pure.
 
 import { isGlobalService } from "../facts/tied-nodes.ts";
 import { serviceNameOf } from "../facts/tasks.ts";
@@ -14,8 +15,8 @@ export function blocksPlacement(state: State, usage: ClusterUsage, old: Task, re
 }
 
 /**
- * Whether both tasks use a volume whose current data is not on the old task's node. This can happen after a replica is
- * promoted, a backup is restored, or the data is abandoned.
+ * Whether both tasks use a volume whose current data is not on the old task's node. This can happen after a standby
+ * copy becomes the current data, a backup is restored, or the data is abandoned.
  */
 function usesStaleVolumeData(usage: ClusterUsage, old: Task, { template, slot, mode }: PlacementRequest): boolean {
   const shared = volumeNames(template, slot).filter((name) => old.volumes.includes(name));

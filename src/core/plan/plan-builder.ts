@@ -15,8 +15,8 @@ import { type Wait, waitFields } from "./wait.ts";
 
 /**
  * Before a task is stopped, it is removed from the routes. This is the maximum time to wait until all nodes have
- * applied that change. It is longer than a node's lease, so a node that has not applied the change by then is lost or
- * broken.
+ * applied that change. The timeout is longer than a node's lease, so a node that has not applied the change by then is
+ * lost or broken.
  */
 export const DEREGISTRATION_TIMEOUT_MS = 10_000;
 
@@ -101,8 +101,8 @@ export class PlanBuilder {
   }
 
   /**
-   * Creates the replacement of a task that must stop first. In the meantime the replacement's node prepares it: it
-   * creates the container without starting it.
+   * Creates the replacement of a task that must stop first. While the old task stops, the replacement's node creates
+   * the new container but does not start it. This is called preparing the task.
    */
   prepareReplacement(snapshot: ServiceSnapshot, input: NewTask, allocation: Allocation, predecessor: Task): void {
     const waitInfo = waitFields(this.view.stopWaitReason(predecessor));
@@ -129,7 +129,7 @@ export class PlanBuilder {
     this.#allocate(service, { ...record, ...placed, isPrepareOnly: true, replaces: predecessor.id }, placed.nodeId);
   }
 
-  /** Whether this plan has placed a waiting task. The task's record shows that only in the next plan. */
+  /** Whether this plan has placed the waiting task. The task's record shows the placement only in the next plan. */
   isPlacedInThisPlan({ record }: EvaluatedTask): boolean {
     return this.#placedTaskIds.has(record.id);
   }
@@ -221,7 +221,8 @@ export class PlanBuilder {
 
   /**
    * Handles a task that needs a lease and was stopped by a command (such as `volume promote`), not by the planner.
-   * Records the generation of the stop, which starts the wait until the task has exited or its lease has expired.
+   * Records the first generation (version) of the node assignments that orders the stop. From then on, the planner
+   * waits until the task has exited or its lease has expired.
    */
   setStopGeneration({ record, template, isTerminating }: EvaluatedTask): void {
     if (template?.onLeaseLost !== "stop" || record.desired !== "shutdown" || !isTerminating) return;

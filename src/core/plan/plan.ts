@@ -1,6 +1,6 @@
 // The planner's entry point: computes the steps from the current state towards the desired state. Planning again after
 // the steps were applied returns the remaining work, and eventually nothing. The result is deterministic, because
-// services and slots are processed in a fixed order and IDs break ties. Pure.
+// services and their slots (replicas) are processed in a fixed order and IDs break ties. Pure.
 
 import { runsBothVersions } from "../facts/rollouts.ts";
 import { isServerlessFunction } from "../model/function.ts";
@@ -52,11 +52,11 @@ export type UpToDateService = UpToDateUntil & { readonly id: ServiceId };
 
 export type PlanScope = {
   /**
-   * The maximum number of steps. Planning stops after the service that reaches it. The steps of one service are never
-   * split, so that each plan is self-contained.
+   * The maximum number of steps. Planning stops after the service whose steps reach this limit. The steps of one
+   * service are never split, so that each plan is self-contained.
    */
   readonly limit?: number;
-  /** Whether an earlier plan found the service up to date and that result still holds. If so, it is skipped. */
+  /** Whether an earlier plan found the service up to date and that result still holds. Such a service is skipped. */
   readonly isUpToDate?: (id: string) => boolean;
 };
 

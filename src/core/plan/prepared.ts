@@ -1,7 +1,8 @@
-// Decides when a prepared task starts and when it is no longer needed. A task is prepared if the task that it replaces
-// must stop first: its node pulls the image and creates the container while the old task still runs. So a wrong image
-// name does not cause the old task to stop, and the service is down only between the stop and the start. If both tasks
-// are on one node, the agent starts the new one as soon as the old one has exited. Pure.
+// Decides when a prepared task starts and when it is no longer needed. A prepared task has a container that is created
+// but not started. davit prepares a new task if the old task must stop first. The new task's node pulls the image and
+// creates the container while the old task still runs. So a wrong image name does not cause the old task to stop, and
+// the service is down only between the stop and the start. If both tasks are on one node, the agent starts the new one
+// as soon as the old one has exited. Pure.
 
 import { isPausedByFailure } from "../facts/rollouts.ts";
 import { hasTerminated, awaitsStartOrder } from "../facts/tasks.ts";

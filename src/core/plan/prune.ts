@@ -1,7 +1,7 @@
 // Removes records that are no longer needed: tasks beyond the history limit, tasks of removed slots and services,
 // unused configs and secret values, and quarantined addresses (released, but not reusable yet). An address is reused
-// only after every node, including disconnected ones, has removed it from its routes. Otherwise a node that returns
-// with old routes would send connections to the wrong service. Pure.
+// only after every node, including disconnected ones, has removed the address from its routes. Otherwise a node that
+// returns with old routes would send connections to the wrong service. Pure.
 
 import { namedConfigsOf } from "../model/named-config.ts";
 import { oldestAppliedGeneration } from "../facts/nodes.ts";
@@ -15,8 +15,8 @@ import type { PlanBuilder } from "./plan-builder.ts";
 import type { EvaluatedTask } from "./service-snapshot.ts";
 
 /**
- * Removes the oldest ended tasks of one slot until `historyLimit` remain. Also removes tasks whose containers block the
- * deletion of volume data.
+ * Removes the oldest ended tasks of one slot (replica number) until `historyLimit` remain. Also removes tasks whose
+ * containers block the deletion of volume data.
  */
 export function pruneHistory(
   builder: PlanBuilder,
@@ -97,8 +97,8 @@ export function pruneSecrets(builder: PlanBuilder, state: State): void {
 
 /**
  * Plans two steps. `quarantineAddresses` quarantines the addresses of ended tasks, and records the first generation
- * (version) of the routes that omits them. `freeAddresses` makes them reusable once all nodes have applied that
- * generation.
+ * (version) of the routes that omits these addresses. `freeAddresses` makes the addresses reusable once all nodes have
+ * applied that generation.
  */
 export function releaseAddresses(builder: PlanBuilder, world: World): void {
   const { state, routesGeneration } = world;

@@ -1,5 +1,5 @@
 // Defines the snapshot of one service that the planner works on: its records, and each of its tasks evaluated once. All
-// decisions about the service read the snapshot, so they agree on the state of a task. Pure.
+// decisions about the service read the snapshot, so all see the same state of a task. Pure.
 
 import {
   hasFailed,

@@ -274,8 +274,8 @@ function placeOrWait(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: Slot
 }
 
 /**
- * Returns another task of the slot that writes to the same volume and is not terminating yet. The rollout resolves such
- * a pair.
+ * Returns another task of the slot that writes to the same volume and is not terminating yet. The rollout resolves this
+ * conflict.
  */
 function findConflictingWriter(slot: Slot, task: EvaluatedTask): EvaluatedTask | undefined {
   if (task.template === undefined || !needsStopFirst(task.template)) return undefined;
@@ -283,8 +283,8 @@ function findConflictingWriter(slot: Slot, task: EvaluatedTask): EvaluatedTask |
 }
 
 /**
- * During a stop-first update, returns the slot's outdated task if it has not been stopped yet because the new task
- * fitted on no node. The rollout stops it once there is room. A task that must move anyway does not count.
+ * Returns the slot's outdated task if a stop-first update has not stopped it yet. This happens when the new task fitted
+ * on no node. The rollout stops the outdated task once there is room. A task that must move anyway does not count.
  */
 function findOutdatedBlocker(
   view: ClusterView,
@@ -355,8 +355,8 @@ function isStopFirst({ versionOf }: ServiceSnapshot, version: number): boolean {
 }
 
 /**
- * Creates the replacement of a task. The old task keeps running in the meantime. If the two must not overlap, it runs
- * at most until the replacement is prepared (created but not started).
+ * Creates the replacement of a task. The old task keeps running in the meantime. If the two must not overlap, the old
+ * task runs at most until the replacement is prepared (created but not started).
  */
 function replace(
   builder: PlanBuilder,

@@ -31,7 +31,7 @@ export type Step =
       readonly atMs: number;
     }
   /**
-   * Allows a prepared task to start. With `after`, its agent starts it once those tasks have exited on the same node.
+   * Allows a prepared task to start. With `after`, the agent first waits until those tasks have exited on its node.
    */
   | { readonly kind: "start"; readonly taskId: TaskId; readonly after?: readonly TaskId[] }
   /** Switches a running task to a version that differs only in limits and reservations, keeping its container. */
@@ -43,7 +43,10 @@ export type Step =
     }
   /** Sets a task's wait reason. An empty reason means that it no longer waits. */
   | ({ readonly kind: "wait"; readonly taskId: TaskId } & Wait)
-  /** Pins a local volume to this node. `tiedNodeIds` is the new value of that field of the pin. */
+  /**
+   * Adds this node to a local volume's pin, the record of the nodes that have the volume's data. If set, `tiedNodeIds`
+   * replaces the pin's list of the nodes that have the data of non-global services.
+   */
   | {
       readonly kind: "pin";
       readonly volumeId: VolumeId;
@@ -69,8 +72,8 @@ export type Step =
       readonly reason: string;
       readonly isLastServing?: true;
       /**
-       * The first generation of assignments that orders the task to stop. Set only for a task that must never run in
-       * two places at the same time.
+       * The first generation (version) of the node's assignments that orders the task to stop. Set only for a task that
+       * must never run in two places at the same time.
        */
       readonly stopGeneration?: number;
     }
@@ -82,7 +85,7 @@ export type Step =
    */
   | { readonly kind: "removeTask"; readonly taskId: TaskId; readonly isImmediate: boolean }
   | { readonly kind: "rollout"; readonly rollout: Rollout; readonly atMs: number; readonly reason: string }
-  /** Saves the number of slots that a rollout has finished. */
+  /** Saves the number of slots (replicas) that a rollout has updated. */
   | { readonly kind: "progress"; readonly rollout: Rollout }
   /** Sets the load-balancing weight of tasks, from 0 to 100. */
   | { readonly kind: "setWeight"; readonly taskIds: readonly TaskId[]; readonly weight: number }

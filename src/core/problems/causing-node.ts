@@ -90,7 +90,7 @@ function eligibleNodesOf({ state }: World, service: Service): readonly Node[] {
   );
 }
 
-/** Follows depends_on to the first service that does not wait, and returns the nodes that this service needs. */
+/** Follows `depends_on` to the first service that waits for no dependency. Returns the nodes that it needs. */
 function dependencyNodesOf(world: World, dependent: Service): CandidateNodeIds {
   const seen = new Set<Service>();
   for (let service = dependent; !seen.has(service);) {

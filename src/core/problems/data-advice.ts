@@ -1,5 +1,6 @@
-// Builds the advice for a volume whose current data is unavailable. The options, from best to worst, are: the newer of
-// its second copy and its last backup, the older of these, stale data, and an empty volume. Pure.
+// Builds the advice for a volume whose current data is unavailable. The best options are the volume's second copy (a
+// regularly synced copy on another node) and its last backup, the newer one first. Next comes an old copy (outdated
+// data that remains on a node), and last an empty volume. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
@@ -9,7 +10,7 @@ export type AgeMsOf = (time: string) => number;
 
 /**
  * Returns the advice as a phrase that begins with the word "run". `node` is the value of `--node` in the suggested
- * `restore` and `forget` commands. If it is absent, the user chooses the node.
+ * `davit volume restore` and `davit volume forget` commands. If `node` is absent, the user chooses the node.
  */
 export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: string): string {
   const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;
@@ -47,12 +48,12 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${firstCopyAdvice(name, copy.node)}`;
 }
 
-/** Says where the data of a second copy stays that was never complete. */
+/** Tells the user where davit keeps the partial data of a second copy whose first sync never finished. */
 export function firstCopyAdvice(volume: string, node: string): string {
   return `If a part of the first copy has arrived on ${node}, davit then keeps it as ${volume}.replaced-ID-unfinished`;
 }
 
-/** Says when the backups cannot be read without the node that has the volume's data. */
+/** Returns a warning if the backups may be stored on the same node as the volume's unavailable data. */
 function repositoryCaveat({ backup, nodes, removedNodes = [], tiedTo = nodes }: VolumeView): string {
   const repository = backup?.repository ?? "";
   if (repository.startsWith("/")) return `, if ${repository} is a share that NODE has too`;

@@ -1,5 +1,5 @@
-// Finds the problems of the cluster for `davit status` and the dashboard. It works on the same views that the API
-// returns, so that a problem never contradicts them. Pure.
+// Finds the problems of the cluster for `davit status` and the dashboard. The input is the views (JSON objects) that
+// the API returns, so that a problem never contradicts those views. Pure.
 
 import type { ControllerStatus } from "../../contract/controllers.ts";
 import type { StackGrantsView } from "../../contract/grants.ts";

@@ -30,7 +30,7 @@ const PROBLEM_BY_CONDITION = {
 
 /**
  * Returns the problems of a node. If the node is down, nothing else is reported, because its other data may be stale.
- * A drained node is under maintenance, so it has a problem only if it affects the whole cluster.
+ * A drained node is under maintenance, so its problems are reported only if they affect the whole cluster.
  * `rejectedTask` is a task that the node's container runtime could not start (see `findRuntimeFailures`).
  */
 export function nodeProblems(
@@ -95,8 +95,8 @@ function pausedProblem({ presence }: NodeView, pause: CoordinatorPause | undefin
 }
 
 /**
- * Reports a node that is unreachable. The presence "silent" means that it does not respond but is not considered lost
- * yet.
+ * Reports a node that is unreachable. The presence "silent" means that the node does not respond, but is not
+ * considered lost yet.
  */
 function downProblem(
   { name, presence, message, needsUpgrade, connectionFailure }: NodeView,

@@ -15,8 +15,8 @@ const SUBJECT_RANKS = {
 } as const;
 
 /**
- * Sorts errors before warnings. Within each, nodes that refuse the coordinator come first, because they can stop the
- * whole cluster. Other node problems come before those of services, which they may have caused.
+ * Sorts errors before warnings. Within one severity, nodes that refuse the coordinator come first, because they can
+ * stop the whole cluster. Other node problems come before service problems, because a node may be the cause.
  */
 export function compareProblems(a: ClusterProblem, b: ClusterProblem): number {
   return (

@@ -1,4 +1,5 @@
-// Builds a problem from its subject and its details, and gives it an ID that stays the same while the problem lasts.
+// Builds a problem (an entry that `davit status` lists) from its subject and its details. The ID stays the same while
+// the problem lasts.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 

@@ -8,7 +8,7 @@ import type { Cluster } from "../model/records.ts";
 import type { MissingItem, RestoreRecord } from "../model/restore.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
-/** Keeps a sentence readable in a cluster with many jobs. */
+/** Limits the names in a message, so that it stays readable in a cluster with many jobs. */
 const MAX_LISTED_NAMES = 10;
 
 export type MissingGroup = {

@@ -11,8 +11,8 @@ import type { Service, ServiceVersion } from "../model/records.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 /**
- * How long the warning about an automatic rollback is shown. It expires because a user may want to keep the old
- * version.
+ * How long the warning about an automatic rollback is shown. The warning expires because a user may want to keep the
+ * old version.
  */
 const ROLLBACK_WARNING_MS = 86_400_000;
 /**

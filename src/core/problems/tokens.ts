@@ -1,5 +1,6 @@
-// Finds the tokens with which a CI pipeline will fail: those that expire soon or have just expired, and confined ones
-// whose stack lacks grants. Pure.
+// Finds the tokens with which a CI pipeline will fail: those that expire soon or have just expired, and confined tokens
+// whose stack lacks grants. A confined token may use settings that reach outside its stack only if an admin has allowed
+// them. Such a permission is a grant. Pure.
 
 import type { StackGrantsView } from "../../contract/grants.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
@@ -36,7 +37,7 @@ export function tokenProblems(tokens: readonly UserToken[], nowMs: number): read
     });
 }
 
-/** A viewer needs no grants, because it changes nothing. */
+/** Checks only deployer tokens. A viewer token needs no grants, because it changes nothing. */
 export function grantProblems(
   tokens: readonly UserToken[],
   stacks: readonly StackGrantsView[],

@@ -15,8 +15,8 @@ import { type AgeMsOf, recoveryAdvice } from "./data-advice.ts";
 import { type ProblemDetails, createProblem, subjectOf } from "./problem.ts";
 
 /**
- * davit keeps the earlier second copy if most of a volume's data was deleted or rewritten. A warning about that copy
- * is shown for this long. Afterwards only `davit volume ls` lists the copy.
+ * If most of a volume's data was deleted or rewritten, davit preserves the replica's earlier data as a "kept copy".
+ * A warning about the kept copy is shown for this long. Afterwards only `davit volume ls` lists the copy.
  */
 export const KEPT_COPY_WARNING_MS = 86_400_000;
 
@@ -62,7 +62,7 @@ export function deletionProblems(
   });
 }
 
-/** Reports a blocked volume: davit starts no new tasks with it, for the reason in `hold`. */
+/** Reports a blocked volume: davit starts no new tasks that mount the volume. The field `hold` has the reason. */
 function blockedVolumeProblem({ hold: blockReason }: VolumeView): ProblemDetails | undefined {
   if (blockReason === undefined) return undefined;
   return {

@@ -84,7 +84,7 @@ type Messages = {
   attach: { request: { taskId: string; query: Pick<ExecQuery, "cols" | "rows"> }; frames: true };
   /** Opens a TCP connection to the task's container, on the port given in the query. */
   connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };
-  /** Carries the connections to the dashboard at this host name from the node to the coordinator. See tunnel.ts. */
+  /** Forwards dashboard connections from the node to the coordinator. `host` is the dashboard's name. See tunnel.ts. */
   dashboardTunnel: { request: { query: { readonly host: string } }; frames: true };
   /** The agent's debug state. It is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };

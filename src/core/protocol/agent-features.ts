@@ -1,5 +1,5 @@
-// Lists the task features that older agents would misread. A task that uses one is placed only on nodes whose agents
-// support it, so that a cluster keeps working while it is upgraded node by node. Pure.
+// Lists the task features that older agents would misread. A task is placed only on nodes whose agents support all
+// the features that it uses. So a cluster keeps working while it is upgraded node by node. Pure.
 
 import { PROBES } from "../../contract/constants.ts";
 import { functionHas } from "../model/function-files.ts";
@@ -35,7 +35,7 @@ export const FIRST_PROTOCOL_WITH_PREPARATION = 3;
 /** The first protocol version that supports the containers of `davit run`, and variables for `davit exec`. */
 export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
 
-/** The first protocol version whose agents install the watchdog for tasks with a lease. */
+/** The first protocol version whose agents install the watchdog, which kills a task when the task's lease expires. */
 const FIRST_PROTOCOL_WITH_WATCHDOG = 6;
 
 /** The first protocol version whose function runtime knows `max_body` and the settings of a Wrangler file. */
@@ -44,7 +44,7 @@ const FIRST_PROTOCOL_WITH_FUNCTION_SETTINGS = 7;
 /** The first protocol version whose agents prove that they have accepted another coordinator. */
 export const FIRST_PROTOCOL_WITH_EPOCH_PROOF = 6;
 
-/** The first protocol version whose nodes can have a primary, a standby or a witness. */
+/** The first protocol version whose nodes can run a primary or standby coordinator, or be the tie-breaking witness. */
 export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 
 const FIRST_PROTOCOL_WITH_SIDECARS = 7;

@@ -55,7 +55,7 @@ export type SnapshotResult = {
   /** The number of regular files, and how many of them are unchanged. Agents of davit 0.2.0 do not count them. */
   readonly files?: number;
   readonly unchangedFiles?: number;
-  /** The latest snapshots before this one that the data on the node knows of. Absent if the node cannot note them. */
+  /** The most recent earlier snapshots, as the node recorded them with the data. Absent if it cannot record them. */
   readonly earlierSnapshots?: readonly string[];
   /** Names the files that are missing from the snapshot, if there are any. */
   readonly readFailure?: string;
@@ -101,7 +101,7 @@ export type ResticOperations = {
   /** Lists the snapshots that `forgetSnapshots` would remove. */
   listExpiredSnapshots: { input: { readonly keep: Retention }; result: readonly Snapshot[] };
   removeSnapshots: { input: { readonly snapshots: readonly string[] }; result: null };
-  /** Restores a snapshot into the volume's staging volume. */
+  /** Restores a snapshot into the staging volume, a temporary volume whose data later replaces the volume's data. */
   restoreSnapshot: { input: RestoreRequest; result: null };
   /**
    * Restores a snapshot to a temporary place, and compares the restored files with the volume's files. Files that have

@@ -24,8 +24,8 @@ export const HANDSHAKE_VERSION = 1;
 /** The longest line that either side accepts. It fits the full assignments of a few hundred tasks. */
 export const MAX_FRAME_BYTES = 8 * 1024 * 1024;
 /**
- * The size limit for one section of the assignments or routes. These documents are divided into sections, each with its
- * own hash. The rest of the frame is reserved for its other fields.
+ * The size limit for one section of the assignments (what a node must run) or the routes (how it reaches services).
+ * Both documents are divided into sections, each with its own hash. The rest of the frame is for its other fields.
  */
 export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
 /**
@@ -35,7 +35,7 @@ export const MAX_SECTION_BYTES = MAX_FRAME_BYTES - 64 * 1024;
 export const ASSIGNMENTS_PART_BYTES = 1024 * 1024;
 /**
  * The next part of the assignments is sent only if at most this many sent bytes are unconfirmed. That part may
- * itself be larger. Half of MAX_QUEUED_BYTES.
+ * itself be larger. The value is half of MAX_QUEUED_BYTES.
  */
 export const MAX_UNCONFIRMED_ASSIGNMENT_BYTES = 32 * 1024;
 /**
@@ -93,7 +93,7 @@ export type VoteReply = {
   readonly type: "vote";
   readonly seq: number;
   readonly vote?: StoredVote;
-  /** Whether a coordinator is renewing the witness's lease. It only explains a wait. Older agents omit it. */
+  /** Whether a coordinator is renewing the witness's lease. Only used to explain a wait. Older agents omit it. */
   readonly hasCoordinator?: boolean;
 };
 

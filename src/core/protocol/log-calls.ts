@@ -1,6 +1,6 @@
 // Defines the two requests that read past log lines from a node. The coordinator first lists the logs that the node
-// has, chooses among them, and then reads those. A log belongs to one attempt of a task. It is either in the attempt's
-// container or, after the container was removed, in the node's archive. Pure.
+// has, chooses among them, and then reads those. A log belongs to one attempt of a task (one run of its
+// container). The log is in the container or, after the container was removed, in the node's archive. Pure.
 
 /** Describes the log of one attempt. The node knows all of this even if the coordinator has deleted the task. */
 export type AttemptLog = {
@@ -42,7 +42,7 @@ export type LineFilter = {
   readonly ignoreCase?: boolean;
 };
 
-/** Limits on the lines that pass the filter: the newest `tail` of each task, and of those the newest `last`. */
+/** Limits the filtered lines. First each task keeps its newest `tail` lines, then the newest `last` of all remain. */
 export type LineLimits = { readonly tail?: number; readonly last?: number };
 
 export type ReadLogsRequest = LineFilter &

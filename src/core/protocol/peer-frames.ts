@@ -4,7 +4,7 @@
 // type `heard`). While its tasks do not change, the publisher sends heartbeats (frame type `same`), which are not
 // acknowledged. Pure.
 
-/** TCP port on each node's mesh address. */
+/** TCP port on each node's address in the mesh (the network between nodes). */
 export const PEER_PORT = 7_375;
 /** The longest accepted line. It fits a list of MAX_PEER_TASKS task IDs. */
 export const MAX_PEER_FRAME_BYTES = 256 * 1024;

@@ -1,6 +1,6 @@
 // Classifies restic's file errors to find the files that a backup lacks. restic exits with code 3 both for unreadable
-// files and for files that vanished, which is normal while programs run. Before 0.17.1 it gives no reason for some
-// errors, so the file's timestamps must decide. Pure.
+// files and for files that vanished, which is normal while programs run. Before 0.17.1 restic gives no reason for
+// some errors, so the file's timestamps must show whether the file vanished. Pure.
 
 export type FileError = {
   /** Absolute, or relative to the parent of the volume's folder. */

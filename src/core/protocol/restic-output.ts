@@ -1,4 +1,4 @@
-// Parses what restic 0.12 to 0.18 prints. The agent uses it, and so does the coordinator for older agents. Pure.
+// Parses what restic 0.12 to 0.18 prints. Used by the agent, and by the coordinator on behalf of older agents. Pure.
 
 import type { Snapshot } from "../model/volume-backup.ts";
 import { INCOMPLETE_TAG } from "./backup-calls.ts";
@@ -18,7 +18,7 @@ type ListedSnapshot = {
   readonly summary?: { readonly total_bytes_processed?: number };
 };
 
-/** Parses the last JSON line. restic 0.12 prints a remark about its cache before it. */
+/** Parses the last JSON line. restic 0.12 prints a remark about its cache before that line. */
 export function parseLastJsonLine(output: string): unknown {
   const line = output.split("\n").findLast((candidate) => /^([[{]|null$)/.test(candidate));
   if (line === undefined) throw new Error(`restic printed no result: ${output.slice(-200)}`);

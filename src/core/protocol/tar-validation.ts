@@ -37,7 +37,7 @@ export type ArchiveContents = {
 /**
  * Passes an archive through unchanged. Throws `invalid_input` if it is not a tar archive, or is corrupt or truncated.
  * `action` starts the error message, for example "import shop_data". `onEnd` is called before the last chunk is passed
- * on, and may throw to reject the archive. Its `diskBytes` estimates the disk space that the unpacked entries need.
+ * on, and may throw to reject the archive. `diskBytes` estimates the disk space that the unpacked entries need.
  */
 export async function* validateTarStream(
   action: string,

@@ -28,7 +28,10 @@ export type ListVolumesResponse = { readonly volumes: readonly StoredVolume[] };
  * ("replica"), or outdated data ("stale").
  */
 export type RoleAssignment =
-  /** With `hadHistory`, the node refuses a volume that Docker has created again. `isCopied` raises `copyCount`. */
+  /**
+   * `hadHistory` means that the data had a history before. The node then refuses a volume that was deleted and that
+   * Docker has created again. `isCopied` increments the history's `copyCount`.
+   */
   | { readonly role: "primary"; readonly lineage?: Lineage; readonly hadHistory?: true; readonly isCopied?: true }
   /**
    * Used only for a replica that has no history because davit 0.2.0 made it. `lineage` is the version of the data.
@@ -48,7 +51,7 @@ export type StagedContent =
   | { readonly kind: "copy"; readonly source: DataHistory; readonly copiedAtMs: number }
   /** Imported, restored or reactivated data. It becomes the primary data. */
   | { readonly kind: "new"; readonly lineage: Lineage }
-  /** What an unfinished move of `volume` has copied. It is stored under another name, as replaced data. */
+  /** The data that an unfinished move of `volume` has copied. The data is saved as a separate volume. */
   | { readonly kind: "unfinished"; readonly volume: string };
 
 export type ActivateRequest = {

@@ -106,9 +106,9 @@ export type TransferOperations = {
   /** Outputs the volume's files as a tar archive. */
   exportArchive: { request: { readonly volume: string }; result: null };
   /**
-   * Unpacks the input into a new staging volume. With `deletePrevious`, it deletes the volume's current files if the
-   * disk has space for the new files, but not for both. It outputs one byte before deleting them, so that the
-   * user learns of the deletion even if the upload breaks.
+   * Unpacks the input into a new staging volume. With `deletePrevious`, deletes the volume's current files if the new
+   * files fit on the disk only without them. The operation outputs one byte before this deletion, so that
+   * the user learns of the deletion even if the upload breaks.
    */
   importArchive: {
     request: CopyNames & { readonly deletePrevious?: DeletePreviousOptions | undefined };

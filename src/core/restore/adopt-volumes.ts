@@ -1,5 +1,5 @@
 // Derives the location of volume data from the running tasks after a restore, because a volume may have been created or
-// moved since the backup. No task may start on stale data. Also adopts networks that are missing from the backup. Pure.
+// moved since the backup. No task may start on stale data. Also recreates networks that the backup lacks. Pure.
 
 import { tiedNodesOf } from "../facts/tied-nodes.ts";
 import { ChangeSet } from "../commands/change-set.ts";

@@ -77,7 +77,7 @@ function tasksEndedSinceBackup(
 
 /**
  * Lets the next report replace the status of each task on a node that has not answered. The node may have forgotten the
- * task since the backup. It then counts attempts from 1 again, and its reports would be dropped as outdated.
+ * task since the backup. The node then counts from attempt 1 again, and its reports would be dropped as outdated.
  */
 function resetAttempts(draft: AdoptionBuilder, reports: NodeReports): void {
   for (const { id, nodeId } of draft.state.task.values()) {
@@ -182,7 +182,10 @@ function reportEmptySlots(draft: AdoptionBuilder, endedTasks: readonly Task[]): 
   }
 }
 
-/** Warns that a node which has not responded may run a task with a lease of which the backup knows nothing. */
+/**
+ * Warns that a service may run twice: a node that has not responded may still run a task under a lease (the node's
+ * time-limited right to run the task) that is not in the backup.
+ */
 function warnOfDuplicateLeasedTasks(draft: AdoptionBuilder, reports: NodeReports): void {
   const { state } = draft;
   const unresponsiveNodeNames = [...state.node.values()].flatMap(({ id, name }) => (reports.has(id) ? [] : [name]));

@@ -1,7 +1,7 @@
 // Blocks all volumes after the coordinator is restored from a backup, because any volume may have moved since the
-// backup. No new task may use a volume until the nodes in `nodesUnreportedSinceRestore` have reported their data. `unreportedHosts`
-// lists the hosts that joined after the backup was made. This file also cancels the volume operations that were in
-// progress at the time of the backup, and pauses the removal of old snapshots. Pure.
+// backup. No new task may use a volume until the nodes in `nodesUnreportedSinceRestore` have reported their data.
+// `unreportedHosts` lists the hosts that joined after the backup was made. This file also cancels the volume operations
+// that were in progress at the time of the backup, and pauses the removal of old snapshots. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
 import { unfinishedMovesOf } from "../facts/staging-volumes.ts";
@@ -12,7 +12,7 @@ import { applyChanges, copyState, type State } from "../model/world.ts";
 import type { Adoption } from "./adopt.ts";
 import { majorityRoutes, type NodeReports } from "./reports.ts";
 
-/** `adoption` holds the changes that update the backup from the nodes' reports. Adds those that block volumes. */
+/** Adds the changes that block volumes to `adoption`, the changes that update the backup from the nodes' reports. */
 export function blockVolumesUntilReported(backup: State, reports: NodeReports, adoption: Adoption): Adoption {
   const state = copyState(backup);
   applyChanges(state, adoption.changes);
@@ -41,7 +41,7 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
   for (const id of state.volumeTransfer.keys()) changes.push({ op: "delete", kind: "volumeTransfer", id });
   for (const { stagedAtMs, stagedHistories: _histories, ...record } of state.volumeReplica.values())
     if (stagedAtMs !== undefined) changes.push({ op: "put", kind: "volumeReplica", record });
-  // A restore of a volume may have completed long ago. Repeating it would replace newer data.
+  // A restore of a volume may have completed long ago. Repeating the restore would replace newer data.
   const restores = [...state.volumeBackup.values()].filter(({ run }) => run?.kind === "restore");
   for (const { run: _run, ...record } of restores) changes.push({ op: "put", kind: "volumeBackup", record });
   const volumesWithRetention = [...state.volume.values()].filter(

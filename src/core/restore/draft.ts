@@ -1,5 +1,5 @@
 // Collects the changes of an adoption, which reconciles the state from a backup with the tasks that the nodes run. Each
-// change is applied to a working copy immediately, so later decisions see it. Pure.
+// change is applied to a working copy immediately, so later decisions see the change. Pure.
 
 import type { IdSource } from "../model/ids.ts";
 import type { Change } from "../model/records.ts";

@@ -1,6 +1,6 @@
-// Finds the services that a restored state lacks or has in an older form, and that adopting the running tasks did not
-// repair. The nodes' routes list every service, including jobs and services scaled to zero, but contain no specs. So
-// such services can be reported, but not reconstructed. Pure.
+// Finds the services that are still missing or outdated in a restored state, after records were created for the running
+// tasks ("adoption"). The nodes' routes (their network configuration) list every service, including jobs and services
+// scaled to zero, but contain no specs. So such services can be reported, but not reconstructed. Pure.
 
 import { usedConfigIds } from "../assignments/assignments.ts";
 import { currentVersion, versionsOf } from "../commands/versions.ts";

@@ -14,7 +14,7 @@ const FORCE_HINT = "to replace the existing data, use --force: davit keeps the o
 
 /**
  * Returns the error that refuses the restore, or undefined if nothing would be lost. Nothing is lost if the existing
- * cluster is empty, or if it is the backup's cluster and its data is not newer than the backup.
+ * cluster is empty. Nothing is lost either if the existing data is from the backup's cluster and is not newer.
  */
 export function overwriteError(dataDir: string, existing: ClusterData, backup: ClusterData): DavitError | undefined {
   if (isEmptyCluster(existing.state)) return undefined;

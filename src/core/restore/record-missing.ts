@@ -15,7 +15,10 @@ import { findMissingImages } from "./missing-images.ts";
 import { dashboardNotes, findMissingServices } from "./missing-services.ts";
 import { tasksInReports, type NodeReports, tasksOfUnknownVersions } from "./reports.ts";
 
-/** Returns `adoption` with the record added. `source` says where the state is from. */
+/**
+ * Adds the record of missing items to `adoption`, the changes that bring the nodes' workloads into the restored state.
+ * `source` says where the restored state came from.
+ */
 export function recordUnadoptedItems(
   backup: State,
   reports: NodeReports,
@@ -57,7 +60,7 @@ export function recordUnadoptedItems(
   };
 }
 
-/** If the backup has no record of a secret, its stack is inferred from its name, which Compose prefixes with it. */
+/** If the backup has no record of a secret, the secret's name shows its stack: Compose names start with `STACK_`. */
 function findMissingSecrets(backup: State, reports: NodeReports): readonly MissingSecret[] {
   return tasksOfUnknownVersions(backup, reports).flatMap((task) =>
     secretUses(task.container)

@@ -1,5 +1,5 @@
-// Builds the sections of the routes (the network configuration sent to nodes) that describe the node mesh and the
-// networks. Pure.
+// Builds the sections of the routes (the network configuration sent to nodes) that describe the mesh (the network
+// between nodes) and the Compose networks. Pure.
 
 import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
 import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";

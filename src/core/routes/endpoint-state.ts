@@ -25,8 +25,8 @@ export function isEndpoint(
 
 /**
  * Returns the state of each endpoint of a service. If no endpoint is ready, those that were last reported as ready stay
- * in use. Their node may only be disconnected while its containers still work. Nodes skip endpoints that they detect as
- * dead.
+ * in use. The reason is that a lost node may merely be disconnected from the coordinator, and its containers may still
+ * work. Nodes skip endpoints that they detect as dead.
  */
 export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: boolean): readonly EndpointState[] {
   const endpointStates = tasks.map((task) => endpointStateOf(state, task, isJob));

@@ -26,7 +26,7 @@ export function serviceSectionKey(serviceId: string): string {
 /**
  * Returns a service's section, or undefined if the service does not exist or does not use the nodes' bridge networks.
  * `tasks` are all tasks of the service. In the result, `waking` lists the ports that wake an idle service: a connection
- * to one of them scales it up from zero. An endpoint's `standing` is its load-balancing state.
+ * to one of them scales it up from zero. An endpoint's `standing` says whether its task gets new connections.
  */
 export function buildServiceSection(
   state: State,
@@ -121,8 +121,8 @@ function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly
   const oneOffs = [...state.service.values()].filter(({ oneOffSourceId }) => oneOffSourceId !== undefined);
   return policy.flatMap(({ from, ports }) => {
     const id = serviceIdByName.get(from);
-    // `davit run` creates a temporary copy of a service, and `oneOffSourceId` is the ID of the original. If the original is
-    // not deployed, `oneOffSourceId` is the copy's own ID, so the original is identified by the copy's name.
+    // `davit run` creates a temporary copy of a service, and `oneOffSourceId` is the ID of the original. If the
+    // original is not deployed, `oneOffSourceId` is the copy's own ID. The copy's name then identifies the original.
     const oneOffIds = oneOffs
       .filter((oneOff) =>
         oneOff.oneOffSourceId === oneOff.id

@@ -17,7 +17,7 @@ export type CopyChoice =
   | { readonly kind: "use"; readonly nodeId: NodeId }
   /** Several copies may have writes that the others lack. */
   | { readonly kind: "diverged"; readonly nodeIds: readonly NodeId[] }
-  /** The newest generation is on a node that has not answered. `nodes` has its name, if a history records it. */
+  /** The newest generation is on a node that has not answered. `nodes` names that node, if a history records it. */
   | { readonly kind: "missing"; readonly nodes: readonly string[] };
 
 const UNCHANGED: CopyChoice = { kind: "unchanged" };
@@ -29,7 +29,7 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
 /**
  * Checks the reported copies for conflicts with a pin that is known to be up to date. A pin without a lineage (list of
  * generations) is new, or was written by davit 0.2.0. The pinned data then counts as current regardless of the
- * histories, because 0.2.0 does not update them.
+ * histories, because 0.2.0 does not update histories.
  */
 export function checkCopiesAgainstPin(
   { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,
@@ -72,7 +72,7 @@ export function findNewestCopy(
   const candidates = new Set(isPinCurrent ? pin.nodeIds : []);
   for (const { nodeId, history } of copies) {
     const isMounted = mountingNodeIds.includes(nodeId);
-    // If data has no history and the pin does not list it, davit 0.2.0 copied it there after the backup was made.
+    // If data has no history and the pin does not list its node, davit 0.2.0 copied the data there after the backup.
     const isUnlisted = ![...pin.nodeIds, ...(pin.staleNodeIds ?? [])].includes(nodeId) && mountingNodeIds.length === 0;
     const isPinnedByOldVersion = pin.lineage === undefined && pin.nodeIds.includes(nodeId);
     const isCandidate =

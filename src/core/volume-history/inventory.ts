@@ -45,8 +45,9 @@ export function nodesUsingVolume(
 }
 
 /**
- * Leaves out the volumes that Docker has created in the place of deleted ones, as `docker run -v` does, so that the data
- * counts as missing. A volume that a task is running with stays, because davit 0.2.0 starts tasks on such volumes.
+ * Omits the volumes that were deleted and that Docker then created again, as `docker run -v` does. Their data thus
+ * counts as missing. A volume that a running task mounts is not omitted, because davit 0.2.0 starts tasks on such
+ * volumes. `unmarked` means that a volume has neither a davit label nor a history file.
  */
 export function withoutRecreatedVolumes(state: State, nodeId: NodeId, inventory: Inventory): Inventory {
   if (inventory === undefined) return undefined;

@@ -27,9 +27,9 @@ export function reconcileInventories(
   { nowMs, newId }: Pick<CommandContext, "nowMs" | "newId">,
 ): CommandOutcome<void> {
   const changeSet = new ChangeSet();
-  // `nodesUnreportedSinceRestore` is set only after a restore. `deadInBackupNodeIds` are the nodes that the backup lists as dead. They
-  // may have returned since, so they are awaited too. `unreportedHosts` have not reported their volumes since the
-  // restore.
+  // `nodesUnreportedSinceRestore` is set only after a restore. `deadInBackupNodeIds` are the nodes that the backup
+  // lists as dead. Those nodes may have returned since, so davit waits for their inventories too. `unreportedHosts`
+  // have not reported their volumes since the restore.
   const {
     nodesUnreportedSinceRestore,
     deadInBackupNodeIds = [],
@@ -52,7 +52,7 @@ export function reconcileInventories(
     putCluster({ ...clusterOf(state), nodesUnreportedSinceRestore: stillAwaited.map(({ name }) => name).sort() });
     return changeSet.finish(undefined);
   }
-  const stillUnchecked: readonly UnreportedHost[] = [
+  const stillUnreported: readonly UnreportedHost[] = [
     ...unreportedHosts.filter((host) => !nodesWithInventory.some((node) => isSameHost(node, host))),
     ...(isAfterRestore ? nodesWithoutInventory.map(({ name, address }) => ({ name, host: address.host })) : []),
   ];
@@ -60,20 +60,20 @@ export function reconcileInventories(
   putCluster({
     ...cluster,
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
-    ...(stillUnchecked.length === 0 ? {} : { unreportedHosts: stillUnchecked }),
+    ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });
   // `hasJoinedAfterBackup` means that the host joined after the backup was made, so it has no node record.
-  const unknownNodes = stillUnchecked
+  const unknownNodes = stillUnreported
     .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
     .map(({ name }) => name);
   const context: PinReconcileContext = { state, inventories, changeSet, nowMs, newId, unknownNodes };
   for (const replica of state.volumeReplica.values()) if (!isAfterRestore) reconcileReplica(context, replica);
   for (const volume of state.volume.values())
     if (tracksDataHistory(volume)) reconcileVolumePin(context, volume, isAfterRestore);
-  const newlyChecked = nodesWithInventory.filter(
+  const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );
-  for (const volume of recordUnknownVolumes(context, newlyChecked)) reconcileVolumePin(context, volume, true);
+  for (const volume of recordUnknownVolumes(context, newlyReportedNodes)) reconcileVolumePin(context, volume, true);
   recordReplacedVolumes(context);
   removeLostReplacedVolumes(context);
   return changeSet.finish(undefined);

@@ -1,5 +1,7 @@
 // Updates a volume's pin from the inventories (volume lists) that nodes report. The pin records which node has the
-// current data, which nodes have stale data, and whether the data is missing or its copies conflict. Pure.
+// current data, which nodes have stale data, and whether the data is missing or its copies conflict. Each copy
+// has a history file that names its generation (one decision about which data is current). A lineage is a generation
+// together with the generations that it supersedes. Pure.
 
 import type { ChangeSet } from "../commands/change-set.ts";
 import { continueBackups } from "../commands/volumes/kept-backups.ts";
@@ -94,7 +96,7 @@ function isPlacedOnLeftoverData(
   );
 }
 
-/** Whether a new volume has started on another node than the one with the data that `volume rm --keep-data` has left. */
+/** Whether `davit volume rm --keep-data` left data on one node, and the new volume has started on a different node. */
 function hasPassedOverData({ nodeIds, staleNodeIds = [], lineage }: VolumePin, copies: readonly DataCopy[]): boolean {
   const isUnlisted = ({ nodeId }: DataCopy): boolean => !nodeIds.includes(nodeId) && !staleNodeIds.includes(nodeId);
   return lineage === undefined && copies.some((copy) => copy.history?.role === "primary" && isUnlisted(copy));
@@ -117,8 +119,9 @@ function withHistoryNodes(
 }
 
 /**
- * Records the state of a global service's data on each node. Data that the service has used is not stale, even if it was
- * taken for a conflicting copy before the service was deployed. `isMissing` is about the data of the other services.
+ * Records the state of a global service's data on each node. Data that the service has used is not stale, even if davit
+ * treated that data as a conflicting copy before the service was deployed. `isMissing` refers only to the data of the
+ * volume's non-global services.
  */
 function withSeparateData(
   { inventories }: PinReconcileContext,
@@ -139,8 +142,9 @@ function withSeparateData(
 }
 
 /**
- * Checks which node has the data of the services that share a volume with a global service. Every node has current
- * data, so the histories cannot name that node. Unless it is certain, these services wait until a user names it.
+ * Checks the tie: which node has the data of the services that share a volume with a global service. Every node has
+ * current data, so the history files cannot identify that node. If the tie is uncertain, these services wait until a
+ * user names the node.
  */
 function withTieChecked(
   context: PinReconcileContext,

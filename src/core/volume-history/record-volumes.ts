@@ -1,6 +1,7 @@
 // Creates records for two kinds of data that nodes report but the coordinator does not know. One is a volume that was
-// created after the backup from which the coordinator was restored, or in an earlier cluster. The other is the old data that a node kept when a
-// volume's data was replaced. Pure.
+// created after the backup from which the coordinator was restored, or in an earlier cluster. The other is "replaced
+// data": the old data that a node kept when a volume's data was replaced. A volume's pin is the record of which nodes
+// have its data. A `history` is the file in which a node tracks the versions of a volume's data. Pure.
 
 import { putPin } from "../commands/volumes/node-data.ts";
 import { recordReplacedData } from "../commands/volumes/replaced-data.ts";
@@ -27,9 +28,9 @@ function isReplacedData({ name, history }: StoredVolume): boolean {
 }
 
 /**
- * Records the volumes on these nodes that have a history or belong to this cluster, but have no record. They have no stack (`isUnclaimed`)
- * until a deployment declares them. A volume is skipped if its data is mounted from somewhere else (`isMounted`), for
- * example by a volume driver.
+ * Creates the missing records for davit's volumes on these nodes. A volume counts as davit's if it has a history or
+ * this cluster's label. The volumes have no stack (`isUnclaimed`) until a deployment declares them. A volume is skipped
+ * if its data is mounted from somewhere else (`isMounted`), for example by a volume driver.
  */
 export function recordUnknownVolumes(context: PinReconcileContext, nodes: readonly Node[]): readonly Volume[] {
   const { state, inventories, changeSet, nowMs, newId } = context;
@@ -67,9 +68,9 @@ export function recordUnknownVolumes(context: PinReconcileContext, nodes: readon
 }
 
 /**
- * Records the data that these nodes have reported while a restored coordinator still waits for other nodes, if no pin
- * says where its volume is. If that data is deleted during the wait, it then counts as gone, and its service does not
- * start with an empty volume. The last answer still decides which copy is the newest.
+ * Creates pins from the reports of these nodes, while a restored coordinator still waits for other nodes. Only volumes
+ * without a pin get one. If the reported data is deleted during the wait, the pin shows that data is missing, so the
+ * service does not start with an empty volume. Which copy is the newest is still decided when the last node answers.
  */
 export function recordEarlyAnswers(review: PinReconcileContext, nodes: readonly Node[]): void {
   const { state, inventories, changeSet } = review;
@@ -111,7 +112,7 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
   }
 }
 
-/** Removes the records of replaced data that was deleted with its node, or outside davit, as with `docker volume prune`. */
+/** Removes the records of replaced data that is gone: its node was removed, or a tool such as Docker deleted it. */
 export function removeLostReplacedVolumes({ state, inventories, changeSet }: PinReconcileContext): void {
   for (const volume of state.volume.values()) {
     const { id, name, originalName } = volume;

@@ -111,7 +111,10 @@ export const containerSettings = describeFields<ContainerSpec>({
   runtime: runtimeSettings,
 });
 
-/** davit passes a function's own settings as variables, which the user did not write under `environment`. */
+/**
+ * davit passes the settings of a serverless function as environment variables. The user did not write those variables
+ * under `environment`, so they are not shown there.
+ */
 function variableSettings(name: string, value: string): readonly Setting[] {
   if (name === RUNTIME_VARIABLES.hasSchedule || name === RUNTIME_VARIABLES.worker) return [];
   if (name === RUNTIME_VARIABLES.maxBodyBytes)
@@ -119,7 +122,7 @@ function variableSettings(name: string, value: string): readonly Setting[] {
       ? settingsAt("x-davit.function.max_body", formatComposeSize(Number(value)))
       : [maskedSetting("x-davit.function.max_body", value)];
   if (name !== RUNTIME_VARIABLES.timeoutMs) return [maskedSetting(`environment.${name}`, value)];
-  // viewers get a placeholder instead of the number
+  // Users with the role `viewer` get a placeholder instead of the number.
   const key = "x-davit.function.timeout";
   return Number(value) > 0 ? settingsAt(key, formatComposeDuration(Number(value))) : [maskedSetting(key, value)];
 }

@@ -1,5 +1,5 @@
-// Reconstructs the deployments of a stack from the versions of its services. As for `davit stack rollback`, versions
-// belong to the same deployment if they have the same creation time. Pure.
+// Reconstructs the deployments of a stack from the versions of its services. Versions belong to the same deployment if
+// they have the same creation time. `davit stack rollback` uses the same rule. Pure.
 
 import type { RolloutDetailView, VersionHistoryView } from "../../contract/rollouts.ts";
 
@@ -19,7 +19,7 @@ export function deploymentsOf(histories: readonly RolloutDetailView[]): readonly
     .sort((a, b) => Date.parse(b.createdAt) - Date.parse(a.createdAt));
 }
 
-/** Whether a rollback of the stack can undo this deployment, provided that it is the newest one. */
+/** Whether a rollback of the stack can undo this deployment. Assumes that the deployment is the newest one. */
 export function canRollBack({ versions }: Deployment): boolean {
   return versions.some(({ isCurrent, comparedTo }) => isCurrent && comparedTo !== undefined);
 }

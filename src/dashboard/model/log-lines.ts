@@ -1,4 +1,4 @@
-// Keeps the log lines that the page shows sorted and free of duplicates, and turns the user's filter into a query. Pure.
+// Sorts the page's log lines and drops duplicates. Also turns the user's filter into a query. Pure.
 
 import type { LogLine, LogQuery } from "../../contract/tasks.ts";
 
@@ -21,7 +21,7 @@ export function toLogQuery({ text, isRegex, since, until }: LogFilter): LogQuery
   };
 }
 
-/** Returns the filter as the query of a URL, so that a reload keeps it and a colleague can open the same lines. */
+/** Returns the filter as the query of a URL, so that the filter survives a reload and can be shared as a link. */
 export function toUrlQuery({ text, isRegex, since = "", until = "" }: LogFilter): string {
   const fields = Object.entries({ search: text, regex: isRegex ? "1" : "", since, until });
   const query = new URLSearchParams(fields.filter(([, value]) => value !== "")).toString();
@@ -44,8 +44,8 @@ export function lineKey({ taskId, task, attempt, stream, at, text }: LogLine): s
 export function mergeLines(known: readonly LogLine[], received: readonly LogLine[]): readonly LogLine[] {
   const knownTimes = new Set(known.map(({ at }) => at));
   const repeatedTimes = new Set(received.map(({ at }) => at).filter((at) => knownTimes.has(at)));
-  const trustedKeyIds = new Set(known.filter(({ at }) => repeatedTimes.has(at)).map(lineKey));
-  const newLines = received.filter((line) => !repeatedTimes.has(line.at) || !trustedKeyIds.has(lineKey(line)));
+  const knownLineKeys = new Set(known.filter(({ at }) => repeatedTimes.has(at)).map(lineKey));
+  const newLines = received.filter((line) => !repeatedTimes.has(line.at) || !knownLineKeys.has(lineKey(line)));
   if (newLines.length === 0) return known;
   return [...known, ...newLines].sort((a, b) => (a.at < b.at ? -1 : Number(a.at > b.at)));
 }

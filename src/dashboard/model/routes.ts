@@ -5,8 +5,8 @@ import type { IngressRouteView } from "../../contract/ingress.ts";
 const HOST_NAME = /^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/;
 
 /**
- * Returns the route's http or https URL. Returns undefined for a wildcard, which names no single host, and for any text
- * that could make the link lead to another host than the one that it shows.
+ * Returns the route's http or https URL. Returns undefined for a wildcard, which names no single host. Also returns
+ * undefined if the host or path could make the link lead to a different host than the link shows.
  */
 export function routeUrl({ tls, host, path }: Pick<IngressRouteView, "tls" | "host" | "path">): string | undefined {
   return HOST_NAME.test(host) && path.startsWith("/")

@@ -23,7 +23,7 @@ import {
   formatComposeSize,
 } from "./settings.ts";
 
-/** For fields that have no key, or that `serviceSettings` shows together with another field. */
+/** For fields that have no Compose key, or that `serviceSettings` shows together with another field. */
 const omitted = (): readonly Setting[] => [];
 const durationUnlessZero = (ms: number): string | undefined => formatComposeDuration(nonZero(ms));
 

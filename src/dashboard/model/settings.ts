@@ -14,9 +14,9 @@ const MASK = "••••••";
 const DURATION_UNITS = { h: 3_600_000, m: 60_000, s: 1_000 };
 const BYTE_UNITS = { g: 1024 ** 3, m: 1024 ** 2, k: 1024 };
 
-/** Either the key under which a value is shown as it is, or a function that returns the value's settings. */
+/** Says how to show a value. A string is the Compose key for the unchanged value. A function returns the settings. */
 export type Describer<Value> = string | ((value: Value) => readonly Setting[]);
-/** Has an entry for each field, so that a new field of the specification does not compile until it is shown. */
+/** One describer for each field of `Spec`. A new field without a describer is a compile error. */
 export type Describers<Spec> = { readonly [Field in keyof Spec]-?: Describer<NonNullable<Spec[Field]>> };
 
 /** Returns a function that lists the settings of an object, in the order of `describers`. */

@@ -52,8 +52,8 @@ export function groupServices(services: Iterable<ServiceView>): readonly Service
 }
 
 /**
- * Returns the worst status among the services, and says how many have it unless all do. A failed job counts only if no
- * service is down.
+ * Returns the worst status among the services, with a count if only some services have that status. A failed job
+ * counts only if no service is down.
  */
 export function stackStatus(cluster: Cluster, services: readonly ServiceView[]): Status {
   const statuses = services.filter(({ id }) => !cluster.jobs.has(id)).map((service) => serviceStatus(cluster, service));

@@ -28,7 +28,7 @@ export function Link({ page, name }: { readonly page: string; readonly name: str
   return name === undefined ? null : <a href={href(page, name)}>{titleOf(page, name)}</a>;
 }
 
-/** Returns the name under which a page shows its subject. It differs from the name in the URL for functions. */
+/** Returns the name under which a page shows its subject. Only for a serverless function is it not `name`. */
 export function titleOf(page: string, name: string): string {
   const mayBeFunction = ["services", "jobs", "logs"].includes(page) && name.startsWith(functionStackName(""));
   const services = mayBeFunction ? [...(clusterStore.value?.services.values() ?? [])] : [];
@@ -200,7 +200,7 @@ export function LoadingOrFailure({
   return failure === undefined ? <p class="empty">Loading {description}…</p> : <FailureNotice failure={failure} />;
 }
 
-/** Can link to a service's logs, because the nodes keep them for a while after the service is removed. */
+/** The "Not found" page. It can link to a removed service's logs, because the nodes keep such logs for a while. */
 export function NotFound({
   description,
   logsOf: logsServiceName,

@@ -1,4 +1,5 @@
-// Renders the deployments of a stack: who changed which services, and with what result. The newest can be rolled back.
+// Renders the deployments of a stack: who changed which services, and with what result. The user can roll back
+// the newest deployment.
 
 import type { VNode } from "preact";
 import { shortImage } from "../../cli/render/units.ts";
@@ -25,7 +26,7 @@ import { useStore } from "./store.ts";
 import { Table } from "./table.tsx";
 
 const INITIAL_DEPLOYMENT_COUNT = 10;
-/** A tab may have only 64 open calls, and a stack can have more services than that. */
+/** A browser tab may have only 64 open API calls, and a stack can have more services than that. */
 const MAX_PARALLEL_CALLS = 16;
 
 type DeploymentsProps = { readonly stack: string; readonly services: readonly ServiceView[] };

@@ -21,7 +21,7 @@ const CHECK_STATUSES = {
   unknown: ["quiet", "cannot be checked"],
 } as const;
 
-/** An image with the services that use it. They all have the same image and digest. */
+/** An image with the services that use it. All these services have the same image name and digest. */
 type UsedImage = {
   readonly name: string;
   readonly services: readonly ServiceView[];
@@ -39,7 +39,7 @@ export function Images(props: PageProps): VNode {
   );
 }
 
-/** Asks the registries only on request, because that takes seconds and contacts external servers. */
+/** Checks for newer images only when the user asks, because the check takes seconds and contacts external servers. */
 function UsedImages({ cluster }: PageProps): VNode {
   const [checks, setChecks] = useState<readonly ImageCheckView[]>();
   const { isBusy, failure, submit } = useSubmission();

@@ -25,7 +25,7 @@ import { Table } from "./table.tsx";
 const MAX_ENTRIES = 1_000;
 const CERTIFICATE_TONES = { valid: "good", waiting: "busy", failing: "bad" } as const;
 
-/** Lists the certificates. Those with the source "own" were supplied by a user, so davit cannot renew them. */
+/** Lists the certificates. davit cannot renew a certificate that a user supplied (source "own"). */
 export function Certificates({ cluster }: PageProps): VNode {
   const effectText = "davit asks for a new certificate now. Public authorities limit how often you may ask.";
   return (

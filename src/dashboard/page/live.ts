@@ -55,7 +55,7 @@ export function mayDeploy(): boolean {
   return versionStore.value?.caller?.role !== "viewer";
 }
 
-/** Whether the token of the user sees all stacks and the usage of nodes. */
+/** Whether the user's token may see all stacks, and the resource usage of nodes. */
 export function isUnconfined(): boolean {
   return versionStore.value?.caller?.confined !== true;
 }

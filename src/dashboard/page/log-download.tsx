@@ -10,7 +10,7 @@ import { pluralize } from "./components.tsx";
 import { toastStore } from "./dialog.tsx";
 import { type LogBatch, type LogRequest, readLogs } from "./log-stream.ts";
 
-/** The browser holds the file until it is complete. */
+/** The size is limited, because the browser keeps the whole file until the download is complete. */
 const MAX_DOWNLOAD_BYTES = 256 * 1024 * 1024;
 const TOO_LARGE: Failure = {
   code: "too_large",

@@ -5,7 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { parseUrlFilter, type LogFilter, toUrlQuery } from "../model/log-lines.ts";
 import { nowMs } from "./live.ts";
 
-/** Each search makes the nodes read their logs, so it starts only when the user pauses. */
+/** Each search makes the nodes read their logs, so a search starts only when the user stops typing. */
 const TYPING_PAUSE_MS = 400;
 const HOUR_MS = 3_600_000;
 const ALL_TIME = "All that is kept";

@@ -26,7 +26,7 @@ export type LogRequest = {
 };
 export type LogBatch = { readonly lines: readonly LogLine[]; readonly notes: readonly LogNote[] };
 
-/** Without `follow`, no line is dropped, however slowly `receive` handles them. */
+/** Passes log lines to `receive` in batches. Without `follow`, no line is dropped, even if `receive` is slow. */
 export function readLogs({ resource, query }: LogRequest, receive: (batch: LogBatch) => unknown): PendingCall {
   const route = `GET /v1/${resource}/{ref}/logs` as const;
   return startCall<StreamEvent>(
@@ -40,7 +40,7 @@ export function readLogs({ resource, query }: LogRequest, receive: (batch: LogBa
   );
 }
 
-/** Returns one page of the lines before a time. */
+/** Returns the last `PAGE_LINES` lines before the time `until`. */
 export async function readEarlier({ resource, query }: LogRequest, until: string): Promise<LogBatch> {
   const [lines, notes]: [LogLine[], LogNote[]] = [[], []];
   await readLogs({ resource, query: { ...query, until, last: PAGE_LINES } }, (batch) => {

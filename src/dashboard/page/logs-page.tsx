@@ -8,7 +8,7 @@ import { FailureNotice, Heading, href, Links, type PageProps } from "./component
 import { useStream } from "./live.ts";
 import { Logs } from "./logs.tsx";
 
-/** The logs of services that are not listed can still be opened by name. */
+/** Removed services beyond this limit are not listed, but their logs can still be opened by name. */
 const MAX_LISTED_REMOVED_SERVICES = 100;
 
 export function LogsPage({ cluster, name, tab }: PageProps): VNode {

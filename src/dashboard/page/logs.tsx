@@ -1,4 +1,4 @@
-// Shows the logs of a service, task or job run, merged by time: all that the nodes keep, and new lines as they come.
+// Shows the logs of a service, task or job run, merged by time: the lines that the nodes have stored, then new lines.
 // ANSI colours become CSS classes; log text is never interpreted as HTML.
 
 import Anser from "anser";
@@ -153,11 +153,11 @@ function Notes({ notes }: { readonly notes: readonly LogNote[] }): VNode | null 
 type LogScroll = {
   readonly container: RefObject<HTMLDivElement | null>;
   readonly handleScroll: (element: HTMLElement) => void;
-  /** Call it before adding earlier lines. The log then shows the line that was first, with the new ones above it. */
+  /** Call this before adding earlier lines. The line that was first then stays in view, below the added lines. */
   readonly saveScrollAnchor: () => void;
 };
 
-/** Keeps the end of the log in view unless it is paused. Calls `onScrollUp` when the user leaves the end. */
+/** Keeps the end of the log in view unless `isPaused`. Calls `onScrollUp` when the user scrolls up from the end. */
 function useLogScroll(lines: readonly LogLine[], isPaused: boolean, onScrollUp: () => unknown): LogScroll {
   const container = useRef<HTMLDivElement>(null);
   const lastScrollTop = useRef(0);
@@ -219,7 +219,7 @@ function renderLine(line: LogLine): VNode {
   );
 }
 
-/** Adds the day unless it is today. */
+/** Formats a time of day. Adds the date unless the date is today. */
 function formatTime(atMs: number): string {
   const isToday = new Date(atMs).toDateString() === new Date(nowMs()).toDateString();
   return `${isToday ? "" : `${DAY_FORMAT.format(atMs)} `}${TIME_FORMAT.format(atMs)}`;

@@ -28,7 +28,7 @@ type Page = {
   readonly isShownInMenu?: () => boolean;
 };
 
-/** Loads a page's code when it is first opened, which keeps the overview small. */
+/** Loads a page's code only when the page is first opened, so that the initial bundle stays small. */
 const lazyPage = (load: () => Promise<Page["View"]>): Page["View"] => lazy("the page", load);
 
 const PAGES: readonly Page[] = [

@@ -37,9 +37,9 @@ const REMEDIES: Readonly<Record<FailureCause, readonly Remedy[]>> = {
   slow_start: PROGRAM_REMEDIES,
 };
 
-/** The kinds of subjects that have a page. The problems of other subjects appear only on the overview. */
+/** The kinds of objects that have a page. Problems about other kinds of objects appear only on the overview. */
 const KINDS_WITH_PAGE = ["node", "service", "job", "volume", "certificate"] as const;
-/** The name of the page that shows a problem's subject. It is the plural of the subject's kind, such as "nodes". */
+/** The page that shows a problem's subject (the affected object). The name is the kind's plural, such as "nodes". */
 type Page = `${(typeof KINDS_WITH_PAGE)[number]}s`;
 
 type NoticesProps = { readonly cluster: Cluster; readonly page?: Page; readonly name?: string };

@@ -18,7 +18,7 @@ const CHANNEL_TONES = { unused: "quiet", ok: "good", retrying: "warn", failing: 
 const DELIVERY_TONES = { pending: "busy", delivered: "good", failed: "bad" } as const;
 const MESSAGE_TONES = { error: "bad", warning: "warn", info: "quiet" } as const;
 
-/** The name of each kind of channel, and the form of its address. */
+/** For each kind of channel: its display name and an example address. */
 const LABEL_AND_EXAMPLE_BY_KIND: Readonly<Record<NotificationChannelKind, readonly [label: string, example: string]>> =
   {
     webhook: ["Webhook", "https://example.org/davit"],

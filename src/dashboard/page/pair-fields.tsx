@@ -6,7 +6,7 @@ import { useState } from "preact/hooks";
 type Values = Readonly<Record<string, string>>;
 type Pair = readonly [name: string, value: string];
 
-/** `prefilledPair` counts as a change. */
+/** `prefilledPair` is filled in at the start, and is sent as if the user had typed it. */
 export function KeyValueFields({
   values,
   prefilledPair,

@@ -1,5 +1,5 @@
 // Renders the list of secrets, the services and backups that use them, and the dialogs that create, change and remove a
-// secret. The API never returns a value, and the page does not keep one after its dialog has closed.
+// secret. The API never returns a secret's value, and the page discards an entered value when the dialog closes.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";

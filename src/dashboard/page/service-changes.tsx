@@ -133,8 +133,8 @@ export function rollBack({ id: ref, name, version }: ServiceView, to: number): D
 
 /**
  * Returns the action that rolls back to the previous version. Returns undefined during an update, because the update
- * has its own rollback button. Also returns undefined after a rollback, because the previous version is then the one
- * that the rollback abandoned.
+ * has its own rollback button. Also returns undefined after a rollback, because the previous version is then the
+ * version that was rolled back.
  */
 export function undoUpdate(service: ServiceView): DialogAction | undefined {
   const { version, previousVersion = version } = service;

@@ -27,8 +27,8 @@ let lastId = 0;
 let socket: WebSocket | undefined;
 
 /**
- * Exchanges a token, or the secret of a link, for a session key. Rejects with a Failure; the browser then keeps any
- * session key that it has.
+ * Exchanges a token, or the secret of a login link, for a session key. If the login fails, rejects with a Failure and
+ * leaves the browser's stored session key unchanged.
  */
 export async function logIn(secret: string): Promise<void> {
   const response = await post("login", secret);
@@ -77,7 +77,7 @@ export async function connect(): Promise<void> {
   });
 }
 
-/** Handles a batch of items. The next batch is requested after it returns or resolves. If it throws, the call fails. */
+/** Handles a batch of items. The next batch is requested when the handler is done. If it throws, the call fails. */
 type BatchHandler<Item> = (items: readonly Item[], skippedCount: number) => unknown;
 
 export type PendingCall = {

@@ -46,7 +46,7 @@ function StackList({ cluster }: PageProps): VNode {
           Stack: ({ name }) => <Link page="stacks" name={name} />,
           State: ({ services }) => <Badge status={stackStatus(cluster, services)} />,
           Services: ({ services }) => services.filter(({ id }) => !cluster.jobs.has(id)).length,
-          "Healthy tasks": ({ services }) => describeTasks({ cluster, services }),
+          "Healthy tasks": ({ services }) => describeHealthyTasks({ cluster, services }),
           Routes: ({ services }) => <RouteLinks routes={routesOf(services, routes)} limit={MAX_ROUTES_IN_TABLE} />,
           Changed: ({ services }) => (
             <RelativeTime
@@ -69,7 +69,7 @@ function routesOf<Route extends { readonly service: string }>(
   return routes.filter((route) => services.some(({ name }) => name === route.service));
 }
 
-function describeTasks({ cluster, services }: StackProps): string {
+function describeHealthyTasks({ cluster, services }: StackProps): string {
   const sum = (field: "healthy" | "desired"): number =>
     services.reduce((total, service) => total + (cluster.jobs.has(service.id) ? 0 : service[field]), 0);
   return `${sum("healthy")} of ${sum("desired")}`;
@@ -82,7 +82,8 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
   if (services.length === 0) return <NotFound description={`stack ${name}`} />;
   const routes = routesOf(services, allRoutes);
   const expiresAt = stacks.value?.find((stack) => stack.name === name)?.expiresAt;
-  // The list omits templates for per-replica volumes (`replicas`) and volumes that hold stale data (`replaced`).
+  // The list omits templates, from which each replica gets its own volume (`replicas` is set). It also omits volumes
+  // with the data that an import or a restore has replaced (`replaced` is set).
   const volumes = sortedByName(cluster.volumes.values())
     .filter(({ stack, replicas, replaced }) => stack === name && replicas === undefined && replaced === undefined)
     .map((volume) => volume.name);
@@ -92,7 +93,7 @@ function StackPage({ cluster, name, tab }: PageProps): VNode {
       <FailureNotice failure={failure ?? stacks.failure} />
       <DefinitionList
         properties={{
-          "Healthy tasks": describeTasks({ cluster, services }),
+          "Healthy tasks": describeHealthyTasks({ cluster, services }),
           Routes: routes.length > 0 && <RouteLinks routes={routes} />,
           Volumes: volumes.length > 0 && <Links page="volumes" names={volumes} />,
           "Preview, removed with its volumes": expiresAt && <RelativeTime at={expiresAt} />,

@@ -1,4 +1,4 @@
-// Defines an observable value that several components can share. A component that uses it re-renders when it changes.
+// Defines an observable value that several components can share. Each of them re-renders when the value changes.
 
 import { useLayoutEffect, useState } from "preact/hooks";
 

@@ -17,7 +17,7 @@ type TableProps<Row> = {
   readonly columns: Readonly<Record<string, (row: Row) => ComponentChildren>>;
   /** Shown if there are no rows. */
   readonly emptyHint?: string;
-  /** Set for one of many small tables on a page. */
+  /** Set this if the table is one of many small tables on a page. */
   readonly hideFilter?: boolean;
 };
 

@@ -82,8 +82,8 @@ export function TaskTable({
 }
 
 /**
- * Formats the task's version. During an update it is marked as old or new, because two tasks can then have the same
- * name.
+ * Formats the task's version. During an update, the text also says whether the task is old or new, because two tasks
+ * can then have the same name.
  */
 function describeVersion({ serviceId, specVersion }: TaskView): string {
   const rollout = clusterStore.value?.rollouts.get(serviceId);

@@ -21,7 +21,7 @@ async function startOperation(id: string, request: Promise<VolumeBackupView>): P
   if (run !== undefined) operationStartTimeStore.set(new Map(operationStartTimeStore.value).set(id, run.since));
 }
 
-/** Whether the user may start an operation now. A volume runs one at a time. */
+/** Whether the user may start an operation now. Only one backup, restore or transfer runs per volume at a time. */
 export function mayStartOperation(volume: VolumeView): boolean {
   return mayChange(volume) && volume.backup?.run === undefined && volume.transfer === undefined;
 }
@@ -188,7 +188,7 @@ function describeRestart({ services = [] }: VolumeView): string {
     : `Then it stops ${services.join(", ")} and starts ${services.length === 1 ? "it" : "them"} again with that data.`;
 }
 
-/** Stale data is either a volume of its own (`ref` is its id), or an old copy of the volume on `node`. */
+/** A volume's outdated data. It is either a separate volume (`ref` is that volume's id), or an old copy on `node`. */
 export type StaleData = {
   readonly ref: string;
   readonly description: string;

@@ -1,5 +1,5 @@
-// Join step: creates the system user `davit` and authorizes the cluster's SSH key for it. The administrator's own key
-// and sudo are therefore needed only during the join.
+// Creates the system user `davit` when a host joins the cluster, and authorizes the cluster's SSH key for that user.
+// The administrator's own key and sudo are therefore needed only during the join.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";

@@ -1,5 +1,5 @@
-// Join steps that install the agent: upload its binary, write its configuration and unit files, and start it. The
-// binary is uploaded compressed, in parallel with the package installation.
+// Installs the agent on a host that joins the cluster: uploads the binary, writes the configuration and unit files, and
+// starts the agent. The binary is uploaded compressed, in parallel with the package installation.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";

@@ -39,7 +39,7 @@ function checkAddressPool(facts: HostFacts, context: PreflightContext): readonly
   ];
 }
 
-/** Checks that the mesh's UDP port is free. On a host that has already joined, the mesh itself uses the port. */
+/** Checks that the UDP port of the mesh (the network between nodes) is free, unless the mesh itself uses the port. */
 function checkMeshPort(facts: HostFacts, { mesh }: PreflightContext): readonly Finding[] {
   const hasMesh =
     facts.networks.some(({ interfaceName }) => interfaceName === "davit-wg") ||

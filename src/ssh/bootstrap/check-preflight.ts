@@ -1,5 +1,5 @@
-// Checks the information gathered from a host for problems that prevent a join, and gives a hint for each. All problems are reported
-// together, so that the user can fix them in one pass. Has no side effects.
+// Checks the information gathered from a host for problems that prevent the host from joining the cluster. Gives a hint
+// for each problem. All problems are reported together, so that the user can fix them in one pass. Has no side effects.
 
 import { SSH_USER } from "../paths.ts";
 import { architectureOf } from "./architecture.ts";
@@ -89,7 +89,7 @@ function checkArchitecture(facts: HostFacts): readonly Finding[] {
 
 /**
  * Checks for SSE4.2. Without it, the binary's JavaScript runtime crashes with SIGILL. QEMU's default CPU models lack
- * it.
+ * SSE4.2.
  */
 function checkProcessor({ cpuFlags }: HostFacts): readonly Finding[] {
   if (cpuFlags.length === 0 || cpuFlags.includes("sse4_2")) return [];
@@ -207,8 +207,8 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
 }
 
 /**
- * A node of another cluster cannot join. The user can take it over with --take-over, but only if no coordinator is
- * connected to it.
+ * A node of another cluster cannot join. The user can override this with `--take-over`, but only if no coordinator is
+ * connected to the node.
  */
 function checkOtherCluster({ davitInstallation }: HostFacts, { nodeName, clusterId }: NodeFile): readonly Finding[] {
   const message = `the host is node ${nodeName} of another davit cluster (${clusterId.slice(0, 8)})`;

@@ -1,6 +1,6 @@
-// Join step: uses the host's Docker if there is one, and otherwise installs it with the host's package manager. The
-// installation runs detached, so that a lost connection does not leave half-unpacked packages. If the join is repeated
-// after that, it waits for the installation to finish and then continues.
+// Ensures that a host has Docker, as one step of joining the host to the cluster. If Docker is missing, installs it
+// with the host's package manager. The installation runs detached, so that a lost connection does not leave
+// half-unpacked packages. A join that is repeated after a lost connection waits for the installation, then continues.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { assertNever } from "../../core/model/invariant.ts";

@@ -1,5 +1,5 @@
-// Parses the output of the preflight script into facts about a host. check-preflight.ts evaluates them. Has no side
-// effects.
+// Parses the output of the preflight script, which inspects a host before davit is installed there. The result is a
+// set of facts about the host, which check-preflight.ts evaluates. Has no side effects.
 
 import { DavitError } from "../../core/model/errors.ts";
 
@@ -72,7 +72,10 @@ export type HostFacts = {
     readonly issuersFileText: string;
     readonly unitFileText: string;
     readonly unitActive: boolean;
-    /** The agent's binary or files are newer than its process, because a join was interrupted before the restart. */
+    /**
+     * True if the agent's binary or files are newer than its process. This happens if adding the host to the cluster
+     * was interrupted before the agent's restart.
+     */
     readonly unitNeedsRestart: boolean;
     readonly authorizedKeys: string;
     /** Hex SHA-256 of the agent binary. Empty if there is no binary. */

@@ -1,4 +1,5 @@
-// Join step: adds rules for the cluster network to the host's own firewall (ufw or firewalld).
+// Adds rules for the cluster network to the host's own firewall (ufw or firewalld). This is one step of adding a host
+// to the cluster.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostShell } from "../../ports/host-shell.ts";

@@ -1,6 +1,6 @@
 // Joins one host to the cluster: connects, runs the preflight checks, installs Docker, authorizes the cluster's key,
-// starts the agent, and connects to it with that key. Every step is idempotent, so an interrupted join can be run
-// again.
+// starts the agent, and connects to the agent with that key. Every step is idempotent, so an interrupted join can be
+// run again.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
@@ -90,7 +90,7 @@ export type JoinOutcome = {
 };
 
 /**
- * How long to wait for the agent's first frame (the challenge). Its systemd unit has already reported that it is ready.
+ * How long to wait for the agent's first frame (the challenge). systemd has already reported the agent as ready.
  */
 const CHALLENGE_TIMEOUT_MS = 15_000;
 
@@ -102,7 +102,7 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   let uploadConnection: Connection | undefined;
   try {
     const { root, facts, formerId: previousNodeId } = await preflightStep(steps, input, connection);
-    // The upload uses its own connection, because it would delay all other commands.
+    // The upload uses its own connection, so that the upload does not delay all other commands.
     uploadConnection = await connectAsUser(input.request, input.handshakeLimits, connection);
     const uploadShell = new SshHostShell(uploadConnection, root.options);
     const nodeName = input.chooseNodeName(facts.hostName);
@@ -271,8 +271,8 @@ async function findVolumes(
 }
 
 /**
- * Verifies the join by opening the control stream as the coordinator will: with the cluster's key and the pinned host
- * keys.
+ * Verifies the join by opening the control stream as the coordinator will: with the cluster's key and the host keys
+ * that were accepted earlier in this join.
  */
 async function verifyAgentConnection(
   input: JoinInput,

@@ -21,7 +21,7 @@ export type ClusterMembership = {
   readonly connectedNodeIds?: ReadonlySet<string>;
   /** The IDs of the removed nodes that the cluster has records of. */
   readonly removedNodeIds?: ReadonlySet<string>;
-  /** True for --take-over: the user confirms that the host's previous cluster no longer exists. */
+  /** True for `--take-over`: the user confirms that the host's previous cluster no longer exists. */
   readonly takesOver?: boolean;
 };
 
@@ -55,7 +55,7 @@ export function cloneSourceNameOf(
 
 /**
  * Returns whether a host has leftovers of an earlier membership. An interrupted join has no leftovers, because its
- * agent had no tasks yet. Leftovers of another cluster count only with --take-over, and never while that cluster's
+ * agent had no tasks yet. Leftovers of another cluster count only with `--take-over`, and never while that cluster's
  * coordinator is connected.
  */
 export function hasLeftovers(facts: HostFacts, membership: ClusterMembership): boolean {

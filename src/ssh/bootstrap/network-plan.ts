@@ -17,7 +17,7 @@ const TOOLS: readonly Tool[] = [
 /** Userspace WireGuard, for kernels without the module. */
 const WIREGUARD_GO: Tool = { program: "wireguard-go", apt: "wireguard-go", dnf: "" };
 
-/** All programs that the preflight looks for. */
+/** All programs that the preflight check looks for before a host joins. */
 export const TOOL_PROGRAMS: readonly string[] = [...TOOLS, WIREGUARD_GO].map(({ program }) => program);
 
 export type ToolPlan =
@@ -72,8 +72,9 @@ export type FirewallPlan = {
 
 /**
  * Plans rules for the host's own firewall. They are added with that firewall's commands, so they appear in its listings
- * and survive its reloads. The rules allow the mesh port from anywhere, all traffic on the mesh interfaces (davit
- * filters that traffic itself), and DNS from the bridge. Returns undefined if no firewall is active.
+ * and survive its reloads. The mesh is the network between the nodes. The rules allow the mesh port from anywhere, all
+ * traffic on the mesh interfaces (davit filters that traffic itself), and DNS from the containers' bridge. Returns
+ * undefined if no firewall is active.
  */
 export function planFirewall(facts: HostFacts, mesh: MeshSettings): FirewallPlan | undefined {
   const port = mesh.encryption === "wireguard" ? mesh.port : VXLAN_PORT;

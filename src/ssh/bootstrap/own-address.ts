@@ -1,6 +1,6 @@
-// Join step: chooses the address to store for a host that the user entered as localhost. A loopback address works only
-// on that host. Other nodes would connect to themselves, and so would a coordinator that is restored on another
-// machine.
+// Chooses the address to store when a host joins the cluster and the user entered that host as localhost. A loopback
+// address works only on that host. Other nodes would connect to themselves, and so would a coordinator that is restored
+// on another machine.
 
 import type { HostFacts } from "./facts.ts";
 import { DAVIT_INTERFACES } from "./leftovers.ts";

@@ -1,5 +1,5 @@
-// Join step: collects the facts about a host and checks them. If there are blocking problems, fails with one error that
-// lists all of them.
+// Collects and checks the facts about a host that is joining the cluster. If there are blocking problems, fails with
+// one error that lists all of them.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -25,7 +25,7 @@ export type PreflightInput = {
   /** The reasons why root access failed, such as a sudo error. They are reported together with the findings. */
   readonly rootAccessErrors: readonly DavitError[];
   readonly wallNowMs: () => number;
-  /** Removes the leftovers of an earlier membership, so that the checks do not mistake them for unrelated software. */
+  /** Removes what davit left on a host that was a node before. The checks would mistake it for unrelated software. */
   readonly removeLeftovers: (facts: HostFacts) => Promise<void>;
 };
 

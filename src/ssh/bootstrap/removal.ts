@@ -1,6 +1,6 @@
 // Defines the scripts and systemd units that uninstall davit from a host. The removal script is installed when the host
-// joins the cluster. systemd runs it as root when the user `davit` writes to a FIFO. `davit node rm` therefore needs
-// only the cluster's key, not `sudo` or the user's key, and works even if the agent is down.
+// joins the cluster. systemd runs the script as root when the user `davit` writes to a FIFO. `davit node rm` therefore
+// needs only the cluster's key, not `sudo` or the user's key, and works even if the agent is down.
 
 import {
   AGENT_BINARY,

@@ -1,5 +1,5 @@
-// Uninstalls davit from a host. Uses the cluster's key to start the systemd removal unit, and reports the unit's
-// output. The unit was installed when the host joined the cluster.
+// Uninstalls davit from a host. Uses the cluster's SSH key to start the systemd unit that removes davit, and reports
+// the unit's output. The unit was installed when the host joined the cluster.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";

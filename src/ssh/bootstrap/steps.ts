@@ -1,5 +1,5 @@
-// Runs bootstrap steps and reports their progress: started, then done, skipped or failed, each with a message and the
-// elapsed time.
+// Runs the steps that set up a host (bootstrap) and reports their progress. A step is first reported as started, and
+// then as done, skipped or failed. Each report has a message and the elapsed time.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 

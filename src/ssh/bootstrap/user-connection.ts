@@ -33,7 +33,7 @@ export function connectAsUser(
   });
 }
 
-/** Join step: connects and reports the fingerprint of the pinned host key. */
+/** A step of a join: connects and reports the host key's fingerprint. Later connections accept only this host key. */
 export function connectStep(
   steps: StepRunner,
   access: UserSshLogin,

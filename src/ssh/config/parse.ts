@@ -74,8 +74,9 @@ export function settingsFor(
 }
 
 /**
- * Whether the current block applies. An error value means that the answer depends on an unsupported Match criterion.
- * The error is thrown only if the block has a relevant setting.
+ * Whether the current `Host` or `Match` block applies to the connection.
+ * An error value means that the answer depends on an unsupported Match criterion.
+ * The error is thrown only if the block has a setting that would affect the result.
  */
 type BlockApplies = boolean | DavitError;
 

@@ -50,8 +50,7 @@ export type DeletionRequest = {
   readonly volume: string;
   readonly clusterId: string;
   /**
-   * True if a task has used the volume on this host. If it is false, the volume is deleted only if this cluster created
-   * it.
+   * True if a task has used the volume on this host. An unused volume is deleted only if this cluster created it.
    */
   readonly wasUsed: boolean;
 };

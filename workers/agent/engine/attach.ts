@@ -17,7 +17,7 @@ const EXIT_POLL_INTERVAL_MS = 50;
 
 type Engine = Pick<ContainerEngine, "startContainer" | "stopContainer" | "inspectContainer">;
 
-/** Closing the session stops the container, so that it ends even if the coordinator is gone. */
+/** Closing the session stops the container, so that the container ends even if the coordinator is gone. */
 export async function startAttached(
   http: EngineHttp,
   engine: Engine,

@@ -1,5 +1,6 @@
-// Defines the options of davit's Docker bridge network for each Docker version. They turn off Docker's masquerading and
-// its filtering of mesh traffic, because davit's own rules do both in the same way on all nodes.
+// Defines the options of davit's Docker bridge network for each Docker version. The options turn off Docker's
+// masquerading, and Docker's filtering of traffic between nodes. davit's own rules do both, in the same way on all
+// nodes.
 
 const MASQUERADE = "com.docker.network.bridge.enable_ip_masquerade";
 const GATEWAY_MODE = "com.docker.network.bridge.gateway_mode_ipv4";

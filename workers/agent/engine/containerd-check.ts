@@ -1,7 +1,7 @@
 // Detects whether containerd hangs or stays stopped. Docker then still answers pings, but cannot start or stop
 // containers and does not notice when they exit. When in doubt, the check passes, because a false report of an outage
-// would move the node's tasks to other nodes. It passes if the path of containerd's socket is unknown, or if a
-// connection error does not show that containerd is stopped.
+// would move the node's tasks to other nodes. So the check passes if the path of containerd's socket is unknown, or if
+// a connection error does not show that containerd is stopped.
 
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -11,7 +11,7 @@ import { EngineError } from "../../../src/ports/container-engine.ts";
 
 /**
  * The HTTP/2 client preface and an empty SETTINGS frame. A gRPC server answers with its own settings. Each check uses a
- * new connection, because gRPC closes one that sends frequent PING frames.
+ * new connection, because gRPC closes a connection that sends frequent PING frames.
  */
 const HTTP2_GREETING = Buffer.concat([
   Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),

@@ -12,8 +12,8 @@ const EXIT_CODE_POLL_ATTEMPTS = 50;
 const EXIT_CODE_POLL_INTERVAL_MS = 20;
 
 /**
- * Starts a command in a container. Rejects with an EngineError if it cannot be started, or if Docker does not confirm
- * the start within `timeoutMs`.
+ * Starts a command in a container. Rejects with an EngineError if the command cannot be started, or if Docker does not
+ * confirm the start within `timeoutMs`.
  */
 export async function startExec(
   http: EngineHttp,

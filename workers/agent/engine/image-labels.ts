@@ -1,6 +1,7 @@
-// Keeps an image from setting davit's labels. A container inherits its image's labels, and the agent acts on those that
-// start with `davit.`: with `davit.ports`, an image could make the tasks of other stacks wait for a port. Docker cannot
-// remove an inherited label, so the agent overwrites it with an empty value, and ignores such labels when it reads them.
+// Prevents an image from setting davit's labels. A container inherits its image's labels, and the agent acts on labels
+// that start with `davit.`. With `davit.ports`, for example, an image could make the tasks of other stacks wait for a
+// port. Docker cannot remove an inherited label, so the agent overwrites the label with an empty value. When the agent
+// reads labels, it ignores empty `davit.` labels.
 
 import type { Labels } from "../../../src/core/model/service-spec.ts";
 

@@ -11,7 +11,7 @@ export type ContainerCommandResult = {
   readonly output: string;
 };
 
-/** Runs a command and waits at most `timeoutMs` for it. Rejects with an EngineError if it cannot be started. */
+/** Runs a command and waits at most `timeoutMs` for it. Rejects with an EngineError if the command cannot start. */
 export async function runCommand(
   engine: ContainerEngine,
   clock: Clock,
@@ -50,7 +50,7 @@ const MAX_READ_BYTES = 64 * 1024;
 
 /**
  * Returns the last MAX_LOG_LINES lines of a container's log, cut to MAX_OUTPUT_BYTES. Returns "" if Docker has no logs
- * for it.
+ * for the container.
  */
 export async function readLastLogLines(engine: ContainerEngine, containerId: string, tty: boolean): Promise<string> {
   const parts: Uint8Array[] = [];

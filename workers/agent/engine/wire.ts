@@ -209,7 +209,10 @@ function readTime(text: string): number | undefined {
   return Number.isNaN(ms) || ms <= 0 ? undefined : ms;
 }
 
-/** Docker names the file of its json-file driver `ID-json.log`. With `compress`, the rotated files have another format. */
+/**
+ * Returns the log's path only for Docker's json-file driver, whose file is named `ID-json.log`. Omits the path if the
+ * `compress` option is on, because the rotated files then have another format.
+ */
 function jsonLogPathOf({ LogPath = "", HostConfig }: ContainerInspectJson): Pick<EngineContainer, "logPath"> {
   const isCompressed = (HostConfig?.LogConfig?.Config?.["compress"] ?? "false") !== "false";
   return LogPath.endsWith("-json.log") && !isCompressed ? { logPath: LogPath } : {};

@@ -1,6 +1,7 @@
-// Creates and removes the parent cgroups of tasks with a lease. Each is named like a slice below system.slice, so it has
-// the same path with both of Docker's cgroup drivers, and the same weight as any other container. With cgroup v1, the
-// watchdog uses only the hierarchy of the freezer.
+// Creates and removes the parent cgroups of tasks with a lease (`on_lease_lost: stop`). If the agent or Docker fails
+// to stop such a task, the watchdog kills the task through its cgroup. Each cgroup is named like a slice below
+// system.slice, so it has the same path with both of Docker's cgroup drivers, and the same weight as any other
+// container. With cgroup v1, the watchdog uses only the hierarchy of the freezer.
 
 import { existsSync, readdirSync } from "node:fs";
 import { mkdir, readdir, readFile, rmdir } from "node:fs/promises";
@@ -50,15 +51,15 @@ export class TaskCgroups {
     await mkdir(this.pathOf(taskId), { recursive: true });
   }
 
-  /** Whether the kernel keeps every process that enters the cgroup from running. */
+  /** Whether the task's cgroup is frozen. No process can run in a frozen cgroup, even one that enters it later. */
   async isFrozen(taskId: string): Promise<boolean> {
     const path = `${this.pathOf(taskId)}/${this.#isV2 ? "cgroup.freeze" : "freezer.self_freezing"}`;
     return (await readFile(path, "utf8")).trim() === "1";
   }
 
   /**
-   * Rejects if a process is left. The cgroup in `slicePath` is removed last, so that `list` still returns the task
-   * after an interrupted removal.
+   * Rejects if a process is still in the task's cgroups. The cgroup in `slicePath` is removed last, so that `list`
+   * still returns the task after an interrupted removal.
    */
   async remove(taskId: string): Promise<void> {
     const hierarchies = this.#isV2 ? [] : (await readdir(this.#root)).filter((name) => name !== "freezer");

@@ -1,5 +1,6 @@
-// Computes the deadlines at which the watchdog kills tasks with a lease, and converts them to and from the text of the
-// file that it reads. Has no side effects.
+// Computes the deadlines of tasks that have a lease: a time-limited right to run, which heartbeats renew. The watchdog,
+// a script on the host, kills a task at its deadline. Also formats and parses the deadline file that the watchdog
+// reads. Has no side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 
@@ -9,8 +10,8 @@ export type Deadlines = ReadonlyMap<string, number>;
 /**
  * Returns the deadlines that lie in the future. `confirmedBootMs` is when the newest confirmed heartbeat was sent.
  *
- * A task that should stop gets no new deadline once its last one has passed. The coordinator may have replaced the task
- * by then, and Docker may still carry out an old request to start its container.
+ * A task that should stop gets no new deadline once its last deadline has passed. The coordinator may have replaced the
+ * task by then, and Docker may still carry out an old request to start the task's container.
  */
 export function nextDeadlines(
   previous: Deadlines,

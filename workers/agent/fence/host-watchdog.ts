@@ -1,5 +1,6 @@
-// Installs the watchdog on the host as a systemd unit, tests it on a dummy process, and starts it again if it stops
-// checking. The agent does this at each start, so a node always has the watchdog of its agent's version.
+// Manages the watchdog, a script that kills a task's processes when the task's deadline has passed. Installs the
+// watchdog on the host as a systemd unit and tests it on a dummy process. Restarts the watchdog if it stops checking
+// the deadlines. The agent does this at each start, so a node always has the watchdog of its agent's version.
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -25,7 +26,7 @@ const RETRY_MS = 30_000;
 const MAX_CHECK_AGE_MS = 2_000;
 /** How long the watchdog may take to start, and to kill the dummy process. */
 const TEST_TIMEOUT_MS = 10_000;
-/** Stands in for a task's ID in the name of the dummy's cgroup. It never has a deadline. */
+/** Replaces a task's ID in the cgroup name of the dummy process. That cgroup never has a deadline. */
 const TEST_ID = "test";
 const TESTING_MESSAGE = "it is being tested";
 const SYSTEMCTL_OPTIONS = { timeoutMs: 60_000 } as const;
@@ -106,7 +107,7 @@ export class HostWatchdog implements Watchdog {
     return this.#hasCheckedSince(this.#context.clock.bootMs() - MAX_CHECK_AGE_MS) ? undefined : "it does not run";
   }
 
-  /** Also false if the watchdog's clock differs from the agent's, as in some system containers. */
+  /** Also returns false if the watchdog's clock differs from the agent's, as in some system containers. */
   #hasCheckedSince(sinceBootMs: number): boolean {
     const { runtimeDir, clock } = this.#context;
     try {
@@ -135,7 +136,10 @@ export class HostWatchdog implements Watchdog {
     this.#timer = clock.after(delayMs, () => void this.#supervise());
   }
 
-  /** Does not restart a watchdog that is up to date and running again: it may only have been paused with the host. */
+  /**
+   * Restarts the watchdog, unless its files are up to date and it soon checks again. Such a watchdog may only have been
+   * paused together with the host.
+   */
   async #ensureRunning(): Promise<void> {
     if (!(await this.#installFiles()) && (await this.#waitForCheck(MAX_CHECK_AGE_MS / 2))) return;
     await runOrThrow(this.#context.run, "cannot start it", ["systemctl", "restart", WATCHDOG_UNIT], SYSTEMCTL_OPTIONS);
@@ -174,7 +178,10 @@ export class HostWatchdog implements Watchdog {
     return true;
   }
 
-  /** Puts a process into a cgroup without a deadline. Rejects unless the watchdog kills it and leaves the cgroup frozen. */
+  /**
+   * Puts a dummy process into a cgroup that has no deadline. Rejects unless the watchdog kills the process and leaves
+   * the cgroup frozen.
+   */
   async #testOnDummy(): Promise<void> {
     await this.#cgroups.create(TEST_ID);
     const dummy = spawn("sleep", ["60"], { env: HOST_ENVIRONMENT, stdio: "ignore" });

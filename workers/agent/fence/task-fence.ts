@@ -1,5 +1,7 @@
-// The agent's side of the watchdog, which kills tasks with a lease when the agent or Docker fails to stop them. It
-// keeps the deadlines current, gives each such task a cgroup before its container exists, and removes it afterwards.
+// Implements the agent's side of the watchdog. A task with a lease must stop by a deadline if its node loses contact
+// with the coordinator. The watchdog is a separate process that kills such a task when the agent or Docker fails to
+// stop it. The agent keeps the deadlines current. The agent also creates a cgroup for each such task before the
+// container exists, and removes the cgroup afterwards.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -16,7 +18,7 @@ import { WATCHDOG_FILES } from "./units.ts";
 export interface Watchdog {
   /** Keeps the watchdog running until `stop`. Calls `onChange` when `problem` has a new result. */
   start(onChange: () => void): void;
-  /** Stops supervising the watchdog process, but leaves it running. */
+  /** Stops supervising the watchdog process, but leaves the process running. */
   stop(): void;
   /** Returns why tasks cannot rely on the watchdog now, or undefined if they can. */
   problem(): string | undefined;
@@ -26,7 +28,7 @@ export interface Watchdog {
   readonly taskIds: ReadonlySet<TaskId>;
   /** Creates the task's cgroup unless it exists, and resets `hasKilled`. */
   createCgroup(taskId: TaskId): Promise<void>;
-  /** Returns the task's cgroup in the form that the container engine expects for a parent. */
+  /** Returns the task's cgroup in the form that Docker expects as a container's parent cgroup. */
   cgroupParent(taskId: TaskId): Promise<string>;
   removeCgroup(taskId: TaskId): Promise<void>;
   hasKilled(taskId: TaskId): boolean;
@@ -60,7 +62,7 @@ export class TaskFence {
     this.#context = context;
   }
 
-  /** Call this when a heartbeat is confirmed. */
+  /** Call this when the coordinator confirms a heartbeat. */
   renewDeadlines(): void {
     this.#writeDeadlines().catch((error: unknown) =>
       this.#context.log.error("cannot write the deadlines for the watchdog", { reason: reasonOf(error) }),

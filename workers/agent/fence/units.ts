@@ -1,5 +1,6 @@
-// Defines the watchdog's systemd units and the files that it shares with the agent. All of them are on tmpfs, so they
-// work with a full or hanging disk. They need not survive a reboot, because only the agent starts containers.
+// Defines the watchdog's systemd units and the files that the watchdog shares with the agent. The watchdog kills a task
+// whose lease has expired if the agent or Docker fails to stop the task. The units and files are on tmpfs, so they work
+// with a full or hanging disk. They need not survive a reboot, because only the agent starts containers.
 
 export const WATCHDOG_UNIT = "davit-fence.service";
 export const SLEEP_UNIT = "davit-fence-sleep.service";

@@ -1,6 +1,6 @@
-// Checks the node's disk, memory, ingress and mesh at intervals. A detected fault is called a condition. The results
-// become part of the facts that the node reports to the coordinator. The `engine` condition is checked elsewhere, in
-// tasks/engine-outage.ts.
+// Checks the node's disk, memory, ingress proxy and mesh (the network between nodes) at intervals. A detected fault is
+// called a condition. The results become part of the node's report to the coordinator. The `engine` condition is
+// checked elsewhere, in tasks/engine-outage.ts.
 
 import { type ConditionState, observeCondition } from "../../../src/core/model/condition-state.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";

@@ -1,5 +1,5 @@
-// Reports the node's metrics to the connected coordinator every 5 s, in "metrics" frames. Every 30 s it also checks
-// the node info (Docker version, resources, ports in use) and reports it if it has changed.
+// Reports the node's metrics to the connected coordinator every 5 s, in "metrics" frames. Every 30 s, the reporter
+// also reads the node info (Docker version, resources, ports in use), and sends the info if it has changed.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { AgentCore } from "../agent-core.ts";
@@ -18,7 +18,7 @@ export class HostReporter {
   #reportCount = 0;
   #lastNodeInfoJson = "";
 
-  /** The file system of `fallbackDir` is measured until the engine has reported its data directory. */
+  /** The file system of `fallbackDir` is measured until Docker has reported its data directory. */
   constructor(core: AgentCore, nodeInfo: NodeInfoReader, fallbackDir: string) {
     this.#core = core;
     this.#nodeInfo = nodeInfo;

@@ -2,7 +2,7 @@
 
 import type { RunHostCommand } from "../network/run-command.ts";
 
-/** Timeout for the check. A busy host responds slowly, but systemd kills the agent 15 s after asking it to stop. */
+/** Timeout for the check. A busy host responds slowly, but systemd kills the agent 15 s after the stop request. */
 const TIMEOUT_MS = 10_000;
 
 export async function isHostStopping(run: RunHostCommand): Promise<boolean> {

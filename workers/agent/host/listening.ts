@@ -90,8 +90,8 @@ function readTableHead(path: string): string {
 
 /**
  * Returns the sorted listening ports in the planner's format, which has the protocol first ("tcp/22"). Omits
- * loopback-only ports and `davitPorts`. `davitPorts` are the host ports of davit's own containers, with the protocol last
- * ("8080/tcp").
+ * loopback-only ports. Also omits `davitPorts`: the host ports of davit's own containers, written with the protocol
+ * last ("8080/tcp").
  */
 export function listeningPorts(
   davitPorts: ReadonlySet<string>,

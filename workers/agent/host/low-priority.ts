@@ -1,7 +1,7 @@
-// Lowers the priority of a program that copies or backs up volume data or searches logs, so that it slows down neither
-// heartbeats nor containers. A `nice` value is not enough: it only ranks processes within the agent's systemd unit, and
-// that unit has a higher priority than containers. So the program is moved to its own systemd scope. This happens after
-// one second, because it is not worth doing for short-lived programs.
+// Lowers the priority of a background program, so that the program slows down neither heartbeats nor containers. Such
+// programs copy volume data, back it up, or search logs. A `nice` value is not enough: it only ranks processes within
+// the agent's systemd unit, and that unit has a higher priority than containers. So the program is moved to its own
+// systemd scope. The move happens after one second, because moving a short-lived program is not worth the cost.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";

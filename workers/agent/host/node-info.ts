@@ -1,6 +1,6 @@
 // Collects the facts that the node reports to the coordinator: boot id, engine, platform, resources and ports in use.
-// The engine's info is cached and refreshed periodically, so that no session waits for a hanging engine. The other
-// facts are read each time.
+// The container engine's info is cached and refreshed periodically, so that no session with the coordinator waits for
+// a hanging engine. The other facts are read each time.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
@@ -23,7 +23,7 @@ export class NodeInfoReader {
   #info: EngineInfo | undefined;
 
   /**
-   * `staticInfo` do not change while the agent runs. `getDavitPorts` returns the host ports ("8080/tcp") of davit's
+   * `staticInfo` does not change while the agent runs. `getDavitPorts` returns the host ports ("8080/tcp") of davit's
    * running containers.
    */
   constructor(

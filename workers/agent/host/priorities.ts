@@ -5,7 +5,7 @@
 import { chmod, mkdir, readFile, rename, writeFile } from "node:fs/promises";
 import { type RunHostCommand, runOrThrow } from "../network/run-command.ts";
 
-/** The file name of each drop-in. It must match the name in src/ssh/paths.ts, which `node rm` uses to delete them. */
+/** The file name of each drop-in. It must match the name in src/ssh/paths.ts, by which `node rm` deletes them. */
 const PRIORITY_FILE = "10-davit-priority.conf";
 
 /**
@@ -15,8 +15,8 @@ const PRIORITY_FILE = "10-davit-priority.conf";
  */
 const WEIGHTS = "CPUWeight=10000\nIOWeight=500";
 /**
- * The CPU weight of Docker and containerd. With the default of 100, a busy agent on a slow host leaves them a hundredth
- * of the processor. Docker then misses the agent's pings, and the node's tasks are replaced.
+ * The CPU weight of Docker and containerd. With the default of 100, a busy agent on a slow host leaves both only a
+ * hundredth of the CPU time. Docker then misses the agent's pings, and the node's tasks are replaced.
  */
 const ENGINE_WEIGHT = "CPUWeight=1000";
 

@@ -19,7 +19,7 @@ const MIN_DISK_BYTES = 2 * 1024 ** 3;
 const MIN_INODES = 20_000;
 const MIN_MEMORY_BYTES = 100 * 1024 ** 2;
 /**
- * Once a resource is low, the threshold for its free amount is multiplied by this factor until it recovers. This keeps
+ * Once a resource is low, its threshold is multiplied by this factor until the resource recovers. This keeps
  * the result from flapping when the free amount is near the threshold.
  */
 const RECOVERY_FACTOR = 1.5;

@@ -45,7 +45,7 @@ export function containerCounters(
   const cpuSeconds = cgroupByController.has("cpuacct")
     ? readCounter("cpuacct", "cpuacct.usage") / 1e9
     : readCounter("", "cpu.stat", "usage_usec") / 1e6;
-  // calculated as `docker stats` does it
+  // `docker stats` calculates memory use in the same way.
   const memoryBytes = cgroupByController.has("memory")
     ? readCounter("memory", "memory.usage_in_bytes") - readCounter("memory", "memory.stat", "total_inactive_file")
     : readCounter("", "memory.current") - readCounter("", "memory.stat", "inactive_file");

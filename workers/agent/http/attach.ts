@@ -1,4 +1,5 @@
-// Starts the prepared container of a one-off task, and connects its input and output to an upgraded HTTP connection.
+// Starts the container of a one-off task (`davit run`), which the agent has already created. Connects the container's
+// input and output to an upgraded HTTP connection.
 
 import type { Duplex } from "node:stream";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -7,7 +8,10 @@ import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import type { HttpHandlerContext } from "./context.ts";
 import { serveSession } from "./exec.ts";
 
-/** Runs until the container exits or the connection closes. If it cannot be started, throws before the upgrade. */
+/**
+ * Runs until the container exits or the connection closes. If the container cannot be started, throws before the HTTP
+ * upgrade.
+ */
 export async function serveAttach(
   { core, engine }: HttpHandlerContext,
   taskId: string,

@@ -15,7 +15,7 @@ import { serveSession } from "./exec.ts";
 /** The container is on this host, so it answers at once or not at all. */
 const CONNECT_TIMEOUT_MS = 5_000;
 
-/** Runs until either side closes. If the port does not accept the connection, throws before the upgrade. */
+/** Runs until either side closes. If the port does not accept the connection, throws before the HTTP upgrade. */
 export async function serveConnect(
   context: HttpHandlerContext,
   taskId: string,

@@ -1,5 +1,5 @@
-// Defines the dependencies of the request handlers on the agent's HTTP socket. It is called the bulk socket because it
-// carries large transfers, such as logs and images.
+// Defines the dependencies of the request handlers on the agent's HTTP socket. That socket is also called the bulk
+// socket, because it carries large transfers, such as logs and images.
 
 import type { NodeTrafficStats } from "../../../src/core/model/traffic-stats.ts";
 import type { AttachedContainers, ContainerEngine } from "../../../src/ports/container-engine.ts";

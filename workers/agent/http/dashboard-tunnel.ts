@@ -45,7 +45,7 @@ export class DashboardTunnel {
       stream.write(UPGRADE_RESPONSE);
       const tunnel = new Tunnel(stream);
       server.on("connection", (socket) => tunnel.forward(socket)).on("error", () => tunnel.close());
-      // Closing the server deletes the socket file, so it must happen before the next server creates its own.
+      // Closing the server deletes the socket file, so this server must close before the next one creates the file.
       this.#closeCurrentTunnel = () => (closeServer(), tunnel.close());
       await tunnel.closed;
     } finally {

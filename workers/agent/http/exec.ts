@@ -22,7 +22,7 @@ export const UPGRADE_RESPONSE = `HTTP/1.1 101 Switching Protocols\r\nconnection:
 const MAX_UNWRITTEN_BYTES = 1024 * 1024;
 
 /**
- * Runs until the command exits or the connection closes. If the command cannot be started, throws before the upgrade.
+ * Runs until the command exits or the connection closes. If the command cannot start, throws before the HTTP upgrade.
  */
 export async function serveExec(
   context: HttpHandlerContext,

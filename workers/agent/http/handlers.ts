@@ -1,5 +1,5 @@
-// Binds each endpoint of the agent's HTTP API to its handler. The types come from the contract. A missing handler, an
-// unknown query parameter or a wrong response is therefore a compile error.
+// Binds each endpoint of the agent's HTTP API to its handler. The types come from the contract in agent-api.ts. A
+// missing handler, an unknown query parameter or a wrong response is therefore a compile error.
 
 import type { ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
@@ -160,8 +160,8 @@ export function handlerOf(name: AgentEndpoint): Handler {
 
 /**
  * Returns the agent's state for debugging. It contains no secrets: tasks are only summarised, and registry logins are
- * omitted. `position` is the version of the assignments, `leaseHeld` is true while the node's lease is valid, and
- * `underWay` lists the operations in progress.
+ * omitted. `position` is the version of the assignments (what the node must run). `leaseHeld` is true while the node's
+ * lease (its right to run its tasks) is valid. `underWay` lists the operations in progress.
  */
 function debugState(core: AgentCore): object {
   return {

@@ -1,5 +1,5 @@
 // Runs commands from the coordinator on this host as root, to upgrade davit. This grants no new privilege, because a
-// coordinator could do the same with a privileged container. Unlike a container, it needs no image.
+// coordinator could do the same with a privileged container. Unlike a container, a host command needs no image.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { HostCommandHeader } from "../../../src/core/protocol/agent-api.ts";

@@ -1,6 +1,6 @@
-// Runs a program on this host as root and streams its input and output to the coordinator, to copy volume data. It uses
-// the same frames as exec in a container. Both directions apply backpressure, and the program is killed when the
-// connection closes.
+// Runs a program on this host as root and streams its input and output to the coordinator, to copy volume data. The
+// stream uses the same frames as `exec` in a container. Both directions apply backpressure, and the program is killed
+// when the connection closes.
 
 import { spawn } from "node:child_process";
 import type { Duplex } from "node:stream";
@@ -14,7 +14,7 @@ const MAX_STDERR_CHARS = 4_096;
 
 /**
  * Runs until the program exits or the connection closes. The exit frame has the end of the program's error output in
- * its `said` field. If the request names no program, throws before the upgrade.
+ * its `said` field. If the request names no program, throws before the HTTP connection is upgraded.
  */
 export async function serveHostStream(
   query: QueryReader<"hostStream">,

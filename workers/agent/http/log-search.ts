@@ -1,5 +1,6 @@
-// Serves the requests that list and read past logs, from containers and from the archive. A helper process searches.
-// The agent only forwards its output, and kills the helper if it makes no progress or the client disconnects.
+// Serves the requests that list and read past logs, from containers and from the archive (the saved logs of removed
+// containers). A helper process does the search, and the agent only forwards the helper's output. The agent kills the
+// helper if the search makes no progress or the client disconnects.
 
 import { once } from "node:events";
 import type { ServerResponse } from "node:http";
@@ -35,7 +36,7 @@ export async function listLogs(
   { stack, services }: ListLogsRequest,
 ): Promise<ListLogsResponse> {
   const nowMs = core.clock.nowMs();
-  // Containers are listed first. A container that is removed in between is then in the archive.
+  // List the containers before the archive. If a container is removed between the two steps, the archive has its log.
   const containerLogs = startedContainers(core).map(logMetadataOf);
   const archived = (await listArchive(logArchive.options.directory)).map(({ file: _file, ...log }) => log);
   const logs = new Map([...archived, ...containerLogs].map((log) => [logKey(log), log]));

@@ -1,6 +1,7 @@
 // Streams a task's logs as JSON lines {stream, at, text, attempt}. Each restart of a task is a new attempt with its own
 // container. The request can name one attempt. Otherwise the logs of the last two attempts are sent, and with `follow`
-// also those of all later attempts. This file reads only containers; log-search.ts also reads the archive.
+// also those of all later attempts. This file reads only the logs of existing containers. log-search.ts also reads the
+// saved logs of removed containers.
 
 import type { ServerResponse } from "node:http";
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";

@@ -1,4 +1,4 @@
-// Measures the network path from this node to a peer, at the coordinator's request.
+// Measures the network path from this node to another node (a peer), at the coordinator's request.
 
 import type { PeerMeasurement } from "../../../src/core/mesh/evaluate-peer.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";

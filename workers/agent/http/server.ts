@@ -1,6 +1,6 @@
-// Serves the agent's HTTP API on a Unix socket (the bulk socket). It handles requests that must not delay heartbeats on
-// the control stream, such as logs, exec and state. Each request needs a token that the coordinator signed for this
-// node and the endpoint's scope.
+// Serves the agent's HTTP API on a Unix socket (the bulk socket). Requests such as logs, exec and state use this
+// socket, so that they do not delay the heartbeats on the separate control stream. Each request needs a token that the
+// coordinator signed for this node and for the endpoint's scope.
 
 import { rmSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";

@@ -1,6 +1,6 @@
 // Manages stored images on this node: images that the cluster distributes itself, without a registry. The node keeps
 // them only in the container engine. A task waits until the coordinator has sent its image. If the coordinator is
-// disconnected or lacks the image, the node fetches it from other nodes.
+// disconnected or lacks the image, the node fetches the image from other nodes (peers).
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, shortReference } from "../../../src/core/model/image.ts";
@@ -16,8 +16,8 @@ import type { Log } from "../../../src/ports/log.ts";
 
 const POLL_INTERVAL_MS = 3_000;
 /**
- * How long to wait for a connected coordinator before trying peers. It normally starts sending within one or two
- * seconds.
+ * How long to wait for a connected coordinator before trying peers. The coordinator normally starts sending within one
+ * or two seconds.
  */
 export const PEER_FALLBACK_DELAY_MS = 15_000;
 /**
@@ -80,8 +80,8 @@ export class NodeImages {
   }
 
   /**
-   * Tells the coordinator whether the node has an image, and how many of its layers, counted from the first. A request
-   * without `layers` means that the coordinator cannot supply the image.
+   * Tells the coordinator whether the node has an image, and how many of the image's first layers the node has. A
+   * request without `layers` means that the coordinator cannot supply the image.
    */
   async checkImage({ reference, layers }: CheckImageRequest): Promise<CheckImageResponse> {
     const { engine } = this.#input;
@@ -91,7 +91,7 @@ export class NodeImages {
       pending.wake();
     }
     const hasImage = this.#activeLoads.has(reference) || (await engine.inspectImage(reference)) !== undefined;
-    // after a failed load, request all layers: the engine may lack some that it seemed to have
+    // After a failed load, request all layers. The engine may lack some layers that it seemed to have.
     if (hasImage || layers === undefined || (pending?.failures.length ?? 0) > 0) return { hasImage, knownLayers: 0 };
     let knownLayers = 0;
     for (const otherImage of await this.list()) {
@@ -146,15 +146,15 @@ export class NodeImages {
       onLoaded();
     } catch (error) {
       this.#pendingImages.get(reference)?.failures.push(reasonOf(error));
-      // remove the broken image: containerd's store tags an image before it has unpacked it
+      // Remove the broken image. The containerd image store tags an image before the image is unpacked.
       await engine.removeImage(reference).catch(() => undefined);
       throw error;
     }
   }
 
   /**
-   * Fetches the image from peers if the coordinator lacks it, is disconnected or is too slow. Returns true on success,
-   * and false to keep waiting.
+   * Fetches the image from peers if the coordinator lacks the image, is disconnected or is too slow. Returns true on
+   * success, and false to keep waiting.
    */
   async #tryPeers(
     reference: string,

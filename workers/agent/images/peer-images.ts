@@ -17,8 +17,8 @@ const SCOPE = "peer:images";
 const CHALLENGE_HEADER = "davit-challenge";
 const CHALLENGE_TIMEOUT_MS = 3_000;
 /**
- * Timeout without new data. It is long because Docker's classic image store copies all layers before it sends the first
- * byte.
+ * How long a transfer may go without new data. The time is long because Docker's classic image store copies all layers
+ * before it sends the first byte.
  */
 const IDLE_TIMEOUT_MS = 300_000;
 /** Maximum number of pending challenges per peer. An agent fetches three images at a time. */
@@ -70,7 +70,7 @@ export class PeerImageTransfer {
     await this.#server?.stop(true);
   }
 
-  /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
+  /** Downloads the image from the first peer that has it, and calls `load`. Rejects with all peers' errors. */
   async fetch(reference: string, load: LoadArchive): Promise<void> {
     const { nodes, nodeId, log } = this.#input;
     const errors: string[] = [];

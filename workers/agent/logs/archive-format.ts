@@ -1,5 +1,6 @@
-// Writes and reads one file of the log archive. Each line of the gzip file is "TIME STREAM TEXT", so that zcat and
-// zgrep can read it too. A file is written under a temporary name, then synced and renamed.
+// Writes and reads one file of the log archive, which keeps the logs of removed containers. Each line of the gzip file
+// is "TIME STREAM TEXT", so that zcat and zgrep can read it too. A file is written under a temporary name, then synced
+// and renamed.
 
 import { createReadStream } from "node:fs";
 import { mkdir, open, rename, rm } from "node:fs/promises";

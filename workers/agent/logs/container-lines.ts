@@ -18,7 +18,10 @@ const BATCH_BYTES = 64 * 1024;
 
 type ReadOptions = { readonly tail?: number; readonly sinceMs?: number };
 
-/** Reads the log's files if possible, because that is faster. The result can then include lines before `sinceMs`. */
+/**
+ * Reads Docker's log files directly if possible, because that is faster than Docker's API. The result can then include
+ * lines from before `sinceMs`.
+ */
 export async function* readContainerLines(
   engine: Pick<ContainerEngine, "logs">,
   source: ContainerLogSource,
@@ -26,7 +29,7 @@ export async function* readContainerLines(
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogLine[]> {
   const { logPath, finalLine } = source;
-  // With `tail`, use the engine instead of the files, because it finds the last lines without reading the others.
+  // With `tail`, use Docker's API instead of the files, because Docker finds the last lines without a full read.
   const files = logPath === undefined || options.tail !== undefined ? [] : await openLogFiles(logPath);
   yield* files.length > 0 ? readLogFiles(files) : readFromEngine(engine, source, options, signal);
   if (finalLine !== undefined) yield [{ ...finalLine, at: toLogTime(finalLine.at) }];

@@ -1,5 +1,6 @@
-// Reads a container's log from the files of Docker's json-file driver. Docker's API sends each line by itself, which
-// takes about ten times as long. Each line of a file is one entry: {"log":"text\n","stream":"stdout","time":"…"}.
+// Reads a container's log from the files of Docker's json-file driver. Reading through Docker's API takes about ten
+// times as long, because the API sends each line separately. Each line of a file is one entry:
+// {"log":"text\n","stream":"stdout","time":"…"}.
 
 import { type FileHandle, open } from "node:fs/promises";
 import { toLogTime } from "../../../src/core/logs/line-filter.ts";
@@ -74,7 +75,7 @@ class EntryJoiner {
   }
 }
 
-/** Returns undefined for a damaged entry. A power cut or a full disk can leave one. */
+/** Returns undefined for a damaged entry. A power cut or a full disk can damage an entry. */
 function parseEntry(json: string): Entry | undefined {
   try {
     const entry = JSON.parse(json.slice(json.indexOf("{"))) as Partial<Entry>;

@@ -48,7 +48,7 @@ export class LogArchive {
     void this.prune();
   }
 
-  /** Saves the log of a stopped container. The output of `davit run` went to its user, so it is not saved. */
+  /** Saves the log of a stopped container. Skips containers of `davit run`, whose output went to the user. */
   async save(container: ObservedContainer, assignment: TaskAssignment | undefined, signal: AbortSignal): Promise<void> {
     const retention = this.#retention;
     if (retention === undefined || !isRetentionEnabled(retention) || "davit.one-off" in container.labels) return;
@@ -63,7 +63,7 @@ export class LogArchive {
     }
   }
 
-  /** Deletes the logs that exceed the limits. Never rejects. All calls during a run share one further run. */
+  /** Deletes the logs that exceed the limits. Never rejects. Calls during a run cause only one more run. */
   prune(): Promise<void> {
     const { directory, readFreeBytes, clock, log } = this.options;
     this.#queuedPrune ??= this.#pruneQueue.run(async () => {

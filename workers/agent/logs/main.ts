@@ -12,7 +12,10 @@ import { searchLogs } from "./search.ts";
 import type { HelperInput } from "./start-helper.ts";
 
 const NICENESS = 10;
-/** The helper inherits the agent's protection from the OOM killer. It should be killed before any container. */
+/**
+ * The helper inherits the agent's protection from the OOM killer. This value lets the OOM killer end the helper
+ * before any container.
+ */
 const OOM_SCORE_ADJUSTMENT = "1000";
 
 /** Resolves with the exit code. */

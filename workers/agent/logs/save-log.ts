@@ -1,6 +1,6 @@
-// Saves the log of a container that is about to be removed. The agent itself saves the last lines, which for most
-// containers are all lines. If there are more, a helper process replaces that file with the whole log. So the last
-// lines are kept even if the helper runs out of time or space.
+// Saves the log of a container that is about to be removed. The agent itself saves the last lines to a file. For most
+// containers, that is the whole log. If the log is longer, a helper process replaces the file with the whole log. So
+// the last lines are kept even if the helper runs out of time or space.
 
 import { once } from "node:events";
 import { rm } from "node:fs/promises";
@@ -15,7 +15,7 @@ import { temporaryPathOf, writeArchiveFile } from "./archive-format.ts";
 import { type ContainerLogSource, readContainerLines } from "./container-lines.ts";
 import { type HelperOptions, startLogHelper } from "./start-helper.ts";
 
-/** The number of entries that the agent reads itself. Reading many more would make its memory grow. */
+/** The number of entries that the agent reads itself. Reading many more would increase the agent's memory use. */
 const TAIL_ENTRIES = 1_000;
 /** Docker stores a longer line as several entries of this size, and `tail` counts entries. */
 const ENTRY_BYTES = 16 * 1024;

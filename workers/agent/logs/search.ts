@@ -1,5 +1,6 @@
-// Searches logs in containers and in the archive, and writes the matching lines sorted by time. It runs in a child
-// process of the agent. A log that cannot be read causes a warning, and the search continues with the others.
+// Searches logs in containers and in the archive (the saved logs of removed containers), and writes the matching lines
+// sorted by time. The search runs in a child process of the agent. A log that cannot be read causes a warning, and the
+// search continues with the other logs.
 
 import { join } from "node:path";
 import { compilePattern, isInTimeRange, type LinePattern } from "../../../src/core/logs/line-filter.ts";
@@ -87,7 +88,7 @@ class Search {
   ): AsyncGenerator<readonly LogLine[]> {
     const { since, isUntilNow, until } = this.#job.request;
     const pattern = this.#pattern;
-    // The engine applies `tail` before any filter, so it can be used only if the filter keeps the newest lines.
+    // Docker applies `tail` before our filters run. So pass `tail` only if no filter can drop the newest lines.
     const canUseTail = tail !== undefined && pattern === undefined && (until === undefined || isUntilNow === true);
     const options = { ...(canUseTail && { tail }), ...(since !== undefined && { sinceMs: Date.parse(since) }) };
     try {

@@ -1,5 +1,5 @@
 // Starts the helper process (main.ts) that searches logs or saves a long log. Such work needs much CPU time and memory,
-// and a user's pattern can run for hours. In a process of its own it cannot delay heartbeats, and it can be killed.
+// and a user's pattern can run for hours. In a separate process, the work cannot delay heartbeats and can be killed.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import type { AttemptLog, ReadLogsRequest } from "../../../src/core/protocol/log-calls.ts";
@@ -9,7 +9,7 @@ export type HelperOptions = {
   /** The program and arguments that start the helper. */
   readonly helperCommand: readonly string[];
   readonly engineSocket: string;
-  /** The directory of the archive. */
+  /** The directory of the log archive, which keeps the logs of removed containers. */
   readonly directory: string;
 };
 

@@ -1,9 +1,9 @@
 // Decides when a network controller checks again that its settings on the host are intact. Such a check starts about
-// ten programs, which is the largest cost of an idle agent. So it is rare unless there is a sign of a change.
+// ten programs, which is the largest cost of an idle agent. So checks are rare unless there is a sign of a change.
 
 import { deepEqual } from "../../../src/core/model/canonical.ts";
 
-/** The time between checks without any sign of a change. Only changes that the kernel does not report wait so long. */
+/** The time between checks if there is no sign of a change. A change that the kernel reports is found sooner. */
 const QUIET_INTERVAL_MS = 300_000;
 
 export class CheckSchedule {
@@ -24,12 +24,12 @@ export class CheckSchedule {
     return isQuiet ? nowMs - this.#last.atMs >= QUIET_INTERVAL_MS : !this.isRecent(nowMs);
   }
 
-  /** Whether the last check is so recent that no sign makes another one due. */
+  /** Whether the last check is so recent that no check is due, even after a sign of a change. */
   isRecent(nowMs: number): boolean {
     return this.#last !== undefined && nowMs - this.#last.atMs < this.#minIntervalMs;
   }
 
-  /** Records a check. `signs` must have been read before it began. */
+  /** Records a check. `signs` must have been read before the check began. */
   record(nowMs: number, signs: unknown): void {
     this.#last = { atMs: nowMs, signs };
   }

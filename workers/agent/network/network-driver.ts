@@ -16,16 +16,17 @@ import { isSameView, tasksWithReadyNetwork } from "./network-view.ts";
 
 const FIRST_RETRY_MS = 500;
 /**
- * Maximum retry delay. It is low because the node may route to removed tasks until a retry succeeds, and a retry is
+ * Maximum retry delay. It is short, because the node may route to removed tasks until a retry succeeds, and a retry is
  * cheap.
  */
 const MAX_RETRY_MS = 4_000;
 /** Interval for reconciling without a change, because another program may have changed the host's rules. */
 const RECHECK_INTERVAL_MS = 30_000;
 /**
- * After a pass, the driver pauses at least `factor` times as long as the pass took, up to `maxMs`, unless something
- * changes. The agent has priority over Docker and containers, so on a very slow host its checks would leave them no
- * processor time. A retry comes sooner, because tasks may be waiting for it.
+ * A pass is one run of all controllers. After a pass, the driver pauses for at least `factor` times the duration of the
+ * pass, up to `maxMs`. A change ends the pause. The agent has priority over Docker and containers, so without the pause
+ * it would leave them no processor time on a very slow host. The pause before a retry is shorter, because tasks may be
+ * waiting for the retry.
  */
 const PAUSE = { recheck: { factor: 10, maxMs: 120_000 }, retry: { factor: 2, maxMs: 20_000 } } as const;
 /** A controller that takes longer than this is reported as not finished yet. */
@@ -37,7 +38,7 @@ type NetworkDriverContext = {
   readonly controllers: readonly NetworkController[];
   readonly clock: Clock;
   readonly log: Log;
-  /** Returns the view to apply. Undefined until the node has both its assignments and its routes. */
+  /** Returns the view to apply. Undefined until the node has its assignments (what to run) and its routes. */
   readonly input: () => NetworkInput | undefined;
   /** Called when a view has been applied or the reported problems have changed. */
   readonly onChange: () => void;
@@ -100,13 +101,13 @@ class NetworkDriver {
     return { isConfiguredFor: (taskId) => readyTasks.has(taskId), waitReason: this.partialProblems ?? waitReason };
   }
 
-  /** Requests a reconcile even if the view has not changed, because the host may have. */
+  /** Requests a pass even if the view has not changed, because the host's settings may have changed. */
   recheck(): void {
     this.#isRecheckRequested = true;
     this.wake();
   }
 
-  /** Requests a reconcile if the view has changed. Calls made before it starts are merged into one. */
+  /** Requests a pass if the view has changed. Calls made before the pass starts are merged into one. */
   wake(): void {
     if (this.#context.controllers.length === 0) {
       const input = this.#context.input();
@@ -263,12 +264,12 @@ export class NetworkStages {
     return this.#baseStage.state;
   }
 
-  /** Requests a reconcile if the view has changed. Calls made before it starts are merged into one. */
+  /** Requests a pass if the view has changed. Calls made before the pass starts are merged into one. */
   wake(): void {
     this.#baseStage.wake();
   }
 
-  /** Requests a reconcile of the base stage even if the view has not changed, because the host may have. */
+  /** Requests a pass of the base stage even if the view is the same, because the host's settings may have changed. */
   recheck(): void {
     this.#baseStage.recheck();
   }

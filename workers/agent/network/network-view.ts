@@ -20,7 +20,8 @@ import type { NetworkView } from "../../../src/ports/node-network.ts";
 
 /**
  * Builds the view. Returns undefined while the node lacks its assignments or its routes, or while the routes do not
- * list it as a member of the mesh. A challenge section's `answers` are the responses to ACME challenges.
+ * list the node as a member of the mesh (the network between nodes). A challenge section's `answers` are the responses
+ * to ACME challenges.
  */
 export function networkView(
   node: NodeAssignment | undefined,

@@ -1,6 +1,7 @@
-// Sends this node's ready tasks to the other agents. It keeps one stream to each peer and reconnects when the stream
-// closes or stops responding. The full list is sent immediately on a change, and short heartbeats in between. In the
-// protocol, a "speak" frame authenticates this node, "same" is a heartbeat, and "heard" is the peer's acknowledgement.
+// Sends the list of this node's ready tasks to the other agents (peers). Keeps one stream to each peer, and reconnects
+// when the stream closes or stops responding. The full list (a report) is sent immediately on a change, and short
+// heartbeats are sent in between. In the protocol, a "speak" frame authenticates this node, "same" is a heartbeat, and
+// "heard" is the peer's acknowledgement.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -17,13 +18,13 @@ const MAX_RECONNECT_MS = 2_000;
 const MIN_REPORT_INTERVAL_MS = 50;
 /** A stream counts as dead after this many intervals without a response. */
 const TIMEOUT_INTERVALS = 6;
-/** The longest time between full reports. Only they are acknowledged, so only they show that a stream still works. */
+/** The longest time between full reports. Only reports are acknowledged, so only a report shows that a stream works. */
 const FULL_REPORT_INTERVAL_MS = 30_000;
 /** A peer counts as unreachable when all new connections to it have failed for this long. */
 const UNREACHABLE_AFTER_MS = 5_000;
 /**
  * How often a test connection is opened to each peer. A newly enabled firewall does not affect the established stream,
- * so only a new connection reveals it.
+ * so only a new connection reveals the firewall.
  */
 const TEST_CONNECTION_INTERVAL_MS = 10_000;
 
@@ -99,7 +100,7 @@ export class HealthPublisher {
     this.#connections.clear();
   }
 
-  /** Sends every peer a heartbeat or a full report. Returns the time until it must be called again. */
+  /** Sends every peer a heartbeat or a full report. Returns the delay until the next call is due. */
   keepAlive(): number {
     const connections = [...this.#connections.values()].map(({ connection }) => connection);
     for (const connection of connections) connection.keepAlive();
@@ -191,7 +192,7 @@ class PeerConnection {
     );
   }
 
-  /** Sends a heartbeat. Sends a full report instead if it is in doubt whether the stream works. */
+  /** Sends a heartbeat. Sends a full report instead if the stream may have stopped working. */
   keepAlive(): void {
     const { clock, isLive } = this.#context;
     const nowMs = clock.bootMs();

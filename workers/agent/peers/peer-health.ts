@@ -1,7 +1,8 @@
-// Decides whether the endpoints on other nodes are ready. Each peer reports its ready tasks, and the last report is
-// kept here. If a peer stops reporting (is silent), its endpoints are probed, and those results are kept too. Reports
-// and probes can override the readiness in the coordinator's network configuration (the routes), but never add an
-// endpoint. Does no I/O; times are milliseconds since this node's boot.
+// Decides whether the endpoints (tasks that receive a service's traffic) on other nodes are ready. Each other node
+// (peer) reports its ready tasks, and the last report is kept here. If a peer stops reporting (is silent), its
+// endpoints are probed, and those results are kept too. Reports and probes can override the readiness in the
+// coordinator's network configuration (the routes), but never add an endpoint.
+// Does no I/O; times are milliseconds since this node's boot.
 
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, EndpointState } from "../../../src/core/model/routes.ts";
@@ -32,7 +33,7 @@ export class PeerHealth {
     this.#reportTimeoutMs = intervalMs * SILENCE_INTERVALS;
   }
 
-  /** Records a peer's report. Returns true if it differs from the previous one or ends a silence. */
+  /** Records a peer's report. Returns true if the report differs from the previous one, or if the peer was silent. */
   recordReport(nodeId: NodeId, readyTaskIds: ReadonlySet<string>, nowMs: number): boolean {
     const previousReport = this.#reports.get(nodeId);
     const hasChanged =
@@ -83,7 +84,7 @@ export class PeerHealth {
   }
 
   /**
-   * Returns an endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining). It combines the state in the
+   * Returns an endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining). Combines the state in the
    * routes (`standing`) with reports and probes. `hasLease` means that this node is in contact with a coordinator.
    */
   stateOf(endpoint: Endpoint, nowMs: number, hasLease: boolean): EndpointState {

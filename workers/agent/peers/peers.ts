@@ -1,7 +1,7 @@
 // Exchanges task readiness directly with the other agents. This supplements the readiness in the coordinator's network
 // configuration (the routes). The agent sends and receives reports. If a peer stops reporting (is silent), the agent
-// probes that peer's endpoints. Reports and probes determine each endpoint's state: "in" (ready), "waiting" (not ready)
-// or "out" (draining). An endpoint's `standing` field is its state according to the routes.
+// probes that peer's endpoints (the addresses of its tasks). Reports and probes determine each endpoint's state: "in"
+// (ready), "waiting" (not ready) or "out" (draining). An endpoint's `standing` field is its state in the routes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
@@ -15,14 +15,14 @@ import { HealthReceiver } from "./health-receiver.ts";
 import { PeerHealth } from "./peer-health.ts";
 import { HealthPublisher } from "./health-publisher.ts";
 
-/** How often the endpoints of a silent peer are probed, and how often agents up to 0.2.0 need a report. */
+/** How often the endpoints of a silent peer are probed. Agents up to version 0.2.0 also need a report this often. */
 export const PEER_INTERVAL_MS = 500;
 const ACK_POLL_MS = 50;
 /** The limit on concurrent probes. */
 const MAX_CONCURRENT_PROBES = 64;
 /**
- * The lifetime of an agent's token. The challenge already proves that the token is fresh, so this is only an extra
- * precaution.
+ * The lifetime of an agent's token. The token contains a challenge from the receiving peer, which already proves that
+ * the token is fresh. The lifetime is only an extra precaution.
  */
 const TOKEN_LIFETIME_SECONDS = 60;
 
@@ -178,8 +178,8 @@ export class Peers {
   }
 
   /**
-   * Schedules a round of probes for the moment at which a peer falls silent, and after each interval while one is
-   * silent. Each report postpones that moment, so the timer does not fire in a healthy cluster.
+   * Schedules a round of probes for the time at which a peer will count as silent. While a peer is silent, a round runs
+   * after each interval. Each report postpones the first round, so the timer does not fire in a healthy cluster.
    */
   #scheduleProbes(): void {
     const { clock } = this.#context;
@@ -188,7 +188,7 @@ export class Peers {
     const times = this.#peers()
       .map(({ nodeId }) => this.#health.silentFromMs(nodeId))
       .map((silentFromMs) => (silentFromMs > this.#probedAtMs ? silentFromMs : nextRoundMs));
-    // After a silence, one more round discards the results of the probes.
+    // When a silent peer reports again, one more round discards the results of the probes.
     if (this.#addressesBeingProbed.size > 0 || this.#health.hasFailedProbes) times.push(nextRoundMs);
     if (times.length === 0 || this.#isStopped) return;
     this.#probeTimer = clock.after(Math.max(1, Math.ceil(Math.min(...times) - clock.bootMs())), () => {

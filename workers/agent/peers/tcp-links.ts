@@ -1,5 +1,6 @@
-// Implements streams to peer agents over TCP on the mesh, and the probe that checks whether a container's address is
-// reachable. The write buffer and the length of incoming lines are limited.
+// Implements TCP streams to the agents of other nodes (peers) over the mesh, the network between the nodes. Also
+// implements the probe that checks whether a container's address is reachable.
+// The write buffer and the length of incoming lines are limited.
 
 import { connect } from "node:net";
 import type { Socket, TCPSocketListener } from "bun";
@@ -129,8 +130,8 @@ class TcpStream implements PeerStream, SocketHandler {
 
   send(frame: PeerFrame): void {
     if (this.#closeReason !== undefined) return;
-    // Each frame with task health replaces the previous one, so the buffer needs room for only a few frames. If more
-    // pile up, the peer is disconnected.
+    // Each frame that reports task health supersedes the previous frame, so the buffer needs room for only a few
+    // frames. If more frames pile up, the peer is disconnected.
     this.#writeBuffer = Buffer.concat([this.#writeBuffer, Buffer.from(`${JSON.stringify(frame)}\n`)]);
     if (this.#writeBuffer.length > 2 * MAX_PEER_FRAME_BYTES) return this.close("the peer is not reading");
     this.drain();

@@ -18,7 +18,8 @@ const EXTERNAL_STOP_EXIT_CODES: ReadonlySet<number> = new Set([0, 137, 143, 255]
 
 /**
  * Ends the attempt of an exited container. `run.failureReason` holds the failure reason if the agent itself stopped the
- * container. `run.isLeaseExpired` is set if the agent stopped it because the task's lease expired.
+ * container. `run.isLeaseExpired` is set if the agent stopped the container because the task's lease expired. The lease
+ * is the node's time-limited right to run the task, which heartbeats renew.
  */
 export function endAttemptOnExit(
   input: PlanInput,

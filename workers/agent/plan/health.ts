@@ -7,9 +7,9 @@ import { addressOf } from "./shared-network.ts";
 import type { AgentHealthCheck, ListenProbe, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
 /**
- * The time limit for waiting until a container listens on its ports. It applies if the container listens on only some
- * of them, or if the ports are declared but neither published nor routed. Some programs use fewer ports than are
- * published, and many images declare ports for several programs.
+ * The time limit for waiting until a container listens on its ports. The limit applies in two cases. First, the
+ * container listens on only some ports: some programs use fewer ports than are published. Second, the ports are
+ * declared but neither published nor routed: many images declare ports for several programs.
  */
 export const PARTIAL_LISTEN_GRACE_MS = 10_000;
 
@@ -147,8 +147,8 @@ export function formatPorts(ports: readonly number[]): string {
 }
 
 /**
- * Returns whether the agent runs the health check itself. Docker runs the image's own check. If a kind of check is too
- * new for this agent, it does not run at all.
+ * Returns whether the agent runs the health check itself. Docker runs the image's own check. A check whose kind is too
+ * new for this agent does not run at all.
  */
 function isProbedByAgent({ health }: TaskAssignment): boolean {
   const { kind } = health.probe;

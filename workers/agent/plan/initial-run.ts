@@ -7,7 +7,7 @@ import { firstRun, isFinalState, nextAttempt } from "./transitions.ts";
 import { attemptOf, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";
 
 /**
- * Returns the run record, normally by adopting the task's newest container. The coordinator's status is used instead in
+ * Returns the run record, normally built from the task's newest container. The coordinator's status is used instead in
  * two cases. First, the coordinator may know of a later attempt (one run of the container). Starting again at attempt 1
  * would then look outdated, and the results would be ignored. Second, the coordinator may know that the container's
  * attempt has ended. Inspecting the container again could give a different result, and the task's resources may already
@@ -34,8 +34,8 @@ export function initialRun(input: PlanInput, taskId: TaskId, containers: readonl
 }
 
 /**
- * Restores a run record from the coordinator's status. If the attempt has ended, the next one starts now, because the
- * status does not say when it is due. No attempt follows if the status is marked `exhausted`.
+ * Restores a run record from the coordinator's status. If the attempt has ended, the next attempt starts now, because
+ * the status does not say when that attempt is due. No attempt follows if the status is marked `exhausted`.
  */
 function fromCoordinatorStatus(coordinatorStatus: TaskStatus, newRun: TaskRun, { bootId, nowMs }: PlanInput): TaskRun {
   const run = { ...newRun, status: coordinatorStatus };

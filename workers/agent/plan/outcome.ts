@@ -38,13 +38,13 @@ export function applyOutcome(
   if (operation.kind === "postStart")
     return isCurrentPostStart && outcome.errorKind !== "ended" ? markStartFailed(run, outcome.reason) : run;
   if (operation.kind !== "create" && operation.kind !== "start") return run;
-  // The image was removed after it was inspected. It is pulled again and the attempt continues.
+  // The image was removed after it was inspected. The image is pulled again and the attempt continues.
   if (operation.kind === "create" && outcome.errorKind === "image_not_found") return run;
   // The container was removed between create and start. The next planning pass detects that.
   if (operation.kind === "start" && outcome.errorKind === "not_found" && /no such container/i.test(outcome.reason))
     return run;
-  // The container may be running, so a new attempt could leave two containers running. It is inspected before the start
-  // is retried.
+  // The container may be running, so a new attempt could leave two containers running. The agent inspects the
+  // container before it retries the start.
   if (operation.kind === "start" && outcome.errorKind === "timeout")
     return advanceRun(run, "starting", context.nowMs, { reason: outcome.reason });
   const killReason = operation.kind === "start" ? watchdogKillReason(context, assignment) : undefined;

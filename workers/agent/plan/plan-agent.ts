@@ -7,7 +7,7 @@ import type { AgentPlan, Operation, PlanInput, ProbeTarget, ObservedContainer, T
 
 /**
  * Plans every assigned task, and the removal of this cluster's containers whose task is no longer assigned. In the
- * result, `wakeAtMs` is when to plan again.
+ * result, `replanAtMs` is when to plan again.
  */
 export function planAgent(input: PlanInput): AgentPlan {
   const containersByTask = groupByTask(input);

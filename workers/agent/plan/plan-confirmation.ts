@@ -1,6 +1,6 @@
-// Delays the start of tasks with local data after the agent has started, until a coordinator confirms the stored
-// assignments. While the node was off, a user may have promoted a second copy or restored a backup on another node. A
-// task would then run on superseded data. Has no side effects.
+// After the agent starts, tasks with local data wait until a coordinator confirms the stored assignments (the list of
+// tasks that this node must run). While the node was off, a user may have switched a volume to its copy on another
+// node, or restored a backup there. A task on this node would then run on outdated data. Has no side effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { PlanInput } from "./types.ts";

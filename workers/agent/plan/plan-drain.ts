@@ -1,6 +1,7 @@
 // Drains the connections of a task that is shutting down: the task keeps running until it has no open connections or
-// its drain time is over. It gets no new connections, because every node has already removed it from its routes. After
-// heavy traffic, connections that have just closed count as open too (see `ConnectionCounter`). Has no side effects.
+// its drain time is over. No new connections arrive, because every node has already removed the task from the routes.
+// After heavy traffic, connections that have just closed count as open too (see `ConnectionCounter`). Has no side
+// effects.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { type Operation, type PlanInput, type ObservedContainer, type TaskRun } from "./types.ts";

@@ -13,8 +13,8 @@ import { isUp, type Operation, type PlanInput, type ObservedContainer, type Task
 const START_MARGIN_MS = 5_000;
 
 /**
- * Returns stop operations for containers whose lease has expired. Operations with the same `resourceKey` run one at a time,
- * so these get their own subject: a hanging operation of the task cannot delay them.
+ * Returns stop operations for containers whose lease has expired. Operations with the same `resourceKey` run one at a
+ * time. So each stop gets its own `resourceKey`, and a hanging operation of the task cannot delay the stop.
  */
 export function planLeaseExpiryStops(
   input: PlanInput,
@@ -31,7 +31,10 @@ export function planLeaseExpiryStops(
     }));
 }
 
-/** Returns why the task must wait for its lease or for the watchdog, or undefined if it may start. */
+/**
+ * Returns why the task must wait for its lease or for the watchdog, or undefined if it may start. The watchdog kills
+ * tasks with an expired lease even if the agent cannot.
+ */
 export function leaseWaitReason(
   input: Pick<PlanInput, "leaseLeftMs" | "watchdog">,
   { leaseMs }: TaskAssignment,

@@ -1,6 +1,6 @@
-// Checks the prerequisites for creating an attempt's container: the bridge, network, address, image, volumes, configs
-// and host ports. Returns the operations that inspect or provide them, or the reason why the attempt must wait or is
-// rejected. Has no side effects.
+// Checks the prerequisites for creating the container of an attempt (one start of a task): the bridge, network,
+// address, image, volumes, configs and host ports. Returns the operations that inspect or provide them, or the reason
+// why the attempt must wait or is rejected. Has no side effects.
 
 import type { TaskFailureCause } from "../../../src/contract/constants.ts";
 import { parsePort, type HostPortBinding, findConflictingBinding } from "../../../src/core/facts/ports.ts";
@@ -109,7 +109,7 @@ function prepareBridge(input: PlanInput): Preparation {
 
 /**
  * Whether a bridge with the wrong options may stay in use. After a Docker upgrade, containers remain on the old bridge.
- * A tolerable mismatch is accepted until they are gone, and the bridge is then recreated.
+ * A tolerable mismatch is accepted until those containers are gone, and the bridge is then recreated.
  */
 function isMismatchTolerated({
   mismatch,
@@ -271,7 +271,7 @@ function prepareConfig(input: PlanInput, { config, name, isSecret }: ConfigRef, 
   });
 }
 
-/** Waits if another task's container holds a port. Rejects the attempt if any other program on the host has it. */
+/** Waits if another task's container holds a port. Rejects the attempt if another program on the host uses the port. */
 function preparePorts(input: PlanInput, assignment: TaskAssignment): Preparation {
   for (const port of assignment.hostPorts) {
     const portKey = `${port.published}/${port.protocol}`;

@@ -1,6 +1,6 @@
 // Plans one task: updates its run record (its stored status) from the state of its containers, and returns its next
 // operation. Each run of the task's container is an attempt. While an operation for the task is in progress, nothing
-// else is planned, except a stop if the task's lease expires. Has no side effects.
+// else is planned, except a stop if the task's lease (its time-limited right to run) expires. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
@@ -50,7 +50,7 @@ export type TaskPlan = {
 
 /**
  * How long a container may stay paused before it counts as unhealthy. davit itself pauses containers for up to 10 s to
- * sync a volume's replica.
+ * sync a volume's copy on a second node.
  */
 const MAX_PAUSE_MS = 15_000;
 
@@ -247,8 +247,8 @@ function planAttempt(
     case "running":
     case "paused":
     case "restarting":
-      // The container's process exited while Docker was down. Right after Docker restarts, it may not have noticed that
-      // yet. Stopping the container makes Docker report the exit code.
+      // The container's process exited while Docker was down. Right after its restart, Docker may not have noticed the
+      // exit yet. Stopping the container makes Docker report the exit code.
       if (run.status.outage === "exited")
         return {
           run,
@@ -412,8 +412,8 @@ function planRunningContainer(
 }
 
 /**
- * Marks a container that stays paused as unhealthy, which removes it from load balancing. It is not stopped unless its
- * health check fails, because a user may have paused it to copy its data.
+ * Marks a container that stays paused as unhealthy, which removes it from load balancing. The container is not stopped
+ * unless its health check fails, because a user may have paused it to copy its data.
  */
 function planPaused(
   input: PlanInput,

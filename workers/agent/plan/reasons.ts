@@ -1,4 +1,4 @@
-// Builds the messages that explain to users why an attempt ended or could not start.
+// Builds the messages that explain to users why an attempt (one run of a task's container) ended or could not start.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import type { DescribePortOwner, ObservedContainer } from "./types.ts";

@@ -44,7 +44,7 @@ export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision 
   return { retryAtMs: nowMs + retryDelayMs(policy.delayMs, quickExitsInARow), quickExitsInARow };
 }
 
-/** Returns the delay before the next attempt, after `quickExits` consecutive short attempts (1 or more). */
+/** Returns the delay before the next attempt, after `quickExitsInARow` consecutive short attempts (1 or more). */
 export function retryDelayMs(firstDelayMs: number, quickExitsInARow: number): number {
   return backoffMs(Math.max(firstDelayMs, quickExitsInARow > 1 ? RETRY_DELAY_MIN_MS : 0), quickExitsInARow);
 }

@@ -1,5 +1,5 @@
-// Decides whether a task may start. A replacement task waits until the tasks that it replaces have ended. The node
-// observes their end directly, so it does not have to wait for the coordinator. Has no side effects.
+// Decides whether a task may start. A replacement task waits until the tasks that it replaces have ended. The agent
+// sees those tasks end, so it does not have to wait for the coordinator. Has no side effects.
 
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
@@ -29,8 +29,8 @@ function hasEnded({ tasks, containers }: Pick<PlanInput, "tasks" | "containers">
 }
 
 /**
- * Whether the container has exited and released its ports. Docker shows it as exited only after releasing them. If it
- * has no ports, the `die` event is enough.
+ * Whether the container has exited and released its ports. Docker reports `exited` only after the ports are released.
+ * If the container has no ports, the `die` event is enough.
  */
 function hasExitedAndReleasedPorts({ state, labels, hasDied }: ObservedContainer): boolean {
   return state === "exited" || state === "dead" || (hasDied === true && (labels["davit.ports"] ?? "") === "");

@@ -61,7 +61,7 @@ export function startOperation(taskId: TaskId, container: ObservedContainer, isR
 }
 
 /**
- * Runs the post_start hooks. It has its own resource key, so that the task can still be stopped if a hook hangs.
+ * Runs the post_start hooks. This operation has its own resource key, so the task can still be stopped if a hook hangs.
  */
 export function postStartOperation(
   taskId: TaskId,

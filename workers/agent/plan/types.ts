@@ -151,7 +151,7 @@ export type PlanInput = {
   readonly volumes: ReadonlyMap<string, VolumeInspection>;
   readonly bridge: BridgeInspection | undefined;
   /**
-   * A container starts only after the node's network has been configured for its task. `reason` explains why the
+   * A container starts only after the node's network has been configured for its task. `waitReason` explains why the
    * network is not configured for a task yet.
    */
   readonly network: { readonly isConfiguredFor: (taskId: TaskId) => boolean; readonly waitReason: string };
@@ -171,7 +171,7 @@ export type PlanInput = {
    * less, the task must not run.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
-  /** Asked only about tasks with a lease. */
+  /** The watchdog kills containers whose lease has expired. The planner asks it only about tasks with a lease. */
   readonly watchdog: Pick<Watchdog, "problem" | "hasKilled">;
   /** The IDs of the containers that are being stopped. */
   readonly stoppingContainerIds: ReadonlySet<string>;

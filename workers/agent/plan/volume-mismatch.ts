@@ -5,8 +5,8 @@ import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import type { VolumeDriver } from "../../../src/ports/container-engine.ts";
 
 /**
- * Returns a phrase that follows the volume's name, or undefined if a task may mount the volume. The phrase has no
- * values of options, because they can contain passwords.
+ * Returns a phrase that follows the volume's name, or undefined if a task may mount the volume. The phrase omits
+ * option values, because they can contain passwords.
  */
 export function describeVolumeMismatch(wanted: VolumeAssignment, found: VolumeDriver): string | undefined {
   if (wanted.checksDriver !== true || wanted.external) return undefined;

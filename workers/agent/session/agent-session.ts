@@ -1,5 +1,6 @@
 // Implements the agent's side of one session with a coordinator: the handshake, heartbeats and lease renewals, incoming
-// assignments and outgoing task statuses. State that outlives a session (lease, epoch, assignments) is in
+// assignments (what the node must run) and outgoing task statuses. The lease is the node's right to run its tasks. The
+// epoch numbers the starts of the coordinator. State that outlives a session (lease, epoch, assignments) is in
 // SharedSessionState. A newer session closes the older session.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";

@@ -10,7 +10,7 @@ import { readState } from "../state/read-state.ts";
 
 const EPOCH_FILE = "epoch.json";
 /**
- * The file with the coordinator's epoch history. After a restore from a backup, the coordinator reads it to find
+ * The file with the coordinator's epoch history. After a restore from a backup, the coordinator reads this file to find
  * the missing epochs.
  */
 const HISTORY_FILE = "epochs.json";

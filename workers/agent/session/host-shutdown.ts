@@ -16,11 +16,11 @@ export const FIRST_RESPONSE_TIMEOUT_MS = 5_000;
  */
 export const MAX_SHUTDOWN_DELAY_MS = 60_000;
 /**
- * How long to wait for peers to acknowledge that this node has no ready tasks. A peer on a busy host can take this
- * long.
+ * How long to wait for peers (the other nodes' agents) to acknowledge that this node has no ready tasks. A peer on a
+ * busy host can take this long.
  */
 export const PEER_ACK_TIMEOUT_MS = 5_000;
-/** The time that peers need to stop routing to this node, once they know that it has no ready tasks. */
+/** The time that peers need to stop routing to this node, once they know that the node has no ready tasks. */
 export const PEER_REROUTE_MS = 1_000;
 const POLL_INTERVAL_MS = 1_000;
 
@@ -28,7 +28,7 @@ export type HostShutdownInput = {
   readonly clock: Clock;
   readonly sendFrame: (frame: ShuttingDownFrame) => void;
   readonly isConnected: () => boolean;
-  /** Returns whether the node's lease is valid. A session can look open even though the link is down. */
+  /** Whether the coordinator has recently acknowledged a heartbeat. A session can look open while the link is down. */
   readonly hasLease: () => boolean;
 };
 

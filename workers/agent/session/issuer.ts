@@ -1,7 +1,7 @@
 // Tracks the public keys and the clock of the token issuer (the coordinator). The first keys are installed over SSH
-// when the node joins the cluster, and an authenticated handshake can replace them. They are stored on disk, so that a
-// key rotation survives a restart. The issuer's time is the last authenticated timestamp plus the monotonic time since
-// then. A jump of the node's wall clock therefore cannot disconnect the node.
+// when the node joins the cluster, and an authenticated handshake can replace them. The keys are stored on disk, so
+// that a key rotation survives a restart. The issuer's time is the last authenticated timestamp plus the monotonic time
+// since then. A jump of the node's wall clock therefore cannot disconnect the node.
 
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import type { Clock } from "../../../src/ports/clock.ts";

@@ -1,6 +1,8 @@
-// Tracks the agent's side of the node's lease. The coordinator renews the lease by acknowledging a heartbeat; no other
-// frame renews it. The lease runs from the time when that heartbeat was SENT, measured as time since boot (Gray and
-// Cheriton, 1989). It is stored on tmpfs, so its remaining time survives an agent restart but not a reboot.
+// Tracks the agent's side of the node's lease, its time-limited right to its tasks. The coordinator renews the lease by
+// acknowledging a heartbeat; no other frame renews it. The lease runs from the time when that heartbeat was SENT,
+// measured as time since boot (Gray and Cheriton, 1989). The lease is stored on tmpfs, so its remaining time survives
+// an agent restart but not a reboot. A task that must never run twice also has a task lease, and is stopped when that
+// lease expires.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
@@ -68,7 +70,7 @@ export class LeaseStore {
 
   /**
    * Applies a lease renewal. `requiredVersion` is the assignments version that the node must have before the renewal
-   * extends task leases. `storedVersion` is the version that it has.
+   * extends task leases. `storedVersion` is the version that the node has.
    */
   renew(seq: number, leaseMs: number, requiredVersion?: DocumentVersion, storedVersion?: DocumentVersion): void {
     this.#setLease(confirmLease(applyRenewal(this.#lease, seq, leaseMs, requiredVersion), storedVersion));
@@ -164,8 +166,8 @@ export function recordHeartbeatSent(
 }
 
 /**
- * Applies a lease renewal. It is ignored if its heartbeat was never sent, or is not newer than the last acknowledged
- * one.
+ * Applies a lease renewal. The renewal is ignored if its heartbeat was never sent, or is not newer than the last
+ * acknowledged heartbeat.
  */
 export function applyRenewal(
   lease: AgentLease,

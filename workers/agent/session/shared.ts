@@ -68,10 +68,10 @@ export interface SharedSessionState {
   taskStatuses(): readonly TaskStatus[];
   /** Returns the IDs of the tasks whose requested removal has finished. */
   removedTaskIds(): readonly string[];
-  /** Called when a session has opened. It replaces any previous session. */
+  /** Called when a session has opened. The new session replaces any previous session. */
   onSessionOpened(session: OpenSession): void;
   onSessionEnded(session: OpenSession, reason: string): void;
-  /** Called when new assignments are on disk, with the keys of the changed sections. */
+  /** Called when new assignments (what the node must run) are on disk, with the keys of the changed sections. */
   onAssignmentsReceived(changed: readonly string[]): void;
   /** Called when new routes are on disk. */
   onRoutesReceived(): void;
@@ -92,7 +92,10 @@ export interface AgentStream {
   close(reason: string): void;
 }
 
-/** The lease must be valid too, because a connection to a machine that has lost power looks open for a while. */
+/**
+ * An open connection is not enough, because a connection to a machine that has lost power looks open for a while. So
+ * the node's lease, which the coordinator renews after each heartbeat, must be valid too.
+ */
 export function hasCoordinator({ isConnected, lease }: SharedSessionState): boolean {
   return isConnected && lease.isValid;
 }

@@ -1,5 +1,5 @@
-// Lets the agent be the witness of a pair (a primary coordinator and its standby). The witness only breaks ties: it
-// keeps votes on its disk, and learns nothing about the cluster.
+// Lets the agent be the witness of a pair (a primary coordinator and its standby). The witness casts the deciding
+// vote on which of the two is the primary. It stores only votes on its disk, and learns nothing about the cluster.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { VoteStore, VOTES_FILE } from "../../../src/core/pair/vote-store.ts";

@@ -1,6 +1,6 @@
-// Stores the last task assignments that the node received. Their version consists of an epoch
-// and a generation. Changes arrive as deltas, which are applied in version order and written to disk before the agent
-// acts on them. Registry logins are kept on tmpfs only.
+// Stores the last task assignments that the node received. Their version consists of an epoch (one run of the
+// coordinator) and a generation (a change counter). Changes arrive as deltas, which are applied in version order and
+// written to disk before the agent acts on them. Registry logins are kept on tmpfs only.
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";

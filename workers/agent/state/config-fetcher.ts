@@ -1,7 +1,7 @@
 // Fetches configs from the coordinator over the control stream in chunks. The agent requests each chunk with a
 // `configRequest` frame, and only after the previous chunk has arrived. Large configs therefore do not delay heartbeats
 // and lease renewals. Configs are fetched one at a time, because three queued chunks would make the coordinator close
-// the stream. A fetcher belongs to one session. When that session ends, all fetches fail.
+// the stream. A fetcher belongs to one session with the coordinator. When that session ends, all fetches fail.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { MAX_CONFIG_BYTES } from "../../../src/core/model/mounts.ts";
@@ -47,8 +47,8 @@ export class ConfigFetcher {
   }
 
   /**
-   * Handles the coordinator's response. Ignores chunks that no active fetch is waiting for. `frame.config` is the ID of
-   * the config, and `frame.length` is the length of its whole Base64 text, not of this chunk.
+   * Handles the coordinator's response. Ignores chunks that no active fetch is waiting for. `frame.length` is the
+   * length of the config's whole Base64 text, not of this chunk.
    */
   handleFrame(frame: ConfigPart | ConfigUnavailable): void {
     const fetch = this.#fetches.get(frame.configId);

@@ -1,5 +1,6 @@
 // Provides access to the agent's own files. Durable files survive a power loss once `write` has resolved. Volatile
-// files are lost at reboot, which leases and logins require. Names may include a directory, such as "configs/ab".
+// files are lost at reboot. Leases and logins are volatile, because they must not survive a reboot. A file name may
+// include a directory, such as "configs/ab".
 
 import { renameSync, writeFileSync } from "node:fs";
 import { mkdir, open, opendir, readdir, readFile, rename, rm } from "node:fs/promises";

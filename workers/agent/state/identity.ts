@@ -24,8 +24,8 @@ const STATE_FILES = [
 ];
 
 /**
- * Assigns the state directory to this node. If it belonged to another node id or cluster, that state is deleted.
- * Resolves when the change is on disk.
+ * Assigns the state directory to this node. If the directory belonged to another node id or cluster, the old state is
+ * deleted. Resolves when the change is on disk.
  */
 export async function assignStateToNode(disk: AgentDisk, config: NodeConfig, log: Log): Promise<void> {
   const identity = JSON.stringify({ nodeId: config.nodeId, clusterId: config.clusterId });

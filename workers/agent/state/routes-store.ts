@@ -1,4 +1,4 @@
-// Stores the last routes (network configuration) that the node received, and their version. They are written
+// Stores the last routes (network configuration) that the node received, and their version. The routes are written
 // to disk before they are applied, so that a reboot never restores outdated routes. Sections whose name starts with
 // "secret/" are kept on tmpfs only.
 

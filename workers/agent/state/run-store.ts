@@ -1,6 +1,6 @@
 // Keeps the agent's record of each task in memory and on disk. Writes are batched: a `flush` during a write waits for
 // the next write, which contains all changes so far. A status with `exhausted` set is final: the task is not restarted.
-// It is reported only after it is on disk, because an agent that lost it would run the task again.
+// A final status is reported only after it is on disk, because an agent that lost the status would run the task again.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -121,8 +121,8 @@ export class RunStore {
 }
 
 /**
- * Returns the status to report when a final status could not be saved. It says that the container has ended, but leaves
- * open whether the task will be restarted.
+ * Returns the status to report when a final status could not be saved. The returned status says that the container has
+ * ended, but leaves open whether the task will be restarted.
  */
 function asNonFinal(status: TaskStatus, writeError: string): TaskStatus {
   const endReason = status.state === "complete" ? "it ended" : status.reason || `it is ${status.state}`;

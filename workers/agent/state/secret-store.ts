@@ -98,8 +98,8 @@ export class SecretStore {
   }
 
   /**
-   * Deletes all secrets except those used by tasks whose desired state is "running". This operation may have to wait
-   * for others, so it calls `tasks` only when it starts to run.
+   * Deletes all secrets except those used by tasks whose desired state is "running". The deletion may have to wait
+   * for other operations, so `tasks` is a function that is called only when the deletion starts.
    */
   deleteUnused(tasks: () => readonly TaskAssignment[]): Promise<void> {
     return this.#queue.run(async () => {

@@ -1,6 +1,7 @@
 // Applies a delta to a document that consists of sections, such as a node's task assignments or its network
-// configuration. A version is a pair of epoch and generation. A delta applies only in version order, and only to the
-// base version that it was made for. Pure.
+// configuration. A version consists of an epoch (the number of the coordinator's start) and a generation (the revision
+// of the state that the document was made from). A delta applies only in version order, and only to the base version
+// that it was made for. Pure.
 
 import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
 

@@ -1,5 +1,5 @@
-// Writes a folder's files to a directory on the host. It is idempotent, so calling it again completes an interrupted
-// write. Symlinks are created last, so that no file is ever written through a symlink.
+// Writes the files of a folder that containers mount to a directory on the host. A repeated call completes an
+// interrupted write. Symlinks are created last, so that no file is ever written through a symlink.
 
 import { chmod, chown, lstat, mkdir, open, readFile, readlink, rename, rm, symlink } from "node:fs/promises";
 import { dirname, join } from "node:path";

@@ -1,6 +1,6 @@
-// Caches Docker's state: this cluster's containers, and inspection results for images, volumes and the bridge. It is
-// updated by operation results and by events. Events can be lost, so all containers are also listed on each connection
-// and at regular intervals.
+// Caches Docker's state: this cluster's containers, and inspection results for images, volumes and the bridge. The
+// results of operations and Docker's events update the cache. Events can be lost, so all containers are also listed
+// each time the agent connects to Docker, and at regular intervals.
 
 import type { ContainerEngine, EngineContainer, EngineEvent } from "../../../src/ports/container-engine.ts";
 import type {

@@ -1,5 +1,6 @@
 // Keeps the cached Docker state (EngineView) up to date. It subscribes to Docker's events and does a full refresh on
-// each connection, because events may have been missed. It pauses the reconciler while Docker does not respond.
+// each connection, because events may have been missed. While Docker does not respond, it pauses the reconciler (the
+// loop that starts and stops containers).
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { Clock } from "../../../src/ports/clock.ts";

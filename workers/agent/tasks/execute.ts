@@ -56,11 +56,14 @@ export type ExecuteContext = {
    * Otherwise records that the task is about to use the volumes.
    */
   readonly checkAndRecordVolumeUse: (taskId: TaskId) => Promise<void>;
-  /** Gives a task with a lease the parent cgroup that the watchdog watches. Returns other requests unchanged. */
+  /**
+   * If the task has a lease (a time-limited right to run), sets the container's parent cgroup to one that the host's
+   * watchdog monitors. Otherwise returns the request unchanged.
+   */
   readonly withCgroup: (request: ContainerRequest) => Promise<ContainerRequest>;
-  /** Returns whether a task may still be started. Check it again after an await. */
+  /** Returns whether a task may still be started. The result can change, so call this again after an await. */
   readonly mayStart: (taskId: TaskId) => boolean;
-  /** Writes the run records to disk. Called before a container is created, resized or removed. */
+  /** Writes the agent's record of each task to disk. Called before a container is created, resized or removed. */
   readonly flushRunRecords: () => Promise<void>;
   readonly onProgress: (operation: Operation, text: string) => void;
   /** Logs a failure that does not affect the outcome. */
@@ -290,8 +293,8 @@ async function postStart(
 }
 
 /**
- * Runs the pre_stop hooks and stops the container. Kills it if Docker has not stopped it within the grace period plus a
- * margin.
+ * Runs the pre_stop hooks and stops the container. Kills the container if Docker has not stopped it within the grace
+ * period plus a margin.
  */
 async function stop(context: ExecuteContext, operation: OperationOf<"stop">): Promise<void> {
   const { engine, clock, warn } = context;

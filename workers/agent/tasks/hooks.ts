@@ -1,5 +1,5 @@
-// Runs a service's post_start and pre_stop hooks in its container. A failed post_start hook ends the attempt. A failed
-// pre_stop hook is logged, and the stop continues.
+// Runs a service's post_start and pre_stop hooks in its container. If a post_start hook fails, this attempt to run the
+// task fails. If a pre_stop hook fails, the failure is logged and the container is still stopped.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { describeCommand } from "../../../src/core/model/program-name.ts";

@@ -1,7 +1,7 @@
-// Removes images that davit has used on this node and no longer needs. An image is removed after a week without use. It
-// is removed sooner if the disk is nearly full and davit can fetch it again. Images of current tasks, and images that
-// davit has never used, are kept. Images are tracked by both reference and ID, because an image becomes untagged when
-// its tag moves to a newer image.
+// Removes images that davit has used on this node and no longer needs. An image is removed after a week without use. If
+// the disk is nearly full, an image that davit can fetch again is removed sooner. Images of current tasks, and images
+// that davit has never used, are kept. Images are tracked by both reference and ID, because an image becomes untagged
+// when its tag moves to a newer image.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { isClusterImage, splitDigest, withTag } from "../../../src/core/model/image.ts";
@@ -27,8 +27,8 @@ const FULL_DISK_INTERVAL_MS = 60_000;
 /** How long an unused image is kept. Within this time, a rollback needs no pull. */
 export const KEEP_UNUSED_MS = 7 * 24 * 3_600_000;
 /**
- * Above this disk usage, an image is removed regardless of its age if davit pulled it and no saved service version uses
- * it.
+ * Above this disk usage, images that davit has pulled are removed regardless of their age. Images that a saved service
+ * version uses are exempt.
  */
 const DISK_FULL_FRACTION = 0.85;
 
@@ -211,7 +211,7 @@ export class ImagePruner {
 
 /**
  * Whether the image has a tag. A tagged image is not removed by ID, because that would also remove its tag. If davit
- * has used the tag, the image is removed by that name instead. If davit has not, the tag is used outside davit.
+ * has used the tag, the image is removed by that name instead. Any other tag is in use outside davit.
  */
 async function hasTag(engine: ContainerEngine, id: string): Promise<boolean> {
   return ((await engine.inspectImage(id))?.tags.length ?? 0) > 0;

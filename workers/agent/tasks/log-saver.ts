@@ -1,5 +1,5 @@
-// Delays the removal of a container until its log is saved. Saving runs alongside planned operations, so it delays no
-// other operation of the task. If it fails or takes too long, the container is removed anyway.
+// Delays the removal of a container until its log is saved. Saving runs in the background, so it delays no other
+// operation of the task. If saving fails or takes too long, the container is removed anyway.
 
 import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -10,7 +10,7 @@ import type { ObservedContainer } from "../plan/types.ts";
 
 /** The longest time that a removal waits. Saving a log of Docker's default maximum, 30 MB, takes a few seconds. */
 export const SAVE_TIMEOUT_MS = 15_000;
-/** If Docker does not respond, saving is repeated, because the removal would succeed once Docker is back. */
+/** Saving is retried if Docker does not respond. Otherwise the removal would delete the log once Docker is back. */
 const MAX_TRIES = 3;
 const RETRY_DELAY_MS = 2_000;
 

@@ -1,5 +1,6 @@
-// Checks whether a container listens on its published or routed ports, for tasks without a health check. It reads the
-// kernel's socket table instead of connecting, because the program might count or log a connection.
+// Checks whether a container listens on its published ports and on the ports that ingress routes lead to. This probe is
+// for tasks without a health check. It reads the kernel's socket table instead of connecting, because the program might
+// count or log a connection.
 
 import { isLoopback, type ListeningSocket, readListenersOfProcess } from "../host/listening.ts";
 import { awaitedPorts, formatPorts, PARTIAL_LISTEN_GRACE_MS } from "../plan/health.ts";
@@ -32,7 +33,8 @@ export function evaluateListening(probe: ListenProbe, sockets: readonly Listenin
 }
 
 /**
- * Whether clients can reach a socket that is bound to this address. They connect to the container's own IPv4 address.
+ * Whether clients can reach a socket that is bound to this address. Clients connect to the container's own IPv4
+ * address.
  */
 function isReachable(address: string): boolean {
   return address === "any" || (address.includes(".") && !isLoopback(address));

@@ -2,7 +2,7 @@
 // also gets early probes at growing intervals, so a fast service becomes ready without waiting for its first regular
 // probe. Early probes can make a container healthy sooner, but not unhealthy sooner. Early failures of network probes
 // are ignored. Command probes count at most one failure per interval, as in Docker, so a slow-starting database still
-// gets its full time. A listen probe, which checks for listening ports, ends once it has a verdict.
+// gets its full time. A listen probe checks for listening ports, and is not repeated after the first verdict.
 
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { AgentHealthCheck, ProbeTarget, HealthResult } from "../plan/types.ts";

@@ -13,7 +13,7 @@ import { probeListening } from "./probe-listening.ts";
 import type { ProbeResult, ProbeRunner } from "./prober.ts";
 import { describeCommand } from "../../../src/core/model/program-name.ts";
 
-/** Creates the runner that executes probes from this node. A result's `answer` describes the failure. */
+/** Creates the runner that executes probes from this node. A result's `output` describes the failure. */
 export function createProbeRunner(engine: ContainerEngine, clock: Clock): ProbeRunner {
   return {
     async probe(target) {

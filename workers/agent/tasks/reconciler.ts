@@ -75,7 +75,7 @@ export type ReconcilerContext = {
   readonly folders?: ExecuteContext["folders"];
   /** Called before a task's container starts. Checks that the task may use its volumes, and records that use. */
   readonly checkAndRecordVolumeUse?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
-  /** Called when a task's container has been stopped. Records the end of that use, and never rejects. */
+  /** Called after a task's container has stopped. Records that the task no longer uses its volumes. Never rejects. */
   readonly releaseTask?: ((volumes: TaskAssignment["volumes"]) => Promise<void>) | undefined;
   readonly logStore?: LogStore | undefined;
   /** Called when Docker stops responding. No operation is started until `resume`. */
@@ -291,7 +291,7 @@ export class Reconciler {
     if (assignment?.leaseMs !== undefined) await fence.registerTask(taskId);
   }
 
-  /** The time of the last use is only shown to users, so nothing waits for it to be saved. */
+  /** Records when the task last used its volumes. That time is only shown to users, so nothing waits for the write. */
   #releaseTask(taskId: TaskId | undefined): void {
     const { assignments, releaseTask } = this.#context;
     if (taskId !== undefined) void releaseTask?.(assignments.tasks.get(taskId)?.volumes ?? []);

@@ -1,4 +1,4 @@
-// Authorizes one-time SSH keys for direct connections between nodes. They are added to the authorized_keys file that
+// Authorizes one-time SSH keys for direct connections between nodes. The keys go into the authorized_keys file that
 // holds the cluster's key, because that is the only file that every host's SSH server is known to read. The file is
 // replaced atomically, so a crash or a full disk cannot lock the coordinator out.
 
@@ -13,7 +13,7 @@ const KEY_COMMENT = "davit-one-time";
 const authorizedLines = new Set<string>();
 let lastWrite: Promise<unknown> = Promise.resolve();
 
-/** Allows the key to run `command` and nothing else. Returns the function that revokes it, which never rejects. */
+/** Allows the key to run `command` and nothing else. Returns a function that revokes the key and never rejects. */
 export async function authorizeKey(publicKey: string, command: string): Promise<() => Promise<void>> {
   const path = await findKeysFile();
   const line = `restrict,command="${command}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} ${KEY_COMMENT}`;

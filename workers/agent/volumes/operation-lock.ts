@@ -1,6 +1,6 @@
-// Runs one operation at a time on a staging volume, or on a volume's backups. The coordinator never starts two at once,
-// so if a new operation arrives while an earlier one still runs, the earlier one has lost its connection without
-// noticing.
+// Runs one operation at a time on a volume's backups, or on a staging volume (a temporary volume that receives copied
+// data). The coordinator never starts two operations at once. So if a new operation arrives while an earlier one still
+// runs, the earlier one has lost its connection without noticing.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { OperationContext } from "./operation.ts";

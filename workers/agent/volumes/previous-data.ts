@@ -23,7 +23,7 @@ export async function deletePreviousData(host: VolumeOperationDeps, volume: stri
   await runProgramOrThrow("cannot delete the previous data", argv);
 }
 
-/** The node records the deletion itself, because the coordinator may be killed before it learns of it. */
+/** The node records the deletion itself, because the coordinator may be killed before it hears of the deletion. */
 async function markAsDeleted({ volumes }: VolumeOperationDeps, name: string): Promise<void> {
   const files = new HistoryFiles(createVolumeDisk());
   const volume = await volumes.inspect(name);

@@ -7,7 +7,7 @@ import type { Readable, Writable } from "node:stream";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { HOST_ENVIRONMENT } from "../network/run-command.ts";
 
-/** Limits of the error output that is kept. They bound memory use if a program complains about every file. */
+/** Limits on the stored error output. They restrict memory use if a program complains about every file. */
 const MAX_ERROR_LINES = 20;
 const MAX_LINE_CHARS = 64 * 1024;
 const MAX_REPORTED_CHARS = 1_000;

@@ -1,7 +1,7 @@
-// Lets clients use the standby like the primary. The standby accepts connections on its socket and its TCP port, and
-// passes their bytes to the primary, so streams and clients of every release work. Connections from the Unix socket (the
-// "owner") and from TCP use separate tunnels to different listeners, so a TCP client gets only its token's permissions.
-// Without a primary, the standby answers 503.
+// Lets clients use the standby coordinator as if it were the primary. The standby accepts connections on its Unix
+// socket and its TCP port, and passes their bytes to the primary. Streaming therefore works, and so do clients of every
+// release. Connections from the Unix socket (origin "owner") and from TCP use separate tunnels to different listeners,
+// so a TCP client gets only its token's permissions. Without a primary, the standby answers 503.
 
 import { STATUS_CODES } from "node:http";
 import { connect, type Socket } from "node:net";
@@ -22,7 +22,7 @@ import {
   writeJsonLine,
 } from "./member-socket.ts";
 
-/** How often the standby checks whether its primary is gone, to end the connections that wait for it. */
+/** How often the standby checks whether the primary is gone. If so, the standby ends the forwarded connections. */
 const CHECK_INTERVAL_MS = 250;
 /** A refused connection is closed after this time, even if the client has sent no request. */
 const REFUSAL_TIMEOUT_MS = 5_000;

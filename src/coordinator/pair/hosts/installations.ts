@@ -1,5 +1,5 @@
-// Finds out through their agents which builds of davit the primary and the standby run. `davit upgrade` reaches only one
-// of the two machines itself, and plans with this what to do on the other.
+// Finds out which builds of davit the primary coordinator and its standby run, by asking the agents on their machines.
+// `davit upgrade` reaches only one of the two machines, and uses the result to plan the upgrade of the other machine.
 
 import type { MemberView } from "../../../contract/standby.ts";
 import type { Node } from "../../../core/model/records.ts";

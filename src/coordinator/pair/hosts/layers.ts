@@ -1,6 +1,6 @@
 // Copies the layers of pushed images from the primary to the standby. The primary names the layers, the standby answers
-// with those that it lacks, and the primary sends them. The standby checks each digest and syncs each file before it
-// confirms. An interrupted copy continues where it stopped.
+// with the layers that it lacks, and the primary sends those. The standby checks the digest and syncs the file to disk
+// before it confirms a layer. An interrupted copy continues where it stopped.
 
 import type { Duplex } from "node:stream";
 import type { ImageBlob } from "../../../core/model/image.ts";

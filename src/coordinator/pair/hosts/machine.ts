@@ -1,4 +1,4 @@
-// Reads what a member of a pair must know about the machine that it runs on.
+// Reads what a member of a pair (the primary coordinator or its standby) must know about the machine that it runs on.
 
 import { parseNodeFile } from "../../../ssh/bootstrap/node-file.ts";
 import { readFileOrEmpty } from "../../../ssh/local-file.ts";
@@ -9,7 +9,7 @@ export type Machine = {
   readonly runsAsSystemdService: () => boolean;
   /** The ID of the node on this machine, if there is one. */
   readonly nodeId: () => string | undefined;
-  /** The group of the user as whom the other member logs in. */
+  /** The group ID of the SSH user that the other member uses to log in. */
   readonly sshUserGroupId: () => number | undefined;
   readonly memberSocket: string;
 };

@@ -1,5 +1,6 @@
-// Runs one coordinator (member) of a primary/standby pair, and serves the other coordinator's requests. Until it is the
-// primary, it forwards API requests to the primary and deletes unused image layers. Without a standby it does nothing.
+// Runs one coordinator (member) of a primary/standby pair, and serves the other coordinator's requests. While this
+// coordinator is not the primary, it forwards API requests to the primary and deletes unused image layers. In a cluster
+// without a standby, this module does nothing.
 
 import { join } from "node:path";
 import type { Duplex } from "node:stream";

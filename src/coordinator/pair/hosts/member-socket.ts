@@ -1,6 +1,6 @@
-// Implements the socket on which the two coordinators of a pair reach each other over SSH. Only root and the user
-// `davit` can open it, so a caller has logged in with the cluster's key, which only the coordinators have. Each stream
-// starts with one line of JSON that names a service.
+// Implements the socket on which the primary and the standby coordinator reach each other over SSH. Only root and the
+// user `davit` can open the socket. A caller has therefore logged in with the cluster's key, which only the
+// coordinators have. Each stream starts with one line of JSON that names a service.
 
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";

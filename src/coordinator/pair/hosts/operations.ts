@@ -1,5 +1,6 @@
-// Implements `davit standby add`, `switch` and `rm` on the primary. It installs and removes the standby's service through
-// the node's agent, so it needs no SSH login from the user. `PairMember` handles the replication of the data.
+// Implements `davit standby add`, `switch` and `rm` on the primary coordinator. The primary installs and removes the
+// standby's systemd service through the node's agent, so the user needs no SSH login. The primary and the standby are
+// the two members of a pair. An optional third node, the witness, breaks ties. `PairMember` replicates the data.
 
 import packageJson from "../../../../package.json" with { type: "json" };
 import type { StandbyBackend } from "../../../api/standby-backend.ts";

@@ -1,5 +1,5 @@
 // Prepares the data directory of a new standby, while its service is stopped. The directory gets the cluster's key and
-// the member's identity; the primary then sends the database. Data that was there is kept in a folder beside it.
+// the standby's identity. The primary then sends the database. Existing data is moved to a folder beside the directory.
 
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +28,7 @@ export async function prepareStandbyData(
   const files = { [MEMBER_FILE]: Buffer.from(memberText), "secret.key": Buffer.from(secretKey, "base64") };
   const read = (name: string): Buffer | undefined =>
     existsSync(join(dataDir, name)) ? readFileSync(join(dataDir, name)) : undefined;
-  // A member that began as the primary has written its own file, with padding.
+  // A machine that began as the primary wrote this file itself and padded it, so the text is trimmed.
   const isThisMember = read(MEMBER_FILE)?.toString().trim() === memberText;
   if (isThisMember && read("secret.key")?.equals(files["secret.key"]) === true) return undefined;
   const state = await load();

@@ -7,10 +7,13 @@ import type { Node } from "../../../core/model/records.ts";
 import type { State, World } from "../../../core/model/world.ts";
 import { describeProblem, type PairProblem, type PairStatus } from "../../../core/pair/status.ts";
 
-/** Corrects a primary's status by what only the coordinator knows: which nodes are away, and what is being installed. */
+/**
+ * Refines the primary's status with facts that only the running coordinator has: which nodes are disconnected, and on
+ * which node a standby is being installed.
+ */
 export function explainStatus(status: PairStatus, world: World, installingOn: Node | undefined): PairStatus {
   const problem = explainProblem(status, world, installingOn);
-  // If the primary does not reach a node either, the standby's way to it is not the cause.
+  // Omit nodes that the primary cannot reach either, because the standby's network is then not the cause.
   const unreachedByStandby = status.unreachedByStandby.filter((id) => world.presence.get(id) === "ready");
   return { ...status, unreachedByStandby, ...(problem && { problem }) };
 }

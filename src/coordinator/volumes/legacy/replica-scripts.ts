@@ -130,7 +130,7 @@ mv "\${path%/*}/${SYNC_TIME_FILE}.new" "\${path%/*}/${SYNC_TIME_FILE}"`,
   );
 }
 
-/** Reads the output of `listReplicaArgv`, and fails unless it matches the source volume at the last comparison. */
+/** Reads the output of `listReplicaArgv`. Fails unless that list matches the source volume at the last comparison. */
 export function verifyReplicaArgv(workDir: string): readonly string[] {
   return volumeScript(
     `work=$1

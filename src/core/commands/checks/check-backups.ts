@@ -48,7 +48,7 @@ export function validateBackup(
 
 /**
  * Returns an error if the backup's `service` does not mount the volume. The `before` and `after` commands run only in a
- * container that mounts it.
+ * container that mounts the volume.
  */
 function hookServiceError({ name, backup }: VolumeSpec, services: readonly ServiceSpec[]): string | undefined {
   if (backup?.service === undefined || (backup.before ?? backup.after) === undefined) return undefined;

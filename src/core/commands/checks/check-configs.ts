@@ -9,7 +9,10 @@ import { usedConfigIds } from "../../assignments/assignments.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const MAX_FILE_MODE = 0o7777;
-/** The limit for the different folders of a stack together. They can exceed its configs only by repeating parts. */
+/**
+ * The limit for the total size of a stack's distinct folders. A folder is sent in parts, and each part is a config. So
+ * the folders can be larger than the stack's configs only if a part is used more than once.
+ */
 const MAX_FOLDERS_BYTES = 2 * MAX_STACK_CONFIG_BYTES;
 
 type Folder = { readonly where: string; readonly name: string; readonly parts: readonly string[] };
@@ -64,7 +67,7 @@ function foldersOf({ services, volumes }: StackSpec): readonly Folder[] {
   ];
 }
 
-/** Adds up the parts before it joins any, and decodes a folder only once, however often it is mounted. */
+/** Checks the total size before it joins any parts. Decodes each folder only once, however often it is mounted. */
 function validateFolders(
   folders: readonly Folder[],
   dataByConfigId: ReadonlyMap<string, string>,

@@ -1,5 +1,5 @@
 // Warns of volumes that both a global service and another service mount. The global service has a separate volume on
-// each node, so it sees the other service's data on only one of them. Pure.
+// each node, so it sees the other service's data on only one node. Pure.
 
 import { isGlobalService } from "../../facts/tied-nodes.ts";
 import { isNodeLocalVolume, type ServiceSpec, type VolumeSpec } from "../../model/service-spec.ts";
@@ -25,7 +25,7 @@ export function globalVolumeWarnings(
     )
       return [];
     const [globalService, nonGlobalService] = isGlobalService(spec) ? [spec, other] : [other, spec];
-    // If both services are in one stack, only one of them warns.
+    // If both services are in one stack, the warning is returned only for the global service.
     if (spec === nonGlobalService && globalService.stack === nonGlobalService.stack) return [];
     return `volume ${name} has separate data on each node, because the global service ${globalService.name} mounts it. ${nonGlobalService.name} stays on the node with its own data, and the volume cannot move or get a second copy. If ${globalService.name} needs only that data, make it a replicated service`;
   });

@@ -128,7 +128,7 @@ function ingressPortConflicts(
 
 /**
  * Returns an error for each service that uses the dashboard's host name or the ports of the ingress. The dashboard needs
- * the whole host name, because a page under any other path could use the sessions of its visitors.
+ * the whole host name, because a page under any other path could use the sessions of the dashboard's visitors.
  */
 export function findDashboardConflicts(
   specs: readonly ServiceSpec[],

@@ -156,7 +156,10 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
   return [...errors, ...validateFailover(spec)];
 }
 
-/** A task with a lease gets its own parent cgroup and a fencing token variable. Some settings conflict with those. */
+/**
+ * With `on_lease_lost: stop`, a task may run only while the coordinator renews its lease. Such a task gets its own
+ * parent cgroup and a variable with a fencing token. Returns a message for each setting that conflicts with these two.
+ */
 function describeLeaseConflicts({ runtime, env, secretEnv = [] }: ContainerSpec): readonly string[] {
   const isSet = {
     cgroup_parent: runtime.cgroupParent !== undefined,

@@ -1,4 +1,5 @@
-// Warns if a deployment mounts another volume at a path, because the service then starts without its data. Pure.
+// Warns if a deployment replaces the volume that a service mounts at a path, because the service then starts without
+// its data. Pure.
 
 import type { StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";

@@ -119,8 +119,8 @@ function isInDeployment(item: MissingItem, { services }: StackSpec, secrets: rea
 
 /**
  * Prepares a one-off container (`davit run`). `desired` must contain exactly one service. Validates that service, and
- * stores the networks, volumes and secrets that it needs. Existing ones are not changed, because deployed services use
- * them. Throws like `deployStack`.
+ * stores the networks, volumes and secrets that it needs. Those that already exist are not changed, because deployed
+ * services use them. Throws like `deployStack`.
  */
 export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecret[]): Command<ServiceSpec> {
   return (state, context) => {
@@ -136,8 +136,8 @@ export function prepareOneOff(desired: StackSpec, secrets: readonly IncomingSecr
     for (const { value } of secrets)
       if (!state.secretValue.has(value.id))
         deploy.changeSet.addChange({ op: "put", kind: "secretValue", record: value });
-    // An existing network or volume is deployed into this throwaway change set. That checks whether the stack may use
-    // it, without changing it.
+    // An existing network or volume is deployed into this throwaway change set. This step changes nothing, and only
+    // checks whether the stack may use the network or volume.
     const checkOnly = { ...deploy, changeSet: new ChangeSet() };
     const deployContextFor = (records: Iterable<{ readonly name: string }>, name: string): DeployContext =>
       [...records].some((record) => record.name === name) ? checkOnly : deploy;

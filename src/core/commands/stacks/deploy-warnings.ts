@@ -55,7 +55,10 @@ function tasksWithoutLeaseWarning(state: State, { name, template }: ServiceSpec)
   return `${name}: its present tasks have no lease, so on_lease_lost: stop holds only once they have all stopped`;
 }
 
-/** Warns if there is no standby coordinator, because tasks with a lease stop when no coordinator renews it. */
+/**
+ * Warns if there is no standby coordinator. A task with `on_lease_lost: stop` needs a lease (a time-limited permission
+ * to run), and stops when no coordinator renews that lease.
+ */
 export function missingStandbyWarnings(
   services: readonly ServiceSpec[],
   { hasStandby }: CommandContext,

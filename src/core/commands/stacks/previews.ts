@@ -28,9 +28,9 @@ export function previewExpiries(state: State): ReadonlyMap<string, number> {
 }
 
 /**
- * Wraps a deployment so that it also creates a preview, renews it, or makes it permanent. Throws `conflict` if an
- * ordinary stack with this name exists. Throws `invalid_input` if a volume has a custom name, because it may hold
- * unrelated data that the expiry would delete.
+ * Wraps a deployment so that it also creates a preview, renews one, or makes one permanent. Throws `conflict` if an
+ * ordinary stack with this name exists. Throws `invalid_input` if a volume has a custom name, because such a
+ * volume may hold unrelated data that the expiry would delete.
  */
 export function withLifetime<Result extends DeployResult>(
   spec: Pick<StackSpec, "name" | "volumes">,
@@ -81,7 +81,7 @@ function checkNoCustomVolumeNames({ name: stack, volumes }: Pick<StackSpec, "nam
   );
 }
 
-/** Throws `conflict` if a volume of the preview would adopt data that existed before it. */
+/** Throws `conflict` if one of the preview's volumes would use data that is older than the preview. */
 function checkNoEarlierData(state: State, { name: stack, volumes }: Pick<StackSpec, "name" | "volumes">): void {
   for (const { name } of volumes.filter(({ external }) => !external)) {
     const existing = [...state.volume.values()].find((volume) => volume.name === name);

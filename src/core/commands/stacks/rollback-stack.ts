@@ -53,7 +53,7 @@ export function rollbackStack(name: string): Command<DeployResult> {
   };
 }
 
-/** Warns of each path at which the earlier version mounts another volume, whose data may be outdated. */
+/** Warns if the earlier version mounts a different volume at the same path. That volume's data may be outdated. */
 export function changedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
   return current.template.container.mounts.flatMap((mount) => {
     const earlier = target.template.container.mounts.find((candidate) => candidate.target === mount.target);

@@ -63,7 +63,7 @@ export function withSecretValues(
 
 /**
  * Stores the stack's own secrets. Removes secrets that the stack no longer uses, unless another service or a backup
- * needs them. A volume's `configuredByStack` is the stack that configured its backups, if that is not the volume's owner.
+ * needs them. If a stack configured the backups of a volume that it does not own, `configuredByStack` names that stack.
  */
 export function deploySecrets(
   deploy: DeployContext,

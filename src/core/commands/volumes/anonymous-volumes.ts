@@ -1,6 +1,6 @@
-// Protects the data of anonymous volumes (`- /data`). Such a volume is named after its service and path, with a hash
-// appended while another volume of the Compose file has that name. So adding or removing that other volume would give the
-// service other data. Pure.
+// Protects the data of anonymous volumes (`- /data`). Such a volume is named after its service and path. If another
+// volume of the Compose file has the same name, a hash is appended. Adding or removing that other volume would
+// therefore change the anonymous volume's name, and the service would mount different data. Pure.
 
 import { DavitError } from "../../model/errors.ts";
 import { unusedVolumeName } from "../../model/folder-volume.ts";
@@ -8,7 +8,7 @@ import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
 
-/** Throws `conflict` if the deployment would append the hash to the name of an anonymous volume, or remove it. */
+/** Throws `conflict` if the deployment would add or remove the hash in the name of an anonymous volume. */
 export function checkAnonymousVolumeNames(state: State, stack: StackSpec, hash: (text: string) => string): void {
   for (const spec of stack.services) {
     const service = [...state.service.values()].find(({ name }) => name === spec.name);

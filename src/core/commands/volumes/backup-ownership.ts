@@ -1,7 +1,7 @@
 // Tracks which backup repositories a volume owns. A volume owns a repository if the backups there are earlier states of
-// its data. A new volume must not be backed up to a repository that already has backups under its name. Otherwise its
-// snapshot would become the newest one, and retention would remove the backups that the user may be about to restore.
-// Pure.
+// its data. A new volume must not be backed up to a repository that already has backups under its name. Otherwise the
+// new volume's snapshot would become the newest one. The retention policy would then remove the backups that the user
+// may be about to restore. Pure.
 
 import { backupFailureCauseOf } from "../../facts/volume-backups.ts";
 import type { VolumeId } from "../../model/ids.ts";
@@ -90,7 +90,8 @@ export function releaseBackupRepositories(state: State, id: VolumeId): readonly 
 /**
  * Returns the changes to the backup records after a transfer of volume data has completed. A move is a transfer with a
  * source node, `from`. If the transfer restored one of the volume's backups, the volume now owns that
- * backup's repository. Such a restore also ends the warning of a loss of data: all earlier backups are kept after it.
+ * backup's repository. Such a restore also clears the warning about lost data, because the retention policy does not
+ * remove the backups that were made before a restore.
  */
 export function backupChangesAfterTransfer(
   state: State,
@@ -108,7 +109,7 @@ export function backupChangesAfterTransfer(
 
 /**
  * Returns the changes that clear the stored error of a refused backup. Call it when the volume's data has been
- * replaced. The error message tells the user to restore a backup, and that would now overwrite the new data.
+ * replaced. The error message tells the user to restore a backup, and a restore would now overwrite the new data.
  */
 export function clearBackupRefusal(state: State, id: VolumeId): readonly Change[] {
   const record = state.volumeBackup.get(id);

@@ -37,8 +37,8 @@ export function ensureDefaultPassword(state: State, value: SecretValue, context:
 }
 
 /**
- * Whether the volume's password is one that davit 0.2.0 has generated at random. Nobody knows it, so it is lost if the
- * coordinator is restored from an older backup. Both passwords are in Base64.
+ * Whether the volume's password is one that davit 0.2.0 has generated at random. No user knows such a password, so it
+ * is lost if the coordinator is restored from an older backup. Both passwords are in Base64.
  */
 export function isRandomPassword(volume: Volume, password: string, derivedPassword: string): boolean {
   return (

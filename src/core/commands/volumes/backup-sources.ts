@@ -44,7 +44,7 @@ export function resolveBackupSource(state: State, name: string, input: BackupSou
 }
 
 /**
- * Returns a list of a volume's known backup settings: first those of its last backup, then those in its Compose file.
+ * Lists a volume's known backup settings: first the settings of its last backup, then the settings in its Compose file.
  */
 function knownSettings(state: State, name: string): readonly BackupSourceInput[] {
   const volume = [...state.volume.values()].find((candidate) => candidate.name === name);

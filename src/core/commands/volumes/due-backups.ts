@@ -21,8 +21,8 @@ import { backupRecordOf, withLastUsedBackupSettings, repositoryOf, volumeEvent }
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;
 /**
- * If a stored due time exceeds the schedule's next time by more than this, the clock must have been wrong when it was
- * computed.
+ * If a stored due time exceeds the schedule's next time by more than this, the clock must have been wrong when the
+ * stored time was computed.
  */
 const CLOCK_ERROR_THRESHOLD_MS = 86_400_000;
 

@@ -1,5 +1,6 @@
-// Chooses where a volume starts empty after `davit volume forget`, if every node that can run its services has an old
-// copy. No task is placed on such a node, so an empty volume must first take the place of that copy. Pure.
+// Chooses the node on which a volume starts empty after the user has abandoned its data with `davit volume forget`.
+// The choice is needed only if every node that can run the volume's services has an old (outdated) copy of the volume.
+// No task is placed on a node with an old copy, so an empty volume must first replace that copy. Pure.
 
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import type { NodeId } from "../../model/ids.ts";

@@ -1,5 +1,5 @@
 // Maps bind-mounted folders next to the Compose file to volumes. The first deployment creates the volumes and stores
-// which one belongs to which folder, so later deployments from any machine use the same data. Pure.
+// which volume belongs to which folder, so later deployments from any machine use the same data. Pure.
 
 import { DavitError } from "../../model/errors.ts";
 import { unusedVolumeName } from "../../model/folder-volume.ts";

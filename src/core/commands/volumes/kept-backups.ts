@@ -1,7 +1,8 @@
-// Decides which backups the retention policy must leave alone. A new backup may push out an old one only if the same data
-// has been in use since. After a promotion, a restore or any other change to different data, the earlier backups may be
-// the only place with some writes. No command has to ask for this protection: each backup records where its data came
-// from, and the earlier backups are kept whenever that record differs or is lost. Pure.
+// Decides which backups the retention policy must not remove. A new backup may replace an old backup only if the volume
+// has used the same data since the old backup. After `davit volume promote`, a restore or any other switch to different
+// data, some writes may exist only in the earlier backups. No command has to ask for this protection: each backup
+// records its origin (where its data came from), and the earlier backups are kept whenever the origin differs or is
+// lost. Pure.
 
 import { deepEqual } from "../../model/canonical.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
@@ -17,7 +18,7 @@ export function dataOriginOf(state: State, id: VolumeId, nodeId: NodeId): DataOr
 
 /**
  * Whether the data on this node has been in use without a break since the last backup. Backups of davit 0.2.0 have no
- * origin, and their volumes have no generation.
+ * origin, and their volumes have no generation (an ID that changes when a volume switches to other data).
  */
 export function continuesLastBackup(state: State, id: VolumeId, nodeId: NodeId): boolean {
   const { lastBackup } = state.volumeBackup.get(id) ?? {};
@@ -36,9 +37,9 @@ export function continueBackups(state: State, id: VolumeId, from: NodeId, origin
 }
 
 /**
- * Returns the backups that the next backup must not remove. `snapshots` lists the repository's complete snapshots. It
- * is undefined if the backup continues the last one in the same repository. A forced backup releases only the backups that an earlier backup has named as kept, because users
- * also pass `--force` for other reasons.
+ * Returns the backups that the next backup must not remove. `snapshots` lists the repository's complete snapshots, and
+ * is undefined if the backup continues the last one in the same repository. A forced backup ends the protection only
+ * for the backups that an earlier backup has reported as kept, because users also pass `--force` for other reasons.
  */
 export function backupsToKeep(
   { lastBackup, keptBackups, run }: VolumeBackup,

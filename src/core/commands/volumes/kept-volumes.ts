@@ -1,5 +1,6 @@
-// Remembers the volumes that were removed while their data stayed on the nodes. A later volume with the same name gets
-// that data if its task is placed on the same node, and otherwise starts empty, so deploying and scaling warn. Pure.
+// Remembers the volumes that were removed while their data stayed on the nodes. Such data is called "kept data". A
+// later volume with the same name gets that data only if its task is placed on the same node. On any other node the
+// volume starts empty. So davit warns when the user deploys or scales the service. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { mountedVolumeName } from "../../facts/per-replica-volumes.ts";
@@ -10,7 +11,7 @@ import type { State } from "../../model/world.ts";
 import { type Inventories, isMissingOnNode } from "../../volume-history/inventory.ts";
 import { nodeName, volumeExists } from "./volume-deletions.ts";
 
-/** Call it with the state from before the removal of the volumes. */
+/** `state` must be the state from before the volumes were removed. */
 export function recordRemovedVolumesWithData(state: State, volumes: readonly Volume[]): readonly Change[] {
   const added = volumes.flatMap((volume) => {
     const { id, name, stack, external } = volume;
@@ -27,7 +28,7 @@ export function recordRemovedVolumesWithData(state: State, volumes: readonly Vol
   return [{ op: "put", kind: "cluster", record: { ...cluster, removedVolumesWithData: [...others, ...added] } }];
 }
 
-/** Whether the volume is more than a folder of Docker's, such as a mount of a node's folder or of a file server. */
+/** Whether the volume has a non-local driver or driver options, for example to mount a host folder or a file server. */
 export function hasDriverSettings({ driver, driverOpts }: Pick<VolumeSpec, "driver" | "driverOpts">): boolean {
   return driver !== "local" || Object.keys(driverOpts).length > 0;
 }

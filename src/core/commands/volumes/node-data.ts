@@ -142,9 +142,9 @@ export function repin(
 }
 
 /**
- * Ties the services of a volume that a global service also mounts to the node `to`, or lets them choose one anew. The
- * data on the other nodes does not become stale, because the global service goes on using it. `exists` says whether `to`
- * is known to have data.
+ * For a volume that a global service shares with other services, ties those other services to the node `to`: they then
+ * use the data on that node. If `to` is undefined, the scheduler chooses a node again. The data on the other nodes does
+ * not become stale, because the global service still uses that data. `exists` says whether `to` is known to have data.
  */
 export function retie(
   state: State,
@@ -165,7 +165,8 @@ export function retie(
     createdOnNodeIds: nodeIds.filter((id) => (id === to ? exists : createdOnNodeIds.includes(id))),
     staleNodeIds: [...staleNodeIds, ...pin.nodeIds.filter((id) => !state.node.has(id))].filter((id) => id !== to),
     hasReplacedData: true,
-    // The new generation always supersedes another one. That tells it from a generation that a node has begun by itself.
+    // The new generation always supersedes another one. A generation that a node starts by itself supersedes none,
+    // so davit can tell the two apart.
     lineage: nextLineage(generation, pin.lineage ?? nextLineage(pin.id), ...(conflict?.lineages ?? [])),
   };
 }
@@ -225,7 +226,10 @@ export function volumesOnRemovedNodes(state: State): readonly string[] {
   return [...new Set([...pinnedVolumes.map(({ name }) => name), ...pendingDeletions.map(({ id }) => id)])].sort();
 }
 
-/** Returns the change that makes davit record the volumes of a joining host, and find their newest data from the histories. */
+/**
+ * Returns the change that makes davit record the volumes of a joining host. davit then uses the volumes' history files
+ * to find the newest data of each volume.
+ */
 export function awaitVolumesOf(state: State, { name, address: { host } }: Node): Change {
   const cluster = clusterOf(state);
   const others = (cluster.unreportedHosts ?? []).filter(

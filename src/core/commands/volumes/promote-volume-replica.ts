@@ -61,8 +61,8 @@ export function promoteVolumeReplica(
       throw new DavitError("conflict", `${prefix}: ${nodeName(state, primaryNodeId)} answers, and has newer data`, {
         hint: `to use the other node: davit volume move ${volume.name} ${nodeName(state, replica.nodeId)}`,
       });
-    // Another volume of the services may be on another node. That must not leave an empty volume as the only way out:
-    // the user can bring the two together afterwards.
+    // The services may mount a second volume whose data is on another node. The promotion is allowed anyway, or the
+    // user's only option would be an empty volume. The user can move both volumes to one node afterwards.
     const blocker = promotionBlocker(world, replica, nowMs, mountedTogether(state, volume));
     if (blocker !== undefined)
       throw new DavitError("unavailable", `${prefix}: ${blocker}`, { hint: "see davit node ls" });
@@ -72,7 +72,7 @@ export function promoteVolumeReplica(
 
 /**
  * Returns why the replica cannot be promoted now, or undefined. `stagedAtMs` is set while newly synced data is being
- * swapped in. The services need not find the volumes in `ignoredVolumeIds` on the replica's node.
+ * swapped in. The volumes in `ignoredVolumeIds` do not have to be on the replica's node.
  */
 function promotionBlocker(
   world: World,
@@ -126,7 +126,7 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   const { state, failoverSuspended } = world;
   const volumes = replica.volumeIds.flatMap((id) => state.volume.get(id) ?? []);
   const maxLagsMs = volumes.flatMap(({ copy, stack, configuredByStack }) =>
-    copy?.promoteMs !== undefined && mayDecideFor(state, stack ?? configuredByStack, volumes) ? copy.promoteMs : [],
+    copy?.promoteMs !== undefined && mayPromoteAll(state, stack ?? configuredByStack, volumes) ? copy.promoteMs : [],
   );
   const primaryNodeId = primaryNodeOf(state, replica);
   const node = state.node.get(primaryNodeId ?? "");
@@ -140,17 +140,18 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
 }
 
 /**
- * Volumes that are mounted together are promoted together. The settings of a stack with a confined token must not give
- * up the newest writes of another stack.
+ * Whether this stack's `auto_promote` setting may promote all of `volumes`. Volumes that are mounted together are
+ * promoted together, and a promotion gives up their newest writes. If a confined token (an API token restricted to
+ * certain stacks) controls this stack, the setting must not give up the writes of a stack outside the token's scope.
  */
-function mayDecideFor(state: State, stack: string | undefined, volumes: readonly Volume[]): boolean {
+function mayPromoteAll(state: State, stack: string | undefined, volumes: readonly Volume[]): boolean {
   const patterns = [...state.userToken.values()].flatMap((token) => (token.confined ? (token.stack ?? []) : []));
   return patterns
     .filter((pattern) => matchesStack(pattern, stack))
     .every((pattern) => volumes.every((volume) => volume.stack === undefined || matchesStack(pattern, volume.stack)));
 }
 
-/** Returns the default delay, or longer if a task's lease lets it keep writing to the primary data after that. */
+/** Returns the default delay, or a longer delay if a task's lease lets the task write to the primary data longer. */
 function autoPromoteDelayMs(world: World, { volumeIds }: VolumeReplica, primaryNodeId: NodeId): number {
   const { state } = world;
   const names = new Set(volumeIds.map((id) => state.volume.get(id)?.name));

@@ -19,7 +19,7 @@ export type ReplacedData = {
   readonly name: string;
   readonly nodeId: NodeId;
   readonly atMs: number;
-  /** True if this is a replica that was saved from being overwritten, because its volume had lost most of its data. */
+  /** True if the data is an earlier replica (standby copy), preserved because the volume lost most of its data. */
   readonly isKeptCopy?: boolean;
 };
 

@@ -1,6 +1,7 @@
-// Tracks the data of moves that have ended while their source was lost and their target did not answer. That data may be
-// the newest that survives, so it stays until the target is back, and then becomes replaced data. The same holds
-// for the first sync of a volume replica (a standby copy) whose source was given up. Pure.
+// Tracks unfinished volume moves. A move is unfinished if it ended while its source node was lost and its target node
+// did not answer. The data on the target node may be the newest that survives, so davit does not delete that data. When
+// the target node is back, the data becomes "replaced data": a separate volume that the user can inspect or delete.
+// The first sync of a volume replica (a standby copy) is treated alike if its source node was given up. Pure.
 
 import { clusterOf } from "../../facts/nodes.ts";
 import { isAbandonedFirstCopy } from "../../facts/volume-replicas.ts";
@@ -11,7 +12,10 @@ import type { State } from "../../model/world.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../protocol/agent-features.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 
-/** Removes a replica whose source was given up before its first sync was complete, and protects its staging volumes. */
+/**
+ * Removes a replica whose source node was given up before the first sync was complete. Protects the replica's staging
+ * volumes (the temporary volumes that received the data) from deletion.
+ */
 export function endFirstCopyAndKeepData(id: VolumeId, nowMs: number): (state: State) => CommandOutcome<void> {
   return (state) => {
     const replica = state.volumeReplica.get(id);
@@ -37,7 +41,7 @@ export function addUnfinishedMove(state: State, move: UnfinishedMove): Change {
   return { op: "put", kind: "cluster", record };
 }
 
-/** Call it once the move's data has become replaced data, or its node was removed. */
+/** Deletes the move's record. Call this once the data has become replaced data, or the target node was removed. */
 export function forgetUnfinishedMove(id: UnfinishedMove["id"]): (state: State) => CommandOutcome<void> {
   return (state) => {
     const { unfinishedMoves = [], ...cluster } = clusterOf(state);

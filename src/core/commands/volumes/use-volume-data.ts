@@ -30,9 +30,9 @@ export type UseVolumeDataInput = {
 };
 
 /**
- * Returns the node that has the data to bring back. Throws if the node does not answer, or if the user has not named a
- * node where one is needed. A volume with `originalName` holds the replaced data of the volume with that name, so its
- * node is already known.
+ * Returns the node that has the data to bring back. Throws if the node does not answer, or if the user had to name a
+ * node and did not. A volume with `originalName` holds the replaced data of the volume with that name, so its node is
+ * already known.
  */
 export function nodeWithStaleData(
   { state, presence }: World,

@@ -1,5 +1,5 @@
 // Defines the commands that request a volume backup, verification or restore, and the updates that record each run's
-// result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes it. Pure.
+// result. A run is a stored record, so it survives a coordinator restart. `VolumeBackupController` executes runs. Pure.
 
 import { dataNodesOf } from "../../facts/tied-nodes.ts";
 import {
@@ -119,8 +119,8 @@ export type RestoreInput = BackupCommandInput & {
 export function restoreNewVolume(input: RestoreInput & { readonly source: BackupSource }): Command<Volume> {
   return (state, context) => {
     if ([...state.volume.values()].some(({ name }) => name === input.ref)) return restoreVolume(input)(state, context);
-    const [boundNodeId, ...otherNodes] = state.node.values();
-    const node = input.node ?? (otherNodes.length === 0 ? boundNodeId?.id : undefined);
+    const [firstNode, ...otherNodes] = state.node.values();
+    const node = input.node ?? (otherNodes.length === 0 ? firstNode?.id : undefined);
     if (node === undefined)
       throw new DavitError(
         "conflict",
@@ -190,7 +190,7 @@ export function restoreVolume(input: RestoreInput): Command<Volume> {
   };
 }
 
-/** Returns the state without a move whose source does not answer. A restore ends such a move before it begins. */
+/** Returns the state without the volume's move if the source node does not answer. A restore first ends such a move. */
 function withoutBrokenMove(state: State, { id }: Volume, { isConnected }: Pick<RestoreInput, "isConnected">): State {
   const transfer = transferOf(state, id);
   if (transfer?.from === undefined || isConnected(transfer.from)) return state;
@@ -444,7 +444,8 @@ export function recordEmptiedVolume(volume: Volume): Update {
   return (state) => {
     const changeSet = new ChangeSet();
     for (const change of releaseBackupRepositories(state, volume.id)) changeSet.addChange(change);
-    // The node's next inventory would show this too, but the user's next command may come earlier.
+    // Mark the data as missing in the pin (the record of where the volume's data is). The node's next list of volumes
+    // would show the deletion too, but the user's next command may come earlier.
     const pin = state.volumePin.get(volume.id);
     if (pin?.createdOnNodeIds?.length === 1) changeSet.addChange(putPin({ ...pin, isMissing: true }));
     const message = `volume ${volume.name} is empty: an import with --delete-previous deleted its data, and then failed`;

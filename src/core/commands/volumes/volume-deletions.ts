@@ -1,5 +1,6 @@
 // Tracks the deletion of removed volumes' data on all nodes, so that a new volume with the same name starts empty.
-// Deletions that are not possible now are retried later. Pure.
+// Deletions that are not possible now are retried later. A volume's pin is the record of which nodes have its data. An
+// old (stale) copy is data on a node that is no longer the volume's current data. Pure.
 
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -48,8 +49,8 @@ function isNodeRemoved(state: State, id: NodeId): boolean {
 }
 
 /**
- * Marks the volume's data for deletion on `nodesWithData`. These nodes get the flag `isKnownToHaveData`, which means that they
- * are known to have data. On `otherNodeIds`, the volume is deleted only if davit created it.
+ * Marks the volume's data for deletion on `nodesWithData`. These nodes get the flag `isKnownToHaveData`.
+ * On `otherNodeIds`, the volume is deleted only if davit created it.
  */
 export function planDeletionOn(
   state: State,

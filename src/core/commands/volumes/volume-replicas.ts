@@ -67,7 +67,8 @@ export function planVolumeReplicas(world: World, nowMs: number): readonly Change
     for (const { id } of volumes) plannedIds.add(id);
     changes.push(...planReplica(world, nowMs, volumes, primaryNodeId));
   }
-  // If a replica is split, both parts delete its record, and one of them writes a new one under the same ID.
+  // Deletions come first. If a replica's volumes split into two groups, both groups delete the replica's record, and
+  // one group writes a new record under the same ID.
   return [...changes.filter(({ op }) => op === "delete"), ...changes.filter(({ op }) => op !== "delete")];
 }
 
@@ -80,7 +81,7 @@ function hasLostSourceOfFirstCopy({ volumePin }: State, replica: VolumeReplica):
 
 /**
  * Returns the volumes that are copied together with this one, sorted by name. Volumes that no service mounts stay in
- * their replica, so that it is still complete when their stack is deployed again.
+ * their replica, so that the replica is still complete when their stack is deployed again.
  */
 function replicaGroupOf(state: State, volume: Volume, primaryNodeId: NodeId): readonly Volume[] {
   const isUnused = (member: Volume): boolean =>
@@ -147,7 +148,7 @@ function planReplica(
   if (existing?.isSourceAbandoned === true) return deletions;
   // No task can start on a draining or dead node, so a replica there could not be promoted.
   const isDrainingOrDead = replicaNode?.availability === "drain" || replicaNode?.confirmedDeadAtMs !== undefined;
-  // A lost node keeps a complete replica for its return, but a first copy must not wait for it.
+  // A complete replica stays assigned to a lost node, which may return. A first sync must not wait for a lost node.
   const isStuck =
     replicaNode !== undefined &&
     isLost(world, replicaNode.id) &&
@@ -253,8 +254,8 @@ export function recordReplicaStaged(
 }
 
 /**
- * Records that the staged data has replaced the previous replica. The replica's node is added to the location's
- * `staleNodeIds` list, which holds the nodes with data other than the primary data.
+ * Records that the staged data has replaced the previous replica. The replica's node is added to `staleNodeIds` in
+ * each volume's pin (the record of where the data is). That list holds the nodes with data other than the primary data.
  */
 export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): ReplicaCommand {
   return updateReplica(
@@ -300,8 +301,9 @@ export type SyncFailure = {
 
 /**
  * Records a failed attempt. The sync is given up after `MAX_FAILED_TRIES` failures, or immediately if the node has no
- * space. A new sync starts later. If the data is already completely staged, it is kept, and `recordActivationFailure`
- * limits the attempts to activate it. A part of a first copy is kept while its source is down: it may be all that is left.
+ * space. A new sync starts later. Completely staged data is not deleted, and `recordActivationFailure` limits the
+ * attempts to activate that data. The partial data of a first sync is not deleted while the source node is down,
+ * because that data may be all that is left.
  */
 export function recordReplicaFailure(
   replica: VolumeReplica,

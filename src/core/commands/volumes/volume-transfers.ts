@@ -118,7 +118,10 @@ export function moveVolume({ ref, node, unsuitableNodes, worldOf }: MoveInput): 
   };
 }
 
-/** Cancels a move on request. What has arrived stays if the source's own data is unavailable: it may be all that is left. */
+/**
+ * Cancels a move at the user's request. If the data on the source node is unavailable, the data already copied to the
+ * target node is kept, because it may be all that is left.
+ */
 function cancelMove(
   { state, presence }: World,
   { id, volumeIds, to }: VolumeTransfer,
@@ -187,7 +190,7 @@ function chooseTargetNode(
   );
 }
 
-/** A move would replace the separate data that a global service has on the target node. */
+/** Throws if several nodes have separate data, because a move would replace a global service's data on the target. */
 function checkOnOneNode(state: State, volume: Volume, from: Node, prefix: string): void {
   const { name } = volume;
   const nodeCount = state.volumePin.get(volume.id)?.nodeIds.length ?? 0;
@@ -260,7 +263,7 @@ export function volumeGroupOf(
 
 /**
  * Returns the volumes that must be reassigned to node `to`: this volume and those mounted together with it, except any
- * whose current data is already there. A restore of one of them may have left them on different nodes.
+ * whose current data is already there. Restoring one volume may have left the group on different nodes.
  */
 export function volumesToSwitch(state: State, volume: Volume, to: NodeId): readonly Volume[] {
   if (isMountedOnlyGlobally(state, volume)) return [];
@@ -303,8 +306,8 @@ export type ImportTarget = {
 };
 
 /**
- * Resolves a volume and the node to read its data from. Throws `conflict` if that is ambiguous or impossible, and
- * `unavailable` if the node is disconnected.
+ * Resolves a volume and the node to read its data from. Throws `conflict` if the node is ambiguous or the data cannot
+ * be copied, and `unavailable` if the node is disconnected.
  */
 export function resolveDataSource(
   state: State,
@@ -614,7 +617,7 @@ export function cancelTransfer<Result = void>(
   };
 }
 
-/** Ends the move, and protects its staging volumes from deletion. */
+/** Ends the move, and protects its staging volumes (which have the data copied so far) from deletion. */
 export function endMoveAndKeepData(move: UnfinishedMove, reason: string): (state: State) => CommandOutcome<void> {
   return (state) => {
     if (!state.volumeTransfer.has(move.id)) return unchanged(undefined);

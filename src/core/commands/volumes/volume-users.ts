@@ -21,7 +21,7 @@ export function isMountedByGlobalService(state: State, volume: Volume): boolean 
   );
 }
 
-/** Whether a global service mounts the volume, and also a service that is tied to one node's data. */
+/** Whether both a global service and another service mount the volume, and the other service needs one node's data. */
 export function isSharedWithGlobalService(state: State, volume: Volume): boolean {
   return isMountedByGlobalService(state, volume) && isMountedByTyingService(state, volume);
 }

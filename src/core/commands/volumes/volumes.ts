@@ -268,7 +268,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
   };
 }
 
-/** Whether only a global service uses the volume's data on this node, so that giving it up concerns no other node. */
+/** Whether only a global service uses the volume's data on this node. Abandoning such data affects no other node. */
 function isSeparateDataOn(state: State, volume: Volume, nodeId: NodeId): boolean {
   const { nodeIds = [], tiedNodeIds = [], missingOnNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
   if (isMountedOnlyGlobally(state, volume)) return nodeIds.includes(nodeId);
@@ -315,7 +315,7 @@ export function stopTasksOnNodes(
   isStale: (id: NodeId) => boolean,
   nowMs: number,
 ): void {
-  for (const { id: taskId, nodeId, desired } of tasksThatFollow(state, volume)) {
+  for (const { id: taskId, nodeId, desired } of tasksThatFollowData(state, volume)) {
     if (nodeId === undefined || !isStale(nodeId) || desired !== "running") continue;
     const reason = `the data of ${volume.name} there was given up`;
     for (const change of stepToChanges({ kind: "stop", taskId, atMs: nowMs, reason }, state))
@@ -323,8 +323,11 @@ export function stopTasksOnNodes(
   }
 }
 
-/** Returns the tasks that must go where the volume's data is. A global service that shares it stays on every node. */
-function tasksThatFollow(state: State, volume: Volume): readonly Task[] {
+/**
+ * Returns the tasks that must run on the node with the volume's data. If other services share the volume with a global
+ * service, the global service's tasks are left out, because they stay on every node.
+ */
+function tasksThatFollowData(state: State, volume: Volume): readonly Task[] {
   const tasks = [...state.task.values()].filter(({ volumes }) => volumes.includes(volume.name));
   const ofOtherServices = tasks.filter(({ boundNodeId }) => boundNodeId === undefined);
   return ofOtherServices.length < tasks.length && isSharedWithGlobalService(state, volume) ? ofOtherServices : tasks;
@@ -343,7 +346,7 @@ export type DataSwitch = {
 /**
  * Switches the volume to the data on the target node, and marks all other data as stale. If this abandons the current
  * data, the volume's replica (its standby copy on a second node) becomes stale too. The replica is then a copy of the
- * abandoned data, so a later sync must not overwrite it, nor what has arrived of a first copy.
+ * abandoned data, so a later sync must not overwrite the replica, even if its first sync is incomplete.
  */
 export function switchData(
   state: State,
@@ -397,7 +400,7 @@ function findTaskOnOtherNode(
   targetNodeId: NodeId | undefined,
   isConnected: (id: NodeId) => boolean,
 ): Task | undefined {
-  return tasksThatFollow(state, volume).find(
+  return tasksThatFollowData(state, volume).find(
     (task) =>
       task.nodeId !== undefined &&
       task.nodeId !== targetNodeId &&

@@ -1,5 +1,5 @@
-// Plans one job: advances its runs, starts new ones and prunes the run history. Active runs are planned first, and a
-// new run starts only in a later pass that sees their result. Pure.
+// Plans one job: advances its active runs (executions), starts new runs and prunes the run history. If an active run
+// needs a step, a new run starts only in a later planning pass, which sees that step's result. Pure.
 
 import { invariant } from "../../model/invariant.ts";
 import type { JobSpec, JobState, NextRunTime } from "../../model/job.ts";

@@ -41,7 +41,7 @@ export function createRun(
   return next;
 }
 
-/** The state of one slot of a run. "open" means that the slot needs a new task. */
+/** The state of a slot: one of the completions that a run needs. "open" means that the slot needs a new task. */
 type SlotState =
   | { readonly kind: "done" }
   | { readonly kind: "failed"; readonly task: EvaluatedTask }
@@ -131,7 +131,7 @@ function slotStateOf(tasks: readonly EvaluatedTask[]): SlotState {
   if (current === undefined) return { kind: "open", replaces: last };
   if (hasFailedPermanently(current)) return { kind: "failed", task: current };
   // If the task's node is lost, the slot needs a new task, with two exceptions. A task that is bound to one node waits
-  // for that node. A task whose node's engine is down is replaced only after `stopIfNodeUnavailable` has
+  // for that node. If Docker is down on the node, the task is replaced only after `stopIfNodeUnavailable` has
   // stopped it.
   return current.isOnLostNode && !current.isDownDuringEngineOutage && current.record.boundNodeId === undefined
     ? { kind: "open", replaces: current }
@@ -162,7 +162,7 @@ function stopIfNodeUnavailable(builder: PlanBuilder, task: EvaluatedTask): void 
   if (desired !== "running" || nodeId === undefined) return;
   // A task that is bound to this node stays until the drain deadline.
   if (boundNodeId !== undefined && (task.isOnLostNode || !isDrainDeadlinePassed(view, task))) return;
-  // A task that failed on a dead node does not fail the run. It must be stopped, or every plan would replace it again.
+  // A task that failed on a dead node does not fail the run. Stop the task, or every plan would replace it again.
   if (task.status?.exhausted === true && (hasSucceeded(task) || hasFailedPermanently(task))) return;
   if (task.isDownDuringEngineOutage && !view.hasEngineBeenDownTooLong(nodeId)) return;
   if (task.isOnLostNode) builder.stopGracefully(task, view.lostReason(task));

@@ -22,8 +22,8 @@ const MAX_ACTIVE_RUNS = 50;
 
 /**
  * Starts at most one run, which becomes visible in the next planner pass. In the job state, `deploymentKey` identifies
- * the last deployment that started a run, and `nextScheduledAtMs` is the next scheduled time. `triggeringRuns` records, for
- * each job in the `after` list, the last successful run that was already handled.
+ * the last deployment that started a run, and `nextScheduledAtMs` is the next scheduled time. For each job in the
+ * `after` list, `triggeringRuns` records the last successful run that was already handled.
  */
 export function planNextRun(context: JobContext): void {
   const { builder, snapshot, spec, job } = context;

@@ -1,6 +1,6 @@
-// Decides which slots a rollout updates next, and how: start-first, stop-first, in place, or not yet because the new
-// task does not fit. A replacement is prepared (its container is created but not started) before the old task stops.
-// The plan respects the parallelism and keeps enough tasks healthy. Pure.
+// Decides which slots (replicas) a rollout updates next, and how: start-first, stop-first, in place, or not yet because
+// the new task does not fit. A replacement is prepared (its container is created but not started) before the old task
+// stops. The plan respects the parallelism and keeps enough tasks healthy. Pure.
 
 import type { Rollout } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
@@ -30,8 +30,8 @@ export type SlotProgress = {
 };
 
 /**
- * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. Without
- * `mayStartBatch`, tasks are only prepared. Returns true if any update started.
+ * Starts as many slot updates as the policy allows now, and prepares the tasks of the next batch. If
+ * `mayStartBatch` is false, tasks are only prepared. Returns true if any update started.
  */
 export function planBatch(
   builder: PlanBuilder,
@@ -88,8 +88,8 @@ class BatchBudget {
 }
 
 /**
- * Handles new tasks that wait because no node had room while the old task was running. It acts only if the new task
- * would fit once the old one is gone. The new task is then prepared if possible; otherwise the old task is stopped.
+ * Handles new tasks that wait because no node had room while the old task was running. Nothing happens unless the new
+ * task would fit without the old one. The new task is then prepared if possible; otherwise the old task is stopped.
  * Returns true if any step was added.
  */
 export function makeRoomForNewTasks(

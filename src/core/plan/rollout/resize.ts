@@ -30,8 +30,9 @@ export function canResize(before: TaskTemplate, after: TaskTemplate): boolean {
 }
 
 /**
- * Returns the slot's task if it can be resized in place and its node has room for the new size. A task is not resized
- * if the engine has already rejected this version's limits, or if it predates the service's latest forced restart.
+ * Returns the task of a slot (one replica) if the task can be resized in place and its node has room for the new size.
+ * A task is not resized if the engine has already rejected this version's limits, or if the task is older than the
+ * service's latest forced restart.
  */
 export function resizableTask(
   view: ClusterView,

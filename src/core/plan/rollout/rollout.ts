@@ -1,5 +1,5 @@
 // Plans a service's rollout from one version to another: the canary or blue-green trial, the batches and the monitor
-// period. One record holds its state, so it continues after a coordinator restart. Pure.
+// period. One record holds the rollout's state, so the rollout continues after a coordinator restart. Pure.
 
 import { resolvedPolicyOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState, UpdateStatus } from "../../model/rollout.ts";
@@ -60,8 +60,8 @@ export function planRollout(
 }
 
 /**
- * Whether the rollout waits for a dependency. If so, it is marked as blocked, the reason is saved as its message, and
- * its timers stop.
+ * Whether the rollout waits for a dependency. If so, marks the rollout as blocked, which stops its timers, and saves
+ * the reason as the rollout's message.
  */
 function waitsForDependency(builder: PlanBuilder, snapshot: ServiceSnapshot, rollout: Rollout): boolean {
   const reason = builder.view.unmetDependency(snapshot);
@@ -137,7 +137,7 @@ function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProg
 
 /**
  * Whether the next batch may start. Without a delay, the next slot starts as soon as one is done. With a delay, the
- * wait begins when the whole batch is done, and the planner is scheduled to run again when it ends.
+ * wait begins when the whole batch is done, and the planner is scheduled to run again when the wait ends.
  */
 function isBatchDue(builder: PlanBuilder, rollout: Rollout, policy: UpdatePolicy, progress: SlotProgress): boolean {
   const { view } = builder;

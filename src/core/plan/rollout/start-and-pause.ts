@@ -1,6 +1,6 @@
 // Starts a rollout, and pauses or resumes it on request. Canary and blue-green updates start with a trial phase, in
-// which new tasks run alongside the old ones; rollbacks and forced restarts skip it. `service.rolloutRequest` holds the
-// user's requests, and `rollout.handledRequests` counts those already handled. Pure.
+// which new tasks run alongside the old ones; rollbacks and forced restarts skip the trial. `service.rolloutRequest`
+// holds the user's requests, and `rollout.handledRequests` counts the requests that were already handled. Pure.
 
 import { runsBothVersions, isPaused, phaseOf } from "../../facts/rollouts.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";

@@ -1,7 +1,7 @@
-// Plans the old and the new task of each slot separately while two versions run side by side (canary or blue-green).
-// Decides the number of new tasks, their load-balancing weights, and what happens when a newer change arrives. In the
-// "trial" phase the new tasks are tested; in the "switched" phase they get all traffic and the old tasks are kept for a
-// rollback. Pure.
+// Plans the old and the new task of each slot (replica) separately while two versions run side by side (canary or
+// blue-green). Decides the number of new tasks, their load-balancing weights, and what happens when a newer change
+// arrives. In the "trial" phase the new tasks are tested. In the "switched" phase they get all traffic, and the old
+// tasks are kept for a rollback. Pure.
 
 import { runsBothVersions, isPausedByFailure, phaseOf, trialSlotCount } from "../../facts/rollouts.ts";
 import type { Rollout } from "../../model/rollout.ts";

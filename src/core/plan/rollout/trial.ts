@@ -10,7 +10,7 @@ import type { ServiceSnapshot } from "../service-snapshot.ts";
 import { isProgressDeadlineExceeded, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { type TaskSets, healthyOrCompletedSlots } from "./task-sets.ts";
 
-/** Promotes the new tasks once they have been healthy for `strategy.holdMs`, or on request. */
+/** Promotes (accepts) the new tasks once they have been healthy for `strategy.holdMs`, or on request. */
 export function planTrial(
   builder: PlanBuilder,
   snapshot: ServiceSnapshot,

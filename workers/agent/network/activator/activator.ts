@@ -1,6 +1,7 @@
 // Accepts connections for services that are scaled to zero, with one listener per service port on the gateway address
-// of the node's bridge. It holds each connection, notifies the coordinator, and proxies the connections in batches once
-// the service has an endpoint. It does no access control: the firewall sends only permitted clients here.
+// of the node's bridge. The activator holds each connection open and notifies the coordinator. Once the service has an
+// endpoint (a ready task), the activator proxies the connections in batches. It does no access control: the firewall
+// sends only permitted clients here.
 
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
@@ -54,8 +55,8 @@ export class Activator {
 
   /**
    * Updates listeners and endpoints to match the network view. Returns the listening address and ports of each service.
-   * Only scale-to-zero services have the field `waking`. It lists the ports on which a new connection scales the
-   * service up.
+   * Only scale-to-zero services have the field `waking`. That field lists the ports on which a new connection scales
+   * the service up.
    */
   update(view: NetworkView): ReadonlyMap<ServiceId, WakeListener> {
     const address = gatewayOf(view.node.subnet);

@@ -1,7 +1,7 @@
 // Reports to the coordinator which scale-to-zero services receive traffic on this node. Services with waiting
-// connections are reported immediately, the others every few seconds. If traffic cannot be measured, all are reported
-// as active, so none is scaled down by mistake. Only scale-to-zero services have the field `waking`, which lists the
-// ports on which a new connection scales the service up.
+// connections are reported immediately, the others every few seconds. If traffic cannot be measured, all services are
+// reported as active, so none is scaled down by mistake. Only scale-to-zero services have the field `waking`, which
+// lists the ports on which a new connection scales the service up.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";

@@ -19,8 +19,8 @@ export class EchoServer {
   #streamCount = 0;
 
   /**
-   * Listens on a mesh address and serves the given peer addresses. If it already listens there, only the peers are
-   * updated. Rejects with the system's error.
+   * Listens on a mesh address and serves the given peer addresses. If the server already listens there, only the
+   * peers are updated. Rejects with the system's error.
    */
   async listenAt(address: string, peers: ReadonlySet<string>): Promise<void> {
     this.#peers = peers;

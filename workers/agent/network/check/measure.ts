@@ -1,6 +1,6 @@
-// Measures the connection to one peer. Checks whether small and MTU-sized packets are echoed through the mesh, measures
-// TCP throughput, and reads the age of the last WireGuard handshake. If no echo arrives, it also pings the peer's host
-// without using the mesh.
+// Measures the connection to a peer (another node). Checks whether small and MTU-sized packets are echoed through the
+// mesh (the network between nodes), measures TCP throughput, and reads the age of the last WireGuard handshake. If no
+// echo arrives, also pings the peer's host without using the mesh.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";

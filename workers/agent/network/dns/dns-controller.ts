@@ -1,5 +1,5 @@
 // Runs DNS for the node's containers: builds the DNS zone from the network configuration, listens on the bridge's
-// address, and writes each task's resolv.conf. That file is created before the container. It is updated in place,
+// address, and writes each task's resolv.conf. That file is created before the container, and later updated in place,
 // because a bind mount keeps referring to the original file.
 
 import { chmod, mkdir, open, readdir, rm, writeFile } from "node:fs/promises";
@@ -20,7 +20,7 @@ import { gatewayOf, Zone } from "./zone.ts";
 const DNS_PORT = 53;
 /**
  * The port used if another program on the host has bound port 53 on all addresses. DNS packets are then redirected to
- * it.
+ * this fallback port.
  */
 export const DNS_FALLBACK_PORT = 7353;
 const DNS_REDIRECT_TABLE = "davit_names";

@@ -1,6 +1,7 @@
 // Renders nftables rules that redirect queries for Docker's embedded resolver (127.0.0.11) to the node's resolver. Some
 // programs are configured to use that address, such as nginx with `resolver 127.0.0.11`. Docker's resolver cannot
-// resolve services, and it exposes all containers on the bridge, including those of other stacks. Pure.
+// resolve davit's service names, and it exposes all containers on the bridge, including those of other stacks.
+// Pure.
 
 /**
  * The rules need this sysctl in the container's network namespace. It lets eth0 route packets with loopback addresses.

@@ -12,8 +12,8 @@ import { parseNameservers } from "./resolv-conf.ts";
 const SERVER_TIMEOUT_MS = 1_500;
 const MAX_SERVERS = 3;
 /**
- * Limits on pending queries, in total and per client. They keep one container from blocking DNS for the others with a
- * flood of queries.
+ * Limits on pending queries, in total and per client. Without the limits, one container could block DNS for the others
+ * with a flood of queries.
  */
 const MAX_PENDING = 512;
 const MAX_PENDING_PER_CLIENT = 128;

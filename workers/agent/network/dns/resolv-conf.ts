@@ -40,8 +40,8 @@ function withoutLineBreaks(values: readonly string[] = []): readonly string[] {
 }
 
 /**
- * Whether davit provides the container's resolv.conf. It does not with host networking, without a network, or if the
- * user mounts that file.
+ * Whether davit provides the container's resolv.conf. False if the container uses host networking or has no network, or
+ * if the user mounts that file.
  */
 export function hasManagedResolvConf(task: TaskAssignment): boolean {
   const { networkMode, mounts } = task.container;

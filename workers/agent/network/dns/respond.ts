@@ -44,8 +44,8 @@ export type QueryOutcome =
   | { readonly kind: "drop" };
 
 /**
- * Size limit of the response cache. Clients with the same `cacheScope` get the same answers and share entries. The cache is
- * cleared when it is full.
+ * Size limit of the response cache. Clients with the same `cacheScope` get the same answers and share entries. The
+ * cache is cleared when it is full.
  */
 const MAX_CACHED_RESPONSES = 8_192;
 /** Longer queries are unusual and are not cached. */
@@ -101,7 +101,7 @@ export function respond(zone: Zone, client: DnsClient, query: Uint8Array, transp
   if (client.kind === "outsidePool" || (question.class ?? "IN") !== "IN") return reply(packet, RESPONSE_CODES.refused);
   const answer = zone.answer(client, question.name.toLowerCase(), question.type);
   if (answer.kind === "forward") return { kind: "forward" };
-  // A "unknownInPool" is a client with a cluster address that this node does not know yet. SERVFAIL makes the client retry
+  // An `unknownInPool` client has a cluster address that this node does not know yet. SERVFAIL makes the client retry
   // and also ask its other resolver.
   if (client.kind === "unknownInPool") return reply(packet, RESPONSE_CODES.serverFailure);
   if (answer.kind === "nxdomain") return reply(packet, RESPONSE_CODES.noSuchName);

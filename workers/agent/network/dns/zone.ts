@@ -7,9 +7,9 @@ import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts"
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 
 /**
- * The sender of a query. Clients with the same `cacheScope` get the same answers. A `stranger` is an unknown client: its
- * address is in the cluster's pool, but the routes do not list it (yet). An `outside` client has an address outside the
- * pool.
+ * The sender of a query. Clients with the same `cacheScope` get the same answers. An `unknownInPool` client has an
+ * address in the cluster's address pool, but the routes do not list that address (yet). An `outsidePool` client has an
+ * address outside the pool.
  */
 export type DnsClient =
   | { readonly kind: "task"; readonly service: ServiceRoutes; readonly isLocal: boolean; readonly cacheScope: string }
@@ -24,8 +24,8 @@ export type ZoneRecord =
 
 /**
  * `found`: the records of the requested type, empty if the name has only other types; `additional` holds the addresses
- * of SRV targets. `absent`: the name does not exist for this client. `unknown`: it is not a cluster name and should be
- * forwarded to the host's resolvers.
+ * of SRV targets. `nxdomain`: the name does not exist for this client. `forward`: the name is not a cluster name, and
+ * the query should be forwarded to the host's resolvers.
  */
 export type ZoneAnswer =
   | { readonly kind: "found"; readonly records: readonly ZoneRecord[]; readonly additional: readonly ZoneRecord[] }
@@ -112,7 +112,8 @@ export class Zone {
 
   /**
    * Returns the services that a name refers to for this client: undefined if no service has the name, and an empty list
-   * if the client may not see any of them. The client's links take precedence, then the services in its own stack.
+   * if the client may not see any of them. The client's Compose `links` take precedence, then the services in the
+   * client's own stack.
    */
   #visibleServices(client: DnsClient, baseName: string): readonly ServiceRoutes[] | undefined {
     const entries = this.#entries.get(linkedName(client, baseName) ?? baseName);
@@ -121,7 +122,8 @@ export class Zone {
     // A container name can also be a public domain name, which other clients must still be able to resolve.
     if (visibleEntries.length === 0 && entries.every(({ isAdditionalName }) => isAdditionalName === true))
       return undefined;
-    // A host sees all stacks, so an alias or a short name in one of them must not take the full name of another's service.
+    // A host can resolve names of all stacks. A service's full name therefore takes precedence over an equal alias or
+    // short name in another stack.
     const owner = entries.find(({ service }) => client.kind === "host" && hasFullName(service, baseName));
     if (owner !== undefined) return [owner.service];
     const stack = client.kind === "task" ? client.service.stack : undefined;
@@ -198,6 +200,7 @@ export class Zone {
 
 /**
  * Parses the task prefix of a name: "tasks.web" means all tasks of "web", and "2.tasks.web" means the task in slot 2.
+ * A slot is the number of a replica.
  */
 function splitName(name: string): {
   readonly baseName: string;

@@ -1,7 +1,7 @@
 // Plans the anti-spoofing rules that restrict each bridge port to its container's IP and MAC address. The rules have
-// their own nftables table, `bridge davit`. It checks each Ethernet frame before the bridge learns the sender's MAC
-// address or forwards the frame. Until a port's container is identified, only the subnet check in the table `ip davit`
-// applies to that port. Has no side effects.
+// their own nftables table, `bridge davit`. That table checks each Ethernet frame before the bridge learns the sender's
+// MAC address or forwards the frame. Until a port's container is identified, only the subnet check in the table
+// `ip davit` applies to that port. Has no side effects.
 
 import type { Ruleset } from "./ruleset.ts";
 

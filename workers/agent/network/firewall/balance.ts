@@ -1,7 +1,7 @@
-// Builds the load-balancing rules that pick an endpoint for a new connection, at random or by a hash of the client's
-// address. Hash buckets are assigned to endpoints by rendezvous hashing (Thaler and Ravishankar 1998). When an endpoint
-// is added or removed, only that endpoint's clients are reassigned. All nodes pick the same endpoint for a given client
-// address. Pure.
+// Builds the load-balancing rules that pick an endpoint (one task of a service) for a new connection, at random or by a
+// hash of the client's address. Hash buckets are assigned to endpoints by rendezvous hashing (Thaler and Ravishankar
+// 1998). When an endpoint is added or removed, only that endpoint's clients are reassigned. All nodes pick the same
+// endpoint for a given client address. Pure.
 
 import type { Endpoint } from "../../../../src/core/model/routes.ts";
 import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
@@ -23,7 +23,7 @@ export type BalanceRule = { readonly condition: string; readonly target: string 
 /**
  * Returns the rules in order. `endpoints` is a non-empty result of `activeEndpoints`. `port`, if given, is appended to
  * each target. The last rule uses no nftables map and matches every packet. The kernel empties the maps of rules that
- * are being replaced, so without that rule a packet could match nothing and be rejected.
+ * are being replaced, so without the last rule a packet could match nothing and be rejected.
  */
 export function balanceRules(
   endpoints: readonly Endpoint[],

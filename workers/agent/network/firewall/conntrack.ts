@@ -1,8 +1,8 @@
 // Reads and edits the kernel's connection tracking table with the `conntrack` program. This module counts the open
 // connections to a container and deletes the entries of removed containers. A container that still exists but gets no
-// new connections is a stale endpoint. Only its UDP flows and unanswered TCP attempts are deleted, so that the client's
-// next packet is load-balanced again. Otherwise a UDP flow would last as long as the client keeps sending.
-//
+// new connections is a stale endpoint. For a stale endpoint, the agent deletes only UDP flows and unanswered TCP
+// attempts, so that the client's next packet is load-balanced again. Otherwise a UDP flow would last as long as the
+// client keeps sending.
 // `conntrack` and Docker both read the table first and then delete entries by their ports. If an open connection has
 // taken over the entry in between, that connection is reset. So the agent lets the entries of closed connections
 // expire, and drops the SYN-ACK of a connection attempt while it deletes the attempt's entry.
@@ -40,7 +40,7 @@ const BULK_DELETE_THRESHOLD = 16;
 const ENTRY_PATTERN = /^(\w+)\s+\d+\s+(\d+)\s+(?:([A-Z_]+) )?.*?\bsrc=(\S+) dst=(\S+) .*?\bsrc=(\S+) dst=\S+/;
 /**
  * The TCP states of closed connections. The client's next connection from the same port replaces such an entry, so the
- * agent never deletes one. It expires within seconds (see `shortenClosedTimeouts`).
+ * agent never deletes one. The entry expires within seconds (see `shortenClosedTimeouts`).
  */
 const CLOSED_STATES = new Set(["TIME_WAIT", "CLOSE"]);
 /** The TCP states in which an entry still forwards packets. */
@@ -82,7 +82,8 @@ export function parseConnections(output: string): readonly Connection[] {
 
 /**
  * Returns the sorted addresses of stale endpoints. Such an endpoint receives no new connections, but still has
- * connections that this node has balanced. `view.activations` are the agent's listeners for scale-to-zero services.
+ * connections that this node has balanced. The agent's listeners for scale-to-zero services (`view.wakeListeners`)
+ * are never stale.
  */
 export function staleEndpoints(connections: readonly Connection[], view: NetworkView): readonly string[] {
   const activeAddresses = new Set([
@@ -121,10 +122,10 @@ export class Conntrack implements ConnectionCounter {
 
   /**
    * Counts established connections and recent handshakes. If a slow server drops a SYN or the final ACK is lost, the
-   * client resends it to the same endpoint some seconds later.
+   * client resends the packet to the same endpoint some seconds later.
    *
-   * If the container had a busy client, closed connections count too, until they have expired. Docker deletes them when
-   * the container exits, and the client may be using some of their ports again by then.
+   * If the container had a busy client, closed connections count too, until they have expired. Docker deletes their
+   * entries when the container exits, and the client may be using some of the same ports again by then.
    */
   async countOpenConnectionsTo(address: string): Promise<number> {
     // List all states in one call. With two calls, a handshake that completes between them would be missed by both.
@@ -198,7 +199,7 @@ export class Conntrack implements ConnectionCounter {
   /**
    * Deletes these attempts, so that their clients' next packets are balanced again. Each is deleted by its ports,
    * because another attempt to the same endpoint may be succeeding right now. An endpoint with many attempts is not
-   * responding, so all its attempts are deleted in one call. The caller must block their answers meanwhile.
+   * responding, so all its attempts are deleted in one call. The caller must drop their SYN-ACKs meanwhile.
    */
   async deleteAttempts(attempts: readonly Connection[]): Promise<void> {
     for (const [address, group] of Map.groupBy(attempts, ({ replySource }) => replySource)) {

@@ -1,7 +1,7 @@
 // Plans the rules that let davit's traffic through Docker's firewall. A packet that davit's chain accepts still passes
 // through Docker's chain, which drops unknown traffic. So davit marks the packets that it accepts, and adds a rule to
 // Docker's chain that accepts marked packets. Docker's native nftables backend needs no such rule: the bridge's gateway
-// mode lets the traffic through. This module has no side effects; linux-host.ts reads the host's rules for it.
+// mode lets the traffic through. This module has no side effects; linux-host.ts reads the host's rules.
 
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";

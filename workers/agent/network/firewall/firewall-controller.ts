@@ -171,8 +171,8 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Shortens the kernel's timeouts for closed connections. The defaults only rarely break a connection, so a failure
-   * here is just logged, once.
+   * Shortens the kernel's timeouts for closed connections. The default timeouts only rarely break a connection, so a
+   * failure here is just logged, once.
    */
   async #shortenClosedTimeouts(): Promise<void> {
     const { host, log } = this.#deps;
@@ -273,8 +273,8 @@ export class FirewallController implements NetworkController {
   }
 
   /**
-   * Drops the replies to these attempts while `action` runs. A reply that arrived during the deletion would let the
-   * client connect, and the connection would then lose its entry and be reset.
+   * Drops the replies to these connection attempts while `action` runs. A reply that arrived during the deletion
+   * would let the client connect, and the connection would then lose its conntrack entry and be reset.
    */
   async #withRepliesBlocked(
     view: NetworkView,

@@ -30,7 +30,7 @@ export interface FirewallHost {
    */
   configureInterfaces(addresses: NodeAddresses, hasBridge: boolean): Promise<void>;
   removeServiceRoute(): Promise<void>;
-  /** Brings the containers' bridge up if it is down although containers use it. Returns whether it was down. */
+  /** Brings the containers' bridge up if it is down and in use. Returns whether the bridge was down. */
   setBridgeUp(): Promise<boolean>;
   /** Enables hairpin mode on every bridge port. */
   enableHairpinMode(): Promise<void>;

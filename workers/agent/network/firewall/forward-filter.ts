@@ -1,6 +1,6 @@
 // Finds a chain in the host's own nftables firewall that drops all container traffic. davit cannot overrule such a
-// chain. The connectivity checks between agents do not detect it, because their packets never pass through the forward
-// hook. Pure.
+// chain. The connectivity checks between agents do not detect the chain, because their packets never pass through the
+// forward hook. Pure.
 
 /** Returns "FAMILY TABLE CHAIN" for each IPv4 base chain on the forward hook, given the output of `nft list chains`. */
 export function parseForwardChains(listing: string): readonly string[] {

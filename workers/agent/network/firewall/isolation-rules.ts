@@ -54,7 +54,7 @@ export function verdictChains(addresses: NodeAddresses): readonly (readonly [str
  */
 export function isolationChains(
   addresses: NodeAddresses,
-  activations: NetworkView["wakeListeners"],
+  wakeListeners: NetworkView["wakeListeners"],
 ): readonly (readonly [string, Chain])[] {
   const { pool, servicePool } = addresses;
   return [
@@ -90,7 +90,7 @@ export function isolationChains(
         rules: [`ip saddr ${pool} ip saddr != @nodes goto host_door`],
       },
     ],
-    ["host_door", { rules: hostRules(addresses, activations) }],
+    ["host_door", { rules: hostRules(addresses, wakeListeners) }],
     [
       "guard_own",
       {
@@ -121,8 +121,8 @@ function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses)
  * Allows containers to reach only these services on the host: DNS, the activator (which holds connections for services
  * that are scaled to zero), host ports published through Docker, and the ingress.
  */
-function hostRules({ gateway, pool }: NodeAddresses, activations: NetworkView["wakeListeners"]): readonly string[] {
-  const activatorPorts = [...(activations?.values() ?? [])]
+function hostRules({ gateway, pool }: NodeAddresses, wakeListeners: NetworkView["wakeListeners"]): readonly string[] {
+  const activatorPorts = [...(wakeListeners?.values() ?? [])]
     .flatMap(({ ports }) => [...ports.values()])
     .toSorted((a, b) => a - b);
   return [

@@ -1,6 +1,6 @@
 // Watches the kernel for changes that affect davit's firewall rules: a ruleset flush, a firewall reload, Docker
 // recreating its chains, or a container joining the bridge. Each watcher runs one monitor process, which costs nothing
-// while idle. It only signals that a check is needed, not what changed.
+// while idle. A watcher only signals that a check is needed, not what changed.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { backoffMs } from "../../../../src/core/facts/restarts.ts";
@@ -24,7 +24,7 @@ const RESTART_DELAY_MS = 1_000;
 export type Monitor = {
   readonly argv: readonly [string, ...string[]];
   readonly isRelevant: (line: string) => boolean;
-  /** Selects the lines that `changeCount` counts. They need no check at once. Default: all lines. */
+  /** Selects the lines that increase `changeCount`. Counting a line does not trigger a check. Default: all lines. */
   readonly isCounted?: (line: string) => boolean;
 };
 

@@ -1,5 +1,6 @@
-// Lists the bridge's ports on Linux and maps them to containers. Docker reports the containers on the bridge, their
-// addresses and their network namespaces. The kernel reports which host interface leads to each namespace.
+// Lists the ports (attached interfaces) of davit's Linux network bridge, and maps the ports to containers. Docker
+// reports the containers on the bridge, their addresses and their network namespaces. The kernel reports which host
+// interface leads to each namespace.
 
 import { readdir, readFile } from "node:fs/promises";
 import { reasonOf } from "../../../../src/core/model/errors.ts";

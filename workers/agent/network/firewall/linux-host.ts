@@ -19,8 +19,9 @@ const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 /** The settings for how long the kernel keeps the conntrack entry of a connection that was closed or reset. */
 const CLOSED_CONNTRACK_SYSCTLS = ["nf_conntrack_tcp_timeout_time_wait", "nf_conntrack_tcp_timeout_close"] as const;
 /**
- * A draining task waits for its conntrack entries to expire, so this can delay its stop. It must exceed the polling
- * interval in service-activity.ts, which would otherwise miss short connections to scale-to-zero services.
+ * A draining task waits for its conntrack entries to expire, so this timeout can delay the task's stop. The timeout
+ * must exceed the polling interval in service-activity.ts. Otherwise the polling would miss short connections to
+ * scale-to-zero services.
  */
 const CLOSED_CONNTRACK_TIMEOUT_SECONDS = 5;
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;

@@ -78,8 +78,8 @@ function egressRules(networks: readonly string[], internalNetworks: ReadonlySet<
 }
 
 /**
- * Enforces a service's policy. For allowed clients the chain returns, and their networks are then checked as usual. All
- * others are rejected.
+ * Enforces a service's policy. For an allowed client, the chain ends with `return`, and the client's networks are then
+ * checked as usual. All other clients are rejected.
  */
 function policyRules(policy: NonNullable<ServiceRoutes["policy"]>, servicePool: string): readonly string[] {
   const allowRules = policy.flatMap(({ from, ports }) =>

@@ -12,7 +12,7 @@ import { FIREWALL_TABLE } from "./names.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";
 import { natChains } from "./translation.ts";
 
-/** Throws `unavailable` if the mesh does not list this node yet. */
+/** Throws `unavailable` if this node is not yet listed in the mesh (the network between the nodes). */
 export function planFirewall(view: NetworkView, hostInfo: HostNetworkInfo): Ruleset {
   const addresses = nodeAddresses(view, hostInfo);
   const serviceChains = planServiceChains(view);
@@ -33,8 +33,8 @@ export function planFirewall(view: NetworkView, hostInfo: HostNetworkInfo): Rule
 /**
  * Returns the nftables sets that every node has. `underlay` holds the nodes' addresses on the hosts' own network.
  * `entries` maps a peer's tunnel MAC address to a connection mark, which records that a connection entered the cluster
- * at that peer. `own` matches a container that connects to itself. `abandoned` matches the answers to connection
- * attempts that are being deleted.
+ * at that peer. `own` matches a container that connects to itself. `abandoned` matches the replies to connection
+ * attempts whose conntrack entries the agent is deleting.
  */
 function fixedSets(
   view: NetworkView,

@@ -1,8 +1,8 @@
 // Plans the nftables chains that load-balance connections to a service's endpoints. There is one chain per service
 // address (for containers and the host) and one per published port (on all host addresses); verdict maps select the
 // chain. A service without endpoints gets no chain, so its connections are rejected. If the service is scaled to zero,
-// they go to the activator instead. The activator is a listener in the agent that holds them until a task is ready.
-// Pure.
+// its connections go to the activator instead. The activator is a listener in the agent that holds the connections
+// until a task is ready. Pure.
 
 import { bindablePorts, isAnyAddress, type PublishedPort } from "../../../../src/core/model/published-port.ts";
 import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.ts";
@@ -37,26 +37,26 @@ export function planServiceChains(view: NetworkView): ServiceChains {
   const chains = new Map<string, Chain>();
   for (const service of view.services) {
     const endpoints = activeEndpoints(service.endpoints);
-    const activation = endpoints.length === 0 ? view.wakeListeners?.get(service.serviceId) : undefined;
-    if (endpoints.length === 0 && activation === undefined) continue;
+    const activator = endpoints.length === 0 ? view.wakeListeners?.get(service.serviceId) : undefined;
+    if (endpoints.length === 0 && activator === undefined) continue;
     if (service.address !== undefined) {
       const name = objectName("service", service.name, service.serviceId);
       const rules =
-        activation === undefined
+        activator === undefined
           ? [
               ...activityMarkRules(service),
               ...balanceRules(endpoints, service.balance).map((balanceRule) => renderNatRule(balanceRule, "dnat to")),
             ]
-          : activatorRules(service, activation);
+          : activatorRules(service, activator);
       chains.set(name, { rules: [...skipOtherNetworksRules(service), ...rules] });
       addresses.set(service.address, `goto ${name}`);
     }
     for (const port of bindablePorts(service.ports)) {
       const name = portChainName(port);
-      const activatorPort = activation?.ports.get(port.target);
-      if (activation === undefined) chains.set(name, { rules: publishedRules(service, port, endpoints) });
+      const activatorPort = activator?.ports.get(port.target);
+      if (activator === undefined) chains.set(name, { rules: publishedRules(service, port, endpoints) });
       else if (port.protocol === "tcp" && activatorPort !== undefined)
-        chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activation.address}:${activatorPort}`] });
+        chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activator.address}:${activatorPort}`] });
       else continue;
       const key = `${port.protocol} . ${port.published}`;
       if (isAnyAddress(port.hostIp)) portsOnAnyAddress.set(key, `goto ${name}`);
@@ -93,11 +93,11 @@ function activityMarkRules(service: ServiceRoutes): readonly string[] {
  * because the activator connects from the node's address, which every service accepts. Other ports and disallowed
  * clients are not redirected.
  */
-function activatorRules({ policy }: ServiceRoutes, activation: WakeListener): readonly string[] {
+function activatorRules({ policy }: ServiceRoutes, activator: WakeListener): readonly string[] {
   const redirectRules = (ports: readonly number[] | undefined): readonly string[] =>
-    [...activation.ports]
+    [...activator.ports]
       .filter(([port]) => ports === undefined || ports.includes(port))
-      .map(([port, activatorPort]) => `tcp dport ${port} dnat ip to ${activation.address}:${activatorPort}`);
+      .map(([port, activatorPort]) => `tcp dport ${port} dnat ip to ${activator.address}:${activatorPort}`);
   if (policy === undefined) return redirectRules(undefined);
   const allowRules = policy.flatMap(({ from, ports }) =>
     redirectRules(ports.filter(({ protocol }) => protocol === "tcp").map(({ port }) => port)).map(

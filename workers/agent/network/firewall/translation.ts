@@ -1,7 +1,7 @@
-// Plans the nftables chains that do NAT and set marks. They send connections for service addresses and published ports
-// to an endpoint. The node that accepted a connection is called its entry node. The marks are used to route replies
-// back through that node, which preserves the client's address. If replies have no other way back, the source address
-// is changed to the node's address. Has no side effects.
+// Plans the nftables chains that do NAT and set marks. The chains send connections for service addresses and published
+// ports to an endpoint (one task of the service). The node that accepted a connection is called its entry node. The
+// marks route replies back through the entry node, so that the container still sees the client's address. If replies
+// have no other way back, the source address is changed to the node's address. Has no side effects.
 
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, PEER_MASK, PUBLISHED_MARK, VXLAN_LINK, tunnelMacAddress } from "../mesh/names.ts";
@@ -80,10 +80,12 @@ function entryZonesChain(matchFromTunnel: string, zones: readonly string[]): Cha
 }
 
 /**
- * Returns the source NAT rules. They rewrite the source in these cases: a container is load-balanced to itself (the set
- * `own`); the source is a loopback address; a node connects to another node's published port and would get its own
- * address back through the tunnel; a host program uses an address that the mesh does not route; a container sends
- * traffic out of the cluster.
+ * Returns the source NAT rules. They rewrite the source address in these cases:
+ * - A container is load-balanced to itself (the set `own`).
+ * - The source is a loopback address.
+ * - A node connects to another node's published port, and would get its own address back through the tunnel.
+ * - A host program uses an address that the mesh (the network between the nodes) does not route.
+ * - A container sends traffic out of the cluster.
  */
 function sourceNatRules({ pool, subnet, self, isEncrypted }: NodeAddresses): readonly string[] {
   const snatToMeshAddress = `snat to ${self.meshAddress}`;

@@ -1,7 +1,7 @@
 // Assigns the proxy's backends to routes. HAProxy cannot add backends at run time, so spare backends are kept ready for
-// routes with default options. A route needs a new backend if no spare is left, if it has its own options, or if it
-// needs more servers. A new backend requires a reload. A backend's name identifies its configuration, so a running
-// backend with that name is always up to date. Pure.
+// routes with default options. A route needs a new backend if no spare is left, if the route has its own options, or if
+// the route needs more servers. A new backend requires a reload. A backend's name identifies its configuration, so a
+// running backend with that name is always up to date. Pure.
 
 import type { BackendInput } from "./render-backend.ts";
 
@@ -46,7 +46,7 @@ export type BackendRequest = { readonly key: string; readonly input: BackendInpu
 
 /**
  * Plans the next pool. `settings` are the global settings that the routes need. `signatureOf` returns the digest of a
- * backend's configuration, and `spareSignature` is that of a spare backend.
+ * backend's configuration, and `spareSignature` is the digest of a spare backend.
  */
 export function planBackendPool(
   previousPool: BackendPool,

@@ -65,8 +65,9 @@ export class ProxyConfigValidator {
 
   /**
    * Returns the configuration without the rejected items. A rejection applies to one version of an item, so a changed
-   * item is tried again. A rejected HTTP route keeps its host and path, without options and servers, and so answers
-   * with 503. Otherwise a shorter route would serve its requests, without its password.
+   * item is tried again. A rejected HTTP route keeps its host and path but loses its options and servers, so it
+   * answers with 503. If the route were removed, a route with a shorter path would serve the requests, and would not
+   * ask for the rejected route's password.
    */
   withoutRejected(config: ServableConfig): ServableConfig {
     const currentFingerprints = new Set<string>();

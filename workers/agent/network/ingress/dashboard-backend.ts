@@ -1,5 +1,5 @@
-// Defines the proxy's backend for the dashboard, which leads to a socket of the agent. Every configuration file has it,
-// so the dashboard is enabled by a change of the routes map alone. Pure.
+// Defines the ingress proxy's backend for the dashboard. The backend forwards requests to a socket of the agent. Every
+// proxy configuration contains this backend, so enabling the dashboard changes only the proxy's map of routes. Pure.
 
 import { DASHBOARD_SERVICE_ID } from "../../../../src/core/model/dashboard.ts";
 import type { BackendPool } from "./backend-pool.ts";

@@ -1,5 +1,5 @@
-// Closes the proxy's keep-alive connections to removed tasks as soon as their last request has finished. A task stops
-// only when it has no open connections, so idle connections would delay its shutdown.
+// Closes the ingress proxy's keep-alive connections to removed tasks as soon as their last request has finished. A task
+// stops only when it has no open connections, so idle connections would delay its shutdown.
 
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { SerialQueue } from "../../../../src/core/model/serial-queue.ts";

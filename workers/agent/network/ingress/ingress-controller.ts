@@ -1,7 +1,7 @@
 // Manages the node's ingress proxy (HAProxy). It writes the proxy's files, runs the proxy while there are HTTP routes
 // or ACME challenges, and applies changes at run time. Changes that need a reload are applied at most once a minute. A
 // problem with one route, one certificate or the host's ports is reported and blocks nothing else. HAProxy cannot add
-// backends at run time, so routes get them from a backend pool that includes spare ones.
+// backends at run time, so routes get their backends from a pool that includes spare backends.
 
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -76,7 +76,7 @@ export class IngressController implements NetworkController {
   readonly servesOnlyExternalClients = true;
   readonly #context: IngressContext;
   readonly #proxy: RunningProxy;
-  readonly #rejectedConfig: ProxyConfigValidator;
+  readonly #configValidator: ProxyConfigValidator;
   #problems: readonly string[] = [];
   #startError: string | undefined;
   #pool: BackendPool | undefined;
@@ -100,13 +100,13 @@ export class IngressController implements NetworkController {
     this.#context = context;
     this.#proxy = new RunningProxy(context.socket, context.paths);
     this.#idleConnections = new IdleConnectionCloser(this.#proxy, this.#queue, context);
-    this.#rejectedConfig = new ProxyConfigValidator(context);
+    this.#configValidator = new ProxyConfigValidator(context);
     this.#counters = new TrafficCounters({ files: context.stateFiles, bootMs: () => context.clock.bootMs() });
   }
 
   /** Describes the problems that remain after the last call to `apply`. Undefined if there are none. */
   get reportedProblem(): string | undefined {
-    const problems = [...this.#problems, ...this.#rejectedConfig.messages];
+    const problems = [...this.#problems, ...this.#configValidator.messages];
     return problems.length === 0 ? undefined : problems.join("; ");
   }
 
@@ -264,7 +264,7 @@ export class IngressController implements NetworkController {
    * written or validated, for example because the disk is full.
    */
   async #targetWithoutFiles(fullConfig: ProxyConfig): Promise<SyncTarget> {
-    const config = this.#rejectedConfig.withoutRejected({ ...fullConfig, certificates: [] });
+    const config = this.#configValidator.withoutRejected({ ...fullConfig, certificates: [] });
     const pool = await this.#planPool(config);
     return {
       config,
@@ -280,7 +280,7 @@ export class IngressController implements NetworkController {
   async #writeFiles(fullConfig: ProxyConfig): Promise<Required<SyncTarget>> {
     const { paths, files, hash } = this.#context;
     for (;;) {
-      const config = this.#rejectedConfig.withoutRejected({
+      const config = this.#configValidator.withoutRejected({
         ...fullConfig,
         certificates: await this.#availableCertificates(fullConfig.certificates),
       });
@@ -296,7 +296,7 @@ export class IngressController implements NetworkController {
         certificateFiles,
         settingsSignature: globalSettingsSignature(paths, pool.frame, hash),
       };
-      if (await this.#rejectedConfig.validateConfig(text, target)) {
+      if (await this.#configValidator.validateConfig(text, target)) {
         await files.write(CONFIG_FILE, text);
         await files.write(BACKEND_POOL_FILE, JSON.stringify(pool));
         this.#pool = pool;
@@ -375,8 +375,8 @@ export class IngressController implements NetworkController {
   }
 
   /**
-   * Starts the proxy, or records why it cannot start. That is not an error for the caller: a stopped proxy sends no
-   * requests to deregistered tasks.
+   * Starts the proxy, or records why it cannot start. A failed start is not an error for the caller: a stopped proxy
+   * sends no requests to deregistered tasks.
    */
   async #start(): Promise<void> {
     const ownerOf = this.#context.portOwners();
@@ -384,7 +384,7 @@ export class IngressController implements NetworkController {
       const processName = ownerOf(port);
       return processName === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${processName}`];
     });
-    // If davit's own proxy is running, it is the program that has the ports.
+    // If davit's own proxy is running, then the ports are taken by that proxy and not by another program.
     if (conflicts.length > 0 && (await this.#context.unit.isActive())) {
       this.#startError = "the ingress proxy does not answer on its control socket (systemctl restart davit-ingress)";
       return this.#addProblem(`HTTP routes are not updated on this node: ${this.#startError}`);
@@ -413,7 +413,7 @@ export class IngressController implements NetworkController {
     this.#portsOpenedAtMs = Number.NEGATIVE_INFINITY;
     await this.#context.files.clear();
     await this.#counters.clear();
-    this.#rejectedConfig.clear();
+    this.#configValidator.clear();
     this.#pool = undefined;
   }
 

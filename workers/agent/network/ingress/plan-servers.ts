@@ -45,9 +45,9 @@ export function planDeregistration(
 
 /**
  * Plans commands that close the idle connections of disabled servers. Maintenance mode closes only the connections that
- * are idle when it starts. If a connection becomes idle later, it stays open for up to 30 seconds and delays the task's
- * shutdown. Changing the server's port closes all idle connections, and is harmless while the server is disabled.
- * `isDrained` is true if no disabled server has a connection left.
+ * are idle when maintenance starts. If a connection becomes idle later, it stays open for up to 30 seconds and delays
+ * the task's shutdown. Changing the server's port closes all idle connections, and is harmless while the server is
+ * disabled. `isDrained` is true if no disabled server has a connection left.
  */
 export function planIdleClose(
   runningServers: RunningServers,

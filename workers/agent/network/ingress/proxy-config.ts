@@ -17,8 +17,8 @@ export type ProxyServer = {
   readonly address: string;
   readonly port: number;
   /**
-   * The server's relative share of new requests, reduced to the smallest integers, because HAProxy creates sixteen tree
-   * entries per unit of weight.
+   * The server's relative share of new requests. Weights are reduced to the smallest integers, because HAProxy creates
+   * sixteen tree entries per unit of weight.
    */
   readonly weight: number;
 };
@@ -38,8 +38,8 @@ export type ProxyRoute = {
 export type ProxyCertificate = {
   readonly name: string;
   /**
-   * The certificate's PEM text. Absent if the coordinator has not sent it, for example if the node rebooted and cannot
-   * reach the coordinator. The file on disk is then used.
+   * The certificate's PEM text. Absent if the coordinator has not sent the text, for example if the node rebooted and
+   * cannot reach the coordinator. The file on disk is then used.
    */
   readonly pem?: string;
   /** The hosts of the routes that use this certificate, sorted. */
@@ -66,7 +66,7 @@ export function proxyConfig(
       if (routes.has(key)) continue;
       const servers = [
         ...endpoints.map(({ address, weight }) => ({ address, port: spec.port, weight })),
-        ...(endpoints.length === 0 ? activatorServers(view.wakeListeners?.get(serviceId), spec.port) : []),
+        ...(endpoints.length === 0 ? wakeListenerServers(view.wakeListeners?.get(serviceId), spec.port) : []),
       ];
       routes.set(key, {
         key,
@@ -88,14 +88,14 @@ function withReducedWeights(servers: readonly ProxyServer[]): ProxyServer[] {
 }
 
 /**
- * Returns the activator as the only server of a service that is scaled to zero. The activator holds requests until a
- * task is ready.
+ * Returns the agent's wake listener as the only server of a service that is scaled to zero. That listener makes
+ * requests wait until a task is ready.
  */
-function activatorServers(activation: WakeListener | undefined, port: number): readonly ProxyServer[] {
-  const activatorPort = activation?.ports.get(port);
-  return activation === undefined || activatorPort === undefined
+function wakeListenerServers(wakeListener: WakeListener | undefined, port: number): readonly ProxyServer[] {
+  const listenerPort = wakeListener?.ports.get(port);
+  return wakeListener === undefined || listenerPort === undefined
     ? []
-    : [{ address: activation.address, port: activatorPort, weight: 1 }];
+    : [{ address: wakeListener.address, port: listenerPort, weight: 1 }];
 }
 
 /**

@@ -31,8 +31,8 @@ const DEFAULT_MAINTENANCE_PAGE =
 
 /**
  * HAProxy's health check options. A server is marked down only after ten failed checks in a row, because single checks
- * can fail under overload. Failed requests only make the next check run sooner. If they marked a server down, an
- * overload would take all servers out of service. The agents remove dead tasks sooner than these checks do.
+ * can fail under overload. Failed requests only make the next check run sooner. If failed requests marked a server
+ * down, an overload would take all servers out of service. The agents remove dead tasks sooner than these checks do.
  */
 const HEALTH_CHECK_OPTIONS =
   "check inter 10s fastinter 1s downinter 2s rise 1 fall 10 observe layer4 error-limit 3 on-error fastinter";

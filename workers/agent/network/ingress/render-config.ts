@@ -37,7 +37,7 @@ export const CHALLENGE_PATH = "/.well-known/acme-challenge/";
 export const HTTPS_BACKEND = "davit-https";
 /**
  * Returns the address of the internal HTTPS socket. Only the proxy may connect to it, because clients declare their own
- * source address (PROXY protocol). It is therefore a file with permissions, not an abstract socket.
+ * source address (PROXY protocol). The socket is therefore a file with permissions, not an abstract socket.
  */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
 /** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */
@@ -124,7 +124,7 @@ ${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket)}` : ""}
 /**
  * Renders the rules that find a request's route. The literal host and path are tried first, because they nearly always
  * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
- * could bypass its password. With access logging, the host variable is always set.
+ * could bypass the route's password. With access logging, the host variable is always set.
  */
 function renderRouteLookup(routesMapPath: string, hasAccessLog: boolean): string {
   const unlessFound = "unless { var(txn.route) -m found }";

@@ -134,8 +134,8 @@ export class RunningProxy {
   }
 
   /**
-   * Updates the servers and maps of the worker that accepts new connections. Returns the keys of the routes whose
-   * backend it lacks.
+   * Updates the servers and maps of the worker that accepts new connections. Returns the keys of the routes that do not
+   * have their planned backend in this worker.
    */
   async #syncCurrentWorker(worker: string, { config, pool }: SyncTarget, errors: string[]): Promise<readonly string[]> {
     const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
@@ -163,8 +163,8 @@ export class RunningProxy {
   }
 
   /**
-   * Updates the servers, but not the maps, of a worker from before a reload. Such a worker still handles requests on
-   * its open connections, and routes them with its old maps.
+   * Updates the servers, but not the maps, of a worker that was started before a reload. Such a worker still handles
+   * requests on its open connections, and routes them with its old maps.
    */
   async #syncOldWorker(worker: string, { config }: SyncTarget, errors: string[]): Promise<void> {
     const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
@@ -316,9 +316,9 @@ function serversByBackend(
 }
 
 /**
- * Splits the commands into those that run first and the rest (`after`). In a backend that is newly assigned
- * to a route, the old servers are disabled first, because they belong to another route. Elsewhere, new servers are
- * enabled first.
+ * Splits the commands into those that run first (`disableFirst`) and the rest (`after`). In a backend that is newly
+ * assigned to a route, the old servers are disabled first, because they belong to another route. In all other backends,
+ * new servers are enabled first.
  */
 function orderCommands(
   plans: readonly ServerCommands[],

@@ -1,6 +1,6 @@
 // Computes the `ip -batch` and `bridge -batch` commands that turn the kernel's mesh state into the planned state. The
-// lists are empty if nothing differs. For an empty state, the commands create the whole mesh; the mesh's systemd unit
-// uses those to start without the agent. Pure.
+// mesh is the network between nodes. The lists are empty if nothing differs. For an empty state, the commands create
+// the whole mesh. The mesh's systemd unit uses those commands to start the mesh without the agent. Pure.
 
 import {
   FIRST_RULE_PRIORITY,
@@ -108,8 +108,8 @@ function vxlanLinkChanges({ tunnel }: MeshPlan, state: LinkState | undefined): r
 }
 
 /**
- * Returns the commands that configure the WireGuard interface. They never create or remove it: the mesh's systemd unit
- * does that. The unit uses the kernel's WireGuard if possible, and otherwise a user-space implementation.
+ * Returns the commands that configure the WireGuard interface. Only the mesh's systemd unit creates or removes the
+ * interface. The unit uses the kernel's WireGuard if possible, and otherwise a user-space implementation.
  */
 function wireguardLinkChanges({ wireguard }: MeshPlan, state: LinkState | undefined): readonly string[] {
   if (wireguard === undefined || (state?.isUp === true && state.mtu === wireguard.mtu)) return [];

@@ -24,7 +24,10 @@ const TABLE_DELETIONS: Monitor = {
 
 export type MeshWatcher = Pick<KernelWatch, "changeCount" | "close">;
 
-/** Calls `onDeletion` after such a deletion, also if the agent made it, until the watcher is closed. */
+/**
+ * Calls `onDeletion` when a routing rule, a route or the nftables table of the mesh is deleted, even by the agent
+ * itself. The calls end when the watcher is closed.
+ */
 export function watchMeshDeletions(clock: Clock, onDeletion: () => void): MeshWatcher {
   const routing = new KernelWatch(ROUTING_DELETIONS, clock, onDeletion);
   const watches = [routing, new KernelWatch(TABLE_DELETIONS, clock, onDeletion)];

@@ -1,8 +1,8 @@
-// Keeps a clone of a node out of the WireGuard mesh. A clone has the node's key, so peers would send it the node's
-// traffic. While the coordinator is connected, the agent records the machine's hardware IDs and IP addresses. If the
-// host later has none of the recorded values, it is treated as a clone until the coordinator connects to it. A host
-// with at least one recorded value is not treated as a clone, so the real node can change either its address or its
-// hardware.
+// Keeps a clone of a node out of the WireGuard mesh. A clone has the node's key, so peers would send the node's
+// traffic to the clone. While the coordinator is connected, the agent records the machine's hardware IDs and IP
+// addresses. If the host later has none of the recorded values, it counts as a clone until the coordinator connects. A
+// host with at least one recorded value does not count as a clone, so the real node can change either its address or
+// its hardware.
 
 import { readFile } from "node:fs/promises";
 import { readIfExists } from "../../state/disk.ts";
@@ -37,7 +37,7 @@ export async function readFirmwareId(): Promise<string | undefined> {
   return PLACEHOLDER_ID.test(id) ? undefined : id;
 }
 
-/** Returns the reason if the host must stay out of the mesh. Keeps the record in `directory` up to date. */
+/** Returns the reason if the host must stay out of the mesh. Updates the recorded IDs and addresses in `directory`. */
 export async function detectClone(
   directory: string,
   machine: Machine,

@@ -1,6 +1,6 @@
-// Reconciles this node's end of the mesh: WireGuard key, interface and peers, VXLAN tunnel, routes and rules. It reads
-// the kernel's state and changes only what differs. It also writes a setup script, with which the mesh's systemd unit
-// can restore everything without the agent.
+// Reconciles this node's end of the mesh, the network between the nodes: WireGuard key, interface and peers, VXLAN
+// tunnel, routes and rules. The controller reads the kernel's state and changes only what differs. It also writes a
+// setup script, with which the mesh's systemd unit can restore everything without the agent.
 
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
@@ -39,7 +39,7 @@ export type MeshControllerDeps = {
   readonly isCoordinatorConnected: () => boolean;
   /** The directory for systemd unit files. */
   readonly unitDirectory: string;
-  /** An unchanged mesh is checked again after this time at the earliest, because a check runs a dozen commands. */
+  /** The minimum time between two checks of an unchanged mesh. A check is costly: it runs a dozen commands. */
   readonly recheckIntervalMs: number;
   /** Watches for deletions of the mesh's rules and routes. */
   readonly watchDeletions?: (onDeletion: () => void) => MeshWatcher;
@@ -88,7 +88,10 @@ export class MeshController implements NetworkController {
     this.#checks.record(clock.bootMs(), signs);
   }
 
-  /** Returns what a reconcile depends on besides the view, as far as it is known without starting a program. */
+  /**
+   * Returns the inputs of `#reconcile` that are not in `MeshView` and can be read without starting a program. If they
+   * change, the mesh needs another check. Returns undefined while changes in the kernel are not being watched.
+   */
   async #signsOfChange(mesh: MeshRoutes): Promise<unknown> {
     const changeCount = this.#watcher?.changeCount;
     if (changeCount === undefined) return undefined;
@@ -151,7 +154,7 @@ export class MeshController implements NetworkController {
 
   /**
    * Starts the echo server, which other nodes use to measure their connection to this node. A failure is only logged,
-   * because the mesh works without it.
+   * because the mesh works without the echo server.
    */
   async #startEchoServer(mesh: MeshRoutes, nodeId: string): Promise<void> {
     const self = mesh.nodes.find((node) => node.nodeId === nodeId);
@@ -262,7 +265,8 @@ export class MeshController implements NetworkController {
   }
 
   /**
-   * Sets the planned sysctls. Those of davit's own interfaces are set in the "after" phase, once the interfaces exist.
+   * Sets the planned sysctls of one phase. The "after" phase runs once davit's own interfaces exist, and sets their
+   * sysctls. The "before" phase sets all other sysctls.
    */
   async #applySysctls(plan: MeshPlan, phase: "before" | "after"): Promise<void> {
     const names = Object.keys(plan.sysctls).filter((name) => name.includes("/conf/davit-") === (phase === "after"));

@@ -1,7 +1,7 @@
-// Plans the kernel state that connects a node's containers to those on other nodes. There is one WireGuard interface
-// with a peer per node. A VXLAN tunnel inside it carries the connections that must keep the client's address. Routes
-// and routing rules decide whether a packet uses the tunnel or plain WireGuard. With encryption off, all traffic uses
-// the tunnel directly on the hosts' network. Pure.
+// Plans the kernel state of the mesh: the network that connects a node's containers to those on other nodes. There is
+// one WireGuard interface with a peer per node. A VXLAN tunnel inside WireGuard carries the connections that must keep
+// the client's address. Routes and routing rules decide whether a packet uses the tunnel or plain WireGuard. With
+// encryption off, all traffic uses the tunnel directly on the hosts' network. Pure.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";

@@ -1,5 +1,6 @@
-// Reads the mesh's current state from the kernel with `ip -j`, `bridge -j` and `wg show … dump`, and converts it to the
-// string format of plan-mesh.ts. The commands run in parallel, and the parsers are pure.
+// Reads the current state of the mesh (the network between the nodes) from the kernel with `ip -j`, `bridge -j` and
+// `wg show … dump`. Converts the state to the string format of plan-mesh.ts. The commands run in parallel, and the
+// parsers are pure.
 
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, WIREGUARD_LINK, ROUTE_PROTOCOL, VXLAN_LINK } from "./names.ts";

@@ -1,5 +1,6 @@
-// Inspects the network that the mesh runs on: resolves each peer's endpoint address and finds the MTU towards it. Host
-// names are resolved on every call; if a lookup fails, the last known address is used.
+// Inspects the host network that carries the mesh (the private network between the nodes). Resolves the endpoint
+// address of each other node, and finds the MTU towards that address. Host names are resolved on every call; if a
+// lookup fails, the last known address is used.
 
 import { lookup } from "node:dns/promises";
 import { isIPv4 } from "node:net";

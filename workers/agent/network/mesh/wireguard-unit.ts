@@ -1,5 +1,6 @@
-// Renders the mesh's systemd unit and its setup script. The WireGuard interface must outlive the agent, recover if
-// wireguard-go crashes, and be ready at boot before containers start, without the agent's help. Pure.
+// Renders the systemd unit and the setup script of the mesh (the network between nodes). The WireGuard interface must
+// work without the agent's help: it must outlive the agent, recover if wireguard-go crashes, and be ready at boot
+// before containers start. Pure.
 
 import type { MeshCommands } from "./changes.ts";
 import { WIREGUARD_LINK } from "./names.ts";

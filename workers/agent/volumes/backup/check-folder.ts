@@ -1,5 +1,5 @@
-// Checks that a folder on this node is a safe place for a volume's backups. They must survive a reboot and the loss of
-// the volume.
+// Checks that a folder on this node is a safe place for a volume's backups. The backups must survive a reboot and the
+// loss of the volume.
 
 import { realpath, statfs } from "node:fs/promises";
 import { dirname } from "node:path";

@@ -1,5 +1,5 @@
-// Compares a trial restore with its volume. If a file has not changed since the backup began, the restored data must
-// contain it with the same type and content.
+// Compares a test restore with its volume. If a file has not changed since the backup began, the restored data must
+// contain that file with the same type and content.
 
 import { createHash } from "node:crypto";
 import { constants, type Stats } from "node:fs";

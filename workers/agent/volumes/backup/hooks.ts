@@ -1,5 +1,5 @@
 // Runs a backup's `before` and `after` commands in a container. The `after` command must always run, or a database
-// would stay in backup mode. If the agent dies first, a separate systemd unit runs it.
+// would stay in backup mode. If the agent dies first, a separate systemd unit runs the `after` command.
 
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { BackupHooks } from "../../../../src/core/protocol/backup-calls.ts";
 import type { BackupOperationDeps, RunResult } from "./backup-host.ts";
 
-/** How long a command may go on after its backup was cancelled. Docker cannot kill it, so davit only stops waiting. */
+/** How long davit waits for a command after the backup was cancelled. Docker cannot kill the command. */
 const CANCEL_GRACE_MS = 60_000;
 const MAX_OUTPUT_CHARS = 300;
 

@@ -1,16 +1,17 @@
-// Notes a volume's latest snapshots in a file beside its data. If the host's disk goes back to an earlier state, as after
-// the restore of a virtual machine, so does this file. The volume then lacks writes that its last backup has.
+// Records the IDs of a volume's latest backup snapshots in a file beside the volume's data. If the host's disk is
+// reverted, as in the restore of a virtual machine, this file is reverted too. A missing ID thus shows that the volume
+// lacks writes that its last backup has.
 
 import { dirname, join } from "node:path";
 import { readIfExists, writeDurably } from "../../state/disk.ts";
 
 const FILE = "davit-snapshots";
-/** More than one is noted, because the coordinator may not have learned of the latest ones. */
+/** Several IDs are recorded, because the coordinator may not have learned of the latest snapshots. */
 const MAX_NOTED = 20;
 
 /**
- * Notes the snapshot, and returns those that were noted before. Returns undefined if the file cannot be written, because
- * a full disk must not fail a backup.
+ * Records the snapshot's ID, and returns the IDs recorded before. Returns undefined if the file cannot be written,
+ * because a full disk must not fail a backup.
  */
 export async function noteSnapshot(dataPath: string, snapshot: string): Promise<readonly string[] | undefined> {
   const path = join(dirname(dataPath), FILE);

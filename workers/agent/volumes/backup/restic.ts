@@ -1,4 +1,4 @@
-// Runs restic on one repository. Passwords and keys reach it through its environment or through files in memory, so
+// Runs restic on one repository. restic gets passwords and keys from its environment or from files in memory, so
 // they never appear in a process list.
 
 import { isUtf8 } from "node:buffer";

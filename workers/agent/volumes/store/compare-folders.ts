@@ -1,5 +1,5 @@
-// Compares the files of a replica with those of the next copy, which is about to replace it. The next copy is built from
-// hard links to the replica, so the two share their unchanged files.
+// Compares the files of a volume replica (a standby copy) with those of the next copy, which is about to replace the
+// replica. The next copy is built from hard links to the replica, so the two share their unchanged files.
 
 import type { Stats } from "node:fs";
 import { lstat } from "node:fs/promises";

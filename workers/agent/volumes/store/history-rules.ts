@@ -18,7 +18,7 @@ import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/pr
 import type { VolumeData } from "./history-files.ts";
 import type { DataComparison } from "./volume-disk.ts";
 
-/** An old replica is kept when its volume has shrunk. Without a limit, a volume such as a queue would fill the disk. */
+/** davit keeps the previous replica when a volume shrinks. Without a limit, a queue's volume would fill the disk. */
 const MAX_KEPT_REPLICAS = 5;
 
 /**
@@ -154,8 +154,8 @@ export function mayDeleteExistingData(
 }
 
 /**
- * Whether the source of a copy lacks writes that the existing replica has, although no command has changed its data. Its
- * disk has then gone back to an earlier state, or somebody has replaced its folder.
+ * Whether the source of a copy lacks writes that the existing replica has, although no command has changed the source's
+ * data. In that case the source's disk was reset to an earlier state, or somebody has replaced its data folder.
  */
 export function hasSourceGoneBack({ history }: VolumeData, { content }: ActivateRequest): boolean {
   if (content.kind !== "copy" || history?.role !== "replica") return false;
@@ -167,7 +167,8 @@ export function hasSourceGoneBack({ history }: VolumeData, { content }: Activate
 
 /**
  * Whether a replica must be kept because the next copy lacks most of its data. `keptSizes` has the size of each replica
- * of the volume that the node already keeps for this reason. Much smaller ones do not count towards the limit.
+ * of the volume that the node already keeps for this reason. Kept replicas of less than half this replica's size do not
+ * count towards `MAX_KEPT_REPLICAS`.
  */
 export function mustKeepReplica(comparison: DataComparison, keptSizes: readonly number[]): boolean {
   const { files, bytes, removedFiles, removedBytes, unchangedFiles } = comparison;

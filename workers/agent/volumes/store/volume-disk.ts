@@ -16,7 +16,7 @@ export type DataFolder = {
   readonly modifiedAtMs: number;
 };
 
-/** The regular files of a volume's data, and what would become of them if other data replaced it. */
+/** Counts the regular files of a volume's data, and how many would be lost if other data replaced the volume's data. */
 export type DataComparison = {
   readonly files: number;
   readonly bytes: number;

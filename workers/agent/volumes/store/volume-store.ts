@@ -1,6 +1,6 @@
-// Manages the volumes on this node. It records the history of their data, refuses to start tasks on outdated data, and
-// replaces a volume's data with staged data while keeping the old data. Each operation can be killed at any point and
-// run again.
+// Manages the volumes on this node. The store records a history with each volume's data, which shows whether the data
+// is current. The store refuses to start tasks on outdated data. It also replaces a volume's data with staged data (new
+// data in a temporary volume), and preserves the old data. Each operation can be killed at any point and run again.
 
 import type { DataHistory } from "../../../../src/core/model/data-history.ts";
 import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
@@ -111,7 +111,7 @@ export class VolumeStore {
    */
   async activate(request: ActivateRequest): Promise<ActivateResponse> {
     const { volumes, disk } = this.#input;
-    // This reads every file's attributes, so it must not hold the lock, for which `list` would wait.
+    // This reads every file's attributes, so it runs without the lock. Otherwise `list` would have to wait.
     const keptBytes = await this.#prepareToKeepReplica(request);
     const target = await this.#withLock(request.volume, () => this.#replaceData(request, keptBytes));
     await disk.emptyTrash(target);
@@ -134,7 +134,10 @@ export class VolumeStore {
     });
   }
 
-  /** Returns the history with a raised `copyCount`, or without one if it cannot be saved: a full disk must not stop a copy. */
+  /**
+   * Increments the history's `copyCount`, and returns the new history. If saving fails, returns the history without
+   * `copyCount`, because a full disk must not prevent copying the volume.
+   */
   async #countCopy(volume: EngineVolume, data: VolumeData & { readonly history: DataHistory }): Promise<DataHistory> {
     const { copyCount = 0, ...uncounted } = data.history;
     const history = { ...uncounted, copyCount: copyCount + 1 };
@@ -145,8 +148,9 @@ export class VolumeStore {
   }
 
   /**
-   * Checks whether the staged copy is older than the replica that it replaces, or lacks most of its data. If so, prepares that replica
-   * for being kept, and returns its size.
+   * Checks whether the existing replica (the standby copy) must be preserved. That is the case if the staged copy is
+   * older than the replica, or lacks most of the replica's data. If so, breaks the hard links between the two, and
+   * returns the replica's size.
    */
   async #prepareToKeepReplica(request: ActivateRequest): Promise<number | undefined> {
     const { disk } = this.#input;
@@ -246,7 +250,7 @@ export class VolumeStore {
   async #saveLastUsed(name: string): Promise<void> {
     await this.#withLock(name, async () => {
       const opened = await this.#open(name);
-      // The time of a replica says when it was copied.
+      // For a replica, `usedAtMs` is the time at which the data was copied.
       if (opened?.history === undefined || opened.history.role === "replica") return;
       const { volume, history, ...data } = opened;
       await this.#files.write(volume, { ...data, history: { ...history, usedAtMs: this.#input.clock.nowMs() } });

@@ -1,4 +1,4 @@
-// Exports a volume as a tar archive, and unpacks an imported archive into a staging volume.
+// Exports a volume as a tar archive, and unpacks an imported archive into a staging (temporary) volume.
 
 import { chmod, chown, stat } from "node:fs/promises";
 import type { DavitError } from "../../../../src/core/model/errors.ts";

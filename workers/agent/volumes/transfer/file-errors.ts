@@ -3,7 +3,7 @@
 
 const XATTRS_UNSUPPORTED = /xattr(at)?: Operation not supported$/;
 
-/** The ends of the messages about a file that was deleted, replaced or changed while it was read. */
+/** Matches the end of a message about a file that was deleted, replaced or changed while it was read. */
 const FILE_CHANGED = new RegExp(
   `(${[
     "No such file or directory",

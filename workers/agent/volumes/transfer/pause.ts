@@ -1,5 +1,5 @@
 // Pauses the containers that mount a volume while the last changes are copied to a replica of the volume.
-// The replica is then a consistent snapshot.
+// The replica (a standby copy on another node) is then a consistent snapshot.
 
 import { randomUUID } from "node:crypto";
 import { DavitError } from "../../../../src/core/model/errors.ts";

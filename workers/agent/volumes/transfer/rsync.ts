@@ -16,7 +16,7 @@ const RSYNC_MODULE = "staging";
 const SPACE_CHECK_INTERVAL_MS = 100;
 /**
  * The exit codes after `rsync` has skipped some files. The sender checks the error messages to decide whether that is a
- * failure. In the last pass of a copy (`isFinal`), it always is.
+ * failure. In the last pass of a copy (`isFinal`), a skipped file is always a failure.
  */
 const PARTIAL_EXIT_CODES: ReadonlySet<number> = new Set([23, 24]);
 
