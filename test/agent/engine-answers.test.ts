@@ -37,7 +37,7 @@ test.each([
   });
 });
 
-test("when Docker is killed, the error of the next call does not ask about a typo", async () => {
+test("when Docker is killed, the next call fails with an error that says only that the container engine does not answer", async () => {
   const { socketPath, kill } = await startHangingEngine(200, "");
   await kill();
   const error: unknown = await new DockerEngine(socketPath).inspectVolume("data").catch((thrown: unknown) => thrown);
@@ -97,7 +97,7 @@ test("removing a container removes the volumes for its image's VOLUME paths only
   expect(deletions).toEqual(["/containers/c1?force=1", `/volumes/${empty}`]);
 });
 
-test("a container does not inherit labels of its image that start with davit.", async () => {
+test("a container does not inherit image labels that have the prefix `davit.`", async () => {
   const ofImage = { "davit.ports": "443/tcp", "davit.task": "other", maintainer: "me" };
   let Labels = {};
   engine = await startSocketEngine(async (request) => {

@@ -222,7 +222,7 @@ describe("volumes", () => {
     expect(world.engine.volumes.size).toBe(0);
   });
 
-  test("a task whose external volume was deleted after its use is not told to create an empty one", async () => {
+  test("when an external volume was deleted after use, the task is rejected because the volume is gone, without advice to create an empty one", async () => {
     const world = await new AgentWorld().start();
     await world.assign(
       taskAssignmentOf(1, { volumes: [{ ...VOLUME, external: true, mustExist: true, hadHistory: true }] }),

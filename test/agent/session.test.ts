@@ -244,7 +244,7 @@ describe("assignments", () => {
     expect(side.applied.at(-1)).toBe(7);
   });
 
-  test("assignments are not reported as applied while one of their tasks is still waiting", async () => {
+  test("the agent does not report its assignments as applied while one of the assigned tasks is still waiting", async () => {
     const { world, side, session } = await connected();
     const hostPorts = [{ published: 8080, target: 80, protocol: "tcp" }] as const;
     world.engine.stubborn.add(IMAGE);

@@ -126,12 +126,12 @@ describe("heartbeats", () => {
     expect([types.length, types.filter((type) => type === "ready").length]).toEqual([60, 2]);
   });
 
-  test("an agent of 0.2.0 gets no heartbeats, but the ready tasks twice a second", async () => {
+  test("a peer with a davit 0.2.0 agent is sent the list of ready tasks twice a second instead of heartbeats", async () => {
     const { pass } = await connected({});
     expect(await pass(2)).toEqual(["ready", "ready", "ready", "ready"]);
   });
 
-  test("a peer's heartbeats keep its last report in force, and are not acknowledged", async () => {
+  test("a peer node's heartbeats keep the peer's last report valid, and the receiving node does not acknowledge them", async () => {
     world.endpoints = [endpoint(PEER, 2, "waiting"), endpoint(PEER, 4)];
     const { incoming, pass } = await connected({ acceptsHeartbeats: true });
     await pass(20);

@@ -70,7 +70,7 @@ describe("the task lease", () => {
     expect(world.status(1)).toMatchObject({ state: "running", attempt: 2, reason: "" });
   });
 
-  test("after a reboot a task with a lease does not run until a coordinator renews the lease", async () => {
+  test("after a host reboot, a task that needs a lease does not run until a coordinator renews the lease", async () => {
     const world = await started();
     await world.reboot();
     await world.clock.advance(30_000);
@@ -122,7 +122,7 @@ describe("the agent's work for the watchdog", () => {
     return disk.volatile.get("fence-deadlines") ?? "";
   }
 
-  test("a task's deadline is its lease and grace period after the confirmed heartbeat was sent, however late the renewal arrives", async () => {
+  test("a task's deadline is the send time of the confirmed heartbeat plus the lease duration and grace period, however late the renewal arrives", async () => {
     const world = await started();
     const { lease, assignments } = world.core;
     const [sentMs, seq] = [world.clock.bootMs(), lease.recordHeartbeat()];
@@ -154,7 +154,7 @@ describe("the agent's work for the watchdog", () => {
     expect([world.createCalls, world.engine.running.length, world.watchdog.taskIds.size]).toEqual([1, 1, 1]);
   });
 
-  test("a task that is to stop keeps getting deadlines, also from a restarted agent, but none after one has passed", async () => {
+  test("the agent keeps extending a stopping task's lease deadline, even after an agent restart, but not once a deadline has passed", async () => {
     const world = await started();
     await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, desired: "shutdown" }));
     await world.stop();
@@ -168,7 +168,7 @@ describe("the agent's work for the watchdog", () => {
     expect(deadlines(world)).toBe("");
   });
 
-  test("while the watchdog does not work, a task with a lease waits and says why, and the node reports the problem", async () => {
+  test("while a node's watchdog does not work, a task that needs a lease waits and reports the reason, and the node reports the problem", async () => {
     const world = await new AgentWorld().start();
     world.watchdog.setProblem("it does not run");
     await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS }), taskAssignmentOf(2));

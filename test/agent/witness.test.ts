@@ -41,7 +41,7 @@ function createVote(world: AgentWorld, changes: Partial<Claims> = {}, key = keys
   return promise;
 }
 
-test("the witness saves a new vote, and keeps its epoch and its session with the primary", async () => {
+test("the witness (the tie-breaking agent) saves a new vote to disk, and keeps its epoch and its session with the primary", async () => {
   const world = await connected();
   const answer = await createVote(world);
   const [saved] = JSON.parse(world.disk.durable.get("votes.json") ?? "") as unknown[];
@@ -53,13 +53,13 @@ test.each([
   ["another scope", { scope: "agent:held" }],
   ["another challenge", { challenge: "recorded" }],
   ["another node", { aud: "other" }],
-])("the witness refuses a token for %s", async (_, changes) => {
+])("the tie-breaking witness node refuses a token for %s", async (_, changes) => {
   const world = await connected();
   expect(await createVote(world, changes)).toMatchObject({ type: "refuse", code: "unauthenticated" });
   expect(world.disk.durable.has("votes.json")).toBe(false);
 });
 
-test("the witness refuses a token that another key has signed", async () => {
+test("the tie-breaking witness node refuses a token that is signed with another key", async () => {
   expect(await createVote(await connected(), {}, await createIssuerKey())).toMatchObject({ type: "refuse" });
 });
 

@@ -60,7 +60,7 @@ function sha256(text: string): string {
   return createHash("sha256").update(text).digest("hex");
 }
 
-test("viewers see no arguments, header values or password hashes, and no hash that confirms a guess", async () => {
+test("viewers see no command arguments, header values or password hashes, and no hash with which they could check a guessed value", async () => {
   const { client, clientOf } = await serve();
   await deploy(client, stackWith(PLANTED));
   const real = await client("GET /v1/services/{ref}", { ref: "shop_page" });

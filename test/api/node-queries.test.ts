@@ -15,7 +15,7 @@ function actorOf(name: string, role: Role = "viewer"): Actor {
   return { id: asId<"token">(name), name, scopes: scopesOfRole(role) };
 }
 
-test("a hundred requests of one caller share one run after the running one, and do not delay another caller", async () => {
+test("while a caller's node query runs, a hundred identical requests share a single follow-up query, and other callers are not delayed", async () => {
   const queries = new NodeQueries({ tokenErrorOf: () => undefined });
   const first = Promise.withResolvers<void>();
   let runs = 0;
@@ -34,7 +34,7 @@ test("a hundred requests of one caller share one run after the running one, and 
   expect([await running, ...new Set(await Promise.all(waiting)), await otherSubject]).toEqual([1, 2, 3]);
 });
 
-test("all viewers together leave streams on a node for deployers", () => {
+test("viewers together can open only 40 streams to a node, so deployers can still open streams", () => {
   const limits = new NodeStreamLimits();
   const node = { id: "n1", name: "n1" };
   for (let stream = 0; stream < 40; stream++) limits.acquire(actorOf(`viewer ${stream % 2}`), node);
@@ -42,7 +42,7 @@ test("all viewers together leave streams on a node for deployers", () => {
   for (let stream = 0; stream < 16; stream++) limits.acquire(actorOf("ci", "deployer"), node);
 });
 
-test("a viewer lists backups without installing restic, and cannot send their password to another node", async () => {
+test("a viewer can list a volume's backups, but cannot cause restic to be installed or the backup password to be sent to another node", async () => {
   const { client, clientOf, backend } = await serve();
   for (const name of ["n1", "n2"]) backend.model.node(name);
   const volume = { ...volumeOf("shop", "shop_data"), backup: { repository: "/mnt/nas" } };

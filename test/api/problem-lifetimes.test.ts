@@ -170,7 +170,7 @@ test("a token is reported as a problem from two weeks before its expiry until it
   expect(await problemsOf(serving)).toEqual([]);
 });
 
-test("the command that replaces an expiring confined token creates a confined one", async () => {
+test("the suggested command for replacing an expiring stack-confined token creates a token that is also confined", async () => {
   const serving = await serveShop(WEB);
   await serving.client("POST /v1/tokens", { body: { name: "ci", role: "deployer", stack: "pr*", confined: true } });
   serving.backend.model.nowMs += 80 * DAY_MS;
@@ -206,7 +206,7 @@ test("the coordinator's disk is reported as a problem when it is nearly full or 
   expect(await kindsAfterCheck()).toEqual([]);
 });
 
-test("a service whose data is on a node that its constraints exclude does not blame the lost node that it needs", async () => {
+test("when a service's constraints exclude the node with its data, the service's problem is not attributed to the lost node that the constraints require", async () => {
   const constraints = [{ attribute: "node.hostname", operator: "==", value: "n1" }] as const;
   const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
   const serving = await serveShop(
@@ -224,7 +224,7 @@ test("a service whose data is on a node that its constraints exclude does not bl
   expect(problem?.remedy).toContain("shop_data is on n2, which the service's constraints exclude");
 });
 
-test("a crash loop is not attributed to its node while Docker does not answer there", async () => {
+test("a crash loop is not attributed to the task's node while Docker does not answer on that node", async () => {
   const serving = await serveShop(WEB);
   const { nodeStatus } = serving.backend.model.state;
   for (const attempt of [1, 2, 3]) report(serving, { ...CRASH, attempt });

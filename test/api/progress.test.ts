@@ -161,7 +161,7 @@ test("when a task is about to be replaced because Docker does not respond, its s
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: false, ok: true });
 });
 
-test("once a service's routes have reached all nodes, its progress shows no warning when nodes later lag behind on another service's change", () => {
+test("once a service's routes have reached all nodes, its progress shows no warning if nodes are later slow to apply another service's change", () => {
   const model = running();
   const propagation = new RoutePropagation();
   const viewAt = (nowMs: number, routesApplied: number) => {

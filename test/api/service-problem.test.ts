@@ -289,7 +289,7 @@ test("a service reports a problem when its update cannot stop the old task becau
   expect(problemIn(model)).toMatchObject({ cause: "replacement_blocked", hint: "start or restart Docker on n1" });
 });
 
-test("when a volume's data was deleted with its node, the hint suggests the second copy", () => {
+test("when a volume's data was deleted with its node, the hint suggests using the volume's replica on another node", () => {
   const model = deployed({ volume: "data" });
   model.run(12_000);
   const n2 = model.node("n2");

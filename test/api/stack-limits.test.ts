@@ -35,7 +35,7 @@ function scale(client: DavitClient, replicas: number): Promise<unknown> {
 }
 
 describe("a change that takes a stack past a limit", () => {
-  test("too many tasks are refused in a deployment, a dry run and a scale, with the command that raises the limit", async () => {
+  test("a deployment, dry run or scale-up that exceeds the task limit is refused, and the error shows the command that raises the limit", async () => {
     const { client } = await serve();
     await deploy(client, shop(2_500));
     const expected = {
@@ -49,7 +49,7 @@ describe("a change that takes a stack past a limit", () => {
     expect((await client("GET /v1/services"))[0]?.desired).toBe(2_500);
   });
 
-  test("each user of an ingress route counts like a route", async () => {
+  test("each user of an ingress route counts as one route towards the stack's limit on routes", async () => {
     const { client } = await serve();
     const users = Array.from({ length: 1_000 }, (_, at) => ({ name: `u${at}`, hash: "$6$salt$abcdefgh" }));
     const ingress = [{ host: "shop.test", path: "/", port: 80, tls: "off", users }] as const;
@@ -68,7 +68,7 @@ describe("a change that takes a stack past a limit", () => {
     expect(error.message).toBe("stack shop would have 20 published ports, and the limit is 15");
   });
 
-  test("a specification above a limit is refused before its other errors are looked for", async () => {
+  test("a stack that exceeds a limit is refused before it is checked for other errors", async () => {
     const { client } = await serve();
     await client("PATCH /v1/limits", { body: { ports: 15 } });
     const samePortsTwice = stackOf("shop", [withPorts("a", 10_000, 10), withPorts("b", 10_000, 10)]);
@@ -94,20 +94,20 @@ describe("a change that takes a stack past a limit", () => {
     },
   );
 
-  test("a large service counts once for each replica, because each task is sent with its settings", async () => {
+  test("a service's specification counts towards the stack's size limit once per replica, because each task is sent with the settings", async () => {
     const { client } = await serve();
     await deploy(client, stackOf("shop", [serviceOf("shop", "web", { env: largeValues(1) })]));
     expect((await refusal(scale(client, 17))).message).toMatch(/MiB of specifications, and the limit is 16 MiB$/);
   });
 
-  test("volumes for each replica count before the planner has created them", async () => {
+  test("per-replica volumes count towards the stack's volume limit before they are created", async () => {
     const { client } = await serve();
     const service = withPerReplicaVolumes(serviceOf("shop", "web", { replicas: 1_000, volume: "shop_data" }));
     const error = await refusal(deploy(client, stackOf("shop", [service])));
     expect(error.message).toBe("stack shop would have 1001 volumes, and the limit is 1000");
   });
 
-  test("earlier versions of services cannot grow without end", async () => {
+  test("a deploy is refused when the stack's stored service versions would exceed their size limit", async () => {
     const { client, backend } = await serve();
     await deploy(client, shop(1));
     const { serviceVersion } = backend.model.state;
@@ -123,7 +123,7 @@ describe("a change that takes a stack past a limit", () => {
     await client("DELETE /v1/stacks/{name}", { name: "shop" });
   });
 
-  test("a folder that repeats a part is refused before its parts are joined", async () => {
+  test("a deploy is refused before an uploaded folder is assembled if repeated parts would make the folder exceed the size limit", async () => {
     const { client } = await serve();
     const bytes = Buffer.alloc(400_000, "x");
     const config = { id: createHash("sha256").update(bytes).digest("hex"), data: bytes.toString("base64") };
@@ -137,7 +137,7 @@ describe("a change that takes a stack past a limit", () => {
   });
 });
 
-test("a stack above a limit deploys again, updates, stops, starts and shrinks, but does not grow", async () => {
+test("a stack that exceeds a limit can still be redeployed, updated, stopped, started and scaled down, but cannot grow", async () => {
   const { client } = await serve();
   await deploy(client, shop(10));
   await client("PATCH /v1/limits", { body: { tasks: 2, specifications: 1_024 } });
@@ -150,7 +150,7 @@ test("a stack above a limit deploys again, updates, stops, starts and shrinks, b
   expect((await refusal(scale(client, 6))).message).toBe("stack shop would have 6 tasks, and the limit is 2");
 });
 
-test("a token for a pattern has the limits once, for all its stacks together", async () => {
+test("when a token covers a pattern of stack names, the limits apply to all matching stacks together", async () => {
   const { client, url } = await serve();
   const body = { name: "ci", role: "deployer", stack: "pr*", confined: true } as const;
   const ci = createClient({ kind: "url", url, token: (await client("POST /v1/tokens", { body })).token });
@@ -168,7 +168,7 @@ test("a token for a pattern has the limits once, for all its stacks together", a
 });
 
 describe("changing limits", () => {
-  test("a stack's own setting wins over a pattern's, which wins over that for all stacks", async () => {
+  test("a limit for one stack overrides a limit for a name pattern, which overrides the limit for all stacks", async () => {
     const { client } = await serve();
     const limitOf = async (stack: string) => (await client("GET /v1/limits", { stack })).limits[0]?.limit;
     await client("PATCH /v1/limits", { stack: "shop", body: { tasks: 3 } });
@@ -183,7 +183,7 @@ describe("changing limits", () => {
     expect((await client("GET /v1/limits")).settings).toEqual([]);
   });
 
-  test("only an admin changes a limit, and only for a valid name", async () => {
+  test("only an admin can change a stack's limit, and the stack name must be valid", async () => {
     const { client, clientOf } = await serve();
     const deployer = await clientOf("deployer", "shop");
     const body = { tasks: 9_000 };

@@ -38,7 +38,7 @@ async function push(client: DavitClient, name: string, layer: ReturnType<typeof 
   return await client("POST /v1/images", { body: { name, config: config.digest, stack: "shop" } });
 }
 
-test("a token's uploads are refused at its limit, while other tokens and admins go on", async () => {
+test("a token's uploads are refused once the token reaches its upload limit, while other tokens and admins can still upload", async () => {
   const { client, clientOf, backend } = await serve();
   await client("PATCH /v1/limits", { body: { uploads: 3 * MIB } });
   const ci = await clientOf("deployer", "shop");
@@ -54,7 +54,7 @@ test("a token's uploads are refused at its limit, while other tokens and admins 
   await upload(client, layerOf("c", 4));
 });
 
-test("the layers of a pushed image count for its stack instead of the token", async () => {
+test("the layers of a pushed image count towards the stack's image limit instead of the token's upload limit", async () => {
   const { client, clientOf } = await serve();
   await client("PATCH /v1/limits", { stack: "shop", body: { uploads: 3 * MIB, images: 5 * MIB } });
   const ci = await clientOf("deployer", "shop");
@@ -64,7 +64,7 @@ test("the layers of a pushed image count for its stack instead of the token", as
   expect(error.message).toBe("stack shop would have 6.1 MiB of images, and the limit is 5 MiB");
 });
 
-test("layers that a token keeps for a later push count again when their image is removed", async () => {
+test("image layers that a token has reserved for a later push count towards its upload limit again once their image is removed", async () => {
   const { client, clientOf } = await serve();
   await client("PATCH /v1/limits", { body: { uploads: 3 * MIB } });
   const ci = await clientOf("deployer", "shop");

@@ -50,7 +50,7 @@ test("a colleague logs in by invitation or token, stays logged in over a restart
   expect(faults).toEqual([]);
 });
 
-test("the page says what to do if its script does not load", async () => {
+test("the dashboard page says what to do if its script does not load", async () => {
   const { page, main } = await openShop();
   expect(await page.getByText("Loading the dashboard").count()).toBe(0);
   await page.route("**/main.js", (route) => route.abort());

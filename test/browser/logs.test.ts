@@ -79,7 +79,7 @@ test("the logs page searches all kept lines, goes back in time, limits the time 
   expect(await search.inputValue()).toBe("fatal|item/7 ");
 });
 
-test("a download has every line, even if the log is larger than the buffers on its way", async () => {
+test("a log download from the dashboard contains every line, even if the log is larger than the buffers that it passes through", async () => {
   const shop = await openShop();
   const { page } = shop;
   useLogsOf(shop, "shop_cache").write(
@@ -119,7 +119,7 @@ test("the event of a crash leads to that attempt's last lines, and the logs of a
   await expectText(page.getByRole("alert"), "there is no service 'shop_typo'");
 });
 
-test("following goes on after a restart of the coordinator and the return of a node, with each line once", async () => {
+test("the dashboard keeps following logs after the coordinator restarts or a node returns, and shows each line once", async () => {
   const shop = await openShop();
   await shop.page.close();
   const { task, node, write } = useLogsOf(shop, "shop_cache");

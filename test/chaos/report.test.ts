@@ -45,7 +45,7 @@ const GOOD_RUN: RunRecord = {
   writerLines: [...parseWriterLog("1 1.00 .\n", "n1"), ...parseWriterLog("2 30.00 .\n", "n2")],
 };
 
-test("the report counts faults by kind, lost requests, the longest outages and what was acknowledged", () => {
+test("the chaos test's report shows faults by kind, lost requests, the longest outages and the number of acknowledged writes", () => {
   expect(renderReport(GOOD_RUN).split("\n")).toEqual([
     "seed 7, 5 hosts, 1 rounds in 1.0 minutes",
     "",
@@ -63,7 +63,7 @@ test("the report counts faults by kind, lost requests, the longest outages and w
   ]);
 });
 
-test("an outage that lasts until the end of the run counts", () => {
+test("the chaos report counts an outage that lasts until the end of the run", () => {
   expect(longestOutage(attempts("-+---"))).toEqual({ startMs: 2_000, durationMs: 2_333 });
 });
 
@@ -96,22 +96,22 @@ test.each<[string, Partial<RunRecord>, string]>([
   ["an error of the lab", { labErrors: ["round 1: n1 is off"] }, "could not cause or end a fault: round 1: n1 is off"],
   ["a run without rows", { acknowledged: { ...GOOD_RUN.acknowledged, rows: 0 } }, "no rows were acknowledged"],
   ["a writer without lines", { writerLines: [] }, "wrote nothing"],
-])("%s fails the run, and the report names it", (_name, change, sentence) => {
+])("the chaos test run fails on %s, and its report names the cause", (_name, change, sentence) => {
   const run = { ...GOOD_RUN, ...change };
   expect(findingsOf(run)).toEqual([expect.stringContaining(sentence)]);
   expect(renderReport(run)).toContain(`FAILED: ${findingsOf(run).join()}`);
 });
 
-test("a late answer of the old primary is allowed if it was requested before the new one answered", () => {
+test("the chaos report accepts a late answer from the old primary if the request was sent before the new primary answered", () => {
   expect(findingsOf({ ...GOOD_RUN, claims: [...GOOD_RUN.claims, claim("n1", 1, 8_000, 9_500)] })).toEqual([]);
 });
 
-test("an old writer may write just after its own host has resumed, as the manual says", () => {
+test("the chaos report accepts a write by a replaced task just after that task's host has resumed, as the manual allows", () => {
   const withLineOn = (host: string): readonly string[] =>
     findingsOf({ ...GOOD_RUN, writerLines: [...GOOD_RUN.writerLines, ...parseWriterLog("1 40.20 .\n", host)] });
   expect([withLineOn("n1").length, withLineOn("n3").length]).toEqual([0, 1]);
 });
 
-test("lines of the writer that a full disk has cut off are skipped", () => {
+test("the chaos test skips lines in the writer service's log that a full disk has truncated", () => {
   expect(parseWriterLog("7 1.50 .\n7 2.7 2.50 .\n7 3.", "n1")).toEqual([{ token: 7n, atMs: 1_500, host: "n1" }]);
 });

@@ -56,7 +56,7 @@ describe("coordinator addresses", () => {
     expect(parseHosts("ssh://me@h/run/d.sock", {})[0]).toEqual({ kind: "ssh", target: "me@h", path: "/run/d.sock" });
   });
 
-  test("commas separate the addresses of a primary and its standby, but may be part of a socket's path", () => {
+  test("in the coordinator's address, a comma separates the primary from the standby, but may also be part of a socket path", () => {
     const kinds = (text: string): string[] => parseHosts(text, {}).map(({ kind }) => kind);
     expect(kinds("ssh://me@a, http://b:7373")).toEqual(["ssh", "url"]);
     expect(kinds("/run/davit.sock,ssh://b")).toEqual(["socket", "ssh"]);

@@ -47,7 +47,7 @@ async function setUp() {
   return { admin, confinedTo, cwd };
 }
 
-test("a refused deployment prints the command that grants it, and the daily commands work afterwards", async () => {
+test("when a stack-confined token may not deploy a setting, the CLI prints the command that allows the setting, and everyday commands work afterwards", async () => {
   const { admin, confinedTo } = await setUp();
   const { ci } = await confinedTo("shop");
   const [, command = ""] = /ask an admin for: davit (.*)/.exec((await ci("deploy")).stderr) ?? [];
@@ -75,7 +75,7 @@ test("a refused deployment says that the token is confined, and where the file h
   );
 });
 
-test("davit status names the grants that a stack lacks, to the admin and to its confined token", async () => {
+test("`davit status` shows the permissions that a confined stack lacks, both to the admin and to the stack's own token", async () => {
   const { admin, confinedTo } = await setUp();
   await admin("deploy");
   await admin("service update shop_web --image registry.test/web:v1");
@@ -88,7 +88,7 @@ test("davit status names the grants that a stack lacks, to the admin and to its 
   expect((await ci("status")).stdout).not.toContain("grant");
 });
 
-test("a registry login warns of the stacks that now lack a grant for their image", async () => {
+test("`registry login` warns about confined stacks that now need a grant to use their image from that registry", async () => {
   const { admin, confinedTo } = await setUp();
   await confinedTo("shop");
   await admin("deploy");
@@ -98,7 +98,7 @@ test("a registry login warns of the stacks that now lack a grant for their image
   );
 });
 
-test("a function needs a token for its own stack, and a grant for its host name", async () => {
+test("to deploy a function, a confined token must cover the function's stack, and the stack needs a grant for the host name", async () => {
   const { admin, confinedTo } = await setUp();
   const { ci: other } = await confinedTo("hello");
   expect((await other("function deploy hello.ts --host hello.test")).stderr).toContain(
@@ -110,7 +110,7 @@ test("a function needs a token for its own stack, and a grant for its host name"
   expect(await ci("function deploy hello.ts --host hello.test --detach")).toMatchObject({ code: 0 });
 });
 
-test("the commands warn of an unconfined deployer, of missing grants, and of a grant that opens a node", async () => {
+test("`token create` warns about an unconfined deployer and about missing grants, and `grant add` warns if a grant may give control of a node", async () => {
   const { admin, confinedTo } = await setUp();
   expect((await admin("token create old --role deployer --stack shop")).stderr).toContain("can become root");
   await admin("deploy");

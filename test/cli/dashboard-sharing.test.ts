@@ -38,7 +38,7 @@ test("the dashboard is disabled by default, and one command enables or disables 
   expect(neededCertificates(model.state).size).toBe(0);
 });
 
-test("davit dashboard enable names the nodes that do not serve it, and fails if none does or the certificate fails", async () => {
+test("`davit dashboard enable` names the nodes that do not serve the dashboard, and fails if no node serves it or no certificate is issued", async () => {
   const { run, backend, nodes, model } = await setUp();
   const tooOld = { state: "unavailable", reason: "its agent is too old" } as const;
   backend.dashboardStatusOn = (id) => (id === nodes[0] ? { state: "serving" } : tooOld);
@@ -76,7 +76,7 @@ test("a service and the dashboard cannot share a host name or the ports of the i
     expect((await refusal(change())).message).toContain("the dashboard");
 });
 
-test("nodes get no route of a service at the dashboard's host name, even if the state contains one", async () => {
+test("nodes receive no service's ingress route for the dashboard's host name, even if the cluster state contains such a route", async () => {
   const { client, model } = await setUp();
   await deploy(client, shopAt(HOST, { path: "/session" }));
   const documents = new RoutesBuilder(createHasher(), model.state, (encrypted) => encrypted);

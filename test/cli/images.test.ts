@@ -171,7 +171,7 @@ test("if one build fails, all image names keep pointing to their old images, so 
   expect((await run(["deploy", "--build", "--dry-run"])).stdout).toMatch(/~ service shop_web: .*\(new build\)/);
 });
 
-test("a preview with the name of a real stack is refused before its build, and undoing a rollback is announced", async () => {
+test("a preview deploy under an ordinary stack's name is refused before the build, and a deploy that would undo a rollback prints a warning", async () => {
   const { run, calls, write, backend } = await buildingUser("services: {web: {build: .}}");
   const change = async (...argv: string[]) => (await run([...argv, "--detach"]), backend.run(30_000));
   await change("deploy", "--build");

@@ -42,14 +42,14 @@ test.each([
     },
     "larger than 8 MiB after interpolation",
   ],
-])("a small project that grows through %s is refused", async (_, files, message) => {
+])("a small Compose project that expands to an excessive size through %s is refused", async (_, files, message) => {
   const cli = new Harness({ cwd: folderWith(files) });
   expect(await cli.run("stack", "config")).not.toBe(0);
   expect(cli.stderr).toContain(message);
   expect(cli.stdout).toBe("");
 });
 
-test("a secret's program that never ends its output is stopped", async () => {
+test("a program that supplies a secret is stopped if its output never ends", async () => {
   const { client } = await serve();
   const file =
     "name: a\nservices:\n  s: {image: web, secrets: [key]}\nsecrets:\n  key: {x-davit: {command: [cat, /dev/zero]}}";
@@ -62,7 +62,7 @@ test("a secret's program that never ends its output is stopped", async () => {
   expect(cli.stderr).toContain("cat was stopped after 1000 KB of output");
 });
 
-test("endless standard input is refused", () => {
+test("the CLI refuses standard input that never ends", () => {
   const main = join(import.meta.dirname, "../../src/main.ts");
   const child = Bun.spawnSync([process.execPath, main, "secret", "create", "big", "-"], {
     cwd: folderWith({}),
@@ -83,7 +83,7 @@ test("a backup that unpacks to more than the limit is refused, and so is one tha
     });
 });
 
-test("davit limits changes and shows limits, and refuses a size without a unit", async () => {
+test("`davit limits` changes and shows limits, and refuses a size without a unit", async () => {
   const { client } = await serve();
   const cli = new Harness({ client });
   expect(await cli.run("limits", "--stack", "shop", "--tasks", "4000", "--images", "100GiB")).toBe(0);

@@ -60,7 +60,7 @@ async function cluster() {
 }
 
 describe("earlier attempts and versions", () => {
-  test("--since shows all nodes' lines of that time in order, labelled with task, version and attempt", async () => {
+  test("`logs --since` shows the matching lines from all nodes in order, labelled with task, version and attempt", async () => {
     const { davit } = await cluster();
     expect((await davit(`logs --since ${timeOf(0.5)} --until ${timeOf(21)}`)).stdout.split("\n")).toEqual([
       "shop_web.1@n2 (v1, attempt 1) | stop v1",
@@ -71,7 +71,7 @@ describe("earlier attempts and versions", () => {
     ]);
   });
 
-  test("a filter that leaves no lines is named on standard error", async () => {
+  test("when a log filter matches no lines, the CLI names the filter on standard error", async () => {
     const { stdout, stderr } = await (await cluster()).davit("logs --grep x --since 2999-01-01");
     expect([stdout, stderr]).toEqual([
       "",
@@ -79,12 +79,12 @@ describe("earlier attempts and versions", () => {
     ]);
   });
 
-  test("without flags, the current and the previous attempt are shown", async () => {
+  test("without flags, `davit logs` shows a task's current and previous attempt", async () => {
     const { texts } = await cluster();
     expect(await texts("logs")).toEqual(["start 2", "FATAL cause-2", "start 3"]);
   });
 
-  test("--tail and the API's last count the lines that pass the filters", async () => {
+  test("--tail and the API parameter `last` count only the log lines that pass the filters", async () => {
     const { texts, client } = await cluster();
     expect(await texts("logs web --grep ^fatal -i")).toEqual(["FATAL cause-1", "FATAL cause-2"]);
     expect(await texts("logs web --grep FATAL|v1 --tail 1")).toEqual(["stop v1", "FATAL cause-2"]);
@@ -92,7 +92,7 @@ describe("earlier attempts and versions", () => {
     expect(page).toMatchObject([{ text: "stop v1", taskId: "earlier", version: 1 }, { text: "start 1" }]);
   });
 
-  test("the event of a crash names a command that shows the crashed attempt", async () => {
+  test("the event for a crashed task suggests a command that shows the logs of the crashed attempt", async () => {
     const { davit, texts, backend, taskId } = await cluster();
     const subject = { kind: "task", id: taskId, name: "shop_web.1" };
     const event = { type: "task.failed", subject, message: "failed", data: { service: "shop_web", attempt: 1 } };
@@ -101,12 +101,12 @@ describe("earlier attempts and versions", () => {
     expect(await texts(command)).toEqual(["start 1", "FATAL cause-1"]);
   });
 
-  test("a task that the coordinator has deleted is found by its ID", async () => {
+  test("the logs of a task that the coordinator has deleted can still be found by the task's ID", async () => {
     const { texts } = await cluster();
     expect(await texts("service logs earli")).toEqual(["start v1", "stop v1"]);
   });
 
-  test("following continues after the past lines without repeating any, and filters new lines too", async () => {
+  test("following logs continues after the past lines without repeating any, and applies the filters to new lines too", async () => {
     const { client, backend } = await cluster();
     const newLine = (text: string) => ({ stream: "stdout", at: "2999-01-01T00:00:00Z", text, attempt: 3 }) as const;
     backend.logsOf = () => ({
@@ -133,7 +133,7 @@ describe("earlier attempts and versions", () => {
     ["logs -i", "there is no pattern"],
     ["logs wbe --all", "stack shop has no service 'wbe'"],
     ["log-retention --max-size 200", "is not a size of 64KB or more"],
-  ])("davit %s is refused", async (line, reason) => {
+  ])("the invalid log command `davit %s` fails with a reason", async (line, reason) => {
     const { code, stderr } = await (await cluster()).davit(line);
     expect(stderr).toContain(reason);
     expect(code).not.toBe(0);
@@ -141,7 +141,7 @@ describe("earlier attempts and versions", () => {
 });
 
 describe("services without tasks", () => {
-  test("a sleeping service shows its last task, but not that of an earlier service with its name", async () => {
+  test("`davit logs` shows the last task of a service that is scaled to zero, but no task of an earlier service with the same name", async () => {
     const { texts, archive, client } = await cluster();
     const { id: serviceId } = await client("GET /v1/services/{ref}", { ref: "shop_idle" });
     await archive("n1", { service: "shop_idle", serviceId: "removed", taskId: "t0" }, 1, "of the removed service");
@@ -152,7 +152,7 @@ describe("services without tasks", () => {
     expect(await texts("logs idle --all")).toEqual(["of the removed service", "first wake", "second wake"]);
   });
 
-  test("removed services, jobs and stacks are found by name", async () => {
+  test("the log commands find the logs of removed services, jobs and stacks by name", async () => {
     const { texts, archive, davit } = await cluster();
     await archive("n2", { service: "shop_seed", serviceId: "seed", taskId: "t1", run: 1 }, 2, "run 1");
     await archive("n2", { service: "shop_seed", serviceId: "seed", taskId: "t2", run: 2 }, 3, "run 2");
@@ -173,7 +173,7 @@ describe("services without tasks", () => {
 });
 
 describe("nodes that cannot search", () => {
-  test("a node that is down is named in a warning", async () => {
+  test("`logs` prints a warning that names a node that is down", async () => {
     const { davit, backend } = await cluster();
     backend.model.lose(asId("n2"));
     const { stdout, stderr } = await davit("logs --all");
@@ -182,7 +182,7 @@ describe("nodes that cannot search", () => {
     expect((await davit("logs gone")).stderr).toContain("its logs may be on a node that is down: n2");
   });
 
-  test("an agent of 0.2.0 is named in a warning, and the coordinator filters its lines", async () => {
+  test("`davit logs` warns about a node with a 0.2.0 agent, and the coordinator filters that node's log lines", async () => {
     const { davit, backend } = await cluster();
     backend.nodeLogs.delete("n1");
     const lines = ["stop 1", "other", "stop 2", "other", "stop 3"].map(
@@ -195,7 +195,7 @@ describe("nodes that cannot search", () => {
   });
 });
 
-test("davit log-retention shows the limits, and an admin's change reaches the nodes' assignments", async () => {
+test("`davit log-retention` shows the log limits, and when an admin changes them, the nodes receive the new limits", async () => {
   const { davit, backend, clientOf } = await cluster();
   expect((await davit("log-retention")).stdout).toContain("for 7 d, and at most 200 MiB each");
   expect((await davit("log-retention --max-age 36h")).stdout).toContain("for 36 h, and at most 200 MiB each");

@@ -30,7 +30,7 @@ test("if a command has the name of a page, `davit help` prints the command's hel
   expect(await output("help", "backup")).toBe(both);
 });
 
-test("`davit help COMMAND` prints only the command's help if no page has its name", async () => {
+test("`davit help COMMAND` prints only the command's help if no manual page has the command's name", async () => {
   expect(await output("help", "node")).toBe(await output("node", "--help"));
   expect(await output("help", "standby", "add")).toBe(await output("standby", "add", "--help"));
 });

@@ -35,7 +35,7 @@ describe("davit notify", () => {
     });
   });
 
-  test("the address can come from a file, from standard input or from a prompt", async () => {
+  test("`notify add` reads the channel's URL from a file, from standard input or from a prompt", async () => {
     const { davit, receiver } = await start();
     const cwd = mkdtempSync(join(tmpdir(), "davit-notify-"));
     writeFileSync(join(cwd, "url.txt"), `${receiver.url}/file\n`);
@@ -46,7 +46,7 @@ describe("davit notify", () => {
     expect(receiver.requests.map(({ path }) => path).sort()).toEqual(["/file", "/prompt", "/stdin"]);
   });
 
-  test("a failed test makes the channel a problem in davit status, until --replace corrects its address", async () => {
+  test("after a failed test notification, `davit status` reports the channel as a problem until --replace corrects the channel's URL", async () => {
     const { davit, receiver } = await start();
     receiver.respond = ({ path }) => new Response("", { status: path === "/right" ? 200 : 404 });
     await davit(["notify", "add", "ntfy", `${receiver.url}/wrong`]);
@@ -62,7 +62,7 @@ describe("davit notify", () => {
     expect((await davit(["notify", "test"])).code).toBe(0);
   });
 
-  test("neither the address nor the signing key appears in responses, events, the audit log or the stored state", async () => {
+  test("a notification channel's URL and signing key appear in no response, event, audit entry or stored state", async () => {
     const { davit, receiver, backend, client, errors } = await start();
     receiver.respond = ({ path }) => new Response(`cannot POST ${path}`, { status: 404 });
     const added = await davit(["notify", "add", "webhook", `${receiver.url}/hidden`]);
@@ -78,7 +78,7 @@ describe("davit notify", () => {
     for (const secret of ["hidden", "127.0.0.1", added.stdout.trim()]) expect(text).not.toContain(secret);
   });
 
-  test("mistyped arguments are refused with a reason that does not repeat the address", async () => {
+  test("`davit notify` refuses mistyped arguments with a reason that does not reveal the channel's URL", async () => {
     const { davit, client } = await start();
     const url = "https://example.org/hidden";
     const mail = "smtp://ann:hidden@example.org?from=a@example.org";
@@ -126,7 +126,7 @@ describe("davit notify", () => {
     expect(await deployer("GET /v1/notifications")).toEqual([]);
   });
 
-  test("a cluster can have 20 channels and no more", async () => {
+  test("a cluster can have at most 20 notification channels", async () => {
     const { client, receiver } = await start();
     const add = (name: string) =>
       client("POST /v1/notification-channels", { body: { kind: "slack", address: receiver.url, name } });

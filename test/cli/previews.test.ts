@@ -77,7 +77,7 @@ test("redeploying a preview stack keeps its expiry time, which also applies to n
   expect(names()).toEqual(["media"]);
 });
 
-test("`--expires never` turns a preview into an ordinary stack, which cannot become a preview again", async () => {
+test("`--expires never` turns an expiring preview stack into an ordinary stack, which cannot become a preview again", async () => {
   const { cli, deploy, pass, names } = await project();
   await deploy("pr1", "--expires", "1h");
   expect(await deploy("pr1", "--expires", "never")).toBe(0);

@@ -145,7 +145,7 @@ describe("davit stop and start", () => {
     expect((await client("GET /v1/jobs/{ref}", { ref: "shop_report" })).runs.length).toBeGreaterThan(runs);
   });
 
-  test("a connection does not wake a sleeping service that was stopped", async () => {
+  test("a connection does not wake a scaled-to-zero service that the user has stopped", async () => {
     const { davit, backend, running } = await project(
       "services: { web: { image: web:v1, expose: [80], x-davit: { scale: { min: 0, idle: 1m } } } }",
     );

@@ -33,21 +33,21 @@ describe("davit status with a standby", () => {
     return (await client("GET /v1/status")).problems.filter(({ kind }) => kind === "coordinator_unprotected");
   }
 
-  test("a standby that cannot take over is a problem, with its reason", async () => {
+  test("davit reports a problem with the reason when the standby cannot take over", async () => {
     expect(await problemsOf(3, "standby_disk")).toMatchObject([{ reason: expect.stringContaining("n2 cannot write") }]);
   });
 
-  test("a protected cluster has no problem, and neither have two machines that only lack a witness", async () => {
+  test("no standby problem is reported for a cluster with a standby and a witness node, or for a two-machine cluster that lacks only the witness", async () => {
     expect([await problemsOf(3), await problemsOf(2)]).toEqual([[], []]);
   });
 
-  test("a node that the standby does not reach is a problem", () => {
+  test("davit reports a problem when the standby cannot reach a node", () => {
     const view: StandbyView = { state: "protected", isPaired: true, standby: "n2", unreachedByStandby: ["n4"] };
     expect(standbyProblems(view, "n1", 4)).toMatchObject([{ reason: expect.stringContaining("n2 does not reach n4") }]);
   });
 });
 
-test("a third node that is off is named as the missing witness, and gets no advice about firewalls", async () => {
+test("when the third node is off, `standby ls` names that node as the missing tie-breaking witness and gives no advice about firewalls", async () => {
   const { backend, pair, ids, run } = await clusterOf(3);
   await run("standby", "add", "n2");
   [pair.problem, pair.unreachedByStandby] = ["no_witness", ids.slice(2)];
@@ -59,7 +59,7 @@ test("a third node that is off is named as the missing witness, and gets no advi
 });
 
 describe("davit standby add", () => {
-  test("davit standby add gives the node the key and the options, with its own address, and prints the roles", async () => {
+  test("`davit standby add` sends the node the secret key and the coordinator's options, adapted to the node's address, and prints each node's role", async () => {
     const { pair, run, client } = await clusterOf(4);
     Object.assign(pair.options, { "--listen": "10.0.0.11:7373", "--acme-email": "ops@example.org" });
     const { exitCode, stdout } = await run("standby", "add", "n2", "--witness", "n4");
@@ -85,12 +85,12 @@ describe("davit standby add", () => {
     expect((await run("standby", "ls")).stdout).toContain("davit standby rm n2");
   });
 
-  test("with two machines, davit standby add succeeds once both have every change, and says what is missing", async () => {
+  test("with two machines, `davit standby add` succeeds once both coordinators have every change, and says what the setup still lacks", async () => {
     const { exitCode, stdout } = await (await clusterOf(2)).run("standby", "add", "n2");
     expect([exitCode, stdout]).toEqual([0, expect.stringMatching(/both have every change.*\n {2}davit node add HOST/)]);
   });
 
-  test("with three machines, davit standby add fails with the reason if the cluster does not become protected", async () => {
+  test("with three machines, `davit standby add` fails with the reason if the standby does not become ready to take over", async () => {
     const { pair, run } = await clusterOf(3);
     pair.problem = "standby_disk";
     const { exitCode, stdout } = await run("standby", "add", "n2");
@@ -131,7 +131,7 @@ describe("davit standby add", () => {
     expect(pair.row).toBeDefined();
   });
 
-  test("a standby keeps its own address and data directory, and needs the files that the primary's options name", () => {
+  test("a standby does not copy the primary's address and data directory, and its installation fails if a file named in the primary's options is missing", () => {
     const machine = { hasAddress: () => false, hasFile: (path: string) => path === "/etc/hook" };
     const own = { "--data-dir": "/srv/davit", "--acme-email": "old@example.org" };
     const primary = { "--listen": "192.0.2.1:7373", "--acme-dns-hook": "/etc/hook", "--mesh-port": "5" };
@@ -144,7 +144,7 @@ describe("davit standby add", () => {
 });
 
 describe("a cluster with a standby", () => {
-  test("davit standby ls names the command that ends a wait, and then exits with 1", async () => {
+  test("while the standby waits to take over, `davit standby ls` suggests `davit takeover` and exits with 1", async () => {
     const { pair, run } = await clusterOf(3);
     expect(await run("standby", "ls")).toMatchObject({ exitCode: 0, stdout: expect.stringContaining("no standby") });
     await run("standby", "add", "n2");
@@ -154,7 +154,7 @@ describe("a cluster with a standby", () => {
     expect(JSON.parse((await run("standby", "ls", "--json")).stdout)).toMatchObject({ state: "waiting" });
   });
 
-  test("davit node rm refuses both members, even with --force, and does not drain them", async () => {
+  test("`davit node rm` refuses to remove the node of the primary or of the standby, even with --force, and drains neither", async () => {
     const { run, client } = await clusterOf(3);
     await run("standby", "add", "n2");
     expect((await run("node", "rm", "n1", "--force")).stderr).toContain(
@@ -164,7 +164,7 @@ describe("a cluster with a standby", () => {
     expect((await client("GET /v1/nodes")).map((node) => node.availability)).toEqual(["active", "active", "active"]);
   });
 
-  test("davit standby rm refuses another node, and removes a standby whose host does not answer", async () => {
+  test("`davit standby rm` refuses a node that is not the standby, and removes a standby whose host does not answer", async () => {
     const { pair, run } = await clusterOf(3);
     await run("standby", "add", "n2");
     expect((await run("standby", "rm", "n1")).stderr).toContain("davit standby switch");
@@ -175,7 +175,7 @@ describe("a cluster with a standby", () => {
     expect(pair.row).toBeUndefined();
   });
 
-  test("davit standby rm does not advise deleting data that is no longer the standby's", async () => {
+  test("`davit standby rm` does not advise deleting a data directory that no longer belongs to the standby", async () => {
     const { pair, run } = await clusterOf(3);
     await run("standby", "add", "n2");
     pair.hostResult = { exitCode: 0, stdout: '{"keptDataDir":"/srv/davit"}\n', stderr: "" };
@@ -201,19 +201,19 @@ describe("davit takeover", () => {
     unreachedByStandby: [],
   });
 
-  test("davit takeover refuses while a primary acts, unless forced, and always without a standby", () => {
+  test("`davit takeover` is refused while a primary is running unless it is forced, and is always refused in a cluster without a standby", () => {
     expect(() => checkTakeover(view("protected"), false)).toThrow("the primary on n1 is running");
     expect(() => checkTakeover(view("none"), true)).toThrow("has no standby");
     for (const allowed of [view("waiting"), undefined]) expect(() => checkTakeover(allowed, false)).not.toThrow();
     expect(() => checkTakeover(view("unprotected"), true)).not.toThrow();
   });
 
-  test("davit takeover refuses at once if the witness says that the primary works, unless it is forced", () => {
+  test("`davit takeover` refuses at once if the tie-breaking node reports that the primary works, unless the takeover is forced", () => {
     expect(() => checkTakeover(view("waiting", "primary_unreachable"), false)).toThrow("cannot take over");
     expect(() => checkTakeover(view("waiting", "primary_unreachable"), true)).not.toThrow();
   });
 
-  test("davit restore is refused while the other coordinator of the pair runs", () => {
+  test("`davit restore` is refused while the other coordinator (primary or standby) is running", () => {
     for (const running of [
       view("protected"),
       view("unprotected", "no_witness"),
@@ -229,7 +229,7 @@ describe("davit takeover", () => {
       expect(() => throwIfOtherMemberRuns(gone)).not.toThrow();
   });
 
-  test("davit takeover says that changes are lost if the other member may have worked alone", () => {
+  test("`davit takeover` warns that changes will be lost if the other coordinator may have accepted changes alone", () => {
     expect(describeRisk(view("waiting", "vote_on_primary"))).toContain("Nothing is lost, unless n1");
     for (const risky of [view("waiting", "vote_refused"), view("waiting", "not_paired"), undefined])
       expect(describeRisk(risky)).toContain("are lost");
@@ -243,7 +243,7 @@ describe("the data directory on a standby's machine", () => {
     expect([...own, ...others].filter(isCoordinatorFile)).toEqual(own);
   });
 
-  test("a standby is not installed over the data of a stopped coordinator, unless that was a member of a pair", () => {
+  test("a standby is not installed over a stopped coordinator's data, unless that coordinator belonged to a primary-standby pair", () => {
     const folder = mkdtempSync(join(tmpdir(), "davit-standby-"));
     onTestFinished(() => rmSync(folder, { recursive: true }));
     expect(() => assertNoStoppedCoordinator(folder)).not.toThrow();
@@ -253,7 +253,7 @@ describe("the data directory on a standby's machine", () => {
     expect(() => assertNoStoppedCoordinator(folder)).not.toThrow();
   });
 
-  test("a former primary keeps its database when it is installed again as the standby", async () => {
+  test("a former primary coordinator keeps its database when it is reinstalled as the standby", async () => {
     const folder = mkdtempSync(join(tmpdir(), "davit-standby-"));
     onTestFinished(() => rmSync(folder, { recursive: true }));
     const setUp = { clusterId: "c", secretKey: btoa("key"), memberText: '{"pair":"p","node":"n1"}', options: {} };
@@ -266,7 +266,7 @@ describe("the data directory on a standby's machine", () => {
     expect(existsSync(access.stagingDir)).toBe(true);
   });
 
-  test("a failed installation of a standby removes what it has written to the node", async () => {
+  test("when the installation of a standby coordinator fails, the files that it wrote to the node are removed", async () => {
     const { pair, run } = await clusterOf(3);
     pair.hostResult = { exitCode: 1, stdout: "", stderr: "davit: cannot start the service" };
     expect((await run("standby", "add", "n2")).exitCode).not.toBe(0);

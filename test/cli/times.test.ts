@@ -14,11 +14,11 @@ test.each([
   ["today", local(15, 0)],
   ["yesterday", local(14, 0)],
   ["yesterday 7:05", local(14, 7, 5)],
-])("at 08:00, --since %s is the last such time", (since, expected) => {
+])("at 08:00, `--since %s` means the most recent occurrence of that time", (since, expected) => {
   expect(queryAtEight({ since }).since).toBe(expected.toISOString());
 });
 
-test("a time of day in --until is the first such time after --since", () => {
+test("a time of day in --until means the first occurrence of that time after --since", () => {
   expect(queryAtEight({ since: "07:00", until: "09:00" }).until).toBe(local(15, 9).toISOString());
   expect(queryAtEight({ since: "yesterday 02:00", until: "03:00" }).until).toBe(local(14, 3).toISOString());
 });

@@ -112,7 +112,7 @@ test.each([
   }
 });
 
-test("the upgrade asks for the switch again if the primary has not handed over", async () => {
+test("`davit upgrade` asks again for the switch to the standby if the primary coordinator has not handed over", async () => {
   const { run, control, primary } = await createPair();
   control.failedSwitches = 1;
   expect([(await run("n2")).exitCode, primary()]).toEqual([0, "n2"]);
@@ -123,14 +123,14 @@ test.each<readonly [string, (pair: Pair) => unknown, string]>([
   ["the standby's node is lost", ({ model, ids }) => model.presence.set(ids.n2, "lost"), "davit standby rm n2"],
   ["the standby comes from a package", ({ machines }) => (machines.n2.package = "davit"), "on n2 with apt"],
   ["the standby has a newer version", ({ control }) => (control.version = "99.0.0"), "99.0.0, which is newer"],
-])("the upgrade changes nothing if %s", async (_name, prepare, expected) => {
+])("the upgrade of a primary and its standby changes nothing if %s", async (_name, prepare, expected) => {
   const pair = await createPair();
   prepare(pair);
   const { exitCode, said } = await pair.run("n1");
   expect([exitCode === 0, pair.control.steps, said]).toEqual([false, [], expect.stringContaining(expected)]);
 });
 
-test("a primary that has the new version upgrades the nodes while the standby's node is lost", async () => {
+test("an already upgraded primary upgrades the other nodes and skips the standby if the standby's node is lost", async () => {
   const { run, machines, model, ids, control } = await createPair();
   Object.assign(machines.n1, { installed: NEW, running: NEW });
   model.presence.set(ids.n2, "lost");
@@ -139,7 +139,7 @@ test("a primary that has the new version upgrades the nodes while the standby's 
   expect(said).toContain("skipped the standby");
 });
 
-test("the upgrade fails if the other member still runs the old binary after its installation", async () => {
+test("the upgrade of a coordinator pair fails if the other coordinator still runs the old binary after the new one was installed", async () => {
   const { run, machines } = await createPair();
   Object.defineProperty(machines.n2, "running", { get: () => hash("old"), set: () => {} });
   expect((await run("n1")).said).toContain("n2 does not run the new davit");
@@ -151,7 +151,7 @@ test("over HTTP, the upgrade refuses a standby with another version than the pri
   expect([(await run("over HTTP")).said, control.steps]).toEqual([expect.stringContaining("runs davit 0.2.9"), []]);
 });
 
-test("a pair does not go back to the previous version", async () => {
+test("`davit upgrade --back` is refused while the cluster has a standby coordinator", async () => {
   const { run, machines, control } = await createPair();
   machines.n1.previous = hash("older");
   expect([(await run("n1", "--back")).said, control.steps]).toEqual([expect.stringContaining("standby rm n2"), []]);

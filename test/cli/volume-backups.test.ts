@@ -81,7 +81,7 @@ test("when a restore with --delete-previous fails, davit does not claim that the
   expect(cli.stdout).toContain("before you start the volume's services");
 });
 
-test("after a failed volume import has deleted the previous data, the existing backup repository no longer counts as the empty volume's own", async () => {
+test("when a failed volume import has deleted the previous data, the now empty volume no longer owns its backup repository", async () => {
   const { backend, client } = await shop();
   const [{ id } = expect.fail("no volume")] = backend.model.state.volume.values();
   backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas", ownedRepositories: ["/mnt/nas"] });
@@ -220,7 +220,7 @@ test("a warning of the last backup appears in its result, in `volume ls` and in 
   expect(cli.stdout.match(/before did not run/g)).toHaveLength(3);
 });
 
-test("`volume restore --node` warns before it asks if a constraint keeps the volume's service off that node", async () => {
+test("if a constraint keeps the volume's service off the target node, `volume restore --node` warns before it asks for confirmation", async () => {
   const { backend, client } = await shop();
   for (const name of ["n2", "n3"]) backend.model.node(name);
   const constraints = [{ attribute: "node.hostname", operator: "!=", value: "n3" }] as const;

@@ -42,7 +42,7 @@ async function serveShop(): Promise<Serving & { readonly id: VolumeId }> {
   return { ...serving, id };
 }
 
-test("`volume ls` shows the date of a volume's old copy, and `volume use` restarts the running service on that copy", async () => {
+test("`volume ls` shows the date of a volume's outdated copy, and `volume use` restarts the running service on that copy", async () => {
   const { backend, client } = await serveShop();
   const cli = new Harness({ client, nowMs: backend.model.nowMs });
   await cli.run("volume", "ls");
@@ -54,7 +54,7 @@ test("`volume ls` shows the date of a volume's old copy, and `volume use` restar
   expect(tasks.map(({ nodeId }) => nodeId)).toEqual([N2]);
 });
 
-test("moving a volume to a node with an old copy reports that the copy is kept, even with --delete-previous if there is space", async () => {
+test("moving a volume to a node that has outdated data of it reports that this data is kept, even with --delete-previous if there is enough space", async () => {
   const { client } = await serveShop();
   const cli = new Harness({ client });
   expect(await cli.run("volume", "move", "shop_data", "n2", "--detach", "--delete-previous"), cli.stderr).toBe(0);
@@ -62,7 +62,7 @@ test("moving a volume to a node with an old copy reports that the copy is kept, 
   expect(await client("GET /v1/volume-deletions")).toEqual([]);
 });
 
-test("a volume move is refused if the target node's old copy leaves too little space, unless --delete-previous deletes that copy first", async () => {
+test("a volume move is refused if outdated data on the target node leaves too little space, unless --delete-previous deletes that data first", async () => {
   const { backend, client, id } = await serveShop();
   const { state } = backend.model;
   const n3 = backend.model.node("n3");
@@ -154,7 +154,7 @@ test("`volume use` does not report an unrelated volume that changes its node at 
   expect(cli.stdout).not.toContain("blog_data");
 });
 
-test("`node rm` names the second copy of an unused volume on the node", async () => {
+test("`node rm` mentions that the node has the second copy of an unused volume", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: backend.model.nowMs });
   await client("DELETE /v1/stacks/{name}", { name: "shop" });
@@ -252,7 +252,7 @@ test("`volume ls` lists partial data that waits for its deletion on a node that 
   expect(cli.stderr).toContain("partial data (Docker volume davit-incoming-v1) may still be on n2: the node is down");
 });
 
-test("`volume prune` deletes the old copies of a volume that has no current data only with --force", async () => {
+test("when a volume has no current data, `volume prune` deletes the volume's outdated copies only with --force", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumePin.set(id, {
     id,
@@ -281,7 +281,7 @@ test("`volume prune` warns if a volume's outdated copy is much larger than the c
   expect(await client("GET /v1/volume-deletions")).toEqual([]);
 });
 
-test("if the only other node has an old copy, `volume forget` starts the service there with an empty volume, and `volume prune` keeps the old data", async () => {
+test("if the only other node has an outdated copy, `volume forget` starts the service there with an empty volume, and `volume prune` keeps the outdated data", async () => {
   const { backend, client, id } = await serveShop();
   const { state } = backend.model;
   backend.model.lose(N1);
@@ -300,7 +300,7 @@ test("if the only other node has an old copy, `volume forget` starts the service
   expect([state.volumeDeletion.size, state.volumePin.get(id)?.wasResetToEmpty]).toEqual([2, undefined]);
 });
 
-test("`volume prune` deletes nothing if the current data has become an old copy while it waited for the answer", async () => {
+test("`volume prune` deletes nothing if the volume's current data became outdated while the command waited for confirmation", async () => {
   const { backend, client, id } = await serveShop();
   const cli = new Harness({ client, answers: ["y"] });
   const { state } = backend.model;
@@ -313,7 +313,7 @@ test("`volume prune` deletes nothing if the current data has become an old copy 
   expect(state.volumeDeletion.size).toBe(0);
 });
 
-test("`node rm --volumes` names the data that no running service uses, and refuses to delete what may be the last copy", async () => {
+test("`node rm --volumes` lists the unused volume data that it would delete, and refuses to delete what may be a volume's last copy", async () => {
   const { backend, client } = await serveShop();
   await client("DELETE /v1/stacks/{name}", { name: "shop" });
   backend.run(60_000);
@@ -370,7 +370,7 @@ test("without a terminal, `node rm --volumes` needs --yes for a node's separate 
   expect([state.node.size, cli.stderr]).toEqual([2, expect.stringContaining("the only data of shop_data")]);
 });
 
-test("`volume ls` says that a deletion that has failed is tried again", async () => {
+test("`volume ls` says that a failed deletion of volume data will be retried", async () => {
   const { backend, client } = await serveShop();
   const targets = [{ nodeId: N2, isKnownToHaveData: true, failure: "container db uses it" } as const];
   backend.model.state.volumeDeletion.set("shop_data", { id: "shop_data", targets, requestedAtMs: backend.model.nowMs });
@@ -393,7 +393,7 @@ test("`node drain` names the writable host folders that a service leaves behind"
   expect(cli.stderr).toContain("write to folders of n2, which davit does not move: blog_db (/srv/blog). ");
 });
 
-test("an import that may delete the previous data is refused on a node that has only an old copy", async () => {
+test("a volume import that may delete the previous data is refused on a node that has only an outdated copy of the volume", async () => {
   const { backend, client, id } = await serveShop();
   backend.model.state.volumePin.set(id, { id, nodeIds: [], staleNodeIds: [N1, N2], hasReplacedData: true });
   const query = { node: "n2", deletePrevious: true, size: 1 };
@@ -402,7 +402,7 @@ test("an import that may delete the previous data is refused on a node that has 
   );
 });
 
-test("after a promotion of the second copy of a volume that has started empty, `volume prune` still keeps the old data", async () => {
+test("when a volume has started empty and its second copy is then promoted, `volume prune` still keeps the volume's outdated data", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
   state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], wasResetToEmpty: true });
@@ -438,7 +438,7 @@ test.each(["shop_data", "shop_data.replaced-1"])(
   },
 );
 
-test("replaced data is brought back on another node than the one with the current data", async () => {
+test("a volume's replaced data can be made current again even if the current data is on a different node", async () => {
   const { backend, client, id } = await serveShop();
   const { state } = backend.model;
   const [volume, replacedId] = [state.volume.get(id) ?? expect.fail("no volume"), asId<"volume">("replaced")];
@@ -460,7 +460,7 @@ test("`volume prune` keeps old data that is more than twice as large as the curr
   expect(backend.model.state.volumeDeletion.size).toBe(1);
 });
 
-test("scaling up and deploying warn of a replica's data that `volume rm --keep-data` has left", async () => {
+test("scaling up and deploying both warn about a replica's data that `volume rm --keep-data` left behind", async () => {
   const { backend, client } = await serveShop();
   const stack = (replicas: number) =>
     stackOf("ring", [withPerReplicaVolumes(serviceOf("ring", "db", { replicas, volume: "ring_data" }))]);
@@ -487,7 +487,7 @@ test("`service rollback` warns if the earlier version mounts another volume", as
   expect(cli.stderr).toContain("warning: shop_store uses the volume shop_data again instead of shop_v2");
 });
 
-test("a restore to another node warns of a newer second copy, and of the service's volume that stays behind", async () => {
+test("restoring a volume to another node warns that the volume's second copy is newer, and that the service's other volume stays behind", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
   const store = serviceOf("shop", "store", { replicas: 1, volume: "shop_data" });
@@ -529,7 +529,7 @@ test("`volume prune` keeps the old copies of all volumes of a service if one of 
   expect(selection.notes.join()).toContain("shop_data: shop_store needs it to use the old copy of shop_logs");
 });
 
-test("the advice for a lost volume names the newest old copy first, and says if the backups are on the lost node", async () => {
+test("the recovery advice for a lost volume lists the newest outdated copy first, and says if the backups are also on the lost node", async () => {
   const { client } = await serveShop();
   const [early, late] = ["2030-01-01T00:00:00.000Z", "2030-01-02T00:00:00.000Z"];
   const lastUsed = [
@@ -544,7 +544,7 @@ test("the advice for a lost volume names the newest old copy first, and says if 
   expect(adviceFor("/srv")).toContain("if /srv is a share that NODE has too");
 });
 
-test("the advice for a lost volume and `volume promote` both say if the backup is newer than the second copy", async () => {
+test("both the hint for a lost volume and `volume promote` say when the backup is newer than the volume replica", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
   state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs - 60_000 });
@@ -563,7 +563,7 @@ test("the advice for a lost volume and `volume promote` both say if the backup i
   }
 });
 
-test("a drain does not call a node empty while it has backups, and `status` names them after the node is removed", async () => {
+test("`node drain` says that the node still stores volume backups, and `status` reports those backups after the node is removed", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
   const backup = { repository: "n2:/srv/backups" };
@@ -582,12 +582,15 @@ test("a drain does not call a node empty while it has backups, and `status` name
 test.each([
   ["n2", "n3"],
   ["n3", "n2"],
-])("a move without a target avoids %s, which has the volume's backups", async (repositoryNode, target) => {
-  const { backend, client, id } = await serveShop();
-  const { state } = backend.model;
-  const n3 = backend.model.node("n3");
-  state.nodeStatus.set(n3, { ...(state.nodeStatus.get(n3) ?? expect.fail("no status")), protocol: PROTOCOL_VERSION });
-  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1] });
-  state.volumeBackup.set(id, { id, repository: `${repositoryNode}:/srv` });
-  expect((await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} })).transfer?.to).toBe(target);
-});
+])(
+  "a volume move without a target node does not choose %s, which stores the volume's backups",
+  async (repositoryNode, target) => {
+    const { backend, client, id } = await serveShop();
+    const { state } = backend.model;
+    const n3 = backend.model.node("n3");
+    state.nodeStatus.set(n3, { ...(state.nodeStatus.get(n3) ?? expect.fail("no status")), protocol: PROTOCOL_VERSION });
+    state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1] });
+    state.volumeBackup.set(id, { id, repository: `${repositoryNode}:/srv` });
+    expect((await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} })).transfer?.to).toBe(target);
+  },
+);

@@ -505,7 +505,7 @@ test("when the node refuses a large upload midway, `volume import` always shows 
     await expect(client.importVolume("shop_data", {}, upload())).rejects.toThrow("not enough disk space");
 });
 
-test("`volume move` reports a move that was given up, even if a second copy is completed right afterwards", async () => {
+test("`volume move` reports an abandoned move, even if a sync of the volume's replica completes right afterwards", async () => {
   const { backend, client } = await serveMove();
   const cli = new Harness({ client });
   const moved = cli.run("volume", "move", "shop_data", "n2");
@@ -520,7 +520,7 @@ test("`volume move` reports a move that was given up, even if a second copy is c
   expect(cli.stderr).toContain("the disk is full");
 });
 
-test("the old copies of a volume cannot be deleted while the volume moves", async () => {
+test("a volume's outdated copies cannot be deleted while the volume is being moved", async () => {
   const { backend, client } = await serveMove();
   const { volumePin, volumeDeletion } = backend.model.state;
   for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, staleNodeIds: [asId("n2")] });
@@ -546,7 +546,7 @@ test("a volume can be neither imported nor moved to a node on which it is being 
   }
 });
 
-test("after `volume rm --keep-data`, a preview with that volume is refused, and a deployment says where the data is", async () => {
+test("after `volume rm --keep-data`, a preview stack with that volume is refused, and an ordinary deploy says which node has the data", async () => {
   const { backend, client } = await serveShop();
   await client("DELETE /v1/stacks/{name}", { name: "shop" });
   backend.run(60_000);
@@ -569,7 +569,7 @@ test("the expiry of a preview deletes only Docker volumes that the cluster has c
   ]);
 });
 
-test("an old copy that a running task uses cannot be deleted", async () => {
+test("a volume's outdated data cannot be deleted while a running task uses it", async () => {
   const { backend, client } = await serveShop();
   const { volumePin } = backend.model.state;
   const nodeIds = [join(backend, "n2")];

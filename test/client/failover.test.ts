@@ -73,7 +73,7 @@ test("a client with two addresses reads and writes through the second if nothing
   expect(await client("GET /v1/tokens")).toMatchObject([{ name: "ci" }]);
 });
 
-test("a member that has lost its data and started an empty cluster gets no change", async () => {
+test("a client sends no writes to a coordinator that has lost its data and started an empty cluster", async () => {
   const [empty, real] = [await serve(), await serve()];
   real.backend.model.node("n1");
   const client = createClient([empty, real].map(({ socketPath }) => ({ kind: "socket", socketPath })));
@@ -105,7 +105,7 @@ test("a write or a command without an answer is not repeated, and the error says
   }
 });
 
-test("an error of the primary is not repeated, and neither is an upload that has begun", async () => {
+test("the client does not retry a request on the other coordinator after the primary has answered with an error or an upload has begun", async () => {
   const upload = { ...WRITE, archive: Readable.from([Buffer.from("data")]) };
   for (const [request, reply] of [[READ, "refusal"] as const, [upload, "no_primary"] as const]) {
     const [first, second] = [await startDyingMember(reply), await startMember(() => "ok")];
@@ -114,7 +114,7 @@ test("an error of the primary is not repeated, and neither is an upload that has
   }
 });
 
-test("a request that waits for a takeover goes on waiting while no address answers", async () => {
+test("a request that is waiting for the standby to take over keeps waiting while no coordinator address answers", async () => {
   let checkCount = 0;
   const member = await startMember((isHealthCheck, requests) => {
     if (isHealthCheck) checkCount += 1;
@@ -124,7 +124,7 @@ test("a request that waits for a takeover goes on waiting while no address answe
   expect(await failover([GONE, member.target], true).transport.json(WRITE)).toBe("done");
 });
 
-test("a request waits for a takeover, says so once, and gives up if no primary comes", async () => {
+test("a client request waits for the standby to take over, reports the wait once, and gives up if no primary appears", async () => {
   const slow = await startMember((_isHealthCheck, requests) => (requests.length < 3 ? "no_primary" : "ok"));
   const { transport, waits } = failover([GONE, slow.target], true);
   expect([await transport.json(WRITE), waits]).toEqual(["done", ["waiting up to 15 s for a primary coordinator …"]]);
@@ -132,12 +132,12 @@ test("a request waits for a takeover, says so once, and gives up if no primary c
   await expect(failover([GONE, waiting.target], true).transport.json(READ)).rejects.toThrow("no_primary");
 });
 
-test("a member without a primary still gets the question about the roles", async () => {
+test("the client sends a request for the standby status even to a coordinator that has no primary", async () => {
   const waiting = await startMember((isHealthCheck) => (isHealthCheck ? "no_primary" : "ok"));
   expect(await failover([GONE, waiting.target], true).transport.json({ ...READ, path: "/v1/standby" })).toBe("done");
 });
 
-test("if no address answers, the error gives the reason for each at once", async () => {
+test("if no coordinator address answers, the client fails immediately with the reason for each address", async () => {
   const { transport, waits } = failover([GONE, GONE]);
   const detail = { message: expect.stringContaining("/nonexistent/davit.sock: there is no socket") };
   await expect(transport.json(READ)).rejects.toMatchObject({ code: "unavailable", details: [detail, detail] });

@@ -9,7 +9,7 @@ import { controllerContext } from "../fakes/controller-context.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { WorldModel } from "../fakes/world-model.ts";
 
-test("a tunnel is open to each connected node only while the dashboard is enabled and has a certificate", async () => {
+test("the coordinator keeps a dashboard tunnel to each connected node only while the dashboard is enabled and has a certificate", async () => {
   const [clock, model] = [new FakeClock(), new WorldModel()];
   const [current, old] = [model.node("n1"), model.node("n2")];
   const context = controllerContext(clock, model);

@@ -64,25 +64,25 @@ async function fullDisk() {
   return { state, isSaved };
 }
 
-test("on a full disk a token can still be revoked after removals have used up their share of the reserve", async () => {
+test("on a full disk, a token can still be revoked after removals have used up their share of the reserved disk space", async () => {
   const { isSaved } = await fullDisk();
   const removal = fromUser(REMOVE_SERVICE);
   expect([await isSaved(removal), await isSaved(removal), await isSaved(removal)]).toEqual([true, true, false]);
   expect(await isSaved(REVOCATION)).toBe(true);
 });
 
-test("a deployment cannot use the reserve, even if it also removes a service", async () => {
+test("on a full disk, a deployment cannot use the reserved disk space, even if the deployment also removes a service", async () => {
   const { isSaved } = await fullDisk();
   expect(await isSaved(fromUser(REMOVE_SERVICE, STORE_CONFIG))).toBe(false);
 });
 
-test("a revocation and a removal succeed when they share a transaction with a deployment that does not fit", async () => {
+test("on a full disk, a token revocation and a service removal succeed even if they share a transaction with a deployment that does not fit", async () => {
   const { isSaved } = await fullDisk();
   const requests = [fromUser(STORE_CONFIG), fromUser(REMOVE_SERVICE), REVOCATION];
   expect(await Promise.all(requests.map(isSaved))).toEqual([false, true, true]);
 });
 
-test("the planner may use the reserve only for the tasks of a removed service", async () => {
+test("on a full disk, the planner may use the reserved disk space only for the tasks of a removed service", async () => {
   const { state, isSaved } = await fullDisk();
   state.task.set("orphan", { id: asId<"task">("orphan"), serviceId: asId<"service">("removed") } as Task);
   expect(await isSaved({ changes: [{ op: "delete", kind: "volumePin", id: "v" }] })).toBe(false);

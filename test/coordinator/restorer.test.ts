@@ -147,7 +147,7 @@ describe("davit restore", () => {
     await startWith(dataDir, world);
   });
 
-  test("a restore names the pushed images that only a node has, and stores them for davit status", async () => {
+  test("a coordinator restore lists the pushed images that exist only on a node, and saves the list for `davit status`", async () => {
     const reference = `davit.invalid/app:1-${"b".repeat(32)}`;
     const world = await nodeAfter(chainTo(2), async () => [reference]);
     const dataDir = folder();
@@ -160,18 +160,21 @@ describe("davit restore", () => {
     expect(clusterOf(state).restore).toMatchObject({ missing: [{ reference }], uncheckedNodes: [] });
   });
 
-  test.each(["fails", "hangs"])("a node whose Docker %s still reports its tasks to a restore", async (fault) => {
-    const world: AgentWorld = await nodeAfter(chainTo(2), () => {
-      if (fault === "fails") return Promise.reject(new Error("Docker is down"));
-      queueMicrotask(() => void world.clock.advance(4_000));
-      return new Promise(() => undefined);
-    });
-    const backup = await backupOf(chainTo(2));
-    const prepared = await restorerFor(world).prepare({ dataDir: folder(), backup, force: false });
-    await prepared.discard();
-    expect(prepared.preview.nodes).toMatchObject([{ taskCount: 1 }]);
-    expect(prepared.preview.notes.join()).toContain("did not list their images: n1");
-  });
+  test.each(["fails", "hangs"])(
+    "a node whose Docker %s still reports its tasks during a coordinator restore",
+    async (fault) => {
+      const world: AgentWorld = await nodeAfter(chainTo(2), () => {
+        if (fault === "fails") return Promise.reject(new Error("Docker is down"));
+        queueMicrotask(() => void world.clock.advance(4_000));
+        return new Promise(() => undefined);
+      });
+      const backup = await backupOf(chainTo(2));
+      const prepared = await restorerFor(world).prepare({ dataDir: folder(), backup, force: false });
+      await prepared.discard();
+      expect(prepared.preview.nodes).toMatchObject([{ taskCount: 1 }]);
+      expect(prepared.preview.notes.join()).toContain("did not list their images: n1");
+    },
+  );
 
   test("a restore is refused while another coordinator is connected to the nodes, unless it is forced", async () => {
     const world = await agentWith(keys).start();

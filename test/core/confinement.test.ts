@@ -20,14 +20,14 @@ function requiredGrantsOf(template: object, spec: object = {}): readonly string[
   return serviceRule(service, new StackScope(initialState(), "shop")).map(({ what, grant }) => grant ?? what);
 }
 
-test("a field or a kind without a rule is refused at any depth", () => {
+test("a confined token may not use a setting or kind that has no confinement rule, however deeply it is nested", () => {
   expect(requiredGrantsOf({})).toEqual([]);
   expect(requiredGrantsOf({ container: { ...container, runtime: { later: 1 }, mounts: [{ kind: "later" }] } })).toEqual(
     expect.arrayContaining(["has the unknown setting 'later'", "has the unknown kind 'later'"]),
   );
 });
 
-test("a health check cannot send the agent to another host", () => {
+test("a health check cannot make the agent connect to another host", () => {
   const probe = { kind: "http", port: 80, path: "@other.test/" };
   expect(requiredGrantsOf({ health: { ...health, probe } })).toEqual(["checks a path without a first /"]);
 });
@@ -55,7 +55,7 @@ test("each reference to a service of another stack needs a grant", () => {
   ).toEqual(["service=blog_a", "service=blog_b", "service=blog_c"]);
 });
 
-test("a refused backup advises a confined token to restore without --from", () => {
+test("when a backup is refused, a confined token gets the advice to run `volume restore` without --from", () => {
   const target = { volume: "shop_data", repository: "n2:/b" };
   const message = checkForeignBackups({ id: asId("volume") }, target, [{ id: "a", atMs: 0 }]);
   expect(textFilter(initialState(), "shop")(message)).toContain("davit volume restore shop_data. If");
@@ -74,7 +74,7 @@ test.each([
   ["$6$rounds=2800000$abcdefgh", true],
   ["$2b$31$abcdefgh", true],
   ["$y$jFT$salt$abcdefgh", true],
-])("whether the password hash %s needs a grant depends on the time that the proxy needs for it", (hash, needsGrant) => {
+])("the password hash %s needs a grant only if it is slow for the proxy to check", (hash, needsGrant) => {
   const ingress = [{ host: "ci.test", path: "/", port: 80, tls: "off", users: [{ name: "ann", hash }] }] as const;
   expect(requiredGrantsOf({}, { ingress }).includes("priority")).toBe(needsGrant);
 });

@@ -94,7 +94,7 @@ test("when a node refuses the coordinator, the reported problem warns that the n
   expect(problem?.remedy).toContain("published ports may fail or serve old versions");
 });
 
-test("when equally many nodes accept and refuse the coordinator, the top problem says it is paused and warns against confirming an accepting node dead", () => {
+test("when equally many nodes accept and refuse the coordinator, the top problem says the coordinator is paused, and confirm-dead is not suggested for an accepting node", () => {
   const accepting = nodeView("n1", { id: "accepting", presence: "silent" });
   const problems = problemsIn({
     nodes: [
@@ -123,7 +123,7 @@ test("the problem reported for an unresponsive node keeps the same ID until the 
   expect(new Set(ids)).toEqual(new Set([`node_down:${nodeView("n1").id}`]));
 });
 
-test("the remedy for replaced data on a removed node is to remove its record, not to start it empty", () => {
+test("when a volume's replaced data is on a removed node, the suggested remedy is to remove that data's record, not to start with an empty volume", () => {
   const replaced = { volume: "data", at: day(0) };
   const volume: VolumeView = { ...VOLUME, name: "data.replaced-1", removedNodes: ["n9"], replaced, services: [] };
   const [problem] = problemsIn({ volumes: [volume] });

@@ -29,7 +29,7 @@ test("the record that pins a volume to a node is stored with the field names of 
   expect(serializeRecord("volumePin", pin)).toBe(stored);
 });
 
-test("a pin that was stored with a single node for its history is read with a list of that node", () => {
+test("a stored volume location with the older field `historyNodeId` is read as a `historyNodeIds` list with that one node", () => {
   expect(parseRecord("volumePin", '{"id":"v","historyNodeId":"a"}')).toEqual({ id: "v", historyNodeIds: ["a"] });
 });
 

@@ -19,7 +19,7 @@ async function echoTunnel() {
   return { agent, coordinator, near, connect };
 }
 
-test("a connection that does not read holds up no other, and later gets all its data in order", async () => {
+test("a tunnel connection that does not read blocks no other connection, and later gets all its data in order", async () => {
   const { connect } = await echoTunnel();
   const [slow, quick, sent] = [await connect(), await connect(), randomBytes(20 * 1024 * 1024)];
   slow.write(sent);
@@ -55,7 +55,7 @@ test("an invalid frame closes the tunnel and its connections", async () => {
   expect(late.destroyed).toBe(true);
 });
 
-test("a full tunnel refuses further connections", async () => {
+test("a tunnel that has reached its connection limit refuses further connections", async () => {
   const { agent } = await echoTunnel();
   const sockets = Array.from({ length: MAX_TUNNEL_CONNECTIONS + 1 }, () => new PassThrough());
   for (const socket of sockets) agent.forward(socket);

@@ -26,7 +26,7 @@ test("the dashboard's send queue delivers each item in order or counts it as ski
   fc.assert(property, { numRuns: 20 });
 });
 
-test("a sender that waits for room loses no item, and is released when the page cancels", async () => {
+test("a sender that waits for space in the dashboard's outbox loses no item, and stops waiting when the page cancels", async () => {
   let [receivedCount, pushedCount] = [0, 0];
   const outbox = new Outbox((items, skipped) => {
     expect(skipped).toBe(0);

@@ -108,7 +108,7 @@ describe("sessions", () => {
     },
   );
 
-  test("a session survives a restart and the logout of another browser, and the state holds no secret of it", async () => {
+  test("a dashboard session survives a coordinator restart and another browser's logout, and the cluster state contains none of the session's secrets", async () => {
     const { tokenOf, logIn, isLoggedIn, post, restart, backend, invite } = await setUp();
     const token = await tokenOf("viewer");
     const [first, second, secret] = [await logIn(token), await logIn(` ${token}\n`), await invite("viewer 1")];
@@ -120,7 +120,7 @@ describe("sessions", () => {
       expect(stored).not.toContain(text);
   });
 
-  test("a login beyond the limit of a token ends its oldest session", async () => {
+  test("when a dashboard login exceeds a token's session limit, the token's oldest session ends", async () => {
     const { tokenOf, logIn, isLoggedIn, backend } = await setUp();
     const [token, sessions] = [await tokenOf("viewer"), [] as Headers[]];
     for (let count = 0; count <= MAX_SESSIONS_PER_TOKEN; count++) {
@@ -130,7 +130,7 @@ describe("sessions", () => {
     expect(await Promise.all(sessions.slice(0, 2).map(isLoggedIn))).toEqual([false, true]);
   });
 
-  test("a session needs its cookie, its key, and the dashboard's own host and origin", async () => {
+  test("a dashboard session needs its cookie and its key, and is accepted only from the dashboard's own host and origin", async () => {
     const { tokenOf, logIn, post, port, url } = await setUp();
     const token = await tokenOf("viewer");
     const { session, setCookie } = await logIn(token);
@@ -162,13 +162,13 @@ describe("invitations", () => {
     ]);
   });
 
-  test("a whole invitation link works in the field for a token", async () => {
+  test("a user can log in to the dashboard by pasting a whole invitation link into the token field", async () => {
     const { tokenOf, logIn, invite } = await setUp();
     await tokenOf("viewer");
     expect((await logIn(`${ORIGIN}/#invitation=${await invite("viewer 1")}`)).status).toBe(200);
   });
 
-  test("an invitation ends when it expires, is replaced, or its token is revoked", async () => {
+  test("an invitation to the dashboard becomes invalid when it expires, when it is replaced, or when its token is revoked", async () => {
     const { tokenOf, logIn, invite, backend, client } = await setUp();
     await tokenOf("viewer");
     const [replaced, expired] = [await invite("viewer 1"), await invite("viewer 1", 60)];
@@ -181,7 +181,7 @@ describe("invitations", () => {
     expect((await refusal(invite("viewer 1"))).message).toContain("was revoked");
   });
 
-  test("only admins invite, enable and disable, and a link lasts at most 30 days", async () => {
+  test("only admins can invite users to the dashboard, enable it or disable it, and an invitation link lasts at most 30 days", async () => {
     const { clientOf, invite } = await setUp();
     const deployer = await clientOf("deployer");
     for (const call of [
@@ -195,7 +195,7 @@ describe("invitations", () => {
 });
 
 describe("failed logins", () => {
-  test("repeated failures make their address wait, but no other address and no session", async () => {
+  test("repeated failed dashboard logins delay further logins from the same address, but affect no other address and no open session", async () => {
     const { tokenOf, logIn, isLoggedIn, backend } = await setUp();
     const token = await tokenOf("viewer");
     const { session } = await logIn(token);
@@ -212,7 +212,7 @@ describe("failed logins", () => {
     expect((await logIn("guess")).status).toBe(429);
   });
 
-  test("failures from many addresses, and a viewer's many logins, make few audit entries", async () => {
+  test("failed dashboard logins from many addresses, and many logins by one viewer, create only a few audit entries", async () => {
     const { client, logIn, tokenOf } = await setUp();
     for (let count = 0; count < 10; count++) await logIn("guess");
     for (let host = 1; host <= 100; host++) await logIn("guess", { "x-forwarded-for": `198.51.100.${host}` });

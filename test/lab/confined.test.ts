@@ -65,7 +65,7 @@ test("a confined token deploys and operates its stack over SSH, once its port is
   await must("status");
 });
 
-test("a task does not get a node's folder through a Docker volume that has the name of its volume", async () => {
+test("a task is refused if a Docker volume with its volume's name already exists and points to a host folder", async () => {
   await lab.on("n1", "docker volume create --opt type=none --opt o=bind --opt device=/etc shop_left");
   const services = { left: { image: `${lab.registry}/web:v1`, volumes: ["left:/left"] } };
   writeFileSync(join(home, "left.yaml"), JSON.stringify({ name: "shop", services, volumes: { left: {} } }));
@@ -76,7 +76,7 @@ test("a task does not get a node's folder through a Docker volume that has the n
   expect(await lab.on("n1", "docker ps --all --quiet --filter volume=shop_left")).toBe("");
 });
 
-test("the key opens no shell, no forwarding and no socket, and the API needs a valid token", async () => {
+test("an SSH key that is restricted to the API allows no shell, forwarding or socket access, and the API still requires a valid token", async () => {
   const options = ["-F", "none", "-i", key, "-o", `UserKnownHostsFile=${join(home, ".ssh", "known_hosts")}`];
   const ssh = (...argv: readonly string[]): Promise<CommandResult> =>
     runCommand(["ssh", ...options, "-o", "BatchMode=yes", `deploy@${lab.ip("n1")}`, ...argv]);

@@ -100,7 +100,7 @@ test("in the dashboard a user deploys, fixes a service, reads logs, uses a shell
   expect(faults).toEqual([]);
 });
 
-test("a colleague reaches the dashboard through the ingress, stays logged in over a restart, and loses it with the token", async () => {
+test("an invited user reaches the dashboard through the ingress, stays logged in across a coordinator restart, and loses access when the token is revoked", async () => {
   const { coordinator } = cluster;
   const host = "davit.test";
   await coordinator.must(["dashboard", "enable", host]);

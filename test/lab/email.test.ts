@@ -100,11 +100,14 @@ test.each([
     "refuses recipient 3 of 3 (SMTP code 550)",
     () => `smtp://127.0.0.1:${untrusted.ports.plain}?${MAILBOXES},nobody@example.org`,
   ],
-])("a failed e-mail is explained with '%s', and neither output nor log has the address", async (reason, addressOf) => {
-  const { exitCode, stdout } = await sendTest(addressOf());
-  expect([exitCode, stdout]).toEqual([1, expect.stringContaining(reason)]);
-  expect(stdout + coordinator.log).not.toMatch(/127\.0\.0\.1|example\.org|p@ss|p%40ss/);
-});
+])(
+  "a failed e-mail delivery is explained with '%s', and neither the output nor the log contains the address",
+  async (reason, addressOf) => {
+    const { exitCode, stdout } = await sendTest(addressOf());
+    expect([exitCode, stdout]).toEqual([1, expect.stringContaining(reason)]);
+    expect(stdout + coordinator.log).not.toMatch(/127\.0\.0\.1|example\.org|p@ss|p%40ss/);
+  },
+);
 
 test("channels and messages are kept when the coordinator restarts, and when it is restored from a backup", async () => {
   const read = (from: CoordinatorProcess) =>

@@ -14,7 +14,7 @@ const productCode = sources((path) => /^(src|workers)\//.test(path))
   .join("\n");
 const index = documents.get("docs/README.md") ?? "";
 
-test("the index lists every page, and the binary contains all that are not for developers", () => {
+test("the manual's index lists every page, and the binary contains every page except those for developers", () => {
   const topicsIn = (text: string): string[] => [...text.matchAll(/\]\(([\w-]+)\.md\)/g)].map(([, name = ""]) => name);
   const files = [...documents.keys()].flatMap((path) => /^docs\/([a-z-]+)\.md$/.exec(path)?.[1] ?? []);
   expect(topicsIn(index).toSorted()).toEqual(files.toSorted());
@@ -27,12 +27,12 @@ test("every link in the documentation leads to an existing file and section", ()
   expect([...documents].flatMap(([path, text]) => brokenLinks({ path, text }))).toEqual([]);
 });
 
-test("the check of links reports a missing file and a missing section", () => {
+test("the manual's link check reports a missing file and a missing section", () => {
   const text = "[a](gone.md), [b](concepts.md#gone), [c](concepts.md#what-runs), [d](https://example.org)";
   expect(brokenLinks({ path: "docs/a.md", text })).toEqual(["docs/a.md: gone.md", "docs/a.md: concepts.md#gone"]);
 });
 
-test("hints and help texts name topics that the binary contains, and no files of the manual", () => {
+test("hints and help texts refer only to help topics that the binary contains, never to files in docs/", () => {
   expect(productCode.match(/(?<!\/)docs\/[\w-]+\.md/g)).toBeNull();
   const named = [...productCode.matchAll(/davit help ([a-z][a-z-]*)/g)].map(([, topic = ""]) => topic);
   expect(named).toContain("topics");
@@ -50,7 +50,7 @@ test("every message that the troubleshooting page quotes is in davit's code", ()
   expect(messages.filter((message) => !isPrinted(message))).toEqual([]);
 });
 
-test("the tutorial has no block that its lab test would neither run nor compare", () => {
+test("the tutorial's lab test runs or compares every code block of the tutorial", () => {
   expect(readSteps(documents.get("docs/tutorial.md") ?? "").length).toBeGreaterThan(10);
   expect(() => readSteps("# Start\n```bash\ndavit ps\n```\n")).toThrow('a block in "Start"');
 });

@@ -90,7 +90,7 @@ function titlesOf({ received }: Scene): readonly string[] {
   return received.map(({ title }) => title.replace("davit on manager: ", ""));
 }
 
-test("a failover that heals within a minute causes no message", () => {
+test("no notification is sent for a failover that completes within a minute", () => {
   const scene = start(1);
   scene.host.powerOff();
   scene.cluster.run(45_000);
@@ -112,7 +112,7 @@ test("a lost node with more than 30 tasks causes one message that lists the wait
   expect(scene.received[1]?.problems).toHaveLength(6);
 });
 
-test("a node that goes off and on every three minutes causes three messages in an hour", () => {
+test("a node that goes off and on every three minutes causes three notifications in an hour", () => {
   const scene = start(1);
   for (let round = 0; round < 10; round++) {
     scene.host.powerOff();
@@ -123,7 +123,7 @@ test("a node that goes off and on every three minutes causes three messages in a
   expect(titlesOf(scene)).toEqual(["", "Resolved: ", "Flapping: "].map((prefix) => `${prefix}node n1 is lost`));
 });
 
-test("a drained node that is switched off causes no message", () => {
+test("a drained node that is switched off causes no notification", () => {
   const scene = start(0);
   void scene.cluster.machine.command(updateNode({ ref: "n1", patch: { availability: "drain" } }));
   scene.cluster.run(3 * MINUTE_MS);
@@ -132,7 +132,7 @@ test("a drained node that is switched off causes no message", () => {
   expect(titlesOf(scene)).toEqual([]);
 });
 
-test("a message that waits for its channel is delivered once, although the coordinator loses power before and after", () => {
+test("a notification for a channel that is down is delivered exactly once, even if the coordinator loses power before and after the delivery", () => {
   const scene = start(1);
   const { cluster, host, channel } = scene;
   const cutPower = (): void => {

@@ -37,7 +37,7 @@ export function describeMemberStore(name: string, newPlace: () => Place, settle:
   ];
 
   describe(`the writes that the ${name} store records`, () => {
-    test("a store records writes only while it has the pair's row, and gives each the next position", async () => {
+    test("a store records writes for the standby only while it has the record of a coordinator pair, and numbers the writes consecutively", async () => {
       const { primary, writes } = await openPrimary();
       await settle(primary.putPairRecord(ROW));
       await settle(primary.putSetting(1, "a", "b"));
@@ -52,7 +52,7 @@ export function describeMemberStore(name: string, newPlace: () => Place, settle:
       ]);
     });
 
-    test("a rejected commit is not recorded and takes no position", async () => {
+    test("a rejected commit is not recorded for the standby and does not advance the database's write position", async () => {
       const { primary, writes } = await openPrimary();
       await settle(primary.putPairRecord(ROW));
       const preconditions = [{ kind: "registryLogin", id: "a", index: 7 } as const];
@@ -61,7 +61,7 @@ export function describeMemberStore(name: string, newPlace: () => Place, settle:
       expect((await settle(primary.head())).position).toBe(1);
     });
 
-    test("adopted epochs are recorded without a text, so that the standby gets a copy", async () => {
+    test("when a store adds another coordinator's epochs, it records the write without its content, so the standby needs a full database copy", async () => {
       const { primary, writes } = await openPrimary();
       await settle(primary.putPairRecord(ROW));
       const epochs = [1, 4].map((epoch) => ({ epoch, nonce: `other${epoch}` }));
@@ -73,7 +73,7 @@ export function describeMemberStore(name: string, newPlace: () => Place, settle:
   });
 
   describe(`a standby with the ${name} store`, () => {
-    test("after a copy and the writes since, a reopened standby has all that the primary has", async () => {
+    test("a reopened standby has all of the primary's data after it received a database dump and the later writes", async () => {
       const { primary, writes } = await openPrimary();
       await settle(primary.putPairRecord(ROW));
       const place = newPlace();
@@ -95,7 +95,7 @@ export function describeMemberStore(name: string, newPlace: () => Place, settle:
       expect(await contentOf(await settle(place.open()))).toEqual(await contentOf(primary));
     });
 
-    test("the small files survive a copy and a restart, and are not part of the copy", async () => {
+    test("a standby's own small files survive a database copy from the primary and a restart, and the primary's small files are not copied", async () => {
       const { primary } = await openPrimary();
       await settle(primary.writeFile("votes.json", "[1]"));
       const place = newPlace();

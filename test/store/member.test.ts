@@ -39,7 +39,7 @@ async function openPair() {
   return { primaryDir, standbyDir, primary, standby, writes };
 }
 
-test("the disk test fails after the open database was deleted", async () => {
+test("the store's disk check fails after the open database file was deleted", async () => {
   const { primaryDir, primary } = await openPair();
   await primary.testDisk();
   rmSync(join(primaryDir, "davit.db"));
@@ -52,7 +52,7 @@ function execute(dataDir: string, sql: string): void {
   database.close();
 }
 
-test("a standby that restarts in between trims its history exactly as the primary does", async () => {
+test("a standby that restarts between writes trims its event history exactly as the primary does", async () => {
   const { primary, standby, standbyDir, writes } = await openPair();
   const event = { type: "a.b", subject: { kind: "service", id: "s", name: "s" }, message: "m" };
   const commit = (count: number): Promise<unknown> =>
@@ -75,7 +75,7 @@ test("if one of several replayed writes fails, the standby keeps none of them", 
   expect(await standby.head()).toEqual(before);
 });
 
-test("a damaged copy, or one from a newer davit, leaves the standby's database as it was", async () => {
+test("a standby keeps its database unchanged when the copy that it receives is damaged or comes from a newer davit", async () => {
   const { primary, primaryDir, standby, standbyDir } = await openPair();
   const before = await standby.head();
   await expect(standby.replaceWithDump((await primary.dump()).serialized.slice(0, 20_000), false)).rejects.toThrow(
@@ -89,7 +89,7 @@ test("a damaged copy, or one from a newer davit, leaves the standby's database a
   expect(readdirSync(standbyDir).filter((name) => name.includes("copy"))).toEqual([]);
 });
 
-test("a member that was overruled keeps its database and key in a folder from which they can be opened", async () => {
+test("when a standby's diverged database is replaced, the old database and key are saved in a folder and can still be opened", async () => {
   const { primary, standby, standbyDir } = await openPair();
   writeFileSync(join(standbyDir, "secret.key"), "key");
   await standby.commit(commitOf(1, [put("only here")]));
@@ -100,7 +100,7 @@ test("a member that was overruled keeps its database and key in a folder from wh
   expect([...(await (await open(folder)).load()).state.registryLogin.keys()]).toEqual(["only here"]);
 });
 
-test("a member's database keeps its older schema until the member migrates it, and then needs a copy", async () => {
+test("a standby's database keeps its older schema until it is explicitly migrated, and the migration can be replicated only by a full copy", async () => {
   const { standby, standbyDir } = await openPair();
   await standby.close();
   // Undoing a migration in the middle stands in for one that a later release adds.
@@ -125,7 +125,7 @@ test("a standby's database that was copied without its write-ahead log is reject
   await expect(open(copyDir)).rejects.toThrow("davit.db-wal is missing");
 });
 
-test("a member's database is converted for an older davit only after the standby is removed", async () => {
+test("a primary's or standby's database can be converted for an older davit only after the standby is removed", async () => {
   const { primary, primaryDir } = await openPair();
   await primary.close();
   await expect(downgradeStore(primaryDir, 14)).rejects.toMatchObject({
@@ -138,7 +138,7 @@ test("a member's database is converted for an older davit only after the standby
   await expect(downgradeStore(primaryDir, 14)).resolves.toBeUndefined();
 });
 
-test("a forced takeover skips a term, and is refused on a machine that is not one of the members", async () => {
+test("a forced takeover raises the election term by two, and is refused on a machine that is neither primary nor standby", async () => {
   const { standby } = await openPair();
   await expect(forceTakeover(await open(newDir()))).rejects.toMatchObject({ code: "not_found" });
   await expect(forceTakeover(standby)).rejects.toThrow("member.json is missing or does not match");

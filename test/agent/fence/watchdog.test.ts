@@ -74,7 +74,7 @@ test("the watchdog freezes and kills the tasks whose deadline is past, missing o
   await vi.waitFor(() => expect(overdue[0]?.state()).toBe("0"), WAIT);
 });
 
-test("before the host sleeps, tasks are killed despite their deadline, and with cgroup v1 their processes leave the frozen cgroup", async () => {
+test("before the host sleeps, the watchdog kills tasks even if their deadline has not passed, and with cgroup v1 moves their processes out of the frozen cgroup", async () => {
   writeDeadlines(`db ${FUTURE_MS}\n`);
   const { child, state } = startTask("db", "freezer.state");
   await Promise.all([once(runScript("sleep"), "exit"), once(child, "exit")]);
@@ -85,7 +85,7 @@ test("before the host sleeps, tasks are killed despite their deadline, and with 
   expect(existsSync(join(folder, WATCHDOG_FILES.sleeping))).toBe(false);
 });
 
-test("both of Docker's cgroup drivers get the same parent, and an engine without cgroups is refused", () => {
+test("a task gets the same parent cgroup with both of Docker's cgroup drivers, and a Docker engine without cgroups is refused", () => {
   expect(cgroupParentFor("a1", "systemd")).toBe("system-davit_a1.slice");
   expect(cgroupParentFor("a1", "cgroupfs")).toBe("/system.slice/system-davit_a1.slice");
   expect(() => cgroupParentFor("a1", "none")).toThrow("needs Docker's cgroup driver systemd or cgroupfs");

@@ -99,11 +99,11 @@ describe("connection tracking", () => {
     return counts;
   }
 
-  test("the closed connections of a busy client count as open until the last one has expired, because Docker would delete them", async () => {
+  test("a busy client's closed connections count as open until the last one expires, because Docker would otherwise delete their conntrack entries", async () => {
     expect(await countsOf(closed(51), closed(1, { state: "CLOSE" }), [], closed(1))).toEqual([51, 1, 0, 0]);
   });
 
-  test("closed connections do not count as open if each client had few, or if they went to the container's own address", async () => {
+  test("closed connections do not count as open if each client had only a few, or if the connections went directly to the container's address", async () => {
     const fewEach = [...closed(50), ...closed(50, { client: "192.0.2.8" })];
     expect(await countsOf(fewEach, closed(500, { to: "10.210.1.10" }))).toEqual([0, 0]);
   });

@@ -365,7 +365,7 @@ describe("cleanup of tracked connections", () => {
     ]);
   });
 
-  test("the firewall drops the answer to a connection attempt while it deletes the attempt, and no longer, even if the deletion fails", async () => {
+  test("the firewall drops replies to a connection attempt only while deleting the attempt's conntrack entry, and stops dropping them even if the deletion fails", async () => {
     await part.apply(viewWith("10.210.1.10", "10.210.2.10"));
     await settle();
     flows = attempt(5_000);

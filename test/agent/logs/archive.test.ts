@@ -41,7 +41,7 @@ test("a long log is saved completely", async () => {
   expect(readdirSync(node.directory)).toHaveLength(1);
 });
 
-test("of a log that exceeds the node's space, the last lines are kept, with a notice", async () => {
+test("when a log exceeds the node's space for logs, the agent keeps the last lines and adds a notice", async () => {
   const node = new NodeLogs();
   await node.configure({ maxAgeMs: DAY_MS, maxBytes: 100_000 });
   await expect(node.remove(node.add(logOf("web"), noise(9_000)))).rejects.toThrow("only its last lines were saved");
@@ -69,7 +69,7 @@ test("logs are deleted after seven days, and files of an interrupted save after 
   await until(() => readdirSync(node.directory).length === 0);
 });
 
-test("when space is short, the service that uses the most loses its oldest logs", async () => {
+test("when the log archive is short of space, the service that uses the most space loses its oldest logs", async () => {
   const node = new NodeLogs();
   await node.remove(node.add(logOf("quiet"), noise(2)));
   for (const attempt of [1, 2, 3]) await node.remove(node.add(logOf("loud", attempt), noise(900)));
@@ -89,7 +89,7 @@ test("when space is short, the service that uses the most loses its oldest logs"
 test.each([
   { maxAgeMs: 0, maxBytes: 1e9 },
   { maxAgeMs: DAY_MS, maxBytes: 0 },
-])("the limits %j delete all logs and turn saving off", async (retention) => {
+])("the log limits %j delete all saved logs and turn off log saving", async (retention) => {
   const node = new NodeLogs();
   await node.remove(node.add(logOf("web", 1), noise(1)));
   await node.configure(retention);
@@ -97,13 +97,13 @@ test.each([
   expect(readdirSync(node.directory)).toEqual([]);
 });
 
-test("the output of davit run is not saved", async () => {
+test("the agent does not save the output of `davit run` in its log archive", async () => {
   const node = new NodeLogs();
   await node.remove(node.add(logOf("web"), noise(1), { "davit.one-off": "1" }));
   expect(await keysOf(node)).toEqual([]);
 });
 
-test("a search ignores colour codes, in containers and in the archive", async () => {
+test("a log search ignores colour codes, both in container logs and in archived logs", async () => {
   const node = new NodeLogs();
   const line = "\u001b[1;31mERROR\u001b[0m red";
   await node.remove(node.add(logOf("web", 1), [[1, line]]));
@@ -111,7 +111,7 @@ test("a search ignores colour codes, in containers and in the archive", async ()
   expect(await search(node, { grep: "^ERROR red$" })).toEqual([line, line]);
 });
 
-test("a damaged file causes a warning, and the other logs are still searched", async () => {
+test("a damaged log archive file causes a warning, and the other logs are still searched", async () => {
   const node = new NodeLogs();
   await node.remove(node.add(logOf("db"), noise(1)));
   truncateSync(join(node.directory, readdirSync(node.directory)[0] ?? ""), 15);
@@ -119,7 +119,7 @@ test("a damaged file causes a warning, and the other logs are still searched", a
   expect(await search(node)).toEqual([expect.stringMatching(/^cannot read the log of db, attempt 1: /), "still here"]);
 });
 
-test("a pattern that takes too long is stopped, and the agent's timers run meanwhile", async () => {
+test("a log search with a pattern that takes too long is stopped, and does not block the agent's timers", async () => {
   const node = new NodeLogs();
   const lines = Array.from({ length: 900 }, (_, index): TimedText => [index, "a".repeat(200)]);
   await node.remove(node.add(logOf("web"), lines));

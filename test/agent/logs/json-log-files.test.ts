@@ -40,6 +40,6 @@ test("rotated files are read in order, parts of long lines are joined, and damag
   ]);
 });
 
-test("if the file cannot be opened, the log is read through Docker's API", async () => {
+test("if a container's log file cannot be opened, the agent reads the log through Docker's API", async () => {
   expect(await read({})).toEqual(["00.000000000Z stdout from the API"]);
 });

@@ -32,7 +32,7 @@ test("the log of every container is saved while the container still exists", asy
   expect(world.engine.containersById.size).toBe(0);
 });
 
-test("a save that hangs delays no restart, and the container is removed after 15 seconds", async () => {
+test("when saving a container's log hangs, the task still restarts without delay, and the old container is removed after 15 seconds", async () => {
   let signal: AbortSignal | undefined;
   const world = await startWith((_container, _assignment, given) => ((signal ??= given), new Promise(() => undefined)));
   await crash(world);
@@ -52,7 +52,7 @@ test("a container is removed even if its log cannot be saved", async () => {
   expect(world.engine.containersById.size).toBe(0);
 });
 
-test("saving is tried three times while Docker does not respond", async () => {
+test("the agent tries three times to save a container's log while Docker does not respond", async () => {
   let tries = 0;
   const world = await startWith(() => ((tries += 1), Promise.reject(new EngineError("unreachable", "no answer"))));
   await world.assign();

@@ -34,7 +34,7 @@ function startDriver(passMs: number, outcome: "works" | "fails") {
   return { clock, stages, seen, input };
 }
 
-test("a fast host checks its network every 30 seconds", async () => {
+test("on a fast host, the agent checks the network every 30 seconds", async () => {
   const { clock, seen } = startDriver(100, "works");
   await clock.advance(HOUR_MS);
   expect(seen.passes).toBe(120);
@@ -53,7 +53,7 @@ test.each([
   },
 );
 
-test("a change of the network is applied at once during the pause after a slow check", async () => {
+test("the agent applies a network change immediately, even during the pause that follows a slow periodic check", async () => {
   const { clock, stages, seen, input } = startDriver(8_000, "works");
   await clock.advance(9_000);
   input.view = viewWith("second");
@@ -62,7 +62,7 @@ test("a change of the network is applied at once during the pause after a slow c
   expect(seen.passes).toBe(2);
 });
 
-test("new routes that give the same view are acknowledged without a pass, and do not postpone the periodic check", async () => {
+test("the agent acknowledges new routes that change nothing on its node without reapplying the network, and does not postpone the periodic check", async () => {
   const { clock, stages, seen, input } = startDriver(100, "works");
   await clock.advance(20_000);
   Object.assign(input, { view: viewWith("first"), version: { epoch: 1, generation: 2 } });
@@ -73,7 +73,7 @@ test("new routes that give the same view are acknowledged without a pass, and do
   expect(seen.passes).toBe(2);
 });
 
-test("an unchanged view is applied again at once if the host may have changed", async () => {
+test("the agent immediately applies an unchanged network configuration again if the host's network may have changed", async () => {
   const { clock, stages, seen } = startDriver(100, "works");
   await clock.advance(1_000);
   stages.recheck();
@@ -81,7 +81,7 @@ test("an unchanged view is applied again at once if the host may have changed", 
   expect(seen.passes).toBe(2);
 });
 
-test("a view is applied if only the port of the agent's listener for an idle service has changed", async () => {
+test("the agent reapplies its network configuration even if only the port of its wake-up listener for an idle service has changed", async () => {
   const { clock, stages, seen, input } = startDriver(100, "works");
   for (const port of [40_000, 40_001]) {
     await clock.advance(1_000);

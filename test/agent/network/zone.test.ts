@@ -54,7 +54,7 @@ describe("name lookups", () => {
     for (const name of ["web", "shop_web", "web.shop"]) expect(addresses(inShop, name)).toEqual(["10.210.224.1"]);
   });
 
-  test("for a host, an alias in another stack does not take a service's full or qualified name", () => {
+  test("when a host queries a service's full or qualified name, it gets that service, even if another stack uses the name as an alias", () => {
     const networks = [{ network: "other_default", aliases: ["shop_web", "web.shop", "cache"] }];
     const services = [serviceRoutes("other", "x", { address: "10.210.224.9", networks }), shopWeb];
     const mixed = new Zone({ mesh: meshOf(3), services, node: { nodeId: "n1" } as never }, (items) => items);

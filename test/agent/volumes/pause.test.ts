@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { LocalNode, localTransports } from "./local-node.ts";
 
-test("a copy fails with the likely causes if a container runs again before the end of its pause", async () => {
+test("copying a volume fails and names the likely causes if a paused container resumes too early", async () => {
   const host = new LocalNode("n1");
   onTestFinished(() => host.remove());
   const request = { volumes: ["data"], containerIds: [], timer: "unused" };

@@ -185,7 +185,7 @@ test("on a real disk, moving a volume's data folder preserves the folder's ident
   expect(readdirSync(join(root, "other"))).toEqual([]);
 });
 
-test("a node records when a task has stopped using a volume, but does not change the time of a second copy", async () => {
+test("a node records the time when a task stops using a volume, but leaves that time unchanged on a volume replica", async () => {
   let nowMs = 1_000;
   const node = new VolumeNode("n1", { nowMs: () => nowMs });
   const usedAtMs = async (): Promise<number | undefined> => {

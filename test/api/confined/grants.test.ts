@@ -87,7 +87,7 @@ const INSUFFICIENT: readonly Case[] = [
 ];
 
 describe("grants", () => {
-  test("each setting that reaches beyond the stack is refused until its grant is added", async () => {
+  test("a stack-confined token cannot deploy a setting that reaches beyond its stack until an admin allows that setting", async () => {
     const serving = await setUp();
     const { ci, client } = serving;
     for (const [needed, keys, topLevel] of NEEDED) {
@@ -101,7 +101,7 @@ describe("grants", () => {
     }
   });
 
-  test("an ordinary stack needs no grant from its deployment to its removal", async () => {
+  test("an ordinary stack can be deployed, operated and removed without any grant of extra permissions", async () => {
     const { ci, backend } = await setUp();
     const keys = {
       volumes: ["data:/data", "/anonymous"],
@@ -131,7 +131,7 @@ describe("grants", () => {
     expect(await ci("GET /v1/volumes")).toEqual([]);
   });
 
-  test("one refusal lists all settings, and the audit log records it", async () => {
+  test("when a deploy with a confined token is refused, one error lists all settings that are not granted, and the audit log records the refusal", async () => {
     const { ci, client } = await setUp();
     const text = await forbidden(deploy(ci, stack({ privileged: true, ports: ["9000:80"], ...route("ci.test") })));
     expect(text).toContain("3 settings of ci are not granted");
@@ -139,7 +139,7 @@ describe("grants", () => {
     expect((await client("GET /v1/audit")).at(-1)).toMatchObject({ outcome: "refused", action: "confinement" });
   });
 
-  test("a grant allows nothing but what it names, also in a dry run", async () => {
+  test("a permission given to a confined stack allows only what the permission names, even in a dry run", async () => {
     const serving = await setUp();
     for (const [granted, keys, topLevel] of INSUFFICIENT) {
       await grant(serving, "ci", granted);
@@ -148,7 +148,7 @@ describe("grants", () => {
     }
   });
 
-  test("a pattern covers previews with their host names, and a refusal names the real stack", async () => {
+  test("a token and permissions for a pattern of stack names cover matching preview stacks and their host names, and a refusal names the actual stack", async () => {
     const serving = await setUp();
     const { ci } = await confinedTo(serving, "shop-pr*");
     await grant(serving, "shop-pr*", "host=shop-pr*.test");
@@ -203,7 +203,7 @@ describe("creating confined tokens", () => {
     expect((await refusal(client("POST /v1/tokens", { body: { name: "x", ...request } }))).message).toContain(message);
   });
 
-  test("its signed scopes differ from those that earlier releases expect for its record, so they refuse it", async () => {
+  test("a token that is confined to a stack has an additional signed scope, so that earlier releases refuse the token", async () => {
     const serving = await serve();
     for (const role of ["deployer", "viewer"] as const) {
       const { scope } = await serving.verifier.verify((await confinedTo(serving, "ci", role)).token);

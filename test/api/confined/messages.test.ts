@@ -15,7 +15,7 @@ describe("what errors and warnings tell a confined token", () => {
     for (const [id, status] of nodeStatus) nodeStatus.set(id, { ...status, listeners });
   }
 
-  test("a missing grant is refused in the same words, whether or not the thing exists", async () => {
+  test("a request that lacks a permission is refused with the same message, whether or not the requested resource exists", async () => {
     const serving = await setUp();
     listenOn22(serving);
     await grant(serving, "ci", "host=ci.test");
@@ -35,7 +35,7 @@ describe("what errors and warnings tell a confined token", () => {
     }
   });
 
-  test("the plan and the events repeat the token's own words, even if they are names in another stack", async () => {
+  test("a confined token's own input appears unmasked in deploy plans and events, even if it matches a name in another stack", async () => {
     const { ci } = await setUp();
     await deploy(ci, stack());
     const { steps } = await deploy(ci, stack({ working_dir: "/srv/shop_data" }));
@@ -43,7 +43,7 @@ describe("what errors and warnings tell a confined token", () => {
     expect(JSON.stringify(await Array.fromAsync(ci.events({ past: true })))).toContain("/srv/shop_data");
   });
 
-  test("the conflict of a granted port does not name the node's program", async () => {
+  test("when a granted port is already in use on a node, the error for a confined token does not name the program that uses the port", async () => {
     const serving = await setUp();
     listenOn22(serving);
     await grant(serving, "ci", "port=22");
@@ -52,7 +52,7 @@ describe("what errors and warnings tell a confined token", () => {
     expect((await refusal(deploy(serving.client, spec))).message).toContain("sshd");
   });
 
-  test("a suggestion names neither a node's address nor another's object", async () => {
+  test("a did-you-mean suggestion for a stack-confined token reveals neither a node's address nor an object outside the stack", async () => {
     const serving = await setUp();
     const { ci, client } = serving;
     const spec = stack({ deploy: { placement: { constraints: ["node.ip == 10.0.0.99"] } } });
@@ -65,7 +65,7 @@ describe("what errors and warnings tell a confined token", () => {
     }
   });
 
-  test("the error of a node does not name its address", async () => {
+  test("an error from a node does not reveal the node's address to a stack-confined token", async () => {
     const { ci, backend } = await setUp();
     await deploy(ci, WITH_DATA);
     backend.run(10_000);
@@ -78,7 +78,7 @@ describe("what errors and warnings tell a confined token", () => {
     expect(JSON.stringify(await Array.fromAsync(ci.events({ past: true })))).not.toContain(host);
   });
 
-  test("a network that is kept does not name the stack that uses it, also after that was removed", async () => {
+  test("when a network is kept because another stack uses it, a stack-confined token does not see that stack's name, even after the stack was removed", async () => {
     const { ci, client } = await setUp();
     await deploy(ci, stack({ networks: ["n"] }, { networks: { n: {} } }));
     await deploy(client, stack({ networks: ["n"] }, { networks: { n: { name: "ci_n", external: true } } }, "blog"));
@@ -90,7 +90,7 @@ describe("what errors and warnings tell a confined token", () => {
     }
   });
 
-  test("a name that is taken is repeated, with the advice to change it and without a grant", async () => {
+  test("when a name is taken outside a confined token's stack, the error advises choosing another name instead of asking for a grant", async () => {
     const { ci, client } = await setUp();
     const spec = stack({ volumes: ["a_d:/d"] }, { volumes: { a_d: {} } });
     await deploy(client, stack({ volumes: ["d:/d"] }, { volumes: { d: {} } }, "ci_a"));
@@ -103,7 +103,7 @@ describe("what errors and warnings tell a confined token", () => {
     expect(await forbidden(deploy(ci, stack(route("shop.example.com"))))).toContain("choose another host name");
   });
 
-  test("hints send the token's owner to an admin, and not to a command that would be refused", async () => {
+  test("error hints tell the user of a stack-confined token to ask an admin, instead of suggesting a command that would be refused", async () => {
     const { ci } = await setUp();
     await deploy(ci, WITH_DATA);
     for (const act of [
@@ -117,7 +117,7 @@ describe("what errors and warnings tell a confined token", () => {
     expect((await refusal(deploy(ci, secret("ci_none")))).hint).toContain("ask an admin");
   });
 
-  test("an admin is not advised to use a secret that a confined token controls", async () => {
+  test("the hint for an admin's refused deploy says when a confined token controls the secret, instead of advising the admin to use that secret", async () => {
     const { ci, client } = await setUp();
     const secrets = [{ name: "ci_a_key", data: btoa("x") }];
     await deploy(ci, { ...secret("ci_a_key"), secrets });

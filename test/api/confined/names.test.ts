@@ -9,7 +9,7 @@ import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA, X } from "./set-up.ts";
 
 describe("names", () => {
-  test("a stack cannot take the names of a stack whose name starts with its own", async () => {
+  test("a confined token cannot create a service or volume whose full name falls under another stack, such as ci_a_b under ci_a", async () => {
     const { ci, client } = await setUp();
     await deploy(client, stack({}, {}, "ci_a"));
     await forbidden(deploy(ci, stack({ volumes: ["a_b:/d"] }, { volumes: { a_b: {} } })));
@@ -17,7 +17,7 @@ describe("names", () => {
     await deploy(ci, stack({}, { services: { b_a: { image: "web:v1" } } }));
   });
 
-  test("a stack cannot take the data that a removed volume of another stack has left", async () => {
+  test("a stack-confined token cannot take over the data left by a removed volume of another stack", async () => {
     const { ci, client, backend } = await setUp();
     await deploy(client, stack({ volumes: ["b:/d"] }, { volumes: { b: {} } }, "ci_a"));
     backend.run(10_000);
@@ -27,7 +27,7 @@ describe("names", () => {
     expect(await forbidden(deploy(ci, stack({ volumes: ["a_b:/d"] }, { volumes: { a_b: {} } })))).toContain("ci_a_b");
   });
 
-  test("a volume cannot use the backups that a removed stack may have made under its name", async () => {
+  test("a confined token cannot use backups that a removed stack may have made under the same volume name", async () => {
     const serving = await setUp();
     const { ci, backend } = serving;
     backend.volumeSnapshots = async () => [];
@@ -55,7 +55,7 @@ describe("names", () => {
     await deploy(ci, withBackups("/c"));
   });
 
-  test("a volume cannot take over the driver options that a removed one has left on a node", async () => {
+  test("a confined token cannot deploy a volume if a removed volume of the same name has left driver options on a node", async () => {
     const { ci, client, backend } = await setUp();
     const plain = stack(MOUNTS_D, { volumes: { d: {} } });
     const onNode = stack(MOUNTS_D, { volumes: { d: { driver_opts: { type: "none", o: "bind", device: "/srv" } } } });
@@ -67,7 +67,7 @@ describe("names", () => {
     expect(await forbidden(deploy(ci, plain))).toContain("driver settings are still on a node");
   });
 
-  test("a granted range of ports does not cover another stack's port in host mode, unless the stack had it first", async () => {
+  test("a stack that is allowed a port range cannot use a host-mode port of another stack in that range, unless it used the port first", async () => {
     const serving = await setUp();
     const { ci, client } = serving;
     const onPort = (published: number, name = "ci"): StackSpec =>
@@ -80,7 +80,7 @@ describe("names", () => {
     await ci("POST /v1/services/{ref}/restart", X);
   });
 
-  test("a grant with a * takes no name from another stack's wildcard, and a deployed route stays allowed", async () => {
+  test("a wildcard host grant does not allow a name that another stack's wildcard route covers, but an already deployed route stays allowed", async () => {
     const serving = await setUp();
     const { ci, client } = serving;
     const routeAt = (host: string, name = "ci"): StackSpec => stack(route(host, { tls: "internal" }), {}, name);
@@ -93,7 +93,7 @@ describe("names", () => {
     await forbidden(deploy(ci, stack(route("*.ci.test", { tls: "internal", path: "/new" }))));
   });
 
-  test("an event does not name the service that preempted a task, also after that was removed", async () => {
+  test("events shown to a stack-confined token hide the name of another stack's service that preempted a task, even after that service was removed", async () => {
     const { ci, backend } = await setUp();
     const subject = { kind: "stack", id: "ci", name: "ci" };
     const events = [{ type: "task.stopped", subject, message: "preempted by gone_vip.1 of priority 9" }];
@@ -116,7 +116,7 @@ describe("names", () => {
     expect(text).not.toContain("shop");
   });
 
-  test("the refusals of a restored volume and of a backup password's short name say what to do", async () => {
+  test("a confined token is told what to do when its deploy is refused because of a restored volume or a backup password without the stack's prefix", async () => {
     const serving = await setUp();
     const { ci, backend } = serving;
     await grant(serving, "ci", "backup=/b");
@@ -140,7 +140,7 @@ describe("names", () => {
     expect(new Set(text.match(/GET \/\w+/g))).toEqual(new Set(["GET /ours"]));
   });
 
-  test("the note about a node that sends no access log hides the node's address", async () => {
+  test("when a node sends no access log, the note that a confined token sees omits the node's address", async () => {
     const serving = await setUp();
     const { ci, backend, url, token } = serving;
     await grant(serving, "ci", "host=ci.test");
@@ -156,7 +156,7 @@ describe("names", () => {
     expect(new Set(text.match(/davit@[^:]+/g))).toEqual(new Set(["davit@(hidden)"]));
   });
 
-  test("a volume or network cannot be put into another stack or into none", async () => {
+  test("a confined token cannot deploy a volume or network that belongs to another stack or to no stack", async () => {
     const { ci } = await setUp();
     const [{ stack: _stack, ...volume } = expect.fail("no volume")] = WITH_DATA.volumes;
     await forbidden(deploy(ci, { ...WITH_DATA, volumes: [volume] }));
@@ -164,7 +164,7 @@ describe("names", () => {
     expect((await refusal(deploy(ci, foreign))).code).toBe("invalid_input");
   });
 
-  test("a stack cannot use an image that was pushed for another stack", async () => {
+  test("a stack-confined token cannot use an image that was pushed for another stack", async () => {
     const { ci, backend } = await setUp();
     const blob = { digest: `sha256:${"0".repeat(64)}`, sizeBytes: 1 };
     const [ours, theirs] = ["ci", "shop"].map((name) => {

@@ -7,7 +7,7 @@ import { forbidden, grant, setUp, stack, WITH_DATA, X } from "./set-up.ts";
 describe("a stack that an admin has made privileged", () => {
   const PRIVILEGED = stack({ privileged: true, volumes: ["data:/data"] }, { volumes: { data: {} } });
 
-  test("a confined token cannot run, change or open it, but can stop and remove it", async () => {
+  test("a stack-confined token cannot run, change or exec into a privileged service, but can stop and remove the service", async () => {
     const { ci, client, backend } = await setUp();
     await deploy(client, PRIVILEGED);
     backend.run(10_000);
@@ -31,7 +31,7 @@ describe("a stack that an admin has made privileged", () => {
     await deploy(ci, WITH_DATA);
   });
 
-  test("a confined token cannot copy its files, connect to it, run a copy of it or reach its volume", async () => {
+  test("a stack-confined token cannot copy a privileged service's files, connect to the service, run a copy of it or access its volume", async () => {
     const { client, backend, url, token } = await setUp();
     await deploy(client, PRIVILEGED);
     backend.run(10_000);
@@ -54,7 +54,7 @@ describe("a stack that an admin has made privileged", () => {
     }
   });
 
-  test("each refusal says that the service must be removed, and a refused export is no failed export", async () => {
+  test("a confined token that acts on a privileged service is told to remove the service, and a refused volume export is not logged as failed", async () => {
     const { ci, client, backend } = await setUp();
     await deploy(client, PRIVILEGED);
     backend.run(10_000);
@@ -65,7 +65,7 @@ describe("a stack that an admin has made privileged", () => {
     expect(await Array.fromAsync(ci.events({ past: true, type: "volume.export_failed" }))).toEqual([]);
   });
 
-  test("a refusal lists each setting and each remedy once", async () => {
+  test("when a stack-confined token is refused access to a privileged stack, the error lists each setting and each remedy once", async () => {
     const { ci, client } = await setUp();
     await deploy(client, stack({ privileged: true, ports: ["9000:80"] }));
     const text = await forbidden(ci("POST /v1/services/{ref}/update", { ...X, body: { command: ["sh"] } }));
@@ -73,7 +73,7 @@ describe("a stack that an admin has made privileged", () => {
     expect(text.match(/deploy without this/g)).toHaveLength(1);
   });
 
-  test("a service that a deployment removes gets no warning about rollbacks", async () => {
+  test("a deploy gives no rollback warning for a service that it removes", async () => {
     const { ci, client } = await setUp();
     await deploy(
       client,
@@ -82,7 +82,7 @@ describe("a stack that an admin has made privileged", () => {
     expect((await deploy(ci, stack())).warnings.join()).not.toContain("cannot return");
   });
 
-  test("a confined token cannot roll back to its privileged version", async () => {
+  test("a confined token cannot roll a stack or service back to a privileged version", async () => {
     const { ci, client, backend } = await setUp();
     for (const spec of [PRIVILEGED, WITH_DATA]) {
       await deploy(client, spec);
@@ -93,7 +93,7 @@ describe("a stack that an admin has made privileged", () => {
     await forbidden(ci("POST /v1/services/{ref}/rollback", { ...X, body: { to: 1 } }));
   });
 
-  test("a failed update does not return to a version whose grant was removed", async () => {
+  test("a failed update is not rolled back to a version that needs a permission that the stack no longer has", async () => {
     const serving = await setUp();
     const { ci, client, backend } = serving;
     await grant(serving, "ci", "secret=shared");

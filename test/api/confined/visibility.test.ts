@@ -64,20 +64,20 @@ describe("what a confined token sees", () => {
     expect([backend.revision(), errors]).toEqual([revision, []]);
   });
 
-  test("no endpoint for admins is open to confined tokens, and neither is one without a rule", () => {
+  test("a token that is confined to a stack can call neither an admin endpoint nor an endpoint without an access rule", () => {
     const open = [...ENDPOINTS.values()].filter(({ route }) => confinedRefusalOf(route) === undefined);
     expect(open.filter(({ access }) => access === "admin")).toEqual([]);
     expect(confinedRefusalOf("GET /v1/new")).toContain("whole cluster");
   });
 
-  test("a closed endpoint refuses with its reason, and the audit log records that", async () => {
+  test("an endpoint that confined tokens may not use refuses them with a reason, and the audit log records the refusal", async () => {
     const { ci, client } = await setUp();
     expect(await forbidden(ci("GET /v1/registries"))).toContain("confined to the stack ci, but this request is about");
     expect(await forbidden(ci("GET /v1/usage/history", { node: "n1" }))).toContain("usage of all stacks");
     expect((await client("GET /v1/audit")).at(-1)).toMatchObject({ action: "listRegistries", outcome: "refused" });
   });
 
-  test("past and new events are only those of the stack, also after it was removed", async () => {
+  test("a confined token receives only its own stack's past and new events, even after the stack is removed", async () => {
     const { ci, client, backend } = await setUp();
     const live = collect(ci.events({ since: 0 }));
     await deploy(ci, WITH_DATA);
@@ -91,7 +91,7 @@ describe("what a confined token sees", () => {
     expect(past.map(({ type }) => type)).toEqual(expect.arrayContaining(["service.created", "volume.created"]));
   });
 
-  test("a watch shows only the stack", async () => {
+  test("the watch stream shows a confined token only its own stack", async () => {
     const { ci, url, token } = await setUp();
     await deploy(ci, WITH_DATA);
     const response = await fetch(`${url}/v1/watch`, { headers: { authorization: `Bearer ${token}` } });
@@ -104,7 +104,7 @@ describe("what a confined token sees", () => {
     expect(text).not.toContain("shop");
   });
 
-  test("the logs that nodes keep of another stack are not found", async () => {
+  test("a stack-confined token cannot find the logs that nodes keep for another stack", async () => {
     const { backend, url, token } = await setUp();
     const node = new NodeLogs();
     backend.nodeLogs.set("n1", node);
@@ -118,7 +118,7 @@ describe("what a confined token sees", () => {
     expect(await read("/v1/services/shop_old/logs")).toContain("there is no service");
   });
 
-  test("an error does not name the service of another stack that has a port", async () => {
+  test("an error shown to a stack-confined token does not name the service of another stack that already uses a port", async () => {
     const serving = await setUp();
     await grant(serving, "ci", "port=8000");
     const { message } = await refusal(deploy(serving.ci, stack({ ports: ["8000:80"] })));
@@ -148,7 +148,7 @@ describe("nodes and removed grants", () => {
     expect((await ci("GET /v1/nodes/{ref}", { ref: "n1" })).hostKeyFingerprint).toBe("");
   });
 
-  test("the usage lists the nodes with their size, but without what they use", async () => {
+  test("a confined token sees each node's capacity, but not the node's resource usage", async () => {
     const { ci, backend } = await setUp();
     const node = { id: "id", name: "n1", cpus: 2, memoryTotalBytes: 9 };
     const usage = await backend.usage.currentUsage();
@@ -157,7 +157,7 @@ describe("nodes and removed grants", () => {
     expect((await ci("GET /v1/usage")).nodes).toEqual([node]);
   });
 
-  test("an external volume is no longer visible without its grant, but the events about the grant are", async () => {
+  test("when the grant for an external volume is revoked, a confined token no longer sees the volume, but still sees the events about the grant", async () => {
     const serving = await setUp();
     const { ci } = serving;
     await grant(serving, "ci", "volume=legacy", "volume=shop_data");
@@ -170,7 +170,7 @@ describe("nodes and removed grants", () => {
     expect((await Array.fromAsync(ci.events({ past: true }))).at(-1)?.message).toContain("volume=shop_data");
   });
 
-  test("without the grant for its repository, a volume can be exported, but its backups cannot be used", async () => {
+  test("a confined token without a grant for a volume's backup repository can export the volume, but cannot list or restore its backups", async () => {
     const serving = await setUp();
     const { ci, backend } = serving;
     const data = { ref: "ci_data" };
@@ -191,7 +191,7 @@ describe("nodes and removed grants", () => {
       await forbidden(ci("POST /v1/volumes/{ref}/backup", { ...data, body }));
   });
 
-  test("no registry is asked with the cluster's login about an image without a grant", async () => {
+  test("an image check uses the cluster's registry login only if the stack has a grant for that image", async () => {
     const serving = await setUp();
     const { ci, client, backend } = serving;
     const image = "10.0.0.1:5000/web:v1";
@@ -204,7 +204,7 @@ describe("nodes and removed grants", () => {
     expect(await ci("GET /v1/image-checks")).toMatchObject([{ state: "current" }]);
   });
 
-  test("an image cannot be pushed for a pattern, and the hint names one stack", async () => {
+  test("a token for a pattern of stack names cannot push an image for the pattern itself, and the hint suggests a single stack", async () => {
     const { ci } = await confinedTo(await serve(), "pr*");
     for (const body of [{ digests: [], stack: "pr*" }, { digests: [] }])
       expect((await refusal(ci("POST /v1/image-uploads", { body }))).hint).toContain("one stack, such as pr1");

@@ -92,14 +92,14 @@ test("when a jump host is down, the error identifies it as a jump host and sugge
   );
 });
 
-test("the error for a jump host's new key does not advise removing the node", async () => {
+test("the error for a jump host's changed SSH key does not advise removing the node", async () => {
   const jump = [{ ...hopOf(await startHost()), hostKey: OLD_KEY }];
   const message = await links.openControlStream(nodeAt("n3", "127.0.0.1", 1, { jump })).then(() => "", String);
   expect(message).toContain("davit node update n3 --host-key");
   expect(message).not.toContain("node rm");
 });
 
-test("the new key of a jump host is accepted by its fingerprint too", async () => {
+test("a user can also accept a jump host's new key by giving its fingerprint", async () => {
   const [host, bastion] = [await startHost(), await startHost()];
   const jump = [{ ...bastion.target, hostKey: OLD_KEY }];
   const node = nodeAt("n2", host.target.host, host.target.port, { hostKey: host.hostKey, jump });

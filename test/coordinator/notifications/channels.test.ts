@@ -44,7 +44,7 @@ async function requestOf(kind: NotificationChannelKind, path = "/hook"): Promise
 }
 
 describe("requests", () => {
-  test("line breaks and control characters in a name or a reason become spaces", () => {
+  test("line breaks and control characters in a name or a reason become spaces in a notification", () => {
     expect(MESSAGE.text.split("\n")).toEqual([
       "service wéb X-Actions: view does not run",
       "Since: 2026-03-01 02:14 UTC",
@@ -53,7 +53,7 @@ describe("requests", () => {
     ]);
   });
 
-  test("the library of Standard Webhooks accepts a webhook, and refuses it once its body is changed", async () => {
+  test("the Standard Webhooks library accepts davit's webhook request, and rejects the request once its body is changed", async () => {
     const { body, headers } = await requestOf("webhook");
     const verifier = new Webhook(SIGNING_SECRET);
     expect(verifier.verify(body, headers)).toMatchObject({
@@ -64,7 +64,7 @@ describe("requests", () => {
     expect(() => verifier.verify(body.replace("error", "other"), headers)).toThrow("signature");
   });
 
-  test("ntfy gets the text as the body, an encoded title, and the credentials of the address", async () => {
+  test("an ntfy notification has the text as its body, an encoded title, and the credentials from the channel's URL", async () => {
     const { url, requests } = startReceiver();
     await send("ntfy", `${url.replace("//", "//ann:a%2Fb@")}/ops`);
     const { path, headers, body } = requests[0] ?? expect.fail("there was no request");
@@ -76,7 +76,7 @@ describe("requests", () => {
     });
   });
 
-  test("Slack gets text without angle brackets, and with formatting switched off", async () => {
+  test("a Slack notification escapes angle brackets and has formatting switched off", async () => {
     const { body } = await requestOf("slack");
     expect(JSON.parse(body)).toMatchObject({ mrkdwn: false, unfurl_links: false });
     expect(body).toContain("&lt;!channel&gt; &lt;@U1&gt;");
@@ -84,13 +84,13 @@ describe("requests", () => {
     expect(body).not.toMatch(/[<>]/);
   });
 
-  test("Discord gets one code block that the text cannot end, and may mention nobody", async () => {
+  test("a Discord notification is one code block that the message text cannot close, and has mentions disabled", async () => {
     const payload = JSON.parse((await requestOf("discord")).body) as { readonly content: string };
     expect(payload).toMatchObject({ allowed_mentions: { parse: [] } });
     expect(payload.content).toMatch(/^```\n[^`]+\n```$/);
   });
 
-  test("Telegram gets the chat of the address, and the whole text as a preformatted block", async () => {
+  test("a Telegram notification goes to the chat named in the channel's URL, with the whole text as a preformatted block", async () => {
     const { body } = await requestOf("telegram", "/bot1:abc/sendMessage?chat_id=-100&message_thread_id=7");
     const text = `davit on manager: ${MESSAGE.text}`;
     expect(JSON.parse(body)).toMatchObject({
@@ -101,7 +101,7 @@ describe("requests", () => {
     });
   });
 
-  test("a ping is a GET request for the address", async () => {
+  test("a ping notification is sent as a GET request to the channel's URL", async () => {
     expect(await requestOf("ping", "/push/abc?status=up")).toMatchObject({
       method: "GET",
       path: "/push/abc?status=up",
@@ -115,12 +115,15 @@ describe("failures", () => {
     ["Discord's field", () => Response.json({ retry_after: 1.5 }, { status: 429 }), 1_500],
     ["Telegram's field", () => Response.json({ parameters: { retry_after: 7 } }, { status: 429 }), 7_000],
     ["an invalid header", () => new Response("", { status: 429, headers: { "retry-after": "soon" } }), undefined],
-  ])("the time to wait after the status 429 is read from %s", async (_name, respond, retryAfterMs) => {
-    const receiver = Object.assign(startReceiver(), { respond });
-    expect(await send("discord", receiver.url)).toMatchObject({ retryAfterMs });
-  });
+  ])(
+    "after a notification channel answers 429, the retry delay is read from %s",
+    async (_name, respond, retryAfterMs) => {
+      const receiver = Object.assign(startReceiver(), { respond });
+      expect(await send("discord", receiver.url)).toMatchObject({ retryAfterMs });
+    },
+  );
 
-  test("a redirect is a failure and is not followed", async () => {
+  test("when a notification channel answers with a redirect, the delivery fails and the redirect is not followed", async () => {
     const receiver = startReceiver();
     receiver.respond = () => Response.redirect(`${receiver.url}/elsewhere`, 307);
     expect((await send("webhook", receiver.url))?.reason).toContain("follows no redirects");
@@ -139,24 +142,24 @@ describe("failures", () => {
     },
   );
 
-  test("Discord's empty response is a delivery", async () => {
+  test("a notification counts as delivered when Discord sends an empty response", async () => {
     const receiver = Object.assign(startReceiver(), { respond: () => new Response(null, { status: 204 }) });
     expect(await send("discord", receiver.url)).toBeUndefined();
   });
 
-  test("Telegram's status 400 is explained as a wrong chat", async () => {
+  test("when Telegram answers with status 400, the error says that the chat is wrong", async () => {
     const receiver = Object.assign(startReceiver(), { respond: () => new Response("", { status: 400 }) });
     expect((await send("telegram", `${receiver.url}/bot1:abc/sendMessage?chat_id=1`))?.reason).toContain(
       "check chat_id",
     );
   });
 
-  test("the status 410 ends the attempts for a message", async () => {
+  test("a notification is not retried after the channel answers with status 410", async () => {
     const receiver = Object.assign(startReceiver(), { respond: () => new Response("", { status: 410 }) });
     expect(await send("webhook", receiver.url)).toMatchObject({ isPermanent: true });
   });
 
-  test("a wrong scheme and a closed port are explained without the address", async () => {
+  test("a notification error explains a wrong URL scheme or a closed port without revealing the channel's URL", async () => {
     const { url, stop } = startReceiver();
     expect((await send("slack", `${url.replace("http", "https")}/hidden`))?.reason).toMatch(/^[^/]+check the scheme/);
     await stop();

@@ -101,7 +101,7 @@ class Notifier {
 }
 
 describe("problems and their end", () => {
-  test("a problem of less than a minute causes no message, even if the clock is set forward meanwhile", async () => {
+  test("a problem that lasts less than a minute causes no notification, even if the clock is set forward meanwhile", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(30, nodeDown("n2"));
     notifier.clock.stepWall(HOUR * 1_000);
@@ -110,7 +110,7 @@ describe("problems and their end", () => {
     expect(notifier.titles()).toEqual([]);
   });
 
-  test("a lasting problem is reported with reason and remedy within 80 s, again after a day, and at its end", async () => {
+  test("for a lasting problem, davit sends a notification with reason and remedy within 80 s, another after a day, and one when the problem ends", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(80, serviceDown("web"));
     expect(notifier.delivered[0]?.message?.text).toBe(
@@ -123,7 +123,7 @@ describe("problems and their end", () => {
     );
   });
 
-  test("a failed job is reported within 20 s, and its further failures are not", async () => {
+  test("a failed job causes a notification within 20 s, and its further failures cause none", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(20, jobFailed("dump"));
     expect(notifier.titles()).toEqual(["job dump failed in run 1"]);
@@ -131,7 +131,7 @@ describe("problems and their end", () => {
     expect(notifier.titles()).toHaveLength(1);
   });
 
-  test("the end of a problem repeats the words of its report, and says when it began and ended", async () => {
+  test("the notification that a problem is resolved repeats the original summary, and says when the problem began and ended", async () => {
     const notifier = new Notifier("ntfy");
     for (let run = 1; run <= 5; run++) await notifier.run(MINUTE, jobFailed("dump", run));
     await notifier.run(2 * MINUTE);
@@ -140,7 +140,7 @@ describe("problems and their end", () => {
     );
   });
 
-  test("passwords in a reason's URLs and connection strings are masked, also in the list for programs", async () => {
+  test("a notification masks passwords in URLs and connection strings, both in its text and in its machine-readable data", async () => {
     const notifier = new Notifier("ntfy");
     const reason =
       "postgres://app:hun@ter2@db redis://:hunter2@cache PGPASSWORD=hunter2 password='a hunter2' https://host:443/x";
@@ -151,7 +151,7 @@ describe("problems and their end", () => {
     expect(JSON.stringify(notifier.delivered)).not.toContain("ter2");
   });
 
-  test("the maintenance page is reported only after an hour", async () => {
+  test("a notification about a service's maintenance page is sent only after an hour", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(59 * MINUTE, inMaintenance("web"));
     expect(notifier.titles()).toEqual([]);
@@ -159,7 +159,7 @@ describe("problems and their end", () => {
     expect(notifier.titles()).toHaveLength(1);
   });
 
-  test("a warning that becomes an error is reported once more, and a changed reason is not", async () => {
+  test("a problem causes another notification when it changes from a warning to an error, but not when only its reason changes", async () => {
     const notifier = new Notifier("ntfy");
     const warning = { severity: "warning", summary: "lacks a task" } as const;
     for (const reason of ["one", "two", "three"]) {
@@ -169,7 +169,7 @@ describe("problems and their end", () => {
     expect(notifier.titles()).toEqual(["service web lacks a task", "service web does not run"]);
   });
 
-  test("services that fail one after another cause at most one message a minute, and each is named", async () => {
+  test("services that fail one after another cause at most one notification a minute, and every failed service is named", async () => {
     const notifier = new Notifier("ntfy");
     const problems = Array.from({ length: 30 }, (_, index) => serviceDown(`web${index}`));
     for (let count = 1; count <= 30; count++) await notifier.run(6, ...problems.slice(0, count));
@@ -179,7 +179,7 @@ describe("problems and their end", () => {
     expect(problems.filter(({ subject }) => !texts.includes(`service ${subject.name} `))).toEqual([]);
   });
 
-  test("a message about many long problems stays below the size limits, and counts what it leaves out", async () => {
+  test("a notification about many long problems stays below the size limits, and says how many problems it omits", async () => {
     const notifier = new Notifier("ntfy");
     const long = { summary: "ü".repeat(300), reason: "😀".repeat(2_000), remedy: "日".repeat(2_000) };
     const services = Array.from({ length: 400 }, (_, index) =>
@@ -195,7 +195,7 @@ describe("problems and their end", () => {
 });
 
 describe("problems that a node causes", () => {
-  test("services that recover one by one while their node stays lost cause no further message", async () => {
+  test("no further notification is sent when services recover one by one while their node stays lost", async () => {
     const notifier = new Notifier("ntfy");
     const services = Array.from({ length: 30 }, (_, index) => serviceDown(`web${index}`, BY_N2));
     for (let count = 30; count >= 0; count--)
@@ -203,7 +203,7 @@ describe("problems that a node causes", () => {
     expect(notifier.titles()).toEqual(["node n2 is lost"]);
   });
 
-  test("a service that stays broken after its node is back is reported by itself", async () => {
+  test("a service that stays broken after its node is back gets a notification of its own", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(5 * MINUTE, nodeDown("n2"), serviceDown("db", BY_N2));
     await notifier.run(5 * MINUTE, serviceDown("db"));
@@ -226,7 +226,7 @@ describe("problems that a node causes", () => {
     expect(notifier.titles()).toHaveLength(1);
   });
 
-  test("a service that needs less than a minute after its node's short outage is not reported", async () => {
+  test("no notification is sent for a service that recovers within a minute after its node's short outage", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(50, nodeDown("n2"), serviceDown("db", BY_N2));
     await notifier.run(50, serviceDown("db"));
@@ -241,7 +241,7 @@ describe("problems that a node causes", () => {
     expect(notifier.titles()).toEqual(["node n2 has a full disk", "service db does not run"]);
   });
 
-  test("a problem of a node is not resolved when the node goes down or is drained", async () => {
+  test("davit does not announce a node's problem as resolved when the node goes down or is drained", async () => {
     const notifier = new Notifier("ntfy");
     const id = notifier.model.node("n2");
     await notifier.run(5 * MINUTE, diskLow(id));
@@ -252,7 +252,7 @@ describe("problems that a node causes", () => {
     expect(notifier.delivered.map(({ message }) => message?.kind)).toEqual(["problem", "problem"]);
   });
 
-  test("a node that was confirmed dead is not reported, but a service that waits for it is", async () => {
+  test("no notification is sent for a node that was confirmed dead, but one is sent for a service that waits for that node", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(5 * MINUTE, nodeDown("n2", "confirmed dead"), serviceDown("db", BY_N2));
     expect(notifier.titles()).toEqual(["service db does not run"]);
@@ -260,7 +260,7 @@ describe("problems that a node causes", () => {
 });
 
 describe("flapping", () => {
-  test("a problem that comes and goes for an hour is reported three times, and its end once it has settled", async () => {
+  test("a problem that comes and goes for an hour causes three notifications, and is announced as resolved only once it stays away", async () => {
     const notifier = new Notifier("ntfy");
     for (let round = 0; round < 10; round++) {
       await notifier.run(3 * MINUTE, serviceDown("web"));
@@ -278,16 +278,19 @@ describe("flapping", () => {
     ["a node's mesh fails because another node dies", meshDown("n1"), [nodeDown("n2", "confirmed dead")], 0],
     ["a node is lost", nodeDown("n1"), [], 1],
     ["a node's mesh fails while all nodes are up", meshDown("n1"), [], 1],
-  ])("only a node's own faults count as flapping (ten times for 10 s: %s)", async (_, problem, afterwards, count) => {
-    const notifier = new Notifier("ntfy");
-    for (let round = 0; round < 10; round++) {
-      await notifier.run(10, problem);
-      await notifier.run(50, ...afterwards);
-    }
-    expect(notifier.titles()).toHaveLength(count);
-  });
+  ])(
+    "notifications count only a node's own faults as flapping (ten faults of 10 s each: %s)",
+    async (_, problem, afterwards, count) => {
+      const notifier = new Notifier("ntfy");
+      for (let round = 0; round < 10; round++) {
+        await notifier.run(10, problem);
+        await notifier.run(50, ...afterwards);
+      }
+      expect(notifier.titles()).toHaveLength(count);
+    },
+  );
 
-  test("a problem that never lasts a minute but keeps returning is reported once, and again when it stays", async () => {
+  test("a recurring problem that never lasts a minute causes one notification, and another one when the problem becomes permanent", async () => {
     const notifier = new Notifier("ntfy");
     for (let round = 0; round < 30; round++) {
       await notifier.run(30, serviceDown("web"));
@@ -299,7 +302,7 @@ describe("flapping", () => {
     expect(notifier.titles().slice(1)).toEqual(["service web does not run"]);
   });
 
-  test("whatever the rhythm, a problem causes at most three messages in any hour, and the last one is true", async () => {
+  test("however often a problem comes and goes, it causes at most three notifications per hour, and the last one reflects the final state", async () => {
     const seconds = fc.oneof(fc.integer({ min: 5, max: 200 }), fc.integer({ min: 200, max: 2_400 }));
     const property = fc.asyncProperty(
       fc.array(fc.tuple(seconds, seconds), { maxLength: 12 }),
@@ -322,7 +325,7 @@ describe("flapping", () => {
 });
 
 describe("channels that fail", () => {
-  test("a failing channel is reported through the others, and later gets its messages in order", async () => {
+  test("a failing notification channel is reported through the other channels, and receives its own messages in order once it recovers", async () => {
     const notifier = new Notifier("ntfy", "slack");
     notifier.failureOf = ({ channel }) => (channel === "slack" ? { reason: "status 500" } : undefined);
     await notifier.run(5 * MINUTE, jobFailed("dump"));
@@ -336,7 +339,7 @@ describe("channels that fail", () => {
     expect(notifier.titles("ntfy")).toEqual([failed, failing, resolved, `Resolved: ${failing}`]);
   });
 
-  test("a delayed message about a problem that still exists keeps its severity, and a webhook is never changed", async () => {
+  test("a delayed notification keeps its severity if the problem still exists, and a delayed webhook message is sent unchanged", async () => {
     const notifier = new Notifier("ntfy", "webhook");
     notifier.failureOf = ({ atS }) => (atS < 5 * MINUTE ? { reason: "status 500" } : undefined);
     await notifier.run(15 * MINUTE, jobFailed("dump"));
@@ -347,7 +350,7 @@ describe("channels that fail", () => {
     expect(notifier.titles("webhook")[0]).toBe("job dump failed in run 1");
   });
 
-  test("a message is tried for a day with the same ID, and then given up", async () => {
+  test("davit retries a notification for a day with the same message ID, and then gives up", async () => {
     const notifier = new Notifier("ntfy");
     notifier.failureOf = () => ({ reason: "status 500" });
     await notifier.run(MINUTE, jobFailed("dump"));
@@ -358,7 +361,7 @@ describe("channels that fail", () => {
     expect(notifier.controller.messages().at(-1)?.deliveries).toMatchObject([{ state: "failed", error: "status 500" }]);
   });
 
-  test("a channel that asks davit to wait gets no request before that time", async () => {
+  test("when a notification channel asks davit to wait, davit sends the channel no request until the wait is over", async () => {
     const notifier = new Notifier("ntfy");
     notifier.failureOf = () =>
       notifier.attempts.length === 0 ? { reason: "status 429", retryAfterMs: 600_000 } : undefined;
@@ -377,7 +380,7 @@ describe("channels that fail", () => {
     expect(notifier.titles()).toEqual(["Delayed: service web does not run"]);
   });
 
-  test("a message that some recipients got is not repeated, and does not make the channel a problem at once", async () => {
+  test("a notification that only some recipients received is not sent again, and the channel is not immediately reported as failing", async () => {
     const notifier = new Notifier("email");
     notifier.failureOf = () => ({ reason: "recipient 2 is refused", isPartial: true });
     await notifier.run(10 * MINUTE, jobFailed("dump"));
@@ -387,7 +390,7 @@ describe("channels that fail", () => {
     expect(notifier.controller.channels()[0]?.state).not.toBe("failing");
   });
 
-  test("a recipient who is always refused makes the channel a problem, but does not delay the others", async () => {
+  test("an email recipient that is always refused causes a problem report for the channel, but does not delay messages to other recipients", async () => {
     const notifier = new Notifier("email");
     notifier.failureOf = () => ({ reason: "recipient 2 is refused", isPartial: true });
     for (let count = 0; count < 10; count++) await notifier.run(MINUTE, jobFailed(`dump${count}`));
@@ -396,7 +399,7 @@ describe("channels that fail", () => {
     ]);
   });
 
-  test("many tests of a channel do not push a report out of the history", async () => {
+  test("many test messages to a channel do not push a problem's notification out of the message history", async () => {
     const notifier = new Notifier("ntfy");
     await notifier.run(MINUTE, jobFailed("dump"));
     const [channel = expect.fail("no channel")] = clusterOf(notifier.model.state).notificationChannels ?? [];
@@ -404,7 +407,7 @@ describe("channels that fail", () => {
     expect(notifier.controller.messages().map(({ kind }) => kind)).toEqual(["test", "problem"]);
   });
 
-  test("a channel that is down for long keeps only the 50 newest messages", async () => {
+  test("for a notification channel that is down for a long time, only the 50 newest messages are kept", async () => {
     const notifier = new Notifier("ntfy");
     notifier.failureOf = () => ({ reason: "status 500" });
     for (let count = 0; count < 60; count++) await notifier.run(MINUTE, jobFailed(`dump${count}`));
@@ -412,7 +415,7 @@ describe("channels that fail", () => {
     expect(notifier.controller.messages()[0]?.title).toContain("dump59");
   });
 
-  test("a removed channel gets no further attempts", async () => {
+  test("davit stops retrying notifications to a channel that was removed", async () => {
     const notifier = new Notifier("ntfy", "slack");
     notifier.failureOf = ({ channel }) => (channel === "slack" ? { reason: "status 500" } : undefined);
     await notifier.run(20, jobFailed("dump"));
@@ -425,7 +428,7 @@ describe("channels that fail", () => {
 });
 
 describe("failures of the coordinator", () => {
-  test("after a crash, a waiting message is delivered, and the end of its problem is reported", async () => {
+  test("after a coordinator crash, a pending notification is delivered, and another notification follows when its problem ends", async () => {
     const notifier = new Notifier("ntfy");
     notifier.failureOf = () => ({ reason: "status 500" });
     await notifier.run(20, jobFailed("dump"));
@@ -448,7 +451,7 @@ describe("failures of the coordinator", () => {
     },
   );
 
-  test("if only the notifications cannot be saved, that is reported once and stops the pings, until a save succeeds", async () => {
+  test("when only the notification state cannot be saved, davit reports the failure once and sends no pings until a save succeeds", async () => {
     const notifier = new Notifier("ntfy", "ping");
     notifier.store = "full";
     await notifier.run(10 * MINUTE);
@@ -475,7 +478,7 @@ describe("failures of the coordinator", () => {
     ],
     ["the control loop hangs", { scheduler: { ...WORKING, state: "running" } }],
     ["commits fail", { canCommit: false }],
-  ])("pings stop while %s, and continue afterwards", async (_name, fault) => {
+  ])("notification pings stop while %s, and resume afterwards", async (_name, fault) => {
     const notifier = new Notifier("ping");
     await notifier.run(10);
     Object.assign(notifier, fault);

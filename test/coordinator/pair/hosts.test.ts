@@ -42,7 +42,7 @@ async function otherMember(handle: MemberHandler): Promise<MemberDialer> {
   };
 }
 
-test("messages between the members arrive whole and in order, and each side learns of the end", async () => {
+test("messages between primary and standby arrive whole and in order, and closing the stream notifies the other side", async () => {
   type Message = { readonly error: string };
   const closed = Promise.withResolvers<string>();
   const dial = await otherMember((_request, duplex) => {
@@ -98,14 +98,14 @@ describe("forwarding", () => {
     };
   }
 
-  test("only requests on the owner's socket of the standby reach the owner's listener of the primary", async () => {
+  test("the standby forwards a request to the primary with the cluster owner's rights only if the request arrived on the owner's Unix socket", async () => {
     const { asOwner, overTcp, socketPath } = await startStandby();
     expect(await (await asOwner("/", { method: "PUT", body: randomBytes(5_000_000) })).text()).toBe("owner 5000000");
     expect(await (await overTcp("/")).text()).toBe("loopback 0");
     expect(statSync(socketPath).mode & 0o777).toBe(0o600);
   });
 
-  test("without a primary the standby answers 503, and tells only the owner why", async () => {
+  test("without a primary, the standby answers 503 and gives the reason only to the cluster's owner", async () => {
     const { asOwner, overTcp, primary } = await startStandby();
     primary.isHeard = false;
     expect(await (await asOwner("/v1/standby")).json()).toEqual(VIEW);
@@ -117,7 +117,7 @@ describe("forwarding", () => {
     expect([refused.status, (await refused.text()).includes("n1")]).toEqual([503, false]);
   });
 
-  test("a request that waits for a primary that has fallen silent ends, and forwarding resumes when it is back", async () => {
+  test("a forwarded request ends when the primary stops responding, and the standby forwards requests again when the primary is back", async () => {
     const { asOwner, primary, clock, hanging } = await startStandby();
     const outcome = asOwner("/hang", { method: "POST" }).then(
       () => "answered",
@@ -151,7 +151,7 @@ describe("layers", () => {
     return { ownFolder, otherFolder, other, layer, send: (...blobs: ImageBlob[]) => sender.send(dial, blobs) };
   }
 
-  test("the standby gets each layer once, also from two copies at a time, and continues an interrupted one", async () => {
+  test("the standby coordinator receives each image layer once, even from two concurrent transfers, and an interrupted transfer is resumed", async () => {
     const { ownFolder, otherFolder, other, layer, send } = await twoStores();
     const [large, begun, gone] = [layer(3_000_000), layer(600_000), layer(10)];
     rmSync(join(ownFolder, gone.hex));
@@ -162,7 +162,7 @@ describe("layers", () => {
     expect(sizes).toEqual([3_000_000, 600_000, undefined]);
   });
 
-  test("a copy fails with the standby's reason if the standby cannot store the layer", async () => {
+  test("copying an image layer to the standby coordinator fails with the standby's error if the standby cannot store the layer", async () => {
     const { otherFolder, layer, send } = await twoStores();
     writeFileSync(otherFolder, "not a folder");
     await expect(send(layer(3_000_000))).rejects.toThrow("cannot store a layer");

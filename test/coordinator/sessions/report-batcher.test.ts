@@ -86,7 +86,7 @@ test("while the coordinator's disk is full, users still see the agents' reports,
   expect(queue.state.taskStatus.size).toBe(0);
 });
 
-test("the reason of a crash is in one event, and in the failure history while the next attempt runs", async () => {
+test("a crash's reason appears in exactly one event, and stays in the task's failure history while the next attempt runs", async () => {
   const state = emptyState();
   const [id, nodeId] = [asId<"task">("t1"), asId<"node">("n1")];
   state.task.set(id, { id, nodeId, serviceId: asId<"service">("s1"), slot: 1 } as never);

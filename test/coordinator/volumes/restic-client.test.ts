@@ -113,14 +113,14 @@ test("a backup that is much smaller than the last one removes no old backup", as
   expect(hasForgotten()).toBe(false);
 });
 
-test("the retention policy does not remove the backups of earlier data", async () => {
+test("the retention policy does not remove backups of a volume's earlier data", async () => {
   await restic.backUp(place, { ...OPTIONS, keepsAllUntilMs: 2_000 });
   expect(hasForgotten()).toBe(false);
   await restic.backUp(place, { ...OPTIONS, keepsAllUntilMs: 1_000 });
   expect(host.sh("cat forgot").trim()).toBe("forget 0b --prune");
 });
 
-test("a backup removes no old one if the volume's disk has gone back to a state from before the last backup", async () => {
+test("a volume backup deletes no older backups if the volume's disk was reverted to a state from before the last backup", async () => {
   const options = { ...OPTIONS, retentionPolicy: {} };
   await restic.backUp(place, options);
   host.sh("cp -a volumes earlier");
@@ -132,7 +132,7 @@ test("a backup removes no old one if the volume's disk has gone back to a state 
   expect(hasForgotten()).toBe(true);
 });
 
-test("an old agent removes no backup while some must be kept, and the backup says so", async () => {
+test("when some backups must be kept, an old agent removes no backups at all, and the result suggests `davit upgrade`", async () => {
   const { warnings } = await restic.backUp(oldPlace, { ...OPTIONS, keepsAllUntilMs: 1_000 });
   expect([hasForgotten(), warnings.join()]).toEqual([false, expect.stringContaining("run davit upgrade")]);
 });
@@ -149,7 +149,7 @@ test("a backup adds a second password to the repository once, and that password 
   ]);
 });
 
-test("a backup removes no old backup if too few files are older than the previous backup", async () => {
+test("a backup removes no old backups if too few of the volume's files are unchanged since the previous backup", async () => {
   host.sh(`touch -d @1000 ${DATA}/top`);
   const options = { ...OPTIONS, previousAtMs: 2_000_000 };
   const outcome = await restic.backUp(place, { ...options, minUnchangedFiles: 2 });
@@ -182,7 +182,7 @@ test("the snapshot of a failed backup is listed as incomplete, and can be restor
   expect([await restored("latest"), await restored("00000002")]).toEqual(["1", "2"]);
 });
 
-test("a failed backup that a repository lock keeps from being marked incomplete is not restored, and gets the mark before old backups are removed", async () => {
+test("if a repository lock prevents marking a failed backup as incomplete, restores skip that backup, and it is marked before old backups are removed", async () => {
   const { snapshot: lastCompleteSnapshotId } = await backUp();
   host.sh(`touch locked; rm forgot; echo 2 > ${DATA}/top`);
   await expect(backUp([{ error: { Err: 5 }, item: "_data/top" }])).rejects.toThrow("could not be marked");
@@ -424,7 +424,7 @@ test("creating a backup repository on another node overwrites the leftovers of a
   await expect(store("third")).rejects.toThrow("holds backups, but its file 'config' is missing");
 });
 
-test("a new backup repository is refused in a folder that is deleted with the node", async () => {
+test("a new backup repository is refused in a folder that `davit node rm` would delete", async () => {
   const repository = { kind: "directory", path: "/srv/../var/lib/davit/backups" } as const;
   await expect(restic.createRepository({ ...place, repository }, [])).rejects.toThrow("davit node rm deletes");
 });

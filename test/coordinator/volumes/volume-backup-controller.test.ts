@@ -210,7 +210,7 @@ test("when neither a volume's previous backup repository nor its new one can be 
   );
 });
 
-test("the coordinator tells a volume restore in which period backups failed, even if davit 0.2.0 recorded the failure", async () => {
+test("the coordinator passes the period in which backups failed to a volume restore, even if davit 0.2.0 recorded the failure", async () => {
   const story = new Scenario([]);
   const { shop, worldOf } = story;
   shop.run(backUpVolume({ ref: "data", repository: "/mnt", worldOf }));
@@ -231,7 +231,7 @@ function volumeAfterMistake(): Scenario {
   return story;
 }
 
-test("a new volume is not backed up to a repository that has backups, until the user agrees", async () => {
+test("a new volume is not backed up to a repository with backups of an earlier volume of the same name, unless the user passes --force", async () => {
   const story = volumeAfterMistake();
   for (let turn = 0; turn < 2; turn++)
     expect(await story.backUp()).toMatch(
@@ -274,7 +274,7 @@ test("backups continue without asking for confirmation in a repository that davi
   expect([await story.backUp(), await story.backUp({ repository: "/moved" })]).toEqual(["", ""]);
 });
 
-test("a volume that starts empty after its data was given up is not backed up over its earlier backups", async () => {
+test("a volume that starts empty after the user gave up its data is not backed up to the repository with its earlier backups", async () => {
   const story = new Scenario([]);
   await story.backUp();
   story.shop.remove(story.shop.dataNode);
@@ -282,7 +282,7 @@ test("a volume that starts empty after its data was given up is not backed up ov
   expect(await story.backUp()).toContain("the volume is new");
 });
 
-test("after `volume forget --node` names a volume's current node, the volume counts as new and is not backed up to its existing repository", async () => {
+test("after `volume forget --node` gives up a volume's data on its current node, the volume counts as new and is not backed up to its existing repository", async () => {
   const story = new Scenario([]);
   await story.backUp();
   story.shop.run(abandonVolumeData({ ref: "data", node: story.shop.dataNode, isConnected: () => true }));
@@ -322,7 +322,7 @@ test.each([
   expect([story.hasAppliedRetention, story.record.lastBackup?.warnings]).toEqual([true, undefined]);
 });
 
-test("old backups are still not removed after a volume that has lost most of its data was backed up to a new repository or without `keep`", async () => {
+test("after a volume has lost most of its data, a backup to a new repository or without `keep` does not re-enable the removal of old backups", async () => {
   const story = new Scenario([]);
   const { volume } = story.shop.world.state;
   keepOnlyLastBackup(story);
@@ -344,7 +344,7 @@ function finishTransfers({ shop }: Scenario): void {
   for (const { id } of shop.world.state.volumeTransfer.values()) shop.run(completeTransfer(id));
 }
 
-test("a restore ends the warning that a volume has lost most of its data, and the earlier backups are still kept", async () => {
+test("a volume restore clears the warning that the volume has lost most of its data, and the earlier backups are still kept", async () => {
   const story = new Scenario([]);
   keepOnlyLastBackup(story);
   for (const bytes of [100, 5]) {
@@ -388,7 +388,7 @@ test.each(Object.keys(CHANGES_OF_DATA))(
   },
 );
 
-test("the retention policy goes on after a move, and for the backups of davit 0.2.0", async () => {
+test("the retention policy still removes old backups after a volume move, and when davit 0.2.0 made the last backup", async () => {
   const story = new Scenario([]);
   const { shop, worldOf } = story;
   keepOnlyLastBackup(story);
@@ -404,20 +404,23 @@ test("the retention policy goes on after a move, and for the backups of davit 0.
 test.each([
   ["ab".repeat(32), ["add password", "backup", "backup"]],
   ["chosen by a user", ["backup", "backup"]],
-])("a repository gets the derived password only if davit 0.2.0 has generated its password (%s)", async (text, done) => {
-  const story = new Scenario([]);
-  const value = createSecretEncrypter(KEY)(PASSWORD_SECRET, Buffer.from(text));
-  story.shop.run((state, context) => ensureDefaultPassword(state, value, context));
-  for (let count = 0; count < 2; count++) await story.backUp();
-  expect(story.done).toEqual(done);
-});
+])(
+  "a backup repository gets the password derived from the cluster's key only if davit 0.2.0 generated the repository's password (%s)",
+  async (text, done) => {
+    const story = new Scenario([]);
+    const value = createSecretEncrypter(KEY)(PASSWORD_SECRET, Buffer.from(text));
+    story.shop.run((state, context) => ensureDefaultPassword(state, value, context));
+    for (let count = 0; count < 2; count++) await story.backUp();
+    expect(story.done).toEqual(done);
+  },
+);
 
 function keepOnlyLastBackup({ shop }: Scenario): void {
   const { volume } = shop.world.state;
   for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: "/mnt", keep: { last: 1 } } });
 }
 
-test("after nearly all files of a volume were rewritten, no old backups are removed until the user agrees, who is not asked again while that goes on", async () => {
+test("after nearly all files of a volume are rewritten, old backups are kept until the user confirms, and continued rewrites need no new confirmation", async () => {
   const story = new Scenario([]);
   keepOnlyLastBackup(story);
   const backUp = async (unchangedFiles: number, options = {}): Promise<unknown> => {
@@ -504,33 +507,36 @@ test.each([
       return shop.run(deployStack({ ...stack, volumes: stack.volumes.map((volume) => ({ ...volume, backup })) }));
     },
   ],
-])("after a restore of the coordinator, keep removes no backup until %s confirms it", async (_, confirm) => {
-  const story = new Scenario([]);
-  const { state } = story.shop.world;
-  keepOnlyLastBackup(story);
-  await story.backUp();
-  const { changes } = blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] });
-  applyChanges(
-    state,
-    changes.filter(({ kind }) => kind === "volumeBackup"),
-  );
-  for (let round = 0; round < 2; round++) {
+])(
+  "after a coordinator restore, the `keep` setting removes no backups until %s confirms the removal",
+  async (_, confirm) => {
+    const story = new Scenario([]);
+    const { state } = story.shop.world;
+    keepOnlyLastBackup(story);
     await story.backUp();
-    expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{}, [expect.stringContaining("was restored")]]);
-  }
-  await confirm(story);
-  await story.backUp();
-  expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{ last: 1 }, undefined]);
-});
+    const { changes } = blockVolumesUntilReported(state, new Map(), { changes: [], notes: [] });
+    applyChanges(
+      state,
+      changes.filter(({ kind }) => kind === "volumeBackup"),
+    );
+    for (let round = 0; round < 2; round++) {
+      await story.backUp();
+      expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{}, [expect.stringContaining("was restored")]]);
+    }
+    await confirm(story);
+    await story.backUp();
+    expect([story.keep, story.record.lastBackup?.warnings]).toEqual([{ last: 1 }, undefined]);
+  },
+);
 
-test("a listing of backups that may not install restic fails on a node without it", async () => {
+test("listing backups fails on a node without restic if the request does not allow installing restic", async () => {
   const story = new Scenario([]);
   await story.backUp();
   await expect(story.list(false)).rejects.toThrow("restic is not installed");
   expect(await story.list(true)).toHaveLength(1);
 });
 
-test("a volume's first backup to a node fails if the backups of another volume are gone from that folder, unless it is forced", async () => {
+test("a volume's first backup to a node's folder fails if another volume's backups have disappeared from that folder, unless the user forces it", async () => {
   const story = new Scenario([]);
   const { shop, worldOf } = story;
   const repository = "n2:/srv/backups";
@@ -557,7 +563,7 @@ test.each([
   expect(story.context.events.at(-1)?.message.includes("both are lost with that node")).toBe(isOnOwnNode);
 });
 
-test("a backup names the nodes whose separate data it does not have", async () => {
+test("a volume backup reports the other nodes that have separate data of the volume, which the backup does not include", async () => {
   const story = new Scenario([]);
   const { shop, context } = story;
   await story.backUp();

@@ -63,7 +63,7 @@ test("a failed deletion of volume data is retried with backoff, and its reason i
   deletions.stop();
 });
 
-test("a pruned old copy is not deleted if its node returns after the current data has been lost", async () => {
+test("a pending deletion of a volume's outdated copy is cancelled if the copy's node returns after the current data has been lost", async () => {
   const shop = new Shop();
   shop.world.lose(shop.dataNode);
   shop.forget(shop.other);

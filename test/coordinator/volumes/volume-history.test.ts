@@ -227,7 +227,7 @@ test.each([undefined, "n2", "n3"])(
   },
 );
 
-test("what has arrived of a first copy is kept if its node is down when the lost data is forgotten", async () => {
+test("the partial data of a volume's first sync is kept if the receiving node is down when `volume forget` gives up the lost data", async () => {
   const cluster = await clusterWithFirstCopy();
   for (const node of ["n1", "n2"]) cluster.setReady(node, false);
   await cluster.run(abandonVolumeData({ ref: "data", node: "n3", isConnected: (id) => id === "n3" }));
@@ -237,7 +237,7 @@ test("what has arrived of a first copy is kept if its node is down when the lost
   expect([unfinishedDataOn(cluster, "n2")[1], cluster.disk("n2").writesOf("data")]).toEqual([["a"], ["b"]]);
 });
 
-test("what has arrived of a first copy becomes replaced data if the volume is deleted on its host", async () => {
+test("if a volume is deleted on its host during the first sync to another node, the partly synced data is kept as a separate volume", async () => {
   const cluster = await clusterWithFirstCopy();
   const pin = cluster.shop.pin ?? expect.fail("no pin");
   cluster.disk("n1").entries.delete("data");
@@ -249,7 +249,7 @@ test("what has arrived of a first copy becomes replaced data if the volume is de
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
 
-test("the advice for a deleted volume does not offer to promote a second copy on a removed node", async () => {
+test("the advice for a deleted volume does not suggest promoting a volume replica that is on a removed node", async () => {
   const cluster = await started(COPY);
   const remedy = (): string | undefined => volumeProblems(cluster.view(), () => 0)[0]?.remedy;
   cluster.disk("n1").entries.delete("data");
@@ -261,7 +261,7 @@ test("the advice for a deleted volume does not offer to promote a second copy on
   expect([cluster.view().copy, cluster.view().oldOn]).toEqual([undefined, ["n2"]]);
 });
 
-test("a move that is cancelled while its source is lost keeps the data that has arrived", async () => {
+test("cancelling a volume move while the source node is lost keeps the data that has already reached the target node", async () => {
   const cluster = await started();
   await loseSourceOfMove(cluster);
   await cluster.move("n1");
@@ -271,7 +271,7 @@ test("a move that is cancelled while its source is lost keeps the data that has 
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
 
-test("a promotion during a move whose source is lost keeps the data that has arrived, and the user can switch to it", async () => {
+test("when a volume move loses its source node, promoting the replica keeps the data already moved, and the user can switch to that data", async () => {
   const cluster = await started(COPY);
   await loseSourceOfMove(cluster);
   await promote(cluster);
@@ -282,7 +282,7 @@ test("a promotion during a move whose source is lost keeps the data that has arr
   expect(await cluster.write("d")).toEqual(["a", "b", "d"]);
 });
 
-test("the data of a move whose source and target are both down is kept when the target returns after the move has ended", async () => {
+test("when a volume move ends while its source and target nodes are both down, the target keeps the copied data after it returns", async () => {
   const cluster = await started();
   const { state } = cluster.shop.world;
   const id = asId<"volume">(cluster.view().id);
@@ -304,24 +304,27 @@ test("the data of a move whose source and target are both down is kept when the 
 test.each([
   ["n1", "n2"],
   ["n2", "n1"],
-])("a new cluster finds the newest data of a volume if it takes over %s and then %s", async (...names) => {
-  const cluster = await started();
-  await cluster.move("n2");
-  await cluster.write("b");
-  const { state } = cluster.shop.world;
-  for (const kind of ["service", "serviceVersion", "rollout", "task", "taskStatus", "volume", "volumePin"] as const)
-    state[kind].clear();
-  const nodes = names.map((name) => state.node.get(name) ?? expect.fail("no node"));
-  state.node.clear();
-  for (const node of nodes) {
-    state.node.set(node.id, node);
-    await cluster.run((current) => ({ ...unchanged(undefined), changes: [awaitVolumesOf(current, node)] }));
-  }
-  cluster.shop.deploy();
-  expect([await cluster.write("c"), cluster.view().oldOn]).toEqual([["a", "b", "c"], ["n1"]]);
-});
+])(
+  "a new cluster finds a volume's newest data when the cluster takes over the host %s and then the host %s",
+  async (...names) => {
+    const cluster = await started();
+    await cluster.move("n2");
+    await cluster.write("b");
+    const { state } = cluster.shop.world;
+    for (const kind of ["service", "serviceVersion", "rollout", "task", "taskStatus", "volume", "volumePin"] as const)
+      state[kind].clear();
+    const nodes = names.map((name) => state.node.get(name) ?? expect.fail("no node"));
+    state.node.clear();
+    for (const node of nodes) {
+      state.node.set(node.id, node);
+      await cluster.run((current) => ({ ...unchanged(undefined), changes: [awaitVolumesOf(current, node)] }));
+    }
+    cluster.shop.deploy();
+    expect([await cluster.write("c"), cluster.view().oldOn]).toEqual([["a", "b", "c"], ["n1"]]);
+  },
+);
 
-test("the backups of davit 0.2.0 continue when the volume gets its first generation, but not after a restore of the coordinator", async () => {
+test("a volume continues the backup series of davit 0.2.0 when davit starts to track its data history, but not after a coordinator restore", async () => {
   const cluster = new HistoryCluster();
   const { state } = cluster.shop.world;
   const id = asId<"volume">(cluster.view().id);
@@ -332,7 +335,7 @@ test("the backups of davit 0.2.0 continue when the volume gets its first generat
   expect(continuesLastBackup(state, id, asId("n1"))).toBe(false);
 });
 
-test("a restored coordinator keeps the data of a move that was in progress, and forgets it when its node is removed with it", async () => {
+test("a restored coordinator keeps the partial data of an interrupted volume move, and drops its record when the node is removed along with that data", async () => {
   const cluster = await started();
   await loseSourceOfMove(cluster);
   await cluster.restore(cluster.backUp());
@@ -345,7 +348,7 @@ test("a restored coordinator keeps the data of a move that was in progress, and 
   expect([...cluster.shop.world.state.volume.values()].map(({ name }) => name)).toEqual(["data"]);
 });
 
-test("a restore ends a move whose source is lost, and keeps the data that has arrived", async () => {
+test("a volume restore ends a move whose source node is lost, and keeps the data that was already moved", async () => {
   const cluster = await started();
   const { state } = cluster.shop.world;
   const id = asId<"volume">(cluster.view().id);
@@ -379,7 +382,7 @@ test.each([
   },
 );
 
-test("a task on a node whose data is an old copy is stopped", async () => {
+test("a task is stopped if its node has only outdated data of the task's volume", async () => {
   const cluster = await started();
   const { task } = cluster.shop.world.state;
   const old = [...task.values()].find(({ desired }) => desired === "running") ?? expect.fail("no task");
@@ -502,7 +505,7 @@ test.each([false, true])(
   },
 );
 
-test("a volume that Docker has created again counts as gone, and its second copy can be promoted", async () => {
+test("when Docker has recreated a volume, the volume's data is reported as missing, and the user can promote the volume's second copy", async () => {
   const cluster = await started(COPY);
   await scale(cluster, 0);
   recreate(cluster, "n1");
@@ -513,7 +516,7 @@ test("a volume that Docker has created again counts as gone, and its second copy
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
 
-test("a volume that a user has created again and filled is used after `volume forget --node`", async () => {
+test("when a user recreates and fills a Docker volume by hand, the service uses that volume after `volume forget --node`", async () => {
   const cluster = await started();
   await scale(cluster, 0);
   recreate(cluster, "n1", ["by hand"]);
@@ -524,7 +527,7 @@ test("a volume that a user has created again and filled is used after `volume fo
   expect(await cluster.write("b")).toEqual(["by hand", "b"]);
 });
 
-test("a second copy that Docker has created again is not promoted", async () => {
+test("a volume replica is not promoted if its Docker volume was deleted and recreated", async () => {
   const cluster = await started(COPY);
   cluster.setReady("n1", false);
   recreate(cluster, "n2");
@@ -532,7 +535,7 @@ test("a second copy that Docker has created again is not promoted", async () => 
   await expect(promote(cluster)).rejects.toThrow("there is no complete copy");
 });
 
-test("a volume without labels stays in use if davit 0.2.0 has replaced its data, or runs a task on a new volume", async () => {
+test("a Docker volume without labels stays in use if davit 0.2.0 replaced its data or started a task on a new volume", async () => {
   const cluster = await started();
   recreate(cluster, "n1", ["under 0.2.0"]);
   await cluster.wait(RENEWAL_TURN_MS);
@@ -579,7 +582,7 @@ test("a restored coordinator finds a volume that its backup does not list, so a 
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
 });
 
-test("a restored coordinator holds a volume back until the unknown node that has the volume's newest data is added again", async () => {
+test("a restored coordinator starts no task on a volume until the unknown node with the volume's newest data is added again", async () => {
   const cluster = await started();
   const backup = cluster.backUp();
   cluster.shop.join("n3");
@@ -642,18 +645,21 @@ test.each([0, 2_500])(
 test.each([
   ["the host is confirmed dead", confirmUnknownHostDead("n3")],
   ["the user names a node for it", abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true })],
-])("a volume that waits for a host unknown to the restored coordinator starts empty when %s", async (_, command) => {
-  const cluster = await deployBeforeHostRejoins();
-  await cluster.wait();
-  await expect(cluster.run(abandonVolumeData({ ref: "data", isConnected: () => true }))).rejects.toThrow(
-    "may be on n3",
-  );
-  await cluster.run(command);
-  expect(await cluster.write("new")).toEqual(["new"]);
-  cluster.shop.join("n3");
-  await cluster.wait();
-  expect(cluster.disk("n3").writesOf("data")).toEqual(["a"]);
-});
+])(
+  "a volume whose data may be on a host that the restored coordinator does not know starts empty when %s",
+  async (_, command) => {
+    const cluster = await deployBeforeHostRejoins();
+    await cluster.wait();
+    await expect(cluster.run(abandonVolumeData({ ref: "data", isConnected: () => true }))).rejects.toThrow(
+      "may be on n3",
+    );
+    await cluster.run(command);
+    expect(await cluster.write("new")).toEqual(["new"]);
+    cluster.shop.join("n3");
+    await cluster.wait();
+    expect(cluster.disk("n3").writesOf("data")).toEqual(["a"]);
+  },
+);
 
 test("after `upgrade --back`, the copy of a volume that davit 0.2.0 selected stays in use, whatever the history files on the nodes say", async () => {
   const cluster = await started();
@@ -695,7 +701,7 @@ test("a coordinator restore cancels pending volume operations, and a volume is n
   });
 });
 
-test("a volume that is deployed again after `volume rm --keep-data` does not start on an old copy", async () => {
+test("a volume that is deployed again after `volume rm --keep-data` does not start with an outdated copy of its data", async () => {
   const cluster = await started();
   await cluster.move("n2");
   await cluster.write("b");
@@ -729,7 +735,7 @@ test("volume data that is pending deletion on one node does not conflict with a 
   expect(cluster.view().hold).toBeUndefined();
 });
 
-test("a volume that starts empty beside the data that `volume rm --keep-data` has left is marked for `volume prune`", async () => {
+test("when a volume starts empty after `volume rm --keep-data`, the data left on the old node is marked for `volume prune`", async () => {
   const cluster = await started();
   expect(cluster.view().isForgotten).toBeUndefined();
   await cluster.run(removeService({ ref: "shop_db" }));
@@ -740,7 +746,7 @@ test("a volume that starts empty beside the data that `volume rm --keep-data` ha
   expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"], isForgotten: true });
 });
 
-test("a volume that is deleted while a restored coordinator waits for another node counts as gone", async () => {
+test("a volume is reported as missing if its data is deleted while a restored coordinator waits for another node", async () => {
   const cluster = await started();
   const backup = { ...cluster.backUp(), volumePin: new Map() };
   cluster.setReady("n2", false);

@@ -312,7 +312,7 @@ describe("loss of the node with a volume's data", () => {
   );
 });
 
-test("the auto_promote of a stack with a confined token does not promote a volume of another stack", async () => {
+test("`auto_promote` in a stack that has a stack-confined token does not promote the second copy of another stack's volume", async () => {
   const story = new Scenario([], { promoteMs: 3_600_000 });
   await story.wait(30_000);
   story.stop();
@@ -347,7 +347,7 @@ test("when a volume replica is promoted, the temporary data of an interrupted sy
   story.stop();
 });
 
-test("a part of a first copy is not deleted if its source is lost during the last attempt", async () => {
+test("the partial data of a volume replica's first sync is kept if the source node is lost during the last attempt", async () => {
   const story = new Scenario();
   const { hosts, shop } = story;
   let attempts = 0;

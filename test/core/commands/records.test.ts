@@ -171,7 +171,7 @@ describe("nodes and volumes", () => {
       withCode("invalid_input"),
     );
   });
-  test("removing a node also deletes its status and unpins the volumes that have no data on that node", () => {
+  test("removing a node also deletes its status, and volumes that have no data on that node are no longer bound to it", () => {
     const model = new WorldModel();
     const id = model.node("n1");
     model.volume("data");

@@ -43,7 +43,7 @@ test("merged logs are sorted by time, and limited to the newest lines of each ta
   );
 });
 
-test("a time in any zone and precision becomes UTC with nanoseconds", () => {
+test("a log timestamp in any time zone and precision is converted to UTC with nanoseconds", () => {
   expect(toLogTime("2026-01-01T02:00:00.123456789+02:00")).toBe("2026-01-01T00:00:00.123456789Z");
   expect(toLogTime("2026-01-01T00:00:00Z")).toBe("2026-01-01T00:00:00.000000000Z");
   expect(toLogTime(5)).toBe("1970-01-01T00:00:00.005000000Z");

@@ -22,9 +22,12 @@ describe("comparing two members' data", () => {
     ["its primary's older data", head(5, "a", 9), false],
     ["another primary of its term", head(5, "b", 11), false],
     ["a lower term", head(4, "a", 99), false],
-  ])("a member accepts only a higher term or its own primary's newer data: %s", (_, sent, isAccepted) => {
-    expect(acceptsData(own, sent)).toBe(isAccepted);
-  });
+  ])(
+    "a coordinator accepts another database only if that database has a higher election term or is newer data from its own primary: %s",
+    (_, sent, isAccepted) => {
+      expect(acceptsData(own, sent)).toBe(isAccepted);
+    },
+  );
 
   test.each([
     ["a higher term", head(6, "b", 3), "replaced"],
@@ -33,9 +36,12 @@ describe("comparing two members' data", () => {
     ["a standby with a later term of this primary", head(6, "a", 3), "behind"],
     ["a standby with the same writes", head(5, "a", 10), undefined],
     ["a lower term with more writes", head(4, "b", 99), undefined],
-  ])("a primary yields only to a member that is not behind it: %s", (_, other, reason) => {
-    expect(stepDownReason(own, other)).toBe(reason);
-  });
+  ])(
+    "a primary coordinator steps down only for a coordinator whose database is not behind its own: %s",
+    (_, other, reason) => {
+      expect(stepDownReason(own, other)).toBe(reason);
+    },
+  );
 });
 
 describe("choosing the witness", () => {
@@ -62,32 +68,32 @@ describe("choosing the witness", () => {
     return step?.kind === "create" ? step.witness : step?.kind;
   };
 
-  test("the first vote goes to a third node that both members reach, or else to the primary's disk", () => {
+  test("the tie-breaking vote initially goes to a third node that both coordinators reach, or otherwise to the primary's disk", () => {
     expect(stepOf("", "abcd", "abd")).toBe("d");
     expect(stepOf("", "abc", "abd")).toBe("a");
   });
 
-  test("the vote leaves the primary's disk as soon as both members reach a third node", () => {
+  test("the tie-breaking vote moves from the primary's disk to a third node as soon as primary and standby both reach that node", () => {
     expect(stepOf("a", "c", "")).toBeUndefined();
     expect(stepOf("a", "c", "c")).toBe("c");
   });
 
-  test("a witness is replaced only when a member has lost it, not after one missed answer", () => {
+  test("the tie-breaking witness node is replaced only when a coordinator has lost contact with it, not after one missed answer", () => {
     expect(stepOf("d", "cd", "c")).toBeUndefined();
     expect(stepOf("d", "cd", "cD")).toBe("c");
   });
 
-  test("without another witness, the vote moves to the primary's disk only when both members have lost the witness", () => {
+  test("when no other node can be the tie-breaking witness, the vote moves to the primary's disk only after both coordinators have lost the current witness", () => {
     expect(stepOf("c", "C", "c")).toBeUndefined();
     expect(stepOf("c", "C", "C")).toBe("a");
   });
 
-  test("the vote returns to the preferred witness, and stays there", () => {
+  test("the tie-breaking vote returns to the preferred witness node and stays there", () => {
     expect(stepOf("c", "cd", "cd", { preferredWitness: node("d") })).toBe("d");
     expect(stepOf("d", "cd", "cd", { preferredWitness: node("d") })).toBeUndefined();
   });
 
-  test("a spent vote is replaced, and the older of two votes is dropped", () => {
+  test("a witness vote that is already used up is replaced by a new vote, and when two votes exist the older one is dropped", () => {
     expect(stepOf("c", "c", "c", {}, true)).toBe("c");
     expect(stepOf("cd", "d", "d")).toBe("dropOld");
   });
@@ -109,7 +115,7 @@ describe("the votes of a witness", () => {
     return { disk, open, create };
   }
 
-  test("of two members that ask at once, the first gets the vote, also after a restart of the witness", async () => {
+  test("when both coordinators ask the witness node for its vote at once, the first gets the vote, even after the witness restarts", async () => {
     const { open, create } = newDisk();
     const [id, box] = [await create(), open()];
     const answers = await Promise.all(["a", "b"].map((member) => box.run({ kind: "take", id, member })));
@@ -117,7 +123,7 @@ describe("the votes of a witness", () => {
     expect(answers.map((vote) => vote?.holder)).toEqual(["a", "a", "a"]);
   });
 
-  test("a witness that cannot write gives no vote", async () => {
+  test("a tie-breaking witness node that cannot write to its disk gives its vote to neither coordinator", async () => {
     const { disk, open, create } = newDisk();
     const id = await create();
     disk.isFull = true;
@@ -125,14 +131,17 @@ describe("the votes of a witness", () => {
     expect(await open().run({ kind: "check", id })).toEqual({ id });
   });
 
-  test.each([undefined, "[{", "{}"])("a witness whose file is lost or damaged refuses its votes (%s)", async (text) => {
-    const { disk, open, create } = newDisk();
-    const id = await create();
-    disk.text = text;
-    expect(await open().run({ kind: "take", id, member: "a" })).toBeUndefined();
-  });
+  test.each([undefined, "[{", "{}"])(
+    "a tie-breaking witness node refuses to vote if its file is lost or damaged (%s)",
+    async (text) => {
+      const { disk, open, create } = newDisk();
+      const id = await create();
+      disk.text = text;
+      expect(await open().run({ kind: "take", id, member: "a" })).toBeUndefined();
+    },
+  );
 
-  test("the file of votes fits into one sector, so that a full disk can overwrite it", async () => {
+  test("the witness's vote file fits into one disk sector, so it can be overwritten on a full disk", async () => {
     const { disk, open, create } = newDisk();
     for (let count = 0; count < 20; count++)
       await open().run({ kind: "take", id: await create(), member: "m".repeat(25) });

@@ -362,7 +362,7 @@ describe("volumes", () => {
     expect(world.plan()).toEqual([]);
   });
 
-  test("the volume of a global service is pinned to each of its nodes", () => {
+  test("the volume of a global service is recorded as having data on each node that runs the service", () => {
     const world = threeNodes();
     world.volume("data");
     world.deploy("agent", { kind: "global" }, template({ volume: "data" }));

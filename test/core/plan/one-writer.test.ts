@@ -110,7 +110,7 @@ describe("placement", () => {
     expect(scene.progress()).toMatchObject({ state: "unplaceable", done: true });
   });
 
-  test("the fencing token rises with each placement, also when a restore sets the revision back, and other tasks have none", () => {
+  test("a leased task's fencing token increases with each placement, even after a restore resets the revision, and other tasks get no token", () => {
     const scene = new Scene(4);
     const token = (name = "db"): string | undefined =>
       taskAssignment(scene.world.state, scene.task(name)).container.env["DAVIT_FENCING_TOKEN"];
@@ -144,7 +144,7 @@ describe("placement", () => {
 describe("a volume whose data is given up", () => {
   const worker = serviceOf("shop", "worker", { replicas: 1, volume: "data" });
 
-  test("no service mounts a forgotten volume until the lease of its old writer has expired", () => {
+  test("after `volume forget`, no service mounts the volume until the lease of the task that last wrote to it has expired", () => {
     const scene = new Scene();
     scene.deploy(writer({}, "data"), worker);
     const lostNode = scene.loseNodeOfWriter();
@@ -159,7 +159,7 @@ describe("a volume whose data is given up", () => {
     expect(scene.task("worker").nodeId).toBe(scene.task().nodeId);
   });
 
-  test("the stop that a volume command orders is committed before any task is placed, even if the lease has long expired", () => {
+  test("after `volume forget`, the order to stop the volume's old writer is committed before any task is placed, even if the writer's lease expired long ago", () => {
     const scene = new Scene();
     scene.deploy(writer({}, "data"), worker);
     scene.loseNodeOfWriter();
@@ -172,7 +172,7 @@ describe("a volume whose data is given up", () => {
     expect([scene.task().nodeId, scene.task("worker").nodeId]).not.toContain(undefined);
   });
 
-  test("a copy is promoted automatically only after the lease of the volume's writer has expired", () => {
+  test("a volume's second copy is promoted automatically only after the lease of the task that writes to the volume has expired", () => {
     const scene = new Scene();
     const { world } = scene;
     scene.deploy(writer({ leaseMs: 600_000 }, "data"));
@@ -202,7 +202,7 @@ describe("a deployment", () => {
     expect(() => new Scene().deploy(writer(more))).toThrow(message);
   });
 
-  test("a deployment of a service with a lease warns only while the coordinator has no standby", () => {
+  test("deploying a service whose tasks stop without a coordinator gives a warning only if the coordinator has no standby", () => {
     const deploy = deployStack(stackOf("shop", [writer(), serviceOf("shop", "web")]));
     const warnings = (hasStandby: boolean): readonly string[] =>
       deploy(new Scene().world.state, { ...commandContext(1), hasStandby }).result.warnings;
@@ -212,7 +212,7 @@ describe("a deployment", () => {
     expect(warnings(true)).toEqual([]);
   });
 
-  test("a change from keep to stop warns that the present tasks have no lease", () => {
+  test("changing `on_lease_lost` from `keep` to `stop` warns that the running tasks have no lease yet", () => {
     const scene = new Scene();
     const warning =
       "shop_db: its present tasks have no lease, so on_lease_lost: stop holds only once they have all stopped";

@@ -41,7 +41,7 @@ describe("a coordinator that starts from a backup", () => {
     expect({ changes, notes }).toEqual({ changes: [], notes: [] });
   });
 
-  test("a restored coordinator keeps the fencing token of an adopted task out of its service, and warns if a node that may run such a task has not answered", () => {
+  test("a restored coordinator stores an adopted task's fencing token on the task, not in its service, and warns if a node that may run such a task is silent", () => {
     const now = clusterOf(3);
     const backup = copyState(now.state);
     now.deploy("db", REPLICATED(1), template({ onLeaseLost: "stop" }));
@@ -57,7 +57,7 @@ describe("a coordinator that starts from a backup", () => {
     );
   });
 
-  test("a restored coordinator accepts the first attempt of a task from a node that had not answered, although the backup has a later one", () => {
+  test("when a node did not answer during a restore, the coordinator later accepts its report of a task's first attempt, although the backup has a later attempt", () => {
     const now = clusterOf(1);
     now.deploy("web", REPLICATED(1), template());
     now.run(20_000);
@@ -99,7 +99,7 @@ describe("a coordinator that starts from a backup", () => {
     expect(version?.templateHash).toBe(now.state.serviceVersion.get("web/2")?.templateHash);
   });
 
-  test("a restored coordinator replaces no task of an update that was half finished", () => {
+  test("a restored coordinator replaces no task of a service whose update was half finished", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(4), template());
     now.run(20_000);
@@ -282,7 +282,7 @@ describe("images after a restore", () => {
     return world;
   }
 
-  test("after a coordinator restore, redeploying the same Compose file unpins a waiting task from the node where the restore found the task", () => {
+  test("after a coordinator restore, redeploying the same Compose file lets a waiting task run on nodes other than the one where the restore found it", () => {
     const now = clusterOf(2);
     const backup = copyState(now.state);
     const stack = stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]);

@@ -90,7 +90,7 @@ function fallAsleep(world: WorldModel): void {
   world.run(60_000);
 }
 
-test("the changes that a replaced coordinator accepted alone are a problem, even after an earlier dismissal", () => {
+test("a problem reports the lost changes that only a replaced coordinator had accepted, even if an earlier problem was dismissed", () => {
   const world = modelOf(2);
   const { changes, events } = recordReplacedCoordinator(world.state, "n2");
   applyChanges(world.state, changes);
@@ -102,7 +102,7 @@ test("the changes that a replaced coordinator accepted alone are a problem, even
 });
 
 describe("services after a restore", () => {
-  test("if the nodes match the backup, only what davit cannot know is reported", () => {
+  test("if the nodes match the coordinator's backup, a restore warns only about what davit cannot verify", () => {
     const now = modelOf(3);
     push(now, "app:1", "a");
     deploy(now, web("app:1"), job("seed"), yearlyJob("report"), sleeper());
@@ -114,7 +114,7 @@ describe("services after a restore", () => {
     );
   });
 
-  test("jobs and sleeping services that the backup lacks are named until their stack is deployed again", () => {
+  test("a restored coordinator reports jobs and scaled-to-zero services that its backup lacks until their stack is deployed again", () => {
     const now = modelOf(2);
     deploy(now, web());
     const backup = copyState(now.state);
@@ -133,14 +133,14 @@ describe("services after a restore", () => {
     expect(lacking(world)).toEqual([]);
   });
 
-  test("a new job that is running is adopted, and named because its settings are unknown", () => {
+  test("a restored coordinator adopts a running job that its backup lacks, and reports that the job's settings are unknown", () => {
     const now = modelOf(2);
     const backup = copyState(now.state);
     apply(now, deployStack(stackOf("shop", [job("seed")])));
     expect(lacking(restore(now, backup).world)).toEqual([expect.stringContaining("shop_seed lacks its schedule")]);
   });
 
-  test("a second restore keeps what the first one found, although the nodes have forgotten it", () => {
+  test("a second coordinator restore still reports what the first restore found missing, although the nodes no longer have that information", () => {
     const now = modelOf(2);
     const backup = copyState(now.state);
     deploy(now, yearlyJob("report"));
@@ -148,7 +148,7 @@ describe("services after a restore", () => {
     expect(lacking(restore(world, copyState(world.state)).world)).toEqual([expect.stringContaining("shop_report")]);
   });
 
-  test("a job whose newer version has run is named, and an update that was rolled back is not", () => {
+  test("a coordinator restore reports a job that ran a newer version after the backup, but not a service update that was rolled back", () => {
     const now = modelOf(2);
     deploy(now, web(), job("seed"));
     const backup = copyState(now.state);
@@ -175,7 +175,7 @@ describe("services after a restore", () => {
     expect(clusterOf(world.state).restore?.missing).toEqual([]);
   });
 
-  test("a job that was removed after the backup is named until it is removed again", () => {
+  test("a job that a coordinator restore brings back is reported until the user removes the job again", () => {
     const now = modelOf(2);
     deploy(now, web(), yearlyJob("report"));
     const backup = copyState(now.state);
@@ -186,7 +186,7 @@ describe("services after a restore", () => {
     expect(lacking(world)).toEqual([]);
   });
 
-  test("a running service is named if its configs are only on the nodes", () => {
+  test("a coordinator restore reports a running service whose config files exist only on the nodes", () => {
     const now = modelOf(2);
     const mounts = [{ kind: "config", config: "c".repeat(64), name: "c", target: "/c", mode: 0o444 }] as const;
     const backup = copyState(now.state);
@@ -197,7 +197,7 @@ describe("services after a restore", () => {
     ]);
   });
 
-  test("a node that joined after the backup is named, and so is a dashboard that was enabled since", () => {
+  test("a coordinator restore reports a node that joined after the backup, and a dashboard that was enabled after the backup", () => {
     const now = modelOf(2);
     const backup = copyState(now.state);
     now.node("n3");
@@ -251,7 +251,7 @@ describe("pushed images after a restore", () => {
     },
   );
 
-  test("a job gets the newer image that its stack runs, but another stack gets neither that nor the registry's", () => {
+  test("after a coordinator restore, a job gets the newer image that its stack runs, while another stack's deploy of that image name is refused", () => {
     const { now, backup } = deployed(web("app:1"), yearlyJob("report", "app:1"));
     const reference = push(now, "app:1", "b");
     deploy(now, web("app:1"), yearlyJob("report", "app:1"));
@@ -268,7 +268,7 @@ describe("pushed images after a restore", () => {
     expect([...world.state.serviceVersion.values()].at(-1)?.spec.template.container.image).toBe("app:1");
   });
 
-  test("if the nodes have two newer images of one name, each service keeps its own, and a new service gets neither", () => {
+  test("after a coordinator restore, if the nodes have two newer images with the same name, each service keeps its own image, and a new service gets neither", () => {
     const { now, backup } = deployed(web("app:1"));
     const worker = serviceOf("shop", "worker", { image: "app:1" });
     push(now, "app:1", "b");
@@ -281,7 +281,7 @@ describe("pushed images after a restore", () => {
     expect(() => deploy(world, web("app:1"), worker, yearlyJob("report", "app:1"))).toThrow("shop_report: its image");
   });
 
-  test("a newer build of one stack leaves another stack's image of the same name alone", () => {
+  test("after a coordinator restore, one stack's newer image does not replace another stack's image of the same name", () => {
     const now = modelOf(2);
     for (const stack of ["shop", "blog"]) {
       push(now, "app:1", "a", stack);
@@ -298,7 +298,7 @@ describe("pushed images after a restore", () => {
     expect(lacking(world)).toEqual([]);
   });
 
-  test("a deployment keeps an earlier image that was pushed once more after the backup", () => {
+  test("when an earlier image was pushed again after the backup, a deploy on the restored coordinator keeps running that image", () => {
     const { now } = deployed(web("app:1"));
     push(now, "app:1", "b");
     deploy(now, web("app:1"));
@@ -310,7 +310,7 @@ describe("pushed images after a restore", () => {
     expect(runningIds(world)).toEqual(runningIds(now));
   });
 
-  test("a deployment does not bring back a pushed image that the registry's image replaced after the backup", () => {
+  test("when a registry image replaced a pushed image after the backup, a deploy on the restored coordinator does not bring back the pushed image", () => {
     const { now, backup } = deployed(web("app:1"));
     apply(now, removeImage({ name: "app:1" }));
     deploy(now, web("app:1"));
@@ -328,7 +328,7 @@ describe("secrets after a restore", () => {
     return serviceOf("shop", "web", { template: { container: { ...template().container, secretEnv } } });
   }
 
-  test("a stack cannot be deployed with the older values of shared secrets, and setting them again replaces no task", () => {
+  test("after a coordinator restore, a stack cannot be deployed with outdated values of shared secrets, and setting the newer values again replaces no task", () => {
     const now = modelOf(2);
     const setBoth = (world: WorldModel, suffix: string): void => {
       for (const name of ["key", "token"]) apply(world, putSecret(secretOf(name, `${name}-${suffix}`), true));
@@ -346,7 +346,7 @@ describe("secrets after a restore", () => {
     expect(lacking(world)).toEqual([]);
   });
 
-  test("a user can choose the older value of a secret by setting it again", () => {
+  test("after a coordinator restore, a user can choose a secret's older value from the backup by setting that value again", () => {
     const now = modelOf(2);
     apply(now, putSecret(secretOf("key", "old"), true));
     deploy(now, using("key"));
@@ -358,7 +358,7 @@ describe("secrets after a restore", () => {
     expect(runningIds(world).filter((id) => runningIds(now).includes(id))).toEqual([]);
   });
 
-  test("a stack's own secret is named with its stack, whose deployment brings it back", () => {
+  test("a restored coordinator reports a stack's missing secret under that stack, and redeploying the stack brings the secret back", () => {
     const now = modelOf(2);
     const backup = copyState(now.state);
     const deployment = deployStack(stackOf("shop", [using("shop_key")]), [secretOf("shop_key", "new")]);

@@ -62,7 +62,7 @@ test("while agent and Docker hang, the watchdog kills a task before its replacem
   }
 });
 
-test("before its host sleeps a task is killed, and afterwards it starts again even if its restart policy allows no attempt", async () => {
+test("a task is killed before its host sleeps, and starts again after the host wakes, even if its restart policy allows no restart", async () => {
   await cluster.coordinator.must(["node", "pause", "n1"]);
   await stack.mustDeploy({ db: writerService(stack), once: writerService(stack, { restart: "no" }) });
   await cluster.coordinator.must(["node", "activate", "n1"]);
@@ -86,7 +86,7 @@ test("the agent of a node that is cut off stops its task gracefully before the r
   expectRisingTokens("db");
 });
 
-test("the agent starts a watchdog again that was stopped", async () => {
+test("the agent restarts a watchdog that was stopped", async () => {
   await lab.on("n1", "systemctl stop davit-fence");
   await untilOn("n1", "the watchdog runs", "systemctl is-active davit-fence");
   expect(turns("db")).toHaveLength(3);

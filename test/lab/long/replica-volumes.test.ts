@@ -59,7 +59,7 @@ test("each replica keeps its own volume across an update, a reboot, scaling down
   for (const node of cluster.nodes) expect(await lab.on(node, "docker volume ls -q")).not.toContain("own_data");
 }, 600_000);
 
-test("a replica that starts empty beside the data of `volume rm --keep-data` gets a warning, and `volume prune` keeps that data", async () => {
+test("davit warns when a service replica starts with an empty volume although `volume rm --keep-data` left its data, and `volume prune` keeps that data", async () => {
   const { coordinator } = cluster;
   const stack = new LabStack(cluster, "kept");
   const db = { image: stack.image("v1"), command: COMMAND, volumes: ["data:/data"], stop_grace_period: "0s" };

@@ -31,7 +31,7 @@ test("davit standby add installs a standby and waits until the cluster is protec
   expect((await lab.shell("n2", "davit takeover --yes")).stderr).toContain("the primary on n1 is running");
 });
 
-test("the standby forwards its socket and its port, and a token keeps its role there", async () => {
+test("the standby forwards API requests from its socket and its port to the primary, and a token keeps its role", async () => {
   await cluster.untilSettled();
   const standby = cluster.member("n2");
   expect(await standby.must(["exec", "-p", "shop", "web", "echo", "through"])).toContain("through");

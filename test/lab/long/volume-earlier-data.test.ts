@@ -31,7 +31,7 @@ function inside({ coordinator }: Pick<Cluster, "coordinator">, script: string): 
   return coordinator.must(["service", "exec", "old_db", "--", "sh", "-c", script]);
 }
 
-test("keep spares the backup from before a restore until the user forces a backup", async () => {
+test("the `keep` setting does not remove the backup from before a volume restore until the user forces a backup", async () => {
   const { coordinator } = cluster;
   const backUp = async (...flags: readonly string[]): Promise<readonly boolean[]> => {
     await coordinator.must(["volume", "backup", "old_data", ...flags]);
@@ -45,7 +45,7 @@ test("keep spares the backup from before a restore until the user forces a backu
   expect(await backUp("--force")).toEqual([false]);
 }, 900_000);
 
-test("a repository with a random password has a second key, for the derived password", async () => {
+test("a backup repository with a random password gets a second key, which uses the password that davit derives", async () => {
   expect(await lab.on("n1", "ls /srv/backups/old_data/keys | wc -l")).toBe("2");
 });
 

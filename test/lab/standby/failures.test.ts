@@ -82,7 +82,7 @@ describe("the primary fails", () => {
     expect(outageMs).toBeLessThan(limitMs);
   });
 
-  test("when the primary's data is deleted, the standby takes over, and davit standby add repairs the pair", async () => {
+  test("when the primary's data is deleted, the standby takes over, and `davit standby add` sets up a standby again", async () => {
     const { primary, standby } = await cluster.untilSettled();
     await lab.on(primary, `rm -r ${INSTALLED_DATA_DIR}/*`);
     await untilPrimary(standby);
@@ -119,7 +119,7 @@ describe("the primary continues", () => {
     expect(outageMs).toBeLessThan(ALONE_MS);
   });
 
-  test("when the witness's host loses power, no write waits, and a fourth node becomes the witness", async () => {
+  test("when the host of the witness (the tie-breaking node) loses power, no write is delayed, and a fourth node becomes the witness", async () => {
     await lab.add("n4", "ready");
     await lab.localApt("n4");
     await joinNodes(lab, cluster.coordinator, ["n4"]);
@@ -157,7 +157,7 @@ describe("several machines fail", () => {
     },
   );
 
-  test("when the primary dies while it is alone, the standby is refused and waits for it", async () => {
+  test("when the primary dies after it has continued without the standby, the standby may not take over and waits for the primary", async () => {
     const { before, after } = await runFault(cluster, {
       name: "the primary dies while alone",
       hits: ({ primary }) => [primary],
@@ -176,18 +176,21 @@ describe("several machines fail", () => {
   test.each([
     ["the witness returns", () => lab.start("n3")],
     ["davit takeover is run", (host: string) => lab.on(host, "davit takeover --yes")],
-  ])("when the primary and the witness die together, the standby waits until %s", async (name, resolve) => {
-    const { before, after } = await runFault(cluster, {
-      name: `primary and witness die, ${name}`,
-      hits: ({ primary }) => [primary, "n3"],
-      run: async ({ primary, standby }) => {
-        await Promise.all([lab.crash("n3"), lab.crash(primary)]);
-        await expectWaiting(standby, ["vote_unreachable"]);
-        await resolve(standby);
-      },
-    });
-    expect(after.primary).toBe(before.standby);
-  });
+  ])(
+    "when the primary and the tie-breaking witness node die together, the standby does not take over until %s",
+    async (name, resolve) => {
+      const { before, after } = await runFault(cluster, {
+        name: `primary and witness die, ${name}`,
+        hits: ({ primary }) => [primary, "n3"],
+        run: async ({ primary, standby }) => {
+          await Promise.all([lab.crash("n3"), lab.crash(primary)]);
+          await expectWaiting(standby, ["vote_unreachable"]);
+          await resolve(standby);
+        },
+      });
+      expect(after.primary).toBe(before.standby);
+    },
+  );
 
   test("when the standby and the witness die together, the primary waits until the witness returns", async () => {
     const { before, after } = await runFault(cluster, {
@@ -202,7 +205,7 @@ describe("several machines fail", () => {
     expect(after.primary).toBe(before.primary);
   });
 
-  test("after a takeover while the primary works unseen, the old primary yields when they meet, and keeps its database in a folder", async () => {
+  test("after a forced takeover during a network partition, the old primary steps down once the partition heals, and saves its database in a folder", async () => {
     const { primary, standby } = await cluster.untilSettled();
     const ids = await shop.containers("each");
     await lab.cut(standby);

@@ -46,7 +46,7 @@ async function expectPackagedService(host: string): Promise<void> {
   );
 }
 
-test("davit standby add uses the package on a host, and replaces its empty cluster", async () => {
+test("`davit standby add` uses the davit package that is installed on the host, and replaces that host's empty cluster", async () => {
   const build = await bringPackage(1);
   for (const host of MEMBERS) await installPackage(host);
   await lab.on("n1", "davit upgrade --yes");
@@ -79,7 +79,7 @@ test.each([
   },
 );
 
-test("davit install and the package's script succeed on a standby that has no primary", async () => {
+test("`davit install` and the package's installation script succeed on a standby coordinator whose primary is down", async () => {
   const { primary, standby } = await cluster.untilSettled();
   await lab.crash(primary);
   expect(await lab.on(standby, "davit install --log-level debug 2>&1")).toContain("there is no primary");
@@ -88,7 +88,7 @@ test("davit install and the package's script succeed on a standby that has no pr
   expect((await cluster.untilSettled()).primary).toBe(primary);
 });
 
-test("the package takes over a standby that was installed without it, also after that standby was removed", async () => {
+test("installing the package takes over a standby coordinator that was set up without the package, even after that standby was removed", async () => {
   const { primary, standby } = await cluster.untilSettled();
   for (const isRemovedFirst of [false, true]) {
     await lab.on(primary, `davit standby rm ${standby}`);

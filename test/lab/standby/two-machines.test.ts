@@ -44,7 +44,7 @@ test.each(["0.1.0", "0.2.0"] as const)(
   },
 );
 
-test("with two machines, the loss of the standby and a shutdown of the primary's host need no person", async () => {
+test("with two machines, the cluster continues without user action when the standby is lost or the primary's host shuts down", async () => {
   await runFault(cluster, {
     name: "two machines, the standby dies",
     hits: ({ standby }) => [standby],
@@ -58,7 +58,7 @@ test("with two machines, the loss of the standby and a shutdown of the primary's
   expect(after.primary).toBe(before.standby);
 });
 
-test("with two machines, the standby waits for davit takeover, loses nothing, and then wakes a sleeping service with its secret", async () => {
+test("with two machines, the standby waits for `davit takeover`, loses no data, and can then start a scaled-to-zero service with its secret", async () => {
   const api = {
     image: `${lab.registry}/web:v1`,
     stop_grace_period: "0s",
@@ -88,7 +88,7 @@ test("with two machines, the standby waits for davit takeover, loses nothing, an
   expect(after.primary).toBe(before.standby);
 });
 
-test("a member refuses a downgrade and a restore of its present data, and a restore from a backup ends the pair", async () => {
+test("a primary or standby refuses a downgrade and a restore from its current data, and a restore from a backup removes the standby", async () => {
   const { primary, standby } = await cluster.untilSettled();
   await lab.on(primary, "davit backup /root/backup.tar.gz");
   await lab.copy(await buildOldVersion("0.2.0"), primary, "/usr/local/bin/davit.previous");
@@ -107,7 +107,7 @@ test("a member refuses a downgrade and a restore of its present data, and a rest
   await cluster.untilSettled();
 });
 
-test("davit standby rm works while the standby's host is off, and that standby does not act when it returns", async () => {
+test("`davit standby rm` works while the standby's host is off, and the removed standby stays inactive when the host returns", async () => {
   const { primary, standby } = await cluster.untilSettled();
   await lab.crash(standby);
   expect(await lab.on(primary, `davit standby rm ${standby} 2>&1`)).toContain("its data and keys are still there");

@@ -53,7 +53,7 @@ function start(binary: string, argv: readonly string[], env: Readonly<Record<str
   return running;
 }
 
-test("the client of 0.2.0 reads and writes through the primary and through the standby", async () => {
+test("a davit 0.2.0 client can read and write through both the primary and the standby coordinator", async () => {
   const binary = await buildOldVersion("0.2.0");
   for (const host of MEMBERS) {
     const old = cluster.member(host, binary);
@@ -63,7 +63,7 @@ test("the client of 0.2.0 reads and writes through the primary and through the s
   }
 });
 
-test("with both addresses, commands and a watch go on when the primary's host dies or its service stops", async () => {
+test("when the CLI has the addresses of both coordinators, commands and an event stream continue after the primary's host dies or its service stops", async () => {
   const { coordinator } = cluster;
   await runFault(cluster, {
     name: "a list of addresses",

@@ -52,7 +52,7 @@ describe("the loss of the primary", () => {
     ["fails", { syncMs: 3, fault: "the disk reports an error" }, 8_000],
     ["hangs", { syncMs: 1_000_000 }, 8_000],
     ["is full", { syncMs: 3, isFull: true }, 2_000],
-  ])("when the primary's disk %s, the standby takes over", (_, health, withinMs) => {
+  ])("when the primary coordinator's disk %s, the standby takes over", (_, health, withinMs) => {
     const scenario = new Scenario(3);
     scenario.first.file.health = health;
     expect(scenario.timeUntilSaved()).toBeLessThan(withinMs);
@@ -62,7 +62,7 @@ describe("the loss of the primary", () => {
     scenario.expectNothingLost();
   });
 
-  test("a disk that stands still for a few seconds causes no takeover", () => {
+  test("the standby coordinator does not take over when a disk stalls for a few seconds", () => {
     const scenario = new Scenario(3);
     const { running } = scenario.cluster;
     const { health } = scenario.first.file;
@@ -75,7 +75,7 @@ describe("the loss of the primary", () => {
     scenario.expectNothingLost();
   });
 
-  test("an old primary that returns becomes the standby, and stays so", () => {
+  test("an old primary that returns becomes the standby and remains the standby", () => {
     const scenario = new Scenario(3);
     scenario.pair.powerOff(scenario.first);
     scenario.run(20_000);
@@ -103,7 +103,7 @@ describe("the loss of the primary", () => {
     scenario.expectNothingLost();
   });
 
-  test("a replaced primary whose clock stood still signs no request to a node, and saves no change", () => {
+  test("a replaced primary whose clock was frozen signs no requests to nodes and saves no changes", () => {
     const scenario = new Scenario(3);
     const { running, clock } = scenario.first;
     scenario.first.pause(10_000);
@@ -138,7 +138,7 @@ describe("the loss of the standby or the witness", () => {
   test.each([
     ["hangs", { syncMs: 1_000_000 }],
     ["is full", { syncMs: 3, isFull: true }],
-  ])("when the standby's disk %s, writes wait about 5 s, and none is refused", (_, health) => {
+  ])("when the standby coordinator's disk %s, writes wait about 5 s, and no write is refused", (_, health) => {
     const scenario = new Scenario(3);
     scenario.second.file.health = health;
     expect(scenario.timeUntilSaved()).toBeLessThan(6_000);
@@ -148,7 +148,7 @@ describe("the loss of the standby or the witness", () => {
     scenario.expectNothingLost();
   });
 
-  test("when the witness dies, another node replaces it, and no write waits", () => {
+  test("when the witness (the tie-breaking node) dies, another node takes its role, and no write is delayed", () => {
     const scenario = new Scenario(4);
     const dead = scenario.witness;
     dead.powerOff();
@@ -159,7 +159,7 @@ describe("the loss of the standby or the witness", () => {
     scenario.expectNothingLost();
   });
 
-  test("when the only third node dies, the vote moves to the primary's disk, so that the standby may die too", () => {
+  test("when the only third node dies, the tie-breaking vote moves to the primary's disk, so the primary continues even if the standby dies too", () => {
     const scenario = new Scenario(3);
     scenario.witness.powerOff();
     scenario.timeUntil(() => scenario.pair.status?.problem?.kind === "no_witness");
@@ -168,7 +168,7 @@ describe("the loss of the standby or the witness", () => {
     scenario.expectNothingLost();
   });
 
-  test("when the link between the members is cut, the primary asks first and continues", () => {
+  test("when the link between primary and standby is cut, the primary wins the witness's vote and continues, and the standby waits", () => {
     const scenario = new Scenario(3);
     const [{ running }, before] = [scenario.cluster, scenario.containers()];
     scenario.cutApart();
@@ -185,19 +185,22 @@ describe("the loss of the standby or the witness", () => {
 });
 
 describe("several failures at once", () => {
-  test.each([0, 1, 2])("after all three machines lose power, any two continue (without machine %i)", (missing) => {
-    const scenario = new Scenario(3);
-    const { pair, witness } = scenario;
-    for (const machine of pair.machines) pair.powerOff(machine);
-    witness.powerOff();
-    scenario.run(5_000);
-    for (const [index, machine] of pair.machines.entries()) if (index !== missing) pair.powerOn(machine);
-    if (missing !== 2) witness.powerOn();
-    expect(scenario.timeUntilSaved()).toBeLessThan(12_000);
-    scenario.expectNothingLost();
-  });
+  test.each([0, 1, 2])(
+    "after all three machines lose power, the cluster continues once any two are back (machine %i stays off)",
+    (missing) => {
+      const scenario = new Scenario(3);
+      const { pair, witness } = scenario;
+      for (const machine of pair.machines) pair.powerOff(machine);
+      witness.powerOff();
+      scenario.run(5_000);
+      for (const [index, machine] of pair.machines.entries()) if (index !== missing) pair.powerOn(machine);
+      if (missing !== 2) witness.powerOn();
+      expect(scenario.timeUntilSaved()).toBeLessThan(12_000);
+      scenario.expectNothingLost();
+    },
+  );
 
-  test("when the primary dies while alone, the standby waits, and loses the newer changes only if the user says so", () => {
+  test("when the primary dies after continuing without the standby, the standby waits, and discards the newer changes only if the user says so", () => {
     const scenario = new Scenario(3);
     scenario.cutApart();
     scenario.run(6_000);
@@ -227,7 +230,7 @@ describe("several failures at once", () => {
     },
   );
 
-  test("with two machines, a dead primary needs a takeover, which loses nothing", () => {
+  test("with only two machines, the user must request a takeover when the primary coordinator dies, and the takeover loses no change", () => {
     const scenario = new Scenario(2);
     scenario.pair.powerOff(scenario.first);
     expect(scenario.savedDuring(20_000)).toBe(0);
@@ -241,7 +244,7 @@ describe("several failures at once", () => {
 });
 
 describe("a takeover while the other member works unseen", () => {
-  test("when they meet, the overruled member keeps its database, and every node follows the winner", () => {
+  test("when two active coordinators reconnect after a forced takeover, the overruled one saves its database, and every node follows the winner", () => {
     const scenario = new Scenario(3);
     const { cluster, first, second, pair } = scenario;
     const { network } = cluster.simulation;
@@ -260,7 +263,7 @@ describe("a takeover while the other member works unseen", () => {
     expect(new Set(scenario.lostChanges().map((id) => id.split(" ")[0]))).toEqual(new Set([first.address]));
   });
 
-  test("a former primary that was off, and returns while the new one runs, has lost no changes", () => {
+  test("when a powered-off primary returns after the standby has taken over, no changes are reported as lost", () => {
     const scenario = new Scenario(2);
     const { cluster, first, second, pair } = scenario;
     pair.powerOff(first);
@@ -272,7 +275,7 @@ describe("a takeover while the other member works unseen", () => {
     scenario.expectNothingLost();
   });
 
-  test("if both members were told to take over, both wait until one is told again", () => {
+  test("if both coordinators were told to take over, both wait until the user tells one of them again", () => {
     const scenario = new Scenario(3);
     const { cluster, first, second, pair } = scenario;
     for (const machine of pair.machines) cluster.simulation.network.isolate(machine.address);

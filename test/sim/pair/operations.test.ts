@@ -38,14 +38,14 @@ describe("switching the roles", () => {
     scenario.expectNothingLost();
   });
 
-  test("with two machines, a primary with a full disk can still give its vote to the standby", () => {
+  test("in a two-machine cluster, the standby can get the vote to take over even if the primary's disk is full", () => {
     const scenario = new Scenario(2);
     scenario.first.file.health = { syncMs: 3, isFull: true };
     expect(scenario.timeUntilSaved()).toBeLessThan(2_000);
     scenario.expectNothingLost();
   });
 
-  test("a switch is refused while the standby is away", () => {
+  test("switching the roles of primary and standby is refused while the standby does not answer", () => {
     const scenario = new Scenario(3);
     scenario.second.powerOff();
     scenario.run(5_000);
@@ -53,7 +53,7 @@ describe("switching the roles", () => {
     expect(scenario.savedDuring(1_000)).toBeGreaterThan(0);
   });
 
-  test("a takeover moves the stored timers by the difference between the members' wall clocks", () => {
+  test("when the standby takes over, it shifts stored timestamps by the difference between the two coordinators' wall clocks", () => {
     const scenario = new Scenario(3);
     const createdAt = (): readonly number[] =>
       [...scenario.cluster.state.task.values()].map((task) => task.createdAtMs);
@@ -78,7 +78,7 @@ describe("adding and removing the standby", () => {
     scenario.expectNothingLost();
   });
 
-  test("a former primary deletes its member file, also if it was killed during the removal", () => {
+  test("when the standby is removed, the primary deletes its member.json, even if the primary is killed during the removal", () => {
     const scenario = new Scenario(3);
     const { files } = scenario.first.file;
     const identity = files.get(MEMBER_FILE) ?? expect.fail("the primary has no member file");
@@ -91,14 +91,14 @@ describe("adding and removing the standby", () => {
     scenario.expectNothingLost();
   });
 
-  test("the standby can be removed right after the witness has died", () => {
+  test("the standby coordinator can be removed right after the tie-breaking witness node has died", () => {
     const scenario = new Scenario(3);
     scenario.witness.powerOff();
     expect(outcomeOf(scenario, scenario.first.member?.removeStandby())).toBe("done");
     scenario.expectNothingLost();
   });
 
-  test("a second standby is refused, and so is a witness that is a member", () => {
+  test("adding a second standby is refused, and so is choosing the primary's or the standby's node as the tie-breaking witness", () => {
     const scenario = new Scenario(3);
     const [primary, standby] = [scenario.pair.hosts[0].id, scenario.pair.hosts[1].id];
     const { member } = scenario.first;
@@ -111,7 +111,7 @@ describe("adding and removing the standby", () => {
     expect(scenario.isWhole).toBe(true);
   });
 
-  test("adding the standby again with another witness moves the vote there", () => {
+  test("adding the standby coordinator again with another witness node moves the tie-breaking vote to that node", () => {
     const scenario = new Scenario(4);
     const [chosen] = scenario.hostsExcept(...scenario.pair.hosts, scenario.witness);
     void scenario.pair.addStandby(chosen);
@@ -119,7 +119,7 @@ describe("adding and removing the standby", () => {
     expect(scenario.pair.status?.pairRecord?.term).toBe(1);
   });
 
-  test("the status names the nodes that only the primary reaches", () => {
+  test("the standby status lists the nodes that the primary can reach but the standby cannot", () => {
     const scenario = new Scenario(4);
     const [hidden] = scenario.hostsExcept(...scenario.pair.hosts, scenario.witness);
     scenario.cluster.simulation.network.cut(scenario.second.address, hidden?.address ?? "");
@@ -128,7 +128,7 @@ describe("adding and removing the standby", () => {
     expect(scenario.pair.status?.unreachedByStandby).toEqual([hidden?.id]);
   });
 
-  test("a node that the standby missed only for a moment is checked again within seconds", () => {
+  test("when the standby coordinator briefly cannot reach a node, the standby checks that node again within seconds", () => {
     const scenario = new Scenario(4);
     const { network } = scenario.cluster.simulation;
     const [hidden] = scenario.hostsExcept(...scenario.pair.hosts, scenario.witness);
@@ -143,7 +143,7 @@ describe("adding and removing the standby", () => {
 describe("replication", () => {
   const image = { id: "app", name: "app:1", reference: "app", isTagged: true } as StoredImage;
 
-  test("a commit that names an image waits for its layers, and a slow transfer does not end the pairing", () => {
+  test("a commit that records an image waits until the standby has the image's layers, and a slow transfer does not make the primary drop the standby", () => {
     const scenario = new Scenario(3);
     scenario.pair.layerSeconds = 12;
     let isSaved = false;
@@ -155,7 +155,7 @@ describe("replication", () => {
     expect(scenario.pair.status).toMatchObject({ isProtected: true, pairRecord: { term: 1 } });
   });
 
-  test("a new standby gets the layers of all images before its copy, which may have several parts", () => {
+  test("a new standby coordinator receives the layers of all images before the copy of the database, which may arrive in several parts", () => {
     const scenario = new Scenario(3);
     scenario.pair.loseDisk(scenario.second);
     scenario.run(5_000);
@@ -166,7 +166,7 @@ describe("replication", () => {
     expect(scenario.second.file.state.image.get("app")?.name === record.name).toBe(true);
   });
 
-  test("the events of a commit cannot be read before the standby has it", () => {
+  test("the events of a commit cannot be read until the standby coordinator has received the commit", () => {
     const scenario = new Scenario(3);
     scenario.second.pause(1_000);
     scenario.run(400);
@@ -175,19 +175,22 @@ describe("replication", () => {
     expect(scenario.timeUntil(() => isRead)).toBeGreaterThan(500);
   });
 
-  test.each([2, 3])("with %i machines, a primary that was set back to a snapshot yields to its standby", (nodes) => {
-    const scenario = new Scenario(nodes);
-    const setBack = snapshotOf(scenario.first.file);
-    scenario.run(3_000);
-    scenario.first.kill();
-    setBack();
-    scenario.timeUntilSaved();
-    expect(scenario.cluster.machine).toBe(scenario.second);
-    scenario.timeUntil(() => scenario.isWhole);
-    scenario.expectNothingLost();
-  });
+  test.each([2, 3])(
+    "with %i machines, a primary whose disk was reverted to a snapshot lets its standby take over",
+    (nodes) => {
+      const scenario = new Scenario(nodes);
+      const setBack = snapshotOf(scenario.first.file);
+      scenario.run(3_000);
+      scenario.first.kill();
+      setBack();
+      scenario.timeUntilSaved();
+      expect(scenario.cluster.machine).toBe(scenario.second);
+      scenario.timeUntil(() => scenario.isWhole);
+      scenario.expectNothingLost();
+    },
+  );
 
-  test("a standby that was set back to a snapshot gets a copy", () => {
+  test("a standby coordinator that was reverted to a disk snapshot receives a new copy of the database", () => {
     const scenario = new Scenario(3);
     const setBack = snapshotOf(scenario.second.file);
     scenario.run(3_000);
@@ -202,7 +205,7 @@ describe("replication", () => {
 });
 
 describe("upgrades", () => {
-  test("a newer standby migrates only when it takes over, and pairs again once the other member is upgraded", () => {
+  test("a standby with a newer davit migrates its database only when it takes over, and replication resumes once the other coordinator is upgraded", () => {
     const scenario = new Scenario(3);
     const { first, second, pair } = scenario;
     second.newestSchema += 1;
@@ -223,7 +226,7 @@ describe("upgrades", () => {
     scenario.expectNothingLost();
   });
 
-  test("a primary that is upgraded before its standby continues alone", () => {
+  test("a primary that is upgraded before its standby continues without the standby, and reports the standby as too old", () => {
     const scenario = new Scenario(3);
     scenario.first.newestSchema += 1;
     scenario.first.kill();

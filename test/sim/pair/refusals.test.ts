@@ -38,7 +38,7 @@ test.each([[[5]], [[4]]])(
   },
 );
 
-test("a primary ends when most nodes show the token of a coordinator that it does not know", () => {
+test("a primary coordinator stops when most nodes present the token of a coordinator that the primary does not know", () => {
   const scenario = new Scenario(3);
   const { running } = scenario.cluster;
   scenario.cluster.addStaleCoordinator(scenario.first.file.copy()).start();

@@ -27,7 +27,7 @@ test.each([true, "unshared"] as const)(
   },
 );
 
-test("a volume that is no longer external is deleted with its stack again", () => {
+test("when a volume is no longer declared external, removing its stack with volumes deletes the volume", () => {
   const shop = new Shop();
   declareExternal(shop);
   shop.deploy();
@@ -46,7 +46,7 @@ test("a rollback to a version whose volume has been removed is refused", () => {
     expect(() => shop.run<unknown>(command)).toThrow("mounts the volume data, which has been removed");
 });
 
-test("agents check the driver of a new volume, but a deployment does not make them check one from an earlier release", () => {
+test("agents check the driver of a new volume, but a redeployment does not turn this check on for a volume from an earlier release", () => {
   const shop = new Shop();
   const { volume } = shop.world.state;
   shop.deploy();

@@ -11,7 +11,7 @@ function reader(volume: string) {
   return deployStack({ ...stack, volumes: stack.volumes.map((spec) => ({ ...spec, external: true })) });
 }
 
-test("a stack can mount the volume of one replica of another stack, but not the name that all of them share", () => {
+test("a stack can mount one of another stack's per-replica volumes by its numbered name, but not by the name without a number", () => {
   const shop = new Shop();
   shop.run(deployStack(stackOf("ring", [withPerReplicaVolumes(serviceOf("ring", "db", { volume: "ring_data" }))])));
   shop.settle();

@@ -137,7 +137,7 @@ test.each([
   ["is added while the database has no task", [[database()], [database(0)], [shipper()], [database(), shipper()]]],
   ["was there first", [[shipper()], [database(), shipper()]]],
   ["has been removed", [[database(), shipper()], [database()]]],
-])("a database waits for its own node if a global service with the same volume %s", (_case, deployments) => {
+])("a database waits for the node with its data if a global service with the same volume %s", (_case, deployments) => {
   const cluster = new SharedVolume(...deployments);
   const { dataNode } = cluster;
   expect([cluster.pin.nodeIds.length, cluster.pin.tiedNodeIds]).toEqual([3, [dataNode]]);
@@ -148,7 +148,7 @@ test.each([
   expect(cluster.placesOf("shop_db")).toEqual([dataNode]);
 });
 
-test("after an upgrade from davit 0.2.0, a database is tied to the node on which it runs, and no task is replaced", () => {
+test("after an upgrade from davit 0.2.0, a database is bound to its current node, and no task is replaced", () => {
   const cluster = new SharedVolume([shipper("agent"), database()]);
   const [{ dataNode }, tasks] = [cluster, [...cluster.shop.world.state.task.keys()]];
   cluster.removeTie();
@@ -169,7 +169,7 @@ test("replicas that davit 0.2.0 has spread over the nodes each stay with their o
   expect(cluster.placesOf("shop_db")).toEqual([expect.stringContaining(`its data is on ${first}`), second]);
 });
 
-test("`volume forget` and `volume use` change the database's node, and the global service keeps running", () => {
+test("when a database shares a volume with a global service, `volume forget` and `volume use` change the database's node, and the global service keeps running", () => {
   const cluster = new SharedVolume([database(), shipper()]);
   const { shop, dataNode, worldOf } = cluster;
   const forget = abandonVolumeData({ ref: "logs", isConnected: (id) => shop.world.presence.get(id) === "ready" });
@@ -201,7 +201,7 @@ test("a database waits for its removed node, and runs there again when the host 
   expect(cluster.placesOf("shop_db")).toEqual(["n9"]);
 });
 
-test("a backup reads the database's data, and a move is refused", () => {
+test("when a database shares a volume with a global service, a backup reads the data on the database's node, and a volume move is refused", () => {
   const cluster = new SharedVolume([shipper("agent"), database()]);
   const { shop, dataNode, worldOf } = cluster;
   const run = { id: asId<"backupRun">("run"), kind: "backup", requestedAtMs: 0 } as const;
@@ -210,7 +210,7 @@ test("a backup reads the database's data, and a move is refused", () => {
   expect(() => shop.run(moveVolume({ ref: "logs", worldOf }))).toThrow("separate data on each of 3 nodes");
 });
 
-test("each deployment in which a global service shares a volume warns once, also from another stack", () => {
+test("a deployment warns once when a global service shares a volume with another service, even if the volume belongs to another stack", () => {
   const { stack: _stack, ...volume } = volumeOf("logs", "data");
   const other = serviceOf("logs", "shipper", { mode: { kind: "global" }, volume: "data" });
   for (const command of [
@@ -229,7 +229,7 @@ test("a global service and a replicated service share an NFS volume without a wa
 
 const ASKS_FOR_NODE = [expect.stringContaining("cannot tell which node has the data of the other services")];
 
-test("after a restore of the coordinator, a database waits for the user if it was tied to another node after the backup", async () => {
+test("after a coordinator restore, a database waits for the user to choose a node if `volume use` assigned it to another node after the backup", async () => {
   const cluster = new SharedVolume([database(), shipper()]);
   await cluster.recordHistories();
   const backup = copyState(cluster.shop.world.state);
@@ -244,7 +244,7 @@ test("after a restore of the coordinator, a database waits for the user if it wa
   expect([cluster.placesOf("shop_db"), cluster.placesOf("shop_shipper").length]).toEqual([[other], 3]);
 });
 
-test("after a restore of the coordinator, a database starts on its node if its tie has not changed since the backup", async () => {
+test("after a coordinator restore, a database starts on the node with its data if that node has not changed since the backup", async () => {
   const cluster = new SharedVolume([database(), shipper()]);
   const { dataNode } = cluster;
   await cluster.restore(copyState(cluster.shop.world.state));
@@ -254,28 +254,31 @@ test("after a restore of the coordinator, a database starts on its node if its t
 test.each([
   ["only the global service", [[shipper()]]],
   ["neither service", [[serviceOf("shop", "web", { replicas: 1 })]]],
-])("a database that is deployed again waits for the user if the coordinator's backup has %s", async (_case, before) => {
-  const cluster = new SharedVolume(...before);
-  const backup = copyState(cluster.shop.world.state);
-  const deploy = (): void => {
-    cluster.shop.run(deployStack(stackOf("shop", [database(), shipper()])));
-    cluster.settle();
-  };
-  deploy();
-  const { dataNode } = cluster;
-  await cluster.restore(backup);
-  const { state } = cluster.shop.world;
-  if (backup.volume.size === state.volume.size)
-    expect([...state.volume.values()].flatMap((volume) => volumeBlockReason(state, volume) ?? [])).toEqual([]);
-  deploy();
-  await cluster.report();
-  expect(cluster.placesOf("shop_db")).toEqual(ASKS_FOR_NODE);
-  cluster.use(dataNode);
-  expect(cluster.placesOf("shop_db")).toEqual([dataNode]);
-  expect(cluster.placesOf("shop_shipper").toSorted()).toEqual(["n1", "n2", "n3"]);
-});
+])(
+  "after a coordinator restore, a redeployed database waits for the user to choose its node if the backup has %s",
+  async (_case, before) => {
+    const cluster = new SharedVolume(...before);
+    const backup = copyState(cluster.shop.world.state);
+    const deploy = (): void => {
+      cluster.shop.run(deployStack(stackOf("shop", [database(), shipper()])));
+      cluster.settle();
+    };
+    deploy();
+    const { dataNode } = cluster;
+    await cluster.restore(backup);
+    const { state } = cluster.shop.world;
+    if (backup.volume.size === state.volume.size)
+      expect([...state.volume.values()].flatMap((volume) => volumeBlockReason(state, volume) ?? [])).toEqual([]);
+    deploy();
+    await cluster.report();
+    expect(cluster.placesOf("shop_db")).toEqual(ASKS_FOR_NODE);
+    cluster.use(dataNode);
+    expect(cluster.placesOf("shop_db")).toEqual([dataNode]);
+    expect(cluster.placesOf("shop_shipper").toSorted()).toEqual(["n1", "n2", "n3"]);
+  },
+);
 
-test("if a former global service prevents a second copy, the remedy is to choose one node's data", () => {
+test("if a former global service's data on several nodes prevents a volume replica, the remedy is to choose one node's data", () => {
   const cluster = new SharedVolume([database(), shipper()], [database()]);
   const { state } = cluster.shop.world;
   const volume = state.volume.get(cluster.pin.id) ?? expect.fail("no volume");

@@ -9,12 +9,15 @@ import { Shop } from "../shop-with-data.ts";
 test.each([
   ["renamed", [expect.stringContaining("shop_db uses the volume data again instead of renamed")]],
   ["data", []],
-])("a rollback of a stack warns only if it brings back another volume (current volume: %s)", (volume, warnings) => {
-  const shop = new Shop();
-  shop.run(deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, image: "db:v2", volume })])));
-  shop.settle();
-  expect(shop.run(rollbackStack("shop")).warnings).toEqual(warnings);
-});
+])(
+  "a stack rollback warns only if it switches a service back to a different volume (current volume: %s)",
+  (volume, warnings) => {
+    const shop = new Shop();
+    shop.run(deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, image: "db:v2", volume })])));
+    shop.settle();
+    expect(shop.run(rollbackStack("shop")).warnings).toEqual(warnings);
+  },
+);
 
 test("a deployment warns if a service gets another volume at the same path, although the stack still declares both", () => {
   const next = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "other" })]);

@@ -30,7 +30,7 @@ function twoVolumes() {
   return { shop, state, data, logs, plan };
 }
 
-test("the second copy of two volumes stays complete when their stack is removed without its volumes", () => {
+test("the second copy of a group of two volumes stays complete when the stack is removed but its volumes are kept", () => {
   const { shop, state, data, logs, plan } = twoVolumes();
   const replica = { id: data, volumeIds: [data, logs], nodeId: N2, snapshotAtMs: 5 };
   state.volumeReplica.set(data, replica);
@@ -38,7 +38,7 @@ test("the second copy of two volumes stays complete when their stack is removed 
   expect(plan()).toEqual([replica]);
 });
 
-test("separate second copies become one when a service mounts both volumes, but not while a volume is gone", () => {
+test("two volumes' separate replicas merge into one group when a service mounts both volumes, but not while one volume's data is missing", () => {
   const { state, data, logs, plan } = twoVolumes();
   const separate = [
     { id: data, volumeIds: [data], nodeId: N2, snapshotAtMs: 5 },
@@ -52,7 +52,7 @@ test("separate second copies become one when a service mounts both volumes, but 
   expect(plan()).toEqual([{ id: data, volumeIds: [data, logs], nodeId: N2 }]);
 });
 
-test("a second copy can be promoted although the service's other volume is on another node", () => {
+test("a volume replica can be promoted even if the service's other volume is on another node", () => {
   const { shop, state, data, logs } = twoVolumes();
   state.volumeReplica.set(logs, { id: logs, volumeIds: [logs], nodeId: N3, snapshotAtMs: 5 });
   state.volumePin.set(data, { id: data, nodeIds: [N2], createdOnNodeIds: [N2] });
@@ -63,9 +63,12 @@ test("a second copy can be promoted although the service's other volume is on an
 test.each([
   [{}, N3],
   [{ snapshotAtMs: 5 }, N2],
-])("a second copy on a lost node changes to another node only if it is not complete (%j)", (fields, nodeId) => {
-  const { shop, state, data, logs, plan } = twoVolumes();
-  state.volumeReplica.set(data, { id: data, volumeIds: [data, logs], nodeId: N2, ...fields });
-  shop.world.lose(N2);
-  expect(plan()).toMatchObject([{ nodeId }]);
-});
+])(
+  "a volume's second copy on a lost node is reassigned to another node only if the copy is incomplete (%j)",
+  (fields, nodeId) => {
+    const { shop, state, data, logs, plan } = twoVolumes();
+    state.volumeReplica.set(data, { id: data, volumeIds: [data, logs], nodeId: N2, ...fields });
+    shop.world.lose(N2);
+    expect(plan()).toMatchObject([{ nodeId }]);
+  },
+);

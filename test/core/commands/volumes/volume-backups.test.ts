@@ -167,7 +167,7 @@ test("a volume restore supersedes a running backup, but a backup cannot supersed
   expect([shop.stage, shop.world.state.volumeTransfer.size]).toEqual(["none", 1]);
 });
 
-test("a volume whose node is lost can be restored to another node, and is then pinned there", () => {
+test("a volume whose node is lost can be restored to another node, and its tasks then run only on that node", () => {
   const shop = new ShopWithBackups({ repository: "s3:https://s3.example/bucket" });
   const { worldOf, isInContact } = shop;
   const restore = restoreVolume({
@@ -286,7 +286,7 @@ function requestRestore(
   shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected, ...options }));
 }
 
-test("a backup that has waited for a move or a promotion reads the data on the new node", () => {
+test("a volume backup that waited for a volume move or a replica's promotion reads the data on the new node", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
   copyToOtherNode(shop, true);
@@ -294,7 +294,7 @@ test("a backup that has waited for a move or a promotion reads the data on the n
   expect(backupReadiness(shop.world.world(), shop.record, run)).toMatchObject({ node: { id: shop.other } });
 });
 
-test("an old copy is not backed up, even if the user names its node", () => {
+test("a backup of a volume's outdated data is refused, even if the user names the node with that data", () => {
   const shop = new ShopWithBackups();
   copyToOtherNode(shop);
   expect(() => shop.run(backUpVolume({ ref: "data", node: shop.other, worldOf: shop.worldOf }))).toThrow(
@@ -302,7 +302,7 @@ test("an old copy is not backed up, even if the user names its node", () => {
   );
 });
 
-test("what is left of a volume that counts as gone is not backed up", () => {
+test("a volume backup fails when the volume's data is marked as missing, so leftover files are not backed up", () => {
   const shop = new ShopWithBackups();
   const pin = shop.pin ?? expect.fail("there is no pin");
   shop.world.state.volumePin.set(pin.id, { ...pin, isMissing: true });
@@ -318,7 +318,7 @@ test("a restore that has waited for a lost node fails if the volume has changed 
   expect(shop.stage).toContain("fail: the volume has changed to another node");
 });
 
-test("a restore that waits for a lost node gives way to a restore to another node", () => {
+test("a volume restore that waits for a lost node is superseded by a restore to another node", () => {
   const shop = new ShopWithBackups();
   requestRestore(shop);
   shop.world.lose(shop.dataNode);
@@ -326,14 +326,14 @@ test("a restore that waits for a lost node gives way to a restore to another nod
   expect([shop.record.run?.nodeId, shop.stage]).toEqual([shop.other, "restore"]);
 });
 
-test("a restore with --delete-previous is refused on a node whose copy is not the current data", () => {
+test("a volume restore with --delete-previous is refused on a node that has only outdated data of the volume", () => {
   const shop = new ShopWithBackups();
   copyToOtherNode(shop);
   shop.world.lose(shop.dataNode);
   expect(() => requestRestore(shop, { node: shop.other, deletePrevious: true })).toThrow("would delete an old copy");
 });
 
-test("after a node was removed with a volume's data, the volume owns no backup repository, and its old copies count as all that is left", () => {
+test("after a node is removed with a volume's data, the volume owns no backup repository and is marked as reset to empty", () => {
   const shop = new ShopWithBackups();
   shop.backUp();
   shop.run(() => claimRepository(shop.record.id, "/mnt", undefined)(shop.world.state));

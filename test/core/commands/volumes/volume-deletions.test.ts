@@ -186,7 +186,7 @@ function shopWithPendingDeletion(): Shop {
   return shop;
 }
 
-test("pinning a volume to a node cancels the pending deletion of the volume's data on that node", () => {
+test("assigning a volume to a node cancels the pending deletion of the volume's data on that node", () => {
   const shop = shopWithPendingDeletion();
   shop.forget(shop.dataNode);
   expect(copiesOf(shop)).toEqual([]);
@@ -195,7 +195,7 @@ test("pinning a volume to a node cancels the pending deletion of the volume's da
   expect(shop.place).toBe(shop.dataNode);
 });
 
-test("while a volume's data is being deleted on a node, the volume cannot be pinned to that node or imported there", () => {
+test("while a volume's data is being deleted on a node, the volume cannot be assigned to that node or imported there", () => {
   const shop = shopWithPendingDeletion();
   shop.world.reconnect(shop.dataNode);
   shop.settle();
@@ -220,27 +220,27 @@ describe("an old copy that was pruned while its node was down", () => {
     return { shop, blocker, keep };
   }
 
-  test("the copy is deleted if the node with the current data answers", () => {
+  test("an outdated copy of a volume is deleted if the node with the current data responds", () => {
     const { shop, blocker, keep } = shopWithReturnedNode();
     keep();
     expect([blocker(), copiesOf(shop).length]).toEqual([undefined, 1]);
   });
 
-  test("the deletion waits while davit does not know whether the node with the current data is alive", () => {
+  test("the deletion of an outdated volume copy waits while davit does not know whether the node with the current data is alive", () => {
     const { shop, blocker, keep } = shopWithReturnedNode();
     shop.world.presence.set(shop.other, "silent");
     keep();
     expect([blocker(), copiesOf(shop).length]).toEqual(["last copy", 1]);
   });
 
-  test("the copy is kept and listed again if the node with the current data is lost", () => {
+  test("an outdated volume copy awaiting deletion is kept and listed again if the node with the current data is lost", () => {
     const { shop, keep } = shopWithReturnedNode();
     shop.world.lose(shop.other);
     keep();
     expect([copiesOf(shop), shop.pin?.staleNodeIds]).toEqual([[], [shop.dataNode]]);
   });
 
-  test("the copy is kept and listed again if the current data was deleted outside davit", () => {
+  test("davit cancels the deletion of a volume's outdated data and lists that data again if the current data was deleted outside davit", () => {
     const { shop, keep } = shopWithReturnedNode();
     const pin = shop.pin ?? expect.fail("the volume has no node");
     shop.world.state.volumePin.set(pin.id, { ...pin, isMissing: true });
@@ -249,7 +249,7 @@ describe("an old copy that was pruned while its node was down", () => {
   });
 });
 
-test("the data of a removed volume is deleted even if a new volume with its name has lost its node", () => {
+test("a removed volume's data is deleted even if a new volume with the same name is on a lost node", () => {
   const shop = new Shop();
   shop.world.lose(shop.dataNode);
   shop.run(REMOVE);
@@ -264,7 +264,7 @@ test("the data of a removed volume is deleted even if a new volume with its name
   expect(deletionBlocker(shop.world.world(), "data", { nodeId: shop.dataNode })).toBeUndefined();
 });
 
-test("a failed deletion on a node that is not known to have data is listed only while that node answers", () => {
+test("a failed volume deletion on a node that is not known to have the volume's data is listed only while that node answers", () => {
   const shop = new Shop();
   const listedNodes = (): readonly string[] =>
     volumeDeletionViews(shop.world.world()).flatMap(({ nodes }) => nodes.map(({ node }) => node));

@@ -90,7 +90,7 @@ describe("volume move", () => {
     expect(shop.world.state.volumeTransfer.get(transfer.id)).toMatchObject({ lastError: "no answer" });
   });
 
-  test("when a volume move's target node is lost, the service resumes and the move waits; the move ends if the volume is no longer pinned to a node", () => {
+  test("a volume move waits and the service resumes when the target node is lost; the move ends if the volume's data is no longer assigned to a node", () => {
     const shop = new Shop();
     const transfer = startMove(shop);
     hold(shop, transfer);
