@@ -45,7 +45,7 @@ export type BackendInput = {
     | "statusMessageOf"
     | "connectionFailureOf"
     | "needsUpgrade"
-    | "rejectionReasonOf"
+    | "refusalReasonOf"
     | "coordinatorPauseOf"
     | "routesLagMs"
   > &
@@ -177,7 +177,7 @@ function nodeSessionStatusOf(input: BackendInput, id: NodeId): ReturnType<Backen
   return {
     ...connectionStatus(input, id),
     needsUpgrade: coordinator.needsUpgrade(id),
-    rejectionReason: coordinator.rejectionReasonOf(id),
+    rejectionReason: coordinator.refusalReasonOf(id),
     pause: coordinator.coordinatorPauseOf(id),
     routesLagMs: coordinator.routesLagMs(id),
   };

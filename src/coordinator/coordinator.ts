@@ -96,7 +96,7 @@ export class Coordinator {
     this.#shuttingDownNodes = new ShuttingDownNodes({
       queue,
       log: log.with({ part: "shuttingDown" }),
-      sendMovingCount: (id, tasks) => this.#sessions.sendMovingTaskCount(id, tasks),
+      sendCountOfTasksToMove: (id, tasks) => this.#sessions.sendMovingTaskCount(id, tasks),
     });
     const context: ControllerContext = {
       queue,
@@ -117,7 +117,7 @@ export class Coordinator {
     this.#presence = new PresenceController(context, {
       probeViaPeers: (id) => this.#sessions.probeThrough(id),
       isShuttingDown: (id) => this.#shuttingDownNodes.ids.has(id),
-      refusesCoordinator: (id) => this.rejectionReasonOf(id) !== undefined,
+      refusesCoordinator: (id) => this.refusalReasonOf(id) !== undefined,
       onChange: () => {
         this.#lastAppliedRevisions = undefined;
         this.#notifyListeners();
@@ -212,7 +212,7 @@ export class Coordinator {
    * that cannot be sent to it. Empty if there is no problem.
    */
   statusMessageOf(id: NodeId): string {
-    if (!this.#sessions.isOpen(id)) return this.rejectionReasonOf(id) ?? this.#sessions.connectionErrorOf(id);
+    if (!this.#sessions.isOpen(id)) return this.refusalReasonOf(id) ?? this.#sessions.connectionErrorOf(id);
     return [...this.#sessions.assignmentProblemsOf(id), ...this.#routes.problems].join("; ");
   }
 
@@ -221,8 +221,8 @@ export class Coordinator {
   }
 
   /** If the node refuses this coordinator, returns the reason and the command that fixes it. */
-  rejectionReasonOf(id: NodeId): string | undefined {
-    return this.#votes.rejectionReasonOf(id);
+  refusalReasonOf(id: NodeId): string | undefined {
+    return this.#votes.refusalReasonOf(id);
   }
 
   /**

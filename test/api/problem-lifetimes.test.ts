@@ -128,7 +128,7 @@ test("a failed job is still reported as a problem while its next run cannot star
   expect((await problemsOf(serving)).map(({ kind }) => kind)).toEqual(["job_blocked", "job_failed"]);
 });
 
-test("the problem of a service that waits for a lost node names that node as its cause, unlike the problem of a service that fails by itself", async () => {
+test("a service's reported problem gives a lost node as the cause if the service waits for that node, but not if the service fails by itself", async () => {
   const constraints = [{ attribute: "node.hostname", operator: "==", value: "n1" }] as const;
   const placement = { constraints, spreadOver: [], maxPerNode: 0, platforms: [] };
   const services = [

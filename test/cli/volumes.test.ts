@@ -421,7 +421,7 @@ test("`volume adopt` says that the volume's backups pause", async () => {
   expect(cli.stderr).toContain("backups of shop_data pause");
 });
 
-test("`volume adopt` without --node is refused, so that it cannot start an empty volume", async () => {
+test("`volume adopt` requires --node, so that a service cannot start on an empty volume by mistake", async () => {
   const { client } = await serveShop();
   const cli = new Harness({ client });
   expect(await cli.run("volume", "adopt", "shop_data")).toBe(2);

@@ -100,7 +100,7 @@ describe("nodes", () => {
     expect(await docker.call("GET /info")).toMatchObject({ Swarm: { NodeID: ID, Managers: 1, Nodes: 1 } });
   });
 
-  test("a node that works is removed only with force", async () => {
+  test("removing a node that is ready requires --force", async () => {
     const { docker } = await serveDocker();
     expect(await docker.refusal("DELETE /nodes/n1")).toContain("409 node n1 is not down and can't be removed");
   });

@@ -166,7 +166,7 @@ class FakeCluster {
       statusMessageOf: () => "",
       connectionFailureOf: () => undefined,
       needsUpgrade: () => false,
-      rejectionReasonOf: () => undefined,
+      refusalReasonOf: () => undefined,
       coordinatorPauseOf: () => undefined,
       routesLagMs: () => 0,
     };

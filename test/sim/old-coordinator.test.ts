@@ -77,7 +77,7 @@ test("when two coordinators compete, the one accepted by two of three nodes keep
 
 test("when a node rejects the coordinator, the command that repairs the node appears in the node's status message and in a single event", () => {
   const { cluster, first } = split(3);
-  const refusal = cluster.running?.coordinator.rejectionReasonOf(first.id);
+  const refusal = cluster.running?.coordinator.refusalReasonOf(first.id);
   expect(refusal).toContain("run as root on n1: cd /var/lib/davit && rm -rf epoch.json work.json routes.json");
   expect(cluster.running?.coordinator.statusMessageOf(first.id)).toBe(refusal);
   const events = cluster.machine.file.events.filter(({ type }) => type === "node.refused");
@@ -92,7 +92,7 @@ test("a node that was repaired after rejecting its coordinator accepts new tasks
   expect(first.core?.assignments.version?.epoch).toBeGreaterThan(cluster.running?.epoch ?? Infinity);
   repair(first);
   cluster.run(30_000);
-  expect(cluster.running?.coordinator.rejectionReasonOf(first.id)).toBeUndefined();
+  expect(cluster.running?.coordinator.refusalReasonOf(first.id)).toBeUndefined();
   expect(deployEverywhere(cluster)).toEqual(["n1", "n2", "n3"]);
 });
 

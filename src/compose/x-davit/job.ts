@@ -35,11 +35,11 @@ export const JOB_KEYS: KeyTable = {
 const COMPLETIONS_RANGE = { min: 1, max: 10_000, integerOnly: true } as const;
 const HISTORY_RANGE = { min: 1, max: MAX_RUN_HISTORY, integerOnly: true } as const;
 
-/** The default limit on how late a scheduled run may start. A nightly run is still useful if it starts an hour late. */
-/** The settings of a job that sets none. */
+/** The default settings of a job. */
 export const DEFAULT_JOB: JobSpec = {
   after: [],
   overlap: "forbid",
+  // A nightly run is still useful if it starts an hour late.
   startingDeadlineMs: 3_600_000,
   timeoutMs: 0,
   keptRuns: 10,

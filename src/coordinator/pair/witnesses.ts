@@ -1,6 +1,7 @@
 // Connects to the agents that are or could be the witness: the node whose vote decides whether the primary or the
 // standby may continue alone. Checks the current witness every two seconds, over a stream that stays open. Checks the
-// other nodes rarely, unless a new witness is needed.
+// other nodes rarely, unless a new witness is needed. A vote is a single-use token that is stored on the witness. The
+// coordinator that takes it first may continue alone.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -95,7 +96,7 @@ export class WitnessClient {
     for (const id of this.#links.keys()) if (!ids.has(id)) this.#removeLink(id);
     for (const id of ids) {
       const isPairMember = id === pairRecord.primary || id === pairRecord.standby;
-      // The standby cannot check a vote on the primary's disk, and the primary checks that vote without a connection.
+      // Skip a vote that is stored on the primary's own disk. The primary checks it without a connection.
       const vote =
         isPairMember && id !== identity.node ? undefined : pairRecord.votes.findLast(({ witness }) => witness === id);
       const link = this.#linkTo(id);

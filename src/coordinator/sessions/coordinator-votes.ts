@@ -53,7 +53,7 @@ export class CoordinatorVotes {
   }
 
   /** If the node refuses this coordinator, returns a message with the command that fixes it. */
-  rejectionReasonOf(id: NodeId): string | undefined {
+  refusalReasonOf(id: NodeId): string | undefined {
     const node = this.#input.queue.state.node.get(id);
     return node !== undefined && (this.#votes.get(id) ?? "accepts") !== "accepts"
       ? describeRefusal(node.name)
@@ -74,7 +74,7 @@ export class CoordinatorVotes {
   /**
    * Records a node's refusal. `message` is the agent's reason. With a standby, the refusal counts only if the node
    * proves that another coordinator exists. Otherwise an attacker with root on some nodes could stop both coordinators.
-   * Nodes whose agents have always been too old to send a proof are exempt.
+   * A node needs no proof if it has never run an agent that can send one.
    */
   recordRefusal(id: NodeId, message: string, hasProof: boolean): void {
     const { queue, log, hasStandby } = this.#input;

@@ -25,7 +25,7 @@ import {
 } from "../../core/commands/volumes/due-backups.ts";
 import {
   backupsToKeep,
-  continuesLastBackup,
+  hasSameOriginAsLastBackup,
   dataOriginOf,
   keptBackupsNote,
 } from "../../core/commands/volumes/kept-backups.ts";
@@ -249,7 +249,7 @@ export class VolumeBackupController extends Controller {
     const { lastBackup } = record;
     const origin = dataOriginOf(queue.state, volume.id, node.id);
     const isSameData =
-      continuesLastBackup(queue.state, volume.id, node.id) &&
+      hasSameOriginAsLastBackup(queue.state, volume.id, node.id) &&
       ownsRepository(record, record.usedSettings?.repository ?? "");
     const target = await this.#prepareRepository(record, readiness);
     const existingSnapshots = await this.#claimRepository(volume, target);

@@ -19,7 +19,7 @@ export type TrackedProblem = {
   /** The problem as it was last seen. */
   readonly problem: ClusterProblem;
   readonly isPresent: boolean;
-  /** Since when the problem is present or absent. Past periods in which a node caused it are left out. */
+  /** When the problem last appeared or ended, moved forward by the time during which a node caused the problem. */
   readonly sinceMs: number;
   /** Since when a node's failure causes this problem. */
   readonly causedSinceMs?: number | undefined;

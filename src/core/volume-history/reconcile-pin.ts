@@ -4,7 +4,7 @@
 // together with the generations that it supersedes. Pure.
 
 import type { ChangeSet } from "../commands/change-set.ts";
-import { continueBackups } from "../commands/volumes/kept-backups.ts";
+import { updateLastBackupOrigin } from "../commands/volumes/kept-backups.ts";
 import { putPin, repin } from "../commands/volumes/node-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
@@ -64,7 +64,7 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
     next = withReportedCopies(context, volume, applyChoice(context, volume, pin, copies, choice), copies);
     // The first generation only gives a name to the data that the volume already has.
     if (choice.kind === "use" && pin.lineage === undefined && next.lineage !== undefined)
-      for (const change of continueBackups(state, volume.id, choice.nodeId, {
+      for (const change of updateLastBackupOrigin(state, volume.id, choice.nodeId, {
         nodeId: choice.nodeId,
         generation: next.lineage.generation,
       }))

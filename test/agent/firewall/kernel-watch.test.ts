@@ -35,7 +35,7 @@ test("every change to another program's rules is counted, but a change inside da
   expect([...foreign, ...own].filter((line) => RULE_MONITOR.isCounted?.(line))).toEqual(foreign);
 });
 
-test("a kernel change triggers a firewall check, and when a monitor process exits, it is restarted and the firewall is checked again", async () => {
+test("the firewall is checked when the kernel's network rules change, and again when the process that watches them exits and is restarted", async () => {
   let looks = 0;
   const { promise, resolve } = Promise.withResolvers<void>();
   const monitor = { argv: ["echo", "change"], isRelevant: (line: string) => line === "change" } as const;

@@ -10,7 +10,7 @@ import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { unchanged } from "../../../src/core/commands/command.ts";
-import { continuesLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
+import { hasSameOriginAsLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
 import { awaitVolumesOf } from "../../../src/core/commands/volumes/node-data.ts";
 import { ownedStagingNames } from "../../../src/core/facts/staging-volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
@@ -330,9 +330,9 @@ test("a volume continues the backup series of davit 0.2.0 when davit starts to t
   const id = asId<"volume">(cluster.view().id);
   state.volumeBackup.set(id, { id, lastBackup: { atMs: 1, snapshot: "a1", bytes: 1 } });
   await cluster.write("a");
-  expect([cluster.shop.pin?.lineage, continuesLastBackup(state, id, asId("n1"))]).toEqual([expect.anything(), true]);
+  expect([cluster.shop.pin?.lineage, hasSameOriginAsLastBackup(state, id, asId("n1"))]).toEqual([expect.anything(), true]);
   await cluster.restore(cluster.backUp());
-  expect(continuesLastBackup(state, id, asId("n1"))).toBe(false);
+  expect(hasSameOriginAsLastBackup(state, id, asId("n1"))).toBe(false);
 });
 
 test("a restored coordinator keeps the partial data of an interrupted volume move, and drops its record when the node is removed along with that data", async () => {

@@ -110,7 +110,7 @@ describe("placement", () => {
     expect(scene.progress()).toMatchObject({ state: "unplaceable", done: true });
   });
 
-  test("a leased task's fencing token increases with each placement, even after a restore resets the revision, and other tasks get no token", () => {
+  test("a task with `on_lease_lost: stop` gets a higher fencing token each time it is placed, also after a restore of the coordinator, and other tasks get no token", () => {
     const scene = new Scene(4);
     const token = (name = "db"): string | undefined =>
       taskAssignment(scene.world.state, scene.task(name)).container.env["DAVIT_FENCING_TOKEN"];
@@ -159,7 +159,7 @@ describe("a volume whose data is given up", () => {
     expect(scene.task("worker").nodeId).toBe(scene.task().nodeId);
   });
 
-  test("after `volume forget`, the order to stop the volume's old writer is committed before any task is placed, even if the writer's lease expired long ago", () => {
+  test("after `volume forget`, the task that last wrote to the volume is marked to stop before any new task is placed, even if its lease expired long ago", () => {
     const scene = new Scene();
     scene.deploy(writer({}, "data"), worker);
     scene.loseNodeOfWriter();

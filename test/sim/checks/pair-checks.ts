@@ -171,7 +171,7 @@ export class PairChecks extends BaseObserver {
       return `the pair is not protected (${statuses()})`;
     // A node that has lost its files may have accepted a stale coordinator.
     const refusing = nodes.find(
-      ({ id, hasLostFiles }) => !hasLostFiles && current.running?.coordinator.rejectionReasonOf(id) !== undefined,
+      ({ id, hasLostFiles }) => !hasLostFiles && current.running?.coordinator.refusalReasonOf(id) !== undefined,
     );
     return refusing && `${refusing.name} refuses the primary`;
   }

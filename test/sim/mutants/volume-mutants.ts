@@ -55,7 +55,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "backups of a promoted copy push out a backup with later writes",
-    in: "continuesLastBackup",
+    in: "hasSameOriginAsLastBackup",
     find: "const { lastBackup } = state.volumeBackup.get(id) ?? {};",
     replace: "const { lastBackup } = state.volumeBackup.get(id) ?? {}; if (lastBackup !== undefined) return true;",
     actions: ["backup", "lose node", "import"],

@@ -10,7 +10,7 @@ import type { Snapshot, VolumeBackup } from "../../model/volume-backup.ts";
 import type { VolumeTransfer } from "../../model/volume-transfer.ts";
 import type { State } from "../../model/world.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
-import { continueBackups } from "./kept-backups.ts";
+import { updateLastBackupOrigin } from "./kept-backups.ts";
 
 /**
  * Returns the repositories that a volume owns. Records from davit 0.2.0 have no such list. In that case the volume owns
@@ -98,7 +98,7 @@ export function backupChangesAfterTransfer(
   { id, volumeIds, from, to }: VolumeTransfer,
 ): readonly Change[] {
   return volumeIds.flatMap((volumeId) => {
-    if (from !== undefined) return continueBackups(state, volumeId, from, { nodeId: to, generation: id });
+    if (from !== undefined) return updateLastBackupOrigin(state, volumeId, from, { nodeId: to, generation: id });
     const { stagedRestore, ...record } = state.volumeBackup.get(volumeId) ?? { id: volumeId };
     const { lastBackupBeforeDataLoss: _beforeLoss, ...restored } = record;
     return stagedRestore?.transferId === id

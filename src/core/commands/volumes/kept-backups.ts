@@ -20,7 +20,7 @@ export function dataOriginOf(state: State, id: VolumeId, nodeId: NodeId): DataOr
  * Whether the data on this node has been in use without a break since the last backup. Backups of davit 0.2.0 have no
  * origin, and their volumes have no generation (an ID that changes when a volume switches to other data).
  */
-export function continuesLastBackup(state: State, id: VolumeId, nodeId: NodeId): boolean {
+export function hasSameOriginAsLastBackup(state: State, id: VolumeId, nodeId: NodeId): boolean {
   const { lastBackup } = state.volumeBackup.get(id) ?? {};
   return lastBackup !== undefined && deepEqual(lastBackup.origin ?? { nodeId }, dataOriginOf(state, id, nodeId));
 }
@@ -29,17 +29,17 @@ export function continuesLastBackup(state: State, id: VolumeId, nodeId: NodeId):
  * Returns the changes that let a volume's backups continue although its origin changes. Call it only if the data keeps
  * every write that it had on the node `from`.
  */
-export function continueBackups(state: State, id: VolumeId, from: NodeId, origin: DataOrigin): readonly Change[] {
+export function updateLastBackupOrigin(state: State, id: VolumeId, from: NodeId, origin: DataOrigin): readonly Change[] {
   const record = state.volumeBackup.get(id);
-  if (record?.lastBackup === undefined || !continuesLastBackup(state, id, from)) return [];
+  if (record?.lastBackup === undefined || !hasSameOriginAsLastBackup(state, id, from)) return [];
   const { isNotedOnNode: _isNoted, ...lastBackup } = record.lastBackup;
   return [{ op: "put", kind: "volumeBackup", record: { ...record, lastBackup: { ...lastBackup, origin } } }];
 }
 
 /**
  * Returns the backups that the next backup must not remove. `snapshots` lists the repository's complete snapshots, and
- * is undefined if the backup continues the last one in the same repository. A forced backup ends the protection only
- * for the backups that an earlier backup has reported as kept, because users also pass `--force` for other reasons.
+ * is undefined if the last backup had the same data and repository. `--force` lifts only a protection that the user
+ * has already been told about, because users also pass that flag for other reasons.
  */
 export function backupsToKeep(
   { lastBackup, keptBackups, run }: VolumeBackup,

@@ -79,7 +79,7 @@ export class MeshController implements NetworkController {
     const { clock } = this.#deps;
     const isUnchanged = !this.#hasDeletion && deepEqual(this.#lastApplied, { mesh, node });
     if (isUnchanged && this.#checks.isRecent(clock.bootMs())) return;
-    const signs = await this.#signsOfChange(mesh);
+    const signs = await this.#externalInputs(mesh);
     if (isUnchanged && !this.#checks.isDue(clock.bootMs(), signs)) return;
     this.#hasDeletion = false;
     this.#lastApplied = undefined;
@@ -92,7 +92,7 @@ export class MeshController implements NetworkController {
    * Returns the inputs of `#reconcile` that are not in `MeshView` and can be read without starting a program. If they
    * change, the mesh needs another check. Returns undefined while changes in the kernel are not being watched.
    */
-  async #signsOfChange(mesh: MeshRoutes): Promise<unknown> {
+  async #externalInputs(mesh: MeshRoutes): Promise<unknown> {
     const changeCount = this.#watcher?.changeCount;
     if (changeCount === undefined) return undefined;
     const endpoints = [...(await this.#endpointResolver.resolveAll(mesh.nodes))];
