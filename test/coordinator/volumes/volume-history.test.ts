@@ -330,7 +330,10 @@ test("a volume continues the backup series of davit 0.2.0 when davit starts to t
   const id = asId<"volume">(cluster.view().id);
   state.volumeBackup.set(id, { id, lastBackup: { atMs: 1, snapshot: "a1", bytes: 1 } });
   await cluster.write("a");
-  expect([cluster.shop.pin?.lineage, hasSameOriginAsLastBackup(state, id, asId("n1"))]).toEqual([expect.anything(), true]);
+  expect([cluster.shop.pin?.lineage, hasSameOriginAsLastBackup(state, id, asId("n1"))]).toEqual([
+    expect.anything(),
+    true,
+  ]);
   await cluster.restore(cluster.backUp());
   expect(hasSameOriginAsLastBackup(state, id, asId("n1"))).toBe(false);
 });

@@ -30,11 +30,7 @@ test.each([[[5]], [[4]]])(
     expect(hasEnded).toBe(false);
     const { nodes, running } = scenario.cluster;
     expect(nodes.map(({ id }) => running?.coordinator.isReady(id))).toEqual([false, false, true]);
-    expect(nodes.map(({ id }) => running?.coordinator.refusalReasonOf(id) !== undefined)).toEqual([
-      true,
-      true,
-      false,
-    ]);
+    expect(nodes.map(({ id }) => running?.coordinator.refusalReasonOf(id) !== undefined)).toEqual([true, true, false]);
   },
 );
 

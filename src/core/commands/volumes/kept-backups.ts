@@ -29,7 +29,12 @@ export function hasSameOriginAsLastBackup(state: State, id: VolumeId, nodeId: No
  * Returns the changes that let a volume's backups continue although its origin changes. Call it only if the data keeps
  * every write that it had on the node `from`.
  */
-export function updateLastBackupOrigin(state: State, id: VolumeId, from: NodeId, origin: DataOrigin): readonly Change[] {
+export function updateLastBackupOrigin(
+  state: State,
+  id: VolumeId,
+  from: NodeId,
+  origin: DataOrigin,
+): readonly Change[] {
   const record = state.volumeBackup.get(id);
   if (record?.lastBackup === undefined || !hasSameOriginAsLastBackup(state, id, from)) return [];
   const { isNotedOnNode: _isNoted, ...lastBackup } = record.lastBackup;
