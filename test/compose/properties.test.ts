@@ -70,7 +70,8 @@ describe("merging", () => {
   test("merging a Compose file with itself does not change the stack", () => {
     for (const { name, text } of texts) {
       const [once, twice] = [load(text, OPTIONS), load([text, text], OPTIONS)];
-      if (/^(post_start|pre_stop|deploy-resources|gpus)/.test(name)) continue;
+      // These have lists that a later file extends.
+      if (/^(post_start|pre_stop|deploy-resources|gpus|x-davit-scale-max)/.test(name)) continue;
       expect(twice.stack, name).toEqual(once.stack);
     }
   });

@@ -8,6 +8,7 @@ import { asId, type ServiceId } from "../../src/core/model/ids.ts";
 import type { Service } from "../../src/core/model/records.ts";
 import { desiredReplicas } from "../../src/core/model/scale.ts";
 import { applyChanges, emptyState, type MutableState, type World } from "../../src/core/model/world.ts";
+import { template } from "../fakes/world-model.ts";
 
 const ID = asId<"service">("s1");
 
@@ -20,7 +21,7 @@ function stateWith(changes: Partial<Service> = {}): MutableState {
     id: `${ID}/1`,
     serviceId: ID,
     version: 1,
-    spec: { name: "web", scale },
+    spec: { name: "web", scale, template: template() },
   } as never);
   state.node.set("n1", { id: "n1", name: "n1" } as never);
   return state;
