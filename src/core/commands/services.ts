@@ -153,12 +153,13 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
   return (state, context) => {
     const service = findServiceForUpdate(state, "roll back", input);
     const storedVersions = versionsOf(state, service.id).map((version) => version.version);
+    const chooseHint = `available versions: ${storedVersions.join(", ")}. Choose one with --to in davit service rollback`;
     if (input.targetVersion === undefined && (service.isAutoRollback === true || service.isAborted === true)) {
       const outcome = service.isAborted === true ? "was aborted" : "failed";
       throw new DavitError(
         "conflict",
         `cannot roll back ${service.name}: it has already returned to version ${service.version}, because the update to version ${service.previousVersion} ${outcome}`,
-        { hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to` },
+        { hint: chooseHint },
       );
     }
     const targetVersion = input.targetVersion ?? rollbackTarget(state, service)?.version ?? service.previousVersion;
@@ -174,7 +175,7 @@ export function rollbackService(input: ServiceRef & { readonly targetVersion?: n
     }
     if (targetVersion === service.version) {
       throw new DavitError("conflict", `cannot roll back ${service.name}: it already has version ${targetVersion}`, {
-        hint: `available versions: ${storedVersions.join(", ")}. Choose one with --to`,
+        hint: chooseHint,
       });
     }
     const targetSpec = state.serviceVersion.get(versionKey(service.id, targetVersion))?.spec;

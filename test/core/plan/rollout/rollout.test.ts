@@ -2,6 +2,9 @@
 // changes nothing.
 
 import { describe, expect, test } from "vitest";
+import { rollbackService } from "../../../../src/core/commands/services.ts";
+import { applyChanges } from "../../../../src/core/model/world.ts";
+import { commandContext } from "../../../fakes/command-context.ts";
 import { asId } from "../../../../src/core/model/ids.ts";
 import { updateStatusOf } from "../../../../src/core/plan/rollout/rollout.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
@@ -74,6 +77,18 @@ describe("a failed version", () => {
     expect(updateStatusOf(world.state.rollout.get("web"))?.state).toBe("rollback_completed");
     expect(versions(world)).toEqual([1, 1, 1]);
     expect(world.plan()).toEqual([]);
+  });
+
+  test("an automatic rollback does not return to a version that the user has rolled back", () => {
+    const world = running();
+    world.deploy("web", three, template({ image: "web:v2" }));
+    world.run(30_000);
+    applyChanges(world.state, rollbackService({ ref: "web" })(world.state, commandContext(world.nowMs)).changes);
+    world.run(30_000);
+    world.broken.add("web:v3");
+    world.deploy("web", three, template({ image: "web:v3" }), { failureAction: "rollback" });
+    world.run(30_000);
+    expect([stateOf(world), versions(world)]).toEqual(["rolled_back", [1, 1, 1]]);
   });
 
   test("when a rollback fails, it pauses instead of being rolled back in turn", () => {
