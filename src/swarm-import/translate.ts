@@ -38,7 +38,7 @@ type Stack = StackNames & { readonly services: readonly SwarmService[] };
 export function translateSwarm(swarm: Swarm): Translation {
   const differences: Difference[] = [];
   const differenceOf = (subject: string) => (text: string) => void differences.push({ subject, text });
-  const stacks = inDeploymentOrder(groupByStack(swarm.services));
+  const stacks = inDeploymentOrder(swarm, groupByStack(swarm.services));
   const owners = ownersOf(swarm, stacks);
   const imported = stacks.map((stack) => translateStack(swarm, owners, stack, differenceOf));
   reportUnusedObjects(swarm, differenceOf);
@@ -68,13 +68,22 @@ function groupByStack(services: readonly SwarmService[]): readonly Stack[] {
     });
 }
 
-/** Stacks with a stopped.yaml are deployed before all others. Of these, those that declare all their volumes come first. */
-function inDeploymentOrder(stacks: readonly Stack[]): readonly Stack[] {
+/**
+ * Stacks with a stopped.yaml are deployed before all others. Within each group, those that declare all their volumes
+ * come first, then those that use no network of another stack.
+ */
+function inDeploymentOrder(swarm: Swarm, stacks: readonly Stack[]): readonly Stack[] {
   const rankOf = (stack: Stack): number => {
     const hasExternalVolume = stack.services.flatMap(volumeMountsOf).some((mount) => !declaresVolume(stack, mount));
     return (hasReplicatedVolume(stack) ? 0 : 2) + Number(hasExternalVolume || stack.swarmName === undefined);
   };
-  return stacks.toSorted((a, b) => rankOf(a) - rankOf(b));
+  const usesOtherNetwork = ({ services, swarmName }: Stack): number =>
+    Number(
+      services
+        .flatMap(attachmentsOf)
+        .some(({ Target = "" }) => (stackOf(findNetwork(swarm, Target)?.Labels) ?? swarmName) !== swarmName),
+    );
+  return stacks.toSorted((a, b) => rankOf(a) - rankOf(b) || usesOtherNetwork(a) - usesOtherNetwork(b));
 }
 
 function hasReplicatedVolume({ services }: Stack): boolean {

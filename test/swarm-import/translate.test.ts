@@ -248,6 +248,17 @@ test("stacks that use each other's networks and volumes deploy in the order of t
   ]);
 });
 
+test("a stack keeps its network although a stack with an earlier name uses that network too", () => {
+  const services = ["a_app", "b_app"].map((name) =>
+    swarmService(name, {}, { TaskTemplate: { Networks: [{ Target: "b_net" }] } }),
+  );
+  const networks = [swarmNetwork("b_net", { Internal: true, Labels: inStack("b") })];
+  expect(imported(swarmOf(services, { networks })).stacks).toMatchObject([
+    { name: "b", networks: [{ name: "b_net", external: false }] },
+    { name: "a" },
+  ]);
+});
+
 test("services without a network stay apart, and the network 'host' becomes the network mode", () => {
   const onHost = swarmService("agent", {}, { TaskTemplate: { Networks: [{ Target: "net-host" }] } });
   const networks = [swarmNetwork("host", { Driver: "host" })];
