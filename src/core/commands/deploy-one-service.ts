@@ -13,7 +13,7 @@ import { usedConfigIds } from "../assignments/assignments.ts";
 import { ChangeSet } from "./change-set.ts";
 import { globalVolumeWarnings } from "./checks/check-global-volumes.ts";
 import type { Command, CommandContext } from "./command.ts";
-import { withStoredImage } from "./images.ts";
+import { checkStoredFolders, withStoredImage } from "./images.ts";
 import { assignPublishedPorts } from "./published-ports.ts";
 import { withMissingItemsResolved } from "./restore.ts";
 import { createAddressAllocator } from "./service-address.ts";
@@ -41,6 +41,7 @@ export function deployOneService(
     const withImage = withStoredImage(state, `deploy ${request.spec.name}`, request.spec);
     context.authorizeStack?.({ name: stack, services: [withImage], volumes: newVolumes, networks: [] }, []);
     checkIdentity(state, request.spec, existing);
+    checkStoredFolders(state, { name: stack, services: [request.spec] });
     for (const volume of request.volumes ?? []) checkVolume(state, request.spec, volume);
     const [spec = withImage] = resolveSecrets(state, stack, [resolveConfigs(state, withImage, existing, context)], []);
     const others = [...state.service.values()].filter((one) => one !== existing).map((one) => specOf(state, one));

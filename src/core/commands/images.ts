@@ -173,7 +173,7 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
 }
 
 /** Throws `invalid_input` unless each large folder was uploaded for this stack. So no stack can mount another's. */
-export function checkStoredFolders(state: State, { name, services }: StackSpec): void {
+export function checkStoredFolders(state: State, { name, services }: Pick<StackSpec, "name" | "services">): void {
   const isUploaded = (reference: string): boolean =>
     state.image.get(`${name}/${reference}`)?.platform === FOLDER_PLATFORM;
   const errors = services.flatMap((service) =>

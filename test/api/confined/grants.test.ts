@@ -160,6 +160,18 @@ describe("grants", () => {
     expect((await ci("GET /v1/grants")).length).toBe(1);
   });
 
+  test("a single service cannot mount a large folder that was not sent for its stack", async () => {
+    const { ci } = await setUp();
+    const [service = expect.fail("no service")] = stack({}).services;
+    const image = `davit.invalid/files/shop/big:latest-${"a".repeat(32)}`;
+    const mounts = [{ kind: "folder", name: "./big", target: "/big", parts: [], image } as const];
+    const spec = {
+      ...service,
+      template: { ...service.template, container: { ...service.template.container, mounts } },
+    };
+    expect((await refusal(ci("POST /v1/services", { body: { spec } }))).message).toContain("not sent for this stack");
+  });
+
   test("an image grant covers the name as the user wrote it, also for a stored image and for Docker Hub", () => {
     expect(isGranted(["image=registry.test:5000/*"], "image=registry.test-5000/web")).toBe(true);
     expect(isGranted(["image=registry.test:5000/web"], "image=registry.test-5001/web")).toBe(false);
