@@ -6,6 +6,7 @@ import { HEALTHCHECK_DEFAULTS } from "../compose/spec/health.ts";
 import { comparePorts, DYNAMIC_PORTS } from "../compose/spec/ports.ts";
 import { DEFAULT_STOP_GRACE_MS } from "../compose/spec/service.ts";
 import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "../compose/x-davit/job.ts";
+import { unknownPlaceholders } from "../core/assignments/templates.ts";
 import {
   type ContainerSpec,
   DEFAULT_SETTLE_MS,
@@ -39,7 +40,7 @@ import {
   unlessEmpty,
 } from "./conventions.ts";
 import { fromSwarmMounts } from "./from-swarm-mounts.ts";
-import { invalidField, quote } from "./shapes.ts";
+import { invalidField, quote, unsupported } from "./shapes.ts";
 import type * as Swarm from "./swarm-types.ts";
 
 /** As in a Compose file: more frequent health checks would keep a node busy. */
@@ -111,6 +112,11 @@ function fromContainer(
   const labels = Object.entries(container.Labels ?? {}).filter(
     ([key, value]) => key !== STACK_LABEL || value !== stack,
   );
+  // Other text in braces belongs to the application.
+  const placeholder = [...(container.Env ?? []), container.Hostname ?? ""]
+    .flatMap(unknownPlaceholders)
+    .find((text) => /\.(Service|Node|Task)\b/.test(text));
+  if (placeholder !== undefined) throw unsupported(`the placeholder ${quote(placeholder)}`, "write its value");
   // A name without a value means that the variable is not set.
   const env = (container.Env ?? []).filter((pair) => pair.includes("=")).map((pair) => pair.split(/=(.*)/s, 2));
   const hasLogging = Boolean(logDriver?.Name) || unlessEmpty(logDriver?.Options) !== undefined;

@@ -18,14 +18,9 @@ export async function serveDockerApi(path: string, options: DockerApiOptions): P
     if (existing !== undefined && !(await isAbandoned(path))) throw new Error("another program listens on it");
     using staged = stageSocket(path);
     const answer = createDockerApi(options);
-    const server = Bun.serve({
-      unix: staged.tempPath,
-      fetch: (request, self) => {
-        // Logs and events can be silent for a long time.
-        self.timeout(request, 0);
-        return answer(request);
-      },
-    });
+    // Logs and events can be silent for a long time. On a Unix socket, `server.timeout` has no effect.
+    const withoutTimeout: object = { idleTimeout: 0 };
+    const server = Bun.serve({ ...withoutTimeout, unix: staged.tempPath, fetch: (request) => answer(request) });
     staged.publish();
     return {
       stop: async () => {

@@ -22,6 +22,7 @@ const REFUSALS: readonly (readonly [route: string, body: unknown, text: string])
   ["POST /services/create", {}, "needs an Image"],
   ["POST /services/create", container({ Colour: "red" }), "TaskTemplate.ContainerSpec has the field 'Colour'"],
   ["POST /services/create", container({ Env: "A=1" }), "TaskTemplate.ContainerSpec.Env must be a list"],
+  ["POST /services/create", container({ Env: ['A={{index .Service.Labels "a"}}'] }), "the placeholder"],
   ["POST /services/create", container({ Isolation: "hyperv" }), "TaskTemplate.ContainerSpec.Isolation"],
   ["POST /services/create", container({ Privileges: { CredentialSpec: { File: "x" } } }), "CredentialSpec"],
   ["POST /services/create", container({ Mounts: [{ Type: "cluster", Target: "/d" }] }), "not 'cluster'"],
