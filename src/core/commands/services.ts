@@ -1,6 +1,7 @@
 // Defines the commands for a single service: scale, update, restart, roll back and remove. Each command increments the
 // service's `index` (its revision number) once, or changes nothing. Pure.
 
+import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { DavitError } from "../model/errors.ts";
 import { isServerlessFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
@@ -266,6 +267,11 @@ export function withoutLastChangeFields({
 export function removeService(input: ServiceRef): Command<Service> {
   return (state) => {
     const service = findServiceForUpdate(state, "remove", input);
+    const sidecars = (sidecarsByMainId(state).get(service.id) ?? []).map((sidecar) => sidecar.service.name).join(" ");
+    if (sidecars !== "")
+      throw new DavitError("in_use", `cannot remove ${service.name}: its network is used by ${sidecars}`, {
+        hint: `first run davit service rm ${sidecars}, or remove the whole stack with davit stack rm`,
+      });
     const changeSet = new ChangeSet();
     changeSet.remove("service", service);
     releaseAddress(changeSet, service);

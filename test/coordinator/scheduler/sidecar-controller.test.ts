@@ -7,7 +7,7 @@ import type { Command } from "../../../src/core/commands/command.ts";
 import { scaleDownIdle, wakeServices } from "../../../src/core/commands/idle-scaling.ts";
 import { createOneOff } from "../../../src/core/commands/one-off.ts";
 import { resolveService } from "../../../src/core/commands/resolve.ts";
-import { scaleService, updateService } from "../../../src/core/commands/services.ts";
+import { removeService, scaleService, updateService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { startService, stopService } from "../../../src/core/commands/stop-start.ts";
 import { volumeGroupOf } from "../../../src/core/commands/volumes/volume-transfers.ts";
@@ -203,4 +203,12 @@ test("a sidecar cannot use the network of another stack's service", async () => 
   const template = { ...side.template, placement: { ...side.template.placement, with: "shop_main" } };
   const stack = { name: "blog", services: [{ ...side, template }], volumes: [], networks: [] };
   await expect(commit(deployStack(stack))).rejects.toThrow("belongs to another stack");
+});
+
+test("a main service cannot be removed before its sidecar", async () => {
+  const { deploy, commit } = cluster();
+  await deploy();
+  await expect(commit(removeService({ ref: "shop_main" }))).rejects.toThrow("its network is used by shop_side");
+  await commit(removeService({ ref: "shop_side" }));
+  expect((await commit(removeService({ ref: "shop_main" }))).name).toBe("shop_main");
 });
