@@ -215,6 +215,32 @@ describe("stacks", () => {
     expect([version, backend.model.state.configFile.get(mount?.config ?? "")?.data]).toEqual([3, btoa("two")]);
   });
 
+  test("a rollback undoes a whole stack deploy that changed a secret, a config and the image", async () => {
+    const { docker, client, backend } = await serveDocker();
+    await deployStack(docker, "shop");
+    backend.run(10_000);
+    const { Spec } = await docker.service("shop_web");
+    await deployStack(docker, "shop", { secret: "two", config: "two" });
+    backend.run(1);
+    await docker.update("shop_web", (spec) => withContainer(spec, { Image: "web:v2" }));
+    backend.run(60_000);
+    expect(await client("GET /v1/services")).toMatchObject([{ version: 4, previousVersion: 1 }]);
+    await docker.update("shop_web", () => Spec, "&rollback=previous");
+    expect(await client("GET /v1/services")).toMatchObject([{ version: 1 }]);
+  });
+
+  test("a rollback returns to a changed config that was rolled out, and to any update of the service", async () => {
+    const { docker, client, backend } = await serveDocker();
+    await deployStack(docker, "shop");
+    backend.run(10_000);
+    await deployStack(docker, "shop", { secret: "one", config: "two" });
+    backend.run(60_000);
+    await docker.update("shop_web", (spec) => withContainer(spec, { Image: "web:v2" }));
+    expect(await client("GET /v1/services")).toMatchObject([{ version: 3, previousVersion: 2 }]);
+    await docker.update("shop_web", (spec) => withContainer(spec, { Image: "web:v3" }));
+    expect(await client("GET /v1/services")).toMatchObject([{ version: 4, previousVersion: 3 }]);
+  });
+
   test("scaling after a rollback keeps the earlier value of a secret", async () => {
     const { docker, client } = await serveDocker();
     await deployStack(docker, "shop");

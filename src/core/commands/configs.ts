@@ -147,7 +147,8 @@ function updateServices(
         isMountOf(mount, before) ? { ...mount, config: file } : mount,
       );
       const spec = { ...rest, template: { ...template, container: { ...template.container, mounts } } };
-      const next = applySpec(state, changeSet, service, spec, { createsVersion: true, force: false, reason }, context);
+      const change = { createsVersion: true, force: false, reason, isPartialDeployment: true };
+      const next = applySpec(state, changeSet, service, spec, change, context);
       changeSet.addEvent(serviceEvent("service.updated", next, reason));
       return next;
     });

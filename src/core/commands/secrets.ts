@@ -99,7 +99,8 @@ function updateServices(
   const reason = `secret ${newSecret.name} changed`;
   const updatedServices = servicesToUpdate.map((service) => {
     const spec = withSecretValues(specOf(state, service), valueOf);
-    const next = applySpec(state, changeSet, service, spec, { createsVersion: true, force: false, reason }, context);
+    const change = { createsVersion: true, force: false, reason, isPartialDeployment: stack !== undefined };
+    const next = applySpec(state, changeSet, service, spec, change, context);
     changeSet.addEvent(serviceEvent("service.updated", next, reason));
     return next;
   });

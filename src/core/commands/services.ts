@@ -27,7 +27,7 @@ import { resolveService } from "./resolve.ts";
 import { volumeExists } from "./volumes/volume-deletions.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
-import { addVersion, currentVersion, rollbackTarget, specOf, versionsOf } from "./versions.ts";
+import { addVersion, currentVersion, rollbackTarget, specOf, versionBeforeDeployment, versionsOf } from "./versions.ts";
 
 /**
  * `ref` is a name, ID or ID prefix. `ifMatch` is the index (revision number) that the caller expects the service to
@@ -257,6 +257,7 @@ export function withoutLastChangeFields({
   rolloutRequest: _rolloutRequests,
   isAutoRollback: _isAuto,
   isAborted: _isAborted,
+  isPartialDeployment: _isPartial,
   scalingObstacle: _obstacle,
   ...rest
 }: Service): Service {
@@ -325,7 +326,12 @@ export function applySpec(
   changeSet: ChangeSet,
   service: Service,
   spec: ServiceSpec,
-  change: { readonly createsVersion: boolean; readonly force: boolean; readonly reason: string },
+  change: {
+    readonly createsVersion: boolean;
+    readonly force: boolean;
+    readonly reason: string;
+    readonly isPartialDeployment?: boolean;
+  },
   context: Parameters<Command<Service>>[1],
 ): Service {
   const rolloutFields = change.createsVersion || change.force ? { isRollback: false, changeReason: change.reason } : {};
@@ -339,7 +345,8 @@ export function applySpec(
   const version = change.createsVersion
     ? {
         version: addVersion(state, changeSet, service, spec, change.reason, context, change.force).version,
-        previousVersion: service.version,
+        previousVersion: versionBeforeDeployment(state, service),
+        ...(change.isPartialDeployment === true ? { isPartialDeployment: true as const } : {}),
       }
     : {};
   return changeSet.replace("service", service, { ...next, ...rolloutFields, ...force, ...version });

@@ -1,6 +1,6 @@
 // Manages the version history of a service: lists versions, adds the next one, and deletes old ones. Pure.
 
-import { wasReplacedAfterFailure } from "../facts/rollouts.ts";
+import { phaseOf, wasReplacedAfterFailure } from "../facts/rollouts.ts";
 import { invariant } from "../model/invariant.ts";
 import type { Service, ServiceVersion } from "../model/records.ts";
 import { VERSION_HISTORY_LIMIT } from "../model/records.ts";
@@ -37,6 +37,18 @@ export function rollbackTarget(state: State, { id, previousVersion = 0 }: Servic
   const previous = state.serviceVersion.get(versionKey(id, previousVersion));
   if (previous === undefined || !wasReplacedAfterFailure(previous)) return previous;
   return versionsOf(state, id).findLast(({ version, stable }) => stable && version < previous.version) ?? previous;
+}
+
+/**
+ * Returns the version that a rollback of the next version returns to. That is the current one, unless it is a part of a
+ * deployment and has not been rolled out: an old image with a new config may never have worked.
+ */
+export function versionBeforeDeployment(state: State, service: Service): number {
+  const { id, version, previousVersion = version, isPartialDeployment } = service;
+  if (isPartialDeployment !== true) return version;
+  const rollout = state.rollout.get(id);
+  const isRolledOut = rollout?.toVersion === version && !["trial", "updating"].includes(phaseOf(rollout));
+  return isRolledOut ? version : previousVersion;
 }
 
 /** Builds the record of a new version. `current` is the version before it. */

@@ -124,6 +124,11 @@ export type Service = {
   readonly isAutoRollback?: true;
   /** Set if the rollback was caused by a user who aborted the rollout. */
   readonly isAborted?: true;
+  /**
+   * Set if `version` only has a new value of a named config or of a stack's secret. `docker stack deploy` sends these
+   * one by one before the services, so the next version may belong to the same deployment.
+   */
+  readonly isPartialDeployment?: true;
   /** Jobs only. A suspended job starts no runs automatically. `requestedRunCount` counts the runs that users have requested. */
   readonly job?: { readonly suspended: boolean; readonly requestedRunCount: number };
   /** Jobs only. The numbers of the runs that a user has asked to cancel. */

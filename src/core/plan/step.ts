@@ -214,7 +214,7 @@ type QuarantineStep = Extract<Step, { kind: "quarantineAddresses" }>;
 
 /** Returns the service record after a rollback. Requests to pause or promote the failed update are dropped. */
 function rolledBackService({ service, toVersion, atMs, reason }: Extract<Step, { kind: "rollback" }>): Service {
-  const { rolloutRequest: _rolloutRequests, ...rest } = service;
+  const { rolloutRequest: _rolloutRequests, isPartialDeployment: _isPartial, ...rest } = service;
   return {
     ...rest,
     index: service.index + 1,
