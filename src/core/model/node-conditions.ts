@@ -34,13 +34,13 @@ export const CONDITION_TEXTS = {
     label: "mesh down",
     effect: LOWEST_PRIORITY_EFFECT,
     remedy:
-      "if the reason names a repair, do that. Otherwise run 'davit node check --all': firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0",
+      "if the reason names a repair, do that. Otherwise run 'davit node check --all': firewalls must allow the mesh's UDP port (by default 51820), and incoming and forwarded traffic on the interfaces davit-wg, davit-vx and davit0. Until then requests to its tasks can fail: 'davit node drain' moves them",
     recoveryMessage: "the mesh reports no fault any more",
   },
   ingress: {
     label: "ingress down",
     effect: LOWEST_PRIORITY_EFFECT,
-    remedy: "keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
+    remedy: "if the reason names a repair, do that. Otherwise keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
     recoveryMessage: "its ingress works again",
   },
 } as const;

@@ -113,7 +113,7 @@ function downProblem(
     presence === "confirmed dead"
       ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
       : (connectionRemedy(name, connectionFailure) ??
-        `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If it has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`);
+        `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If the agent runs, journalctl -u davit-agent shows the cause, such as a read-only disk. If the host has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`);
   if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
     "too many nodes are silent, so its tasks are not replaced. They may be down, and do not count as healthy";
