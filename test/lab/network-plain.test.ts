@@ -1,5 +1,5 @@
 // Tests a cluster without encryption on a trusted network. Reachability, DNS and client addresses are the same as with
-// encryption, but traffic is plain text on the wire.
+// encryption, but traffic is plain text on the wire. Also tests how the agent reacts to changes of the host's network.
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { capture } from "./capture.ts";
@@ -38,6 +38,37 @@ test("without encryption, services on two hosts reach each other by name, publis
   for (const node of cluster.nodes) expect(await fetchPage(cluster, node, 8080)).toContain(`client=${lab.gateway}`);
   await cluster.coordinator.must(["node", "check", "--all"], { timeoutMs: 120_000 });
   await stack.remove();
+});
+
+test("a deleted bridge is restored with its running containers, and Docker can start new ones on it", async () => {
+  const stack = new LabStack(cluster, "bridge");
+  const deploy = { placement: { constraints: ["node.hostname == n1"] } };
+  const image = stack.image("v1");
+  await stack.mustDeploy({ web: { image, ports: ["8085:8080"], stop_grace_period: "0s", deploy } });
+  const before = await lab.on("n1", "docker ps -q -f name=bridge_web");
+  await lab.on("n1", "ip link del davit0");
+  for (const node of cluster.nodes)
+    await waitUntil(`the task answers through ${node}`, 60_000, async () =>
+      (await fetchPage(cluster, node, 8085).catch(() => "")).includes("version=v1"),
+    );
+  expect(await lab.on("n1", "docker ps -q -f name=bridge_web")).toBe(before);
+  expect(await lab.on("n1", `docker run --rm --network davit0 --entrypoint cat ${image} /proc/net/dev`)).toContain(
+    "eth0",
+  );
+  await stack.remove();
+});
+
+test("the agent switches forwarding on again for its own interface, and reports it for the host's interface", async () => {
+  const setting = (link: string): string => `net.ipv4.conf.${link}.forwarding`;
+  await lab.on("n2", `sysctl -w ${setting("davit-vx")}=0 ${setting("host0")}=0`);
+  try {
+    await waitUntil("the agent names the command", 60_000, async () =>
+      (await lab.on("n2", "journalctl -u davit-agent -o cat")).includes(`sysctl -w ${setting("host0")}=1`),
+    );
+    expect(await lab.on("n2", `sysctl -n ${setting("davit-vx")} ${setting("host0")}`)).toBe("1\n0");
+  } finally {
+    await lab.on("n2", `sysctl -w ${setting("host0")}=1`);
+  }
 });
 
 test("when another program on a host uses a published port, the join fails without changing the host, and succeeds once the port is free", async () => {

@@ -56,6 +56,7 @@ import { Conntrack } from "./network/firewall/conntrack.ts";
 import { FirewallController } from "./network/firewall/firewall-controller.ts";
 import { LinuxFirewallHost } from "./network/firewall/linux-host.ts";
 import { LinuxBridgePorts } from "./network/firewall/linux-bridge-ports.ts";
+import { BridgeRepair } from "./network/firewall/bridge-repair.ts";
 import { AntiSpoofing } from "./network/firewall/anti-spoofing.ts";
 import { watchMeshDeletions } from "./network/mesh/deletion-watch.ts";
 import { MeshController } from "./network/mesh/mesh-controller.ts";
@@ -351,6 +352,7 @@ function createNetworkControllers(
     log: createLog("ingress"),
     stateDir: paths.stateDir,
   });
+  const bridgePorts = new LinuxBridgePorts(runCommand, engine, createLog("resolver"));
   const controllers = [
     new MeshController({
       run: runCommand,
@@ -370,10 +372,8 @@ function createNetworkControllers(
       clock,
       log: createLog("firewall"),
       conntrack: new Conntrack(runCommand),
-      antiSpoofing: new AntiSpoofing(
-        new LinuxBridgePorts(runCommand, engine, createLog("resolver")),
-        createLog("firewall"),
-      ),
+      antiSpoofing: new AntiSpoofing(bridgePorts, createLog("firewall")),
+      bridgeRepair: new BridgeRepair(bridgePorts, clock, createLog("firewall")),
       resolveUnderlayAddresses: (nodes) => endpointResolver.resolveAll(nodes),
     }),
     new DnsController({

@@ -68,6 +68,18 @@ class FakeHost implements FirewallHost {
   forwardChain = "";
   readForwardChains = (): Promise<ReadonlyMap<string, string>> =>
     Promise.resolve(new Map([["inet filter forward", this.forwardChain]]));
+  /** The default route is on `eth0`, a spare one on `wlan0`, the node's address on `eth1.7`, and a LAN on `eth2`. */
+  routeTable = [
+    "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT",
+    "wlan0\t00000000\t0101A8C0\t0003\t0\t0\t600\t00000000\t0\t0\t0",
+    "eth0\t00000000\t016433C6\t0003\t0\t0\t100\t00000000\t0\t0\t0",
+    "eth1.7\t000200C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0",
+    "eth2\t0000000A\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0",
+  ].join("\n");
+  readRouteTable = (): Promise<string> => Promise.resolve(this.routeTable);
+  linksWithoutForwarding = new Set<string>();
+  isForwardingOff = (link: string): Promise<boolean> => Promise.resolve(this.linksWithoutForwarding.has(link));
+  enableForwarding = (link: string): Promise<boolean> => Promise.resolve(this.linksWithoutForwarding.delete(link));
   readDockerFirewall(): Promise<DockerFirewall> {
     const bridge = this.bridgeChain === undefined ? {} : { bridgeChain: this.bridgeChain };
     return Promise.resolve({ dockerUser: { "iptables-nft": this.chain }, prerouting: {}, ...bridge });
@@ -130,6 +142,7 @@ const portHost: BridgePortHost = {
   },
 };
 
+let bridgeRepair: { fault: string | undefined; reconcile: () => Promise<boolean> };
 let host: FakeHost;
 let clock: FakeClock;
 let part: FirewallController;
@@ -145,6 +158,7 @@ beforeEach(() => {
   ports = new Map();
   members = () => Promise.resolve([]);
   warnings.length = 0;
+  bridgeRepair = { fault: undefined, reconcile: () => Promise.resolve(false) };
   part = newController();
 });
 
@@ -156,6 +170,7 @@ function newController(): FirewallController {
     log,
     conntrack,
     antiSpoofing: guard,
+    bridgeRepair,
     resolveUnderlayAddresses: () => Promise.resolve(FACTS.underlayAddresses),
   });
 }
@@ -294,6 +309,30 @@ describe("repair of rules and settings that other programs remove", () => {
     await clock.advance(0);
     expect(host.isBridgeUp).toBe(true);
     expect(warnings.at(-1)).toContain("set the bridge davit0 down");
+  });
+
+  test("after a repair of the bridge, the firewall configures it again and reports a remaining fault at once", async () => {
+    let rechecks = 0;
+    part.watch(() => rechecks++);
+    await part.apply(viewWith("10.210.1.10"));
+    Object.assign(bridgeRepair, { fault: "the bridge was deleted", reconcile: () => Promise.resolve(true) });
+    host.onBridge();
+    await settle();
+    expect(host.done).toEqual(["prepare bridge 5", "prepare bridge 5"]);
+    expect([rechecks, part.fatalError]).toEqual([1, "the bridge was deleted"]);
+  });
+
+  test("forwarding is switched on again for davit's own interfaces, reported for those with the node's traffic, and left alone for others", async () => {
+    host.linksWithoutForwarding = new Set(["davit0", "davit-wg", "wlan0", "eth2"]);
+    await part.apply(viewOf([]));
+    expect([[...host.linksWithoutForwarding], part.fatalError]).toEqual([["wlan0", "eth2"], undefined]);
+    host.linksWithoutForwarding = new Set(["eth0", "eth1.7"]);
+    await part.apply(viewOf([]));
+    expect(host.linksWithoutForwarding.size).toBe(2);
+    expect(part.fatalError).toContain("'sysctl -w net.ipv4.conf.eth0.forwarding=1 net.ipv4.conf.eth1/7.forwarding=1'");
+    host.linksWithoutForwarding.clear();
+    await part.apply(viewOf([]));
+    expect(part.fatalError).toBeUndefined();
   });
 
   test("a new bridge port gets hairpin mode immediately, or within 30 seconds if the kernel event is missed", async () => {

@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { BRIDGE_MONITOR, KernelWatch, RULE_MONITOR } from "../../../workers/agent/network/firewall/kernel-watch.ts";
+import { ROUTING_DELETIONS } from "../../../workers/agent/network/mesh/deletion-watch.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 
 test("a new network interface triggers a firewall check only if it is davit's bridge or one of that bridge's ports", () => {
@@ -14,6 +15,12 @@ test("a new network interface triggers a firewall check only if it is davit's br
     "4: davit0: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1420 qdisc noqueue state UP group default ",
   ];
   expect(lines.map(BRIDGE_MONITOR.isRelevant)).toEqual([false, false, true, false, false, true]);
+});
+
+test("deleting davit's bridge triggers a check, and so does switching forwarding off on an interface", () => {
+  expect(BRIDGE_MONITOR.isRelevant("Deleted 4: davit0: <BROADCAST,MULTICAST> mtu 1420 state DOWN ")).toBe(true);
+  const lines = ["inet eth0 forwarding off ", "inet veth1 forwarding on rp_filter off mc_forwarding off "];
+  expect(lines.map(ROUTING_DELETIONS.isRelevant)).toEqual([true, false]);
 });
 
 test("deleting an nftables table or a rule in Docker's chain triggers a firewall check, but adding a set element does not", () => {

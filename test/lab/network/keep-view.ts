@@ -13,6 +13,7 @@ import { FirewallController } from "../../../workers/agent/network/firewall/fire
 import { LinuxFirewallHost } from "../../../workers/agent/network/firewall/linux-host.ts";
 import { LinuxBridgePorts } from "../../../workers/agent/network/firewall/linux-bridge-ports.ts";
 import { AntiSpoofing } from "../../../workers/agent/network/firewall/anti-spoofing.ts";
+import { BridgeRepair } from "../../../workers/agent/network/firewall/bridge-repair.ts";
 import { ensureMeshKey } from "../../../workers/agent/network/mesh-key.ts";
 import { MeshController } from "../../../workers/agent/network/mesh/mesh-controller.ts";
 import { EndpointResolver, resolveHostName } from "../../../workers/agent/network/mesh/underlay.ts";
@@ -38,15 +39,14 @@ const mesh = new MeshController({
   unitDirectory: "/etc/systemd/system",
   recheckIntervalMs: 0,
 });
+const bridgePorts = new LinuxBridgePorts(runOnHost, new DockerEngine("/var/run/docker.sock"), createLog("resolver"));
 const firewall = new FirewallController({
   host: new LinuxFirewallHost(runOnHost, clock),
   clock,
   log: createLog("firewall"),
   conntrack,
-  antiSpoofing: new AntiSpoofing(
-    new LinuxBridgePorts(runOnHost, new DockerEngine("/var/run/docker.sock"), createLog("resolver")),
-    createLog("firewall"),
-  ),
+  antiSpoofing: new AntiSpoofing(bridgePorts, createLog("firewall")),
+  bridgeRepair: new BridgeRepair(bridgePorts, clock, createLog("firewall")),
   resolveUnderlayAddresses: (nodes) => finder.resolveAll(nodes),
 });
 

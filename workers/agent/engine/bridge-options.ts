@@ -3,6 +3,7 @@
 // nodes.
 
 const MASQUERADE = "com.docker.network.bridge.enable_ip_masquerade";
+export const MTU_OPTION = "com.docker.network.driver.mtu";
 const GATEWAY_MODE = "com.docker.network.bridge.gateway_mode_ipv4";
 /**
  * From this major version on, Docker drops packets for containers if they arrive on an interface other than the bridge.
@@ -17,7 +18,7 @@ export function bridgeOptions(name: string, engineVersion: string, mtu: number):
     "com.docker.network.bridge.name": name,
     // Source addresses are preserved between nodes. davit's rules masquerade traffic that leaves the cluster.
     [MASQUERADE]: "false",
-    "com.docker.network.driver.mtu": String(mtu),
+    [MTU_OPTION]: String(mtu),
     ...(major >= FIRST_DOCKER_MAJOR_WITH_FILTERING ? { [GATEWAY_MODE]: "nat-unprotected" } : {}),
   };
 }

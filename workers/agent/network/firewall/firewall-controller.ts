@@ -10,12 +10,15 @@ import type { NetworkController, NetworkView } from "../../../../src/ports/node-
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { CheckSchedule } from "../check-schedule.ts";
+import { VXLAN_LINK, WIREGUARD_LINK } from "../mesh/names.ts";
 import { activeEndpoints } from "./balance.ts";
+import type { BridgeRepair } from "./bridge-repair.ts";
 import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
 import { nodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
 import { describeDroppingChain } from "./forward-filter.ts";
+import { describeLinksWithoutForwarding, findTrafficLinks } from "./link-forwarding.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
 import { ANTI_SPOOFING_TABLE } from "./anti-spoofing-rules.ts";
@@ -49,6 +52,7 @@ export type FirewallDeps = {
   readonly log: Log;
   readonly conntrack: Conntrack;
   readonly antiSpoofing: AntiSpoofing;
+  readonly bridgeRepair: Pick<BridgeRepair, "fault" | "reconcile">;
   /** Resolves each node's IPv4 address outside the mesh, by node id. */
   readonly resolveUnderlayAddresses: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
 };
@@ -68,6 +72,8 @@ export class FirewallController implements NetworkController {
   readonly #tableChecks = new CheckSchedule(RULES_CHECK_INTERVAL_MS);
   readonly #forwardingChecks = new CheckSchedule(RULES_CHECK_INTERVAL_MS);
   #forwardingFault: string | undefined;
+  #linkFault: string | undefined;
+  #onOutsideChange: (() => void) | undefined;
   #bridgeIndex: string | undefined;
   #areLinksPrepared = false;
   #loggedTimeoutError: string | undefined;
@@ -83,12 +89,17 @@ export class FirewallController implements NetworkController {
 
   /** A problem that is reported, but blocks nothing. */
   get reportedProblem(): string | undefined {
-    return this.#forwardingFault ?? this.#deps.antiSpoofing.error;
+    return this.fatalError ?? this.#deps.antiSpoofing.error;
   }
 
   /** A problem so serious that the controller does not work at all. */
   get fatalError(): string | undefined {
-    return this.#forwardingFault;
+    return this.#deps.bridgeRepair.fault ?? this.#linkFault ?? this.#forwardingFault;
+  }
+
+  watch(onOutsideChange: () => void): () => void {
+    this.#onOutsideChange = onOutsideChange;
+    return () => (this.#onOutsideChange = undefined);
   }
 
   apply(view: NetworkView): Promise<void> {
@@ -155,7 +166,22 @@ export class FirewallController implements NetworkController {
     await this.#shortenClosedTimeouts();
     await this.#openDockerFirewall(view.node.nodeName);
     await this.#prepareBridge(view);
+    await this.#checkLinkForwarding(underlayAddresses.get(view.node.nodeId));
     await this.#checkForwarding();
+  }
+
+  /** Switches forwarding on for davit's own interfaces, and reports those of the host. This starts no program. */
+  async #checkLinkForwarding(nodeAddress: string | undefined): Promise<void> {
+    const { host, log } = this.#deps;
+    const ownLinks = [BRIDGE, WIREGUARD_LINK, VXLAN_LINK];
+    const faultyLinks: string[] = [];
+    for (const link of [...ownLinks, ...findTrafficLinks(await host.readRouteTable(), nodeAddress)]) {
+      if (!(await host.isForwardingOff(link))) continue;
+      if (ownLinks.includes(link) && (await host.enableForwarding(link)))
+        log.warn(`forwarding was switched off on ${link}: it is on again`);
+      else faultyLinks.push(link);
+    }
+    this.#linkFault = describeLinksWithoutForwarding(faultyLinks);
   }
 
   /**
@@ -347,6 +373,18 @@ export class FirewallController implements NetworkController {
     await this.#runInBackground((view) => this.#prepareBridge(view));
     // Not awaited, because Docker can be slow to report which container joined.
     void this.#deps.antiSpoofing.reconcile();
+    void this.#repairBridge();
+  }
+
+  /** Runs outside the queue, so that a Docker that hangs does not delay the rules. */
+  async #repairBridge(): Promise<void> {
+    if (this.#isClosed || !(await this.#deps.bridgeRepair.reconcile())) return;
+    await this.#runInBackground((view) => {
+      // A restored bridge may have its old index, but it has none of its settings.
+      this.#areLinksPrepared = false;
+      return this.#prepareBridge(view);
+    });
+    this.#onOutsideChange?.();
   }
 
   #resetBridgePolling(): void {

@@ -41,6 +41,12 @@ export interface FirewallHost {
    * `nft list chain`.
    */
   readForwardChains(): Promise<ReadonlyMap<string, string>>;
+  /** Returns the text of /proc/net/route. */
+  readRouteTable(): Promise<string>;
+  /** Returns whether an interface exists and does not forward IPv4 packets. */
+  isForwardingOff(link: string): Promise<boolean>;
+  /** Switches forwarding on for an interface. Returns whether that succeeded. */
+  enableForwarding(link: string): Promise<boolean>;
   readDockerFirewall(): Promise<DockerFirewall>;
   /** Runs a command. Rejects with its error output unless it exits with 0. */
   runOrThrow(action: string, argv: readonly string[]): Promise<void>;

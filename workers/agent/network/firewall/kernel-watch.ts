@@ -42,11 +42,11 @@ export const RULE_MONITOR: Monitor = {
   isCounted: (line) => !OWN_CHANGE_PATTERN.test(line),
 };
 
-const BRIDGE_CHANGE_PATTERN = new RegExp(`^\\d+: ${BRIDGE}: |^\\d+: .* master ${BRIDGE} `);
+const BRIDGE_CHANGE_PATTERN = new RegExp(`^(Deleted )?\\d+: ${BRIDGE}: |^\\d+: .* master ${BRIDGE} `);
 
 /**
- * Matches when the containers' bridge or one of its ports is added or changed. Removals need no action, because an
- * interface's settings are removed with it.
+ * Matches when the containers' bridge or one of its ports is added or changed, and when the bridge is deleted. A
+ * removed port needs no action, because an interface's settings are removed with it.
  */
 export const BRIDGE_MONITOR: Monitor = {
   argv: ["ip", "monitor", "link"],

@@ -4,18 +4,19 @@
 
 import { readdir, readFile } from "node:fs/promises";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
-import type { ContainerEngine, NetworkMember } from "../../../../src/ports/container-engine.ts";
+import type { ContainerEngine, EngineNetwork, NetworkMember } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import type { CommandResult, RunHostCommand } from "../run-command.ts";
-import { loadRules } from "./linux-host.ts";
+import { loadRules, readBridgeIndex } from "./linux-host.ts";
 import { gatewayOf } from "./rule-inputs.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
+import type { BridgeRepairHost } from "./bridge-repair.ts";
 import { ROUTE_LOCALNET_PATH, renderResolverRules } from "../dns/engine-resolver.ts";
 
 const BRIDGE_PORTS_PATH = `/sys/class/net/${BRIDGE}/brif`;
 
-export class LinuxBridgePorts implements BridgePortHost {
+export class LinuxBridgePorts implements BridgePortHost, BridgeRepairHost {
   readonly #run: RunHostCommand;
   readonly #engine: ContainerEngine;
   readonly #log: Log;
@@ -29,16 +30,32 @@ export class LinuxBridgePorts implements BridgePortHost {
   }
 
   async ports(): Promise<ReadonlyMap<string, number>> {
-    const names = await readdir(BRIDGE_PORTS_PATH).catch(() => []);
-    const entries = names.map(async (name) => {
-      const index = await readFile(`/sys/class/net/${name}/ifindex`, "utf8").catch(() => "");
-      return index === "" ? [] : [[name, Number(index)] as const];
-    });
-    return new Map((await Promise.all(entries)).flat().toSorted(([, a], [, b]) => a - b));
+    return new Map(await listInterfaces(BRIDGE_PORTS_PATH));
+  }
+
+  async interfaceNames(): Promise<ReadonlyMap<number, string>> {
+    return new Map((await listInterfaces("/sys/class/net")).map(([name, index]) => [index, name]));
+  }
+
+  bridgeIndex(): Promise<string | undefined> {
+    return readBridgeIndex();
+  }
+
+  network(): Promise<EngineNetwork | undefined> {
+    return this.#engine.inspectNetwork(BRIDGE);
+  }
+
+  async changeLinks(commands: readonly string[]): Promise<void> {
+    const result = await this.#run(["ip", "-4", "-force", "-batch", "-"], { stdin: `${commands.join("\n")}\n` });
+    if (result.exitCode !== 0) throw new Error(result.stderr.trim().split("\n")[0] || `exit code ${result.exitCode}`);
+  }
+
+  async flushNeighbours(containerId: string): Promise<void> {
+    await this.#runInNamespace(containerId, ["ip", "-4", "neigh", "flush", "dev", "eth0"]);
   }
 
   async connectedContainers(): Promise<readonly NetworkMember[]> {
-    const network = await this.#engine.inspectNetwork(BRIDGE);
+    const network = await this.network();
     if (network !== undefined) this.#gateway = gatewayOf(network.subnet);
     return network?.members ?? [];
   }
@@ -80,6 +97,16 @@ export class LinuxBridgePorts implements BridgePortHost {
   loadRules(rules: string): Promise<string | undefined> {
     return loadRules(this.#run, rules);
   }
+}
+
+/** Returns the name and index of each interface in a directory of /sys, ordered by index. */
+async function listInterfaces(directory: string): Promise<readonly (readonly [string, number])[]> {
+  const names = await readdir(directory).catch(() => []);
+  const entries = names.map(async (name) => {
+    const index = await readFile(`/sys/class/net/${name}/ifindex`, "utf8").catch(() => "");
+    return index === "" ? [] : [[name, Number(index)] as const];
+  });
+  return (await Promise.all(entries)).flat().toSorted(([, a], [, b]) => a - b);
 }
 
 /** Parses a line such as `12: eth0@if13: <BROADCAST,…` and returns the index of the veth peer on the host (13). */

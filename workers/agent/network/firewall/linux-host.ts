@@ -66,7 +66,7 @@ export class LinuxFirewallHost implements FirewallHost {
   }
 
   bridgeIndex(): Promise<string | undefined> {
-    return readKernelFile(`/sys/class/net/${BRIDGE}/ifindex`);
+    return readBridgeIndex();
   }
 
   /**
@@ -141,6 +141,18 @@ export class LinuxFirewallHost implements FirewallHost {
     return listings;
   }
 
+  async readRouteTable(): Promise<string> {
+    return (await readKernelFile("/proc/net/route")) ?? "";
+  }
+
+  async isForwardingOff(link: string): Promise<boolean> {
+    return (await readKernelFile(`/proc/sys/net/ipv4/conf/${link}/forwarding`)) === "0";
+  }
+
+  async enableForwarding(link: string): Promise<boolean> {
+    return (await writeKernelFile(`/proc/sys/net/ipv4/conf/${link}/forwarding`, "1")) === undefined;
+  }
+
   async readDockerFirewall(): Promise<DockerFirewall> {
     const legacyTables = (await readKernelFile(LEGACY_TABLES_PATH))?.split("\n") ?? [];
     const listChain = async (table: string, chain: string): Promise<Partial<Record<IptablesProgram, string>>> => {
@@ -190,6 +202,10 @@ export class LinuxFirewallHost implements FirewallHost {
 export async function loadRules(run: RunHostCommand, rules: string): Promise<string | undefined> {
   const result = await run(["nft", "-f", "-"], { stdin: rules, timeoutMs: LOAD_TIMEOUT_MS });
   return result.exitCode === 0 ? undefined : result.stderr.trim().slice(0, 1_000) || `exit code ${result.exitCode}`;
+}
+
+export function readBridgeIndex(): Promise<string | undefined> {
+  return readKernelFile(`/sys/class/net/${BRIDGE}/ifindex`);
 }
 
 function bridgePorts(): Promise<readonly string[]> {

@@ -1,17 +1,18 @@
 // Detects when another program deletes the mesh's routing rules, routes or nftables table. For example,
 // systemd-networkd deletes all foreign routing rules when it reconfigures an interface. Also counts all changes to the
-// host's interfaces, addresses, routes and forwarding settings.
+// host's interfaces, addresses, routes and forwarding settings. Forwarding that is switched off counts as a deletion.
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";
 import { FIRST_RULE_PRIORITY, LAST_RULE_PRIORITY, MESH_NFT_TABLE, ROUTE_PROTOCOL } from "./names.ts";
 
-const ROUTING_DELETIONS: Monitor = {
+export const ROUTING_DELETIONS: Monitor = {
   argv: ["ip", "-4", "monitor", "rule", "route", "link", "address", "netconf"],
   isRelevant: (line) => {
     // A line about a rule has a tab after the number. A line about an interface has a space after its index.
     const priority = Number(/^Deleted (\d+):\t/.exec(line)?.[1]);
     const isMeshRoute = line.startsWith("Deleted ") && `${line} `.includes(` proto ${ROUTE_PROTOCOL} `);
+    if (/^(inet|ipv4) .*\bforwarding off\b/.test(line)) return true;
     return isMeshRoute || (priority >= FIRST_RULE_PRIORITY && priority <= LAST_RULE_PRIORITY);
   },
 };

@@ -1,0 +1,41 @@
+// Finds the host's interfaces that carry the containers' traffic but do not forward packets. The kernel has a setting
+// for each interface besides `net.ipv4.ip_forward`. The agent only reports it: with forwarding, the host may route
+// between its networks, and the administrator may have switched it off to prevent that. Pure.
+
+type Route = { readonly link: string; readonly destination: number; readonly mask: number; readonly metric: number };
+
+/**
+ * Returns the interfaces of the default route and of the route to the node's own address. `routeTable` is the text of
+ * /proc/net/route.
+ */
+export function findTrafficLinks(routeTable: string, nodeAddress: string | undefined): readonly string[] {
+  const routes = parseRouteTable(routeTable).toSorted((a, b) => b.mask - a.mask || a.metric - b.metric);
+  const address = nodeAddress?.split(".").reduce((sum, byte) => sum * 256 + Number(byte), 0);
+  const found = [
+    routes.find(({ mask }) => mask === 0),
+    routes.find(({ destination, mask }) => address !== undefined && (address & mask) >>> 0 === destination),
+  ];
+  return [...new Set(found.flatMap((route) => route?.link ?? []))];
+}
+
+function parseRouteTable(text: string): readonly Route[] {
+  const rows = text.split("\n").slice(1);
+  return rows.flatMap((row) => {
+    const [link = "", destination = "", , , , , metric, mask] = row.split(/\s+/);
+    if (mask === undefined) return [];
+    return [{ link, destination: parseAddress(destination), mask: parseAddress(mask), metric: Number(metric) }];
+  });
+}
+
+/** Parses a hexadecimal address of /proc/net/route. Its bytes are in reverse order on x86_64 and arm64. */
+function parseAddress(hex: string): number {
+  return Number.parseInt((hex.match(/../g) ?? []).toReversed().join(""), 16);
+}
+
+/** Describes interfaces that do not forward, with the command that repairs them. Undefined if there are none. */
+export function describeLinksWithoutForwarding(links: readonly string[]): string | undefined {
+  if (links.length === 0) return undefined;
+  // In the name of a setting, a slash stands for a dot in the interface's name.
+  const settings = links.map((link) => `net.ipv4.conf.${link.replaceAll(".", "/")}.forwarding=1`).join(" ");
+  return `forwarding is switched off on ${links.join(" and ")}, which blocks published ports and the containers' own connections there (run 'sysctl -w ${settings}' on the host, and correct it in /etc/sysctl.d or the host's network configuration)`;
+}
