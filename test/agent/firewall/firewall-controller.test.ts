@@ -80,9 +80,15 @@ class FakeHost implements FirewallHost {
   linksWithoutForwarding = new Set<string>();
   isForwardingOff = (link: string): Promise<boolean> => Promise.resolve(this.linksWithoutForwarding.has(link));
   enableForwarding = (link: string): Promise<boolean> => Promise.resolve(this.linksWithoutForwarding.delete(link));
+  legacyFilter = "";
   readDockerFirewall(): Promise<DockerFirewall> {
     const bridge = this.bridgeChain === undefined ? {} : { bridgeChain: this.bridgeChain };
-    return Promise.resolve({ dockerUser: { "iptables-nft": this.chain }, prerouting: {}, ...bridge });
+    return Promise.resolve({
+      dockerUser: { "iptables-nft": this.chain },
+      prerouting: {},
+      legacyFilter: this.legacyFilter,
+      ...bridge,
+    });
   }
   runOrThrow(_: string, argv: readonly string[]): Promise<void> {
     const rule = `-A ${argv.slice(4).join(" ")}\n`;
@@ -517,6 +523,22 @@ describe("the forward chain of the host's own firewall", () => {
     host.ruleWatcher.changeCount = 2;
     await part.apply(viewOf([]));
     expect(part.fatalError).toContain("'inet filter forward' drops");
+  });
+
+  test("davit reports the policy DROP of iptables-legacy until a rule may accept the containers' traffic", async () => {
+    const faultWith = async (...rules: readonly string[]): Promise<string | undefined> => {
+      host.legacyFilter = rules.join("\n");
+      await clock.advance(30_000);
+      await part.apply(viewOf([]));
+      return part.fatalError;
+    };
+    const drop = "-P FORWARD DROP";
+    const replies = "-A FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT";
+    expect(await faultWith("-P INPUT DROP", "-P FORWARD ACCEPT")).toBeUndefined();
+    expect(await faultWith(drop, replies, "-A FORWARD -j LOG")).toContain("iptables-legacy -I FORWARD -i davit+");
+    expect(await faultWith(drop, "-N DOCKER-USER")).toContain("systemctl restart docker");
+    expect(await faultWith(drop, "-A FORWARD -j DOCKER-USER")).toBeUndefined();
+    expect(await faultWith(drop, "-A FORWARD -i davit+ -j ACCEPT")).toBeUndefined();
   });
 
   test("after 'iptables -F' has removed Docker's rules, davit advises restarting Docker", () => {

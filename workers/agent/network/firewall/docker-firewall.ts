@@ -14,6 +14,8 @@ type OutputByProgram = Readonly<Partial<Record<IptablesProgram, string>>>;
  * exist.
  */
 export type DockerFirewall = {
+  /** The whole table `filter` of iptables-legacy, if the host uses it. */
+  readonly legacyFilter?: string;
   /** Output of `-S DOCKER-USER`. */
   readonly dockerUser: OutputByProgram;
   /** Output of `-t raw -S PREROUTING`. */

@@ -17,7 +17,7 @@ import { type Connection, type Conntrack, replyTupleOf } from "./conntrack.ts";
 import { planDockerAcceptRules, planDockerRuleRemoval } from "./docker-firewall.ts";
 import { nodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
-import { describeDroppingChain } from "./forward-filter.ts";
+import { describeDroppingChain, describeDroppingLegacyChain } from "./forward-filter.ts";
 import { describeLinksWithoutForwarding, findTrafficLinks } from "./link-forwarding.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { planFirewall } from "./plan-firewall.ts";
@@ -72,6 +72,7 @@ export class FirewallController implements NetworkController {
   readonly #tableChecks = new CheckSchedule(RULES_CHECK_INTERVAL_MS);
   readonly #forwardingChecks = new CheckSchedule(RULES_CHECK_INTERVAL_MS);
   #forwardingFault: string | undefined;
+  #legacyFault: string | undefined;
   #linkFault: string | undefined;
   #onOutsideChange: (() => void) | undefined;
   #bridgeIndex: string | undefined;
@@ -94,7 +95,7 @@ export class FirewallController implements NetworkController {
 
   /** A problem so serious that the controller does not work at all. */
   get fatalError(): string | undefined {
-    return this.#deps.bridgeRepair.fault ?? this.#linkFault ?? this.#forwardingFault;
+    return this.#deps.bridgeRepair.fault ?? this.#linkFault ?? this.#forwardingFault ?? this.#legacyFault;
   }
 
   watch(onOutsideChange: () => void): () => void {
@@ -235,7 +236,9 @@ export class FirewallController implements NetworkController {
   async #openDockerFirewall(nodeName: string): Promise<void> {
     if (this.#isDockerFirewallOpen) return;
     const { host } = this.#deps;
-    const plan = planDockerAcceptRules(await host.readDockerFirewall());
+    const firewall = await host.readDockerFirewall();
+    this.#legacyFault = describeDroppingLegacyChain(firewall.legacyFilter ?? "");
+    const plan = planDockerAcceptRules(firewall);
     if (plan.kind === "recreateBridge") {
       const reason = `Docker's firewall drops packets from other nodes, because an older Docker created the network ${BRIDGE}`;
       throw new DavitError("unavailable", `cannot open Docker's firewall for packets from other nodes: ${reason}`, {

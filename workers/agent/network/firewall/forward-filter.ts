@@ -44,3 +44,18 @@ function mayAccept(rule: string): boolean {
   const interfaceMatches = [...rule.matchAll(/\b[io]if(?:name)? (\{[^}]*\}|"[^"]*")/g)];
   return interfaceMatches.length === 0 || interfaceMatches.some(([names]) => /"(davit|d?a?v?i?\*)/.test(names));
 }
+
+/**
+ * Describes the FORWARD chain of iptables-legacy if its policy drops container traffic. nftables does not list that
+ * chain. `table` is the output of `iptables-legacy -S`. As above, a rule that might accept is assumed to accept.
+ */
+export function describeDroppingLegacyChain(table: string): string | undefined {
+  const lines = table.split("\n");
+  const mayAcceptNew = (rule: string): boolean =>
+    /^-A FORWARD (.* )?-[jg] (?!(DROP|REJECT|LOG)( |$))/.test(rule) && !/(?<!! )--(ct)?state (?!\S*NEW)/.test(rule);
+  if (!lines.includes("-P FORWARD DROP") || lines.some(mayAcceptNew)) return undefined;
+  const remedy = lines.includes("-N DOCKER-USER")
+    ? "'systemctl restart docker' adds Docker's rules again"
+    : "run 'iptables-legacy -I FORWARD -i davit+ -j ACCEPT' and 'iptables-legacy -I FORWARD -o davit+ -j ACCEPT'";
+  return `the chain FORWARD of iptables-legacy drops the traffic of containers (${remedy})`;
+}

@@ -155,11 +155,18 @@ export class LinuxFirewallHost implements FirewallHost {
 
   async readDockerFirewall(): Promise<DockerFirewall> {
     const legacyTables = (await readKernelFile(LEGACY_TABLES_PATH))?.split("\n") ?? [];
+    let legacyFilter = "";
     const listChain = async (table: string, chain: string): Promise<Partial<Record<IptablesProgram, string>>> => {
       const shouldQuery = (program: string): boolean => program !== "iptables-legacy" || legacyTables.includes(table);
       const outputs = IPTABLES_PROGRAMS.filter(shouldQuery).map(async (program) => {
-        const result = await this.#run([program, "-w", "5", "-t", table, "-S", chain]);
-        return result.exitCode === 0 ? [[program, result.stdout]] : [];
+        // One program lists both Docker's chain and the chain FORWARD, which nftables does not show.
+        const isWholeTable = program === "iptables-legacy" && table === "filter";
+        const result = await this.#run([program, "-w", "5", "-t", table, "-S", ...(isWholeTable ? [] : [chain])]);
+        if (result.exitCode !== 0) return [];
+        if (!isWholeTable) return [[program, result.stdout]];
+        legacyFilter = result.stdout;
+        const lines = result.stdout.split("\n").filter((line) => line.split(" ")[1] === chain);
+        return lines.length === 0 ? [] : [[program, `${lines.join("\n")}\n`]];
       });
       return Object.fromEntries((await Promise.all(outputs)).flat()) as Partial<Record<IptablesProgram, string>>;
     };
@@ -168,7 +175,7 @@ export class LinuxFirewallHost implements FirewallHost {
       listChain("raw", "PREROUTING"),
       this.#run(["nft", "list", "chain", "ip", "docker-bridges", `filter-forward-in__${BRIDGE}`]),
     ]);
-    return { dockerUser, prerouting, ...(bridge.exitCode === 0 ? { bridgeChain: bridge.stdout } : {}) };
+    return { dockerUser, prerouting, legacyFilter, ...(bridge.exitCode === 0 ? { bridgeChain: bridge.stdout } : {}) };
   }
 
   async runOrThrow(action: string, argv: readonly string[]): Promise<void> {
