@@ -262,7 +262,8 @@ async function createComponents(
       portOwners: createPortOwnerLookup,
       containerNetwork: createContainerNetwork(engine, runOnHost, resolvConfDirectory(paths)),
       readNodeInfo: () => facts.read(),
-      readResources: () => readResources(facts, paths),
+      // No container starts while /run is full, because containerd keeps its state there.
+      readResources: () => readResources(facts, paths, ["/run"]),
       networkControllers: controllers,
       connectionCounter: conntrack,
       activity: createServiceActivity(conntrack, ingress, clock),
@@ -307,8 +308,12 @@ function lowerPriorityOption({ clock, log }: AgentCore): { readonly lowerPriorit
  * Reads the host's free disk space and memory. Uses Docker's default data directory until Docker has reported the
  * actual one.
  */
-function readResources({ engineDataDir = "/var/lib/docker" }: NodeInfoReader, { stateDir }: AgentPaths): HostResources {
-  return readHostResources([engineDataDir, stateDir]);
+function readResources(
+  { engineDataDir = "/var/lib/docker" }: NodeInfoReader,
+  { stateDir }: AgentPaths,
+  otherPaths: readonly string[] = [],
+): HostResources {
+  return readHostResources([engineDataDir, stateDir, ...otherPaths]);
 }
 
 function verifierOf(publicJwk: string): Verifier {
