@@ -81,6 +81,6 @@ function diagnoseUnreachablePeer(
   return {
     verdict: "bad",
     problem: `${sourceName} gets no answer from ${name} through the mesh${handshakeAgoS === undefined ? "" : `, although there was a handshake ${Math.round(handshakeAgoS)} s ago`}`,
-    hint: `check on ${name} that davit-agent is running, and that no other firewall drops packets from davit-wg (nft list ruleset)`,
+    hint: `check on both nodes that davit-agent is running, and that no firewall drops UDP port ${port} or packets from davit-wg (nft list ruleset)`,
   };
 }
