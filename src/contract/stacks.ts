@@ -38,7 +38,7 @@ const deploySchema = z
     steps: z.array(
       z.object({
         kind: z.enum(["create", "update", "remove", "unchanged"]),
-        subject: z.object({ kind: z.enum(["service", "volume", "network", "secret"]), name: text }),
+        subject: z.object({ kind: z.enum(["service", "volume", "network", "secret", "config"]), name: text }),
         /** For example "image web:v1 → web:v2, replicas 2 → 3". */
         description: text,
         /** The type of the event that the step emits. Absent for `unchanged`. */

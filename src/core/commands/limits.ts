@@ -94,6 +94,7 @@ function stacksThatMayGrow(change: Change): readonly (string | undefined)[] {
   if (change.op !== "put") return [];
   const { kind, record } = change;
   if (kind === "serviceVersion") return [record.spec.stack];
+  if (kind === "cluster") return (record.namedConfigs ?? []).map(({ stack }) => stack);
   const hasStack =
     kind === "service" || kind === "volume" || kind === "network" || kind === "secret" || kind === "image";
   return hasStack ? [record.stack] : [];

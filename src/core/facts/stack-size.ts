@@ -1,6 +1,7 @@
 // Measures the quantities of a stack that have a limit. The result depends only on what users have asked for, not on
 // what runs at the moment, so it stays the same when a service stops or scales to zero, or a node is lost. Pure.
 
+import { namedConfigsOf } from "../model/named-config.ts";
 import { usedConfigIds } from "../assignments/assignments.ts";
 import { blobsOf, totalBytes } from "../model/image.ts";
 import type { LimitName } from "../model/limits.ts";
@@ -21,6 +22,7 @@ export const MEASURED_KINDS = [
   "secretValue",
   "configFile",
   "image",
+  "cluster",
 ] as const;
 export type MeasuredState = Pick<State, (typeof MEASURED_KINDS)[number] | "node">;
 
@@ -60,6 +62,8 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
   const copiesOf = volumeCopies(volumes, services);
   const secrets = selected(state.secret);
   const images = selected(state.image);
+  const namedConfigs = namedConfigsOf(state).filter(({ stack }) => isSelected(stack));
+  const configIds = new Set([...configsOf(services, volumes), ...namedConfigs.map(({ file }) => file)]);
   const versions = [...state.serviceVersion.values()].filter(({ spec }) => isSelected(spec.stack));
   const ownValues = secrets.map(({ value }) => value);
   const blobs = new Map(images.flatMap(blobsOf).map((blob) => [blob.digest, blob]));
@@ -72,9 +76,9 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
     specifications:
       sum(services, ({ spec, tasks }) => sizeOf(spec) + (tasks - 1) * sizeOf(spec.template)) +
       sum(volumes, (volume) => copiesOf(volume) * sizeOf(volume)) +
-      sum([...selected(state.network), ...secrets], sizeOf) +
+      sum([...selected(state.network), ...secrets, ...namedConfigs], sizeOf) +
       sizeOfRecords(state.secretValue, ownValues) +
-      sizeOfRecords(state.configFile, configsOf(services, volumes)),
+      sizeOfRecords(state.configFile, configIds),
     images: totalBytes([...blobs.values()]),
     history:
       sum(versions, ({ spec }) => sizeOf(spec)) +

@@ -40,7 +40,8 @@ export const CONDITION_TEXTS = {
   ingress: {
     label: "ingress down",
     effect: LOWEST_PRIORITY_EFFECT,
-    remedy: "if the reason names a repair, do that. Otherwise keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
+    remedy:
+      "if the reason names a repair, do that. Otherwise keep ports 80 and 443 free on its host; 'journalctl -u davit-ingress' there shows other causes",
     recoveryMessage: "its ingress works again",
   },
 } as const;

@@ -19,6 +19,7 @@ import { backupWarnings, deployWarnings, serviceWarnings, missingStandbyWarnings
 import { checkAnonymousVolumeNames } from "../volumes/anonymous-volumes.ts";
 import { resolveFolderVolumes } from "../volumes/folder-volumes.ts";
 import { throwIfInvalid } from "../checks/validation-error.ts";
+import { removeNamedConfigs } from "./remove-configs.ts";
 import { checkStoredFolders, withStoredImage } from "../images.ts";
 import { checkRequestedSize } from "../limits.ts";
 import { withMissingItemsResolved } from "../restore.ts";
@@ -269,6 +270,7 @@ export function removeStack(input: {
     const keptNames = volumes.filter((volume) => !removedVolumes.includes(volume)).map(({ name }) => name);
     // With no services and no new secrets, this only removes the stack's secrets that nothing else needs.
     deploySecrets(deploy, [], [], removedVolumes);
+    removeNamedConfigs(deploy);
     const stackExists = deploy.steps.length > 0 || (input.volumes !== false && volumes.length > 0);
     if (!stackExists) {
       const volumesNote = volumes.length > 0 ? ` (only its volumes are left)` : "";
