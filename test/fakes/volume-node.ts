@@ -88,6 +88,10 @@ export class VolumeNode {
         const data = this.entries.get(name)?.data;
         return data && { inode: String(data.inode), isEmpty: data.writes.length === 0, modifiedAtMs: 1 };
       },
+      createData: async ({ name }) => {
+        this.#change();
+        return { inode: String(this.put(name, []).data?.inode), isEmpty: true, modifiedAtMs: 1 };
+      },
       readFile: async (volume, name) => this.entries.get(volume.name)?.files.get(name),
       writeFile: async (volume, name, text) => {
         this.#change();

@@ -55,6 +55,19 @@ test("a volume import that is killed after any step loses no data, and completes
   }
 });
 
+test("a volume that an interrupted import has left without a data folder admits only a task that may start empty", async () => {
+  const node = new LocalNode("n1");
+  onTestFinished(() => node.remove());
+  const input = { volumes: node.volumes, disk: createVolumeDisk(), clock: { nowMs: () => 1 }, newId: () => "id" };
+  const store = new VolumeStore({ ...input, clusterId: "c" });
+  node.sh("mkdir -p volumes/data");
+  const volume = { name: "data", lineage: SECOND, mustExist: true } as VolumeAssignment;
+  await expect(store.admitTask([volume])).rejects.toThrow("lists the earlier data as data.replaced-ID");
+  await store.admitTask([{ ...volume, mustExist: false }]);
+  expect(await store.list()).toMatchObject([{ name: "data", history: { role: "primary", lineage: SECOND } }]);
+  expect(node.sh("stat -c %a volumes/data/_data").trim()).toBe("755");
+});
+
 test("a volume replica can overwrite only an earlier replica of the same data", async () => {
   const node = newNode();
   await copy(node, ["a"]);

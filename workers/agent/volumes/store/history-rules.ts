@@ -85,6 +85,14 @@ function deletedError(volume: string): DavitError {
   );
 }
 
+export function noDataFolderError(volume: string): DavitError {
+  return new DavitError(
+    "conflict",
+    `volume ${volume} has no data folder on this node. If an import, a restore or a move was interrupted, davit volume ls lists the earlier data as ${volume}.replaced-ID`,
+    { hint: "bring that data back with davit volume use, or see the other ways in davit status" },
+  );
+}
+
 export function recreatedError(volume: string): DavitError {
   return new DavitError(
     "conflict",

@@ -1,7 +1,7 @@
 // Provides the few file operations that the volume store needs. Docker keeps a volume's data in the folder `_data`, and
 // davit keeps its own files beside that folder, where containers cannot see them and `docker volume rm` deletes them.
 
-import { open, rename, rm, stat } from "node:fs/promises";
+import { chmod, mkdir, open, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
 import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
@@ -32,6 +32,8 @@ export type DataComparison = {
 export interface VolumeDisk {
   /** Returns undefined if the volume has no data folder, which happens briefly while its data is being replaced. */
   statData(volume: EngineVolume): Promise<DataFolder | undefined>;
+  /** Creates an empty data folder, as Docker does for a new volume. */
+  createData(volume: EngineVolume): Promise<DataFolder>;
   /** Reads a file beside the data. Returns undefined if it does not exist. */
   readFile(volume: EngineVolume, name: string): Promise<string | undefined>;
   writeFile(volume: EngineVolume, name: string, text: string): Promise<void>;
@@ -50,6 +52,7 @@ export function createVolumeDisk(): VolumeDisk {
   const siblingPath = ({ path }: EngineVolume, name: string): string => join(dirname(path), name);
   return {
     statData: ({ path }) => statFolder(path),
+    createData: ({ path }) => createFolder(path),
     readFile: (volume, name) => readIfExists(siblingPath(volume, name)),
     writeFile: (volume, name, text) => writeDurably(siblingPath(volume, name), text),
     // Loaded on demand, so that an idle agent stays small.
@@ -63,10 +66,22 @@ export function createVolumeDisk(): VolumeDisk {
   };
 }
 
+async function readFolder(path: string): Promise<DataFolder> {
+  const { ino, mtimeMs } = await stat(path, { bigint: true });
+  return { inode: String(ino), isEmpty: await isEmptyFolder(path), modifiedAtMs: Number(mtimeMs) };
+}
+
+async function createFolder(path: string): Promise<DataFolder> {
+  await mkdir(path);
+  // The mode must not depend on the agent's umask.
+  await chmod(path, 0o755);
+  await syncFolder(dirname(path));
+  return await readFolder(path);
+}
+
 async function statFolder(path: string): Promise<DataFolder | undefined> {
   try {
-    const { ino, mtimeMs } = await stat(path, { bigint: true });
-    return { inode: String(ino), isEmpty: await isEmptyFolder(path), modifiedAtMs: Number(mtimeMs) };
+    return await readFolder(path);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
     throw error;
@@ -75,12 +90,14 @@ async function statFolder(path: string): Promise<DataFolder | undefined> {
 
 async function renameDurably(from: string, to: string): Promise<void> {
   await rename(from, to);
-  for (const path of new Set([dirname(to), dirname(from)])) {
-    const folder = await open(path, "r");
-    try {
-      await folder.sync();
-    } finally {
-      await folder.close();
-    }
+  for (const path of new Set([dirname(to), dirname(from)])) await syncFolder(path);
+}
+
+async function syncFolder(path: string): Promise<void> {
+  const folder = await open(path, "r");
+  try {
+    await folder.sync();
+  } finally {
+    await folder.close();
   }
 }

@@ -23,6 +23,7 @@ import {
   historyWithRole,
   mayDeleteExistingData,
   mustKeepReplica,
+  noDataFolderError,
   recreatedError,
   replacedHistory,
 } from "./history-rules.ts";
@@ -82,11 +83,12 @@ export class VolumeStore {
 
   /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
   async admitTask(volumes: readonly VolumeAssignment[]): Promise<void> {
-    for (const { name, lineage, hadHistory } of volumes) {
+    for (const { name, lineage, hadHistory, mustExist } of volumes) {
       const assignment = { role: "primary", ...(lineage && { lineage }), ...(hadHistory && { hadHistory }) } as const;
       const history = await this.#assignRole({ volume: name, assignment });
       // The last-used time is only informational, so the task does not wait for it to be saved.
       if (history !== undefined) void this.#saveLastUsed(name);
+      else await this.#withLock(name, () => this.#ensureDataFolder({ volume: name, assignment }, mustExist));
     }
   }
 
@@ -117,6 +119,20 @@ export class VolumeStore {
     await disk.emptyTrash(target);
     await volumes.remove(request.staging);
     return (await this.#open(request.keepAs))?.history === undefined ? {} : { keptAs: request.keepAs };
+  }
+
+  /**
+   * A volume has no data folder if an activation was killed after it had moved the old data away, and was not repeated.
+   * Rejects with `conflict` if the task needs that data. Otherwise the volume gets an empty folder.
+   */
+  async #ensureDataFolder(request: AssignRoleRequest, mustExist: boolean): Promise<void> {
+    const { volumes, disk, newId } = this.#input;
+    const volume = await volumes.inspect(request.volume);
+    if (volume === undefined || !isInDockerFolder(volume) || (await disk.statData(volume)) !== undefined) return;
+    if (mustExist) throw noDataFolderError(request.volume);
+    const folder = await disk.createData(volume);
+    // The earlier history must not apply to the new folder, which may have got the inode of a deleted one.
+    await this.#files.write(volume, { folder, history: historyWithRole(undefined, request, newId()) });
   }
 
   #assignRole(request: AssignRoleRequest): Promise<DataHistory | undefined> {
