@@ -226,13 +226,15 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
 
 /**
  * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. Considers
- * only volumes whose data is on `dataNodeId`, or that have a stale or conflicting copy on `staleCopyNodeId`.
+ * only volumes whose data is on `dataNodeId`, or that have a stale or conflicting copy on `staleCopyNodeId`. Those
+ * whose data was forgotten count only with `includesForgotten`.
  */
 export function volumeGroupOf(
   state: State,
   volume: Volume,
   dataNodeId: NodeId,
   staleCopyNodeId?: NodeId,
+  includesForgotten = false,
 ): readonly Volume[] {
   const group = new Set([volume]);
   const volumesOnNode = [...state.volume.values()].filter(({ id }) => {
@@ -240,7 +242,7 @@ export function volumeGroupOf(
     const { staleNodeIds = [], tiedNodeIds, conflict } = pin ?? {};
     const nodeIds = dataNodesOf(pin);
     const otherCopies = [...((conflict ?? tiedNodeIds) === undefined ? [] : (pin?.nodeIds ?? [])), ...staleNodeIds];
-    const hasData = nodeIds.length === 1 || conflict !== undefined;
+    const hasData = nodeIds.length === 1 || conflict !== undefined || (includesForgotten && nodeIds.length === 0);
     return nodeIds.includes(dataNodeId) || (hasData && otherCopies.some((nodeId) => nodeId === staleCopyNodeId));
   });
   const services = [...state.service.values()].filter(
@@ -263,12 +265,18 @@ export function volumeGroupOf(
 
 /**
  * Returns the volumes that must be reassigned to node `to`: this volume and those mounted together with it, except any
- * whose current data is already there. Restoring one volume may have left the group on different nodes.
+ * whose current data is already there. Restoring one volume may have left the group on different nodes. With
+ * `includesForgotten`, it also returns those whose data was forgotten and that have an old copy on `to`.
  */
-export function volumesToSwitch(state: State, volume: Volume, to: NodeId): readonly Volume[] {
+export function volumesToSwitch(
+  state: State,
+  volume: Volume,
+  to: NodeId,
+  includesForgotten = false,
+): readonly Volume[] {
   if (isMountedOnlyGlobally(state, volume)) return [];
   const [from = to] = dataNodesOf(state.volumePin.get(volume.id)).filter((id) => id !== to);
-  return volumeGroupOf(state, volume, from, to).filter((member) => {
+  return volumeGroupOf(state, volume, from, to, includesForgotten).filter((member) => {
     const pin = state.volumePin.get(member.id);
     const nodeIds = (isSharedWithGlobalService(state, member) ? pin?.tiedNodeIds : undefined) ?? pin?.nodeIds ?? [];
     return pin?.conflict !== undefined || nodeIds.length !== 1 || nodeIds[0] !== to;

@@ -2,6 +2,7 @@
 // on the target node. The source is kept until the data has arrived.
 
 import { describe, expect, test } from "vitest";
+import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import {
   cancelTransfer,
   beginCutover,
@@ -11,8 +12,11 @@ import {
   completeTransfer,
   recordTransferFailure,
 } from "../../../../src/core/commands/volumes/volume-transfers.ts";
+import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-data.ts";
+import { abandonVolumeData } from "../../../../src/core/commands/volumes/volumes.ts";
 import type { VolumeTransfer } from "../../../../src/core/model/volume-transfer.ts";
 import type { State, World } from "../../../../src/core/model/world.ts";
+import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
 import { Shop } from "../shop-with-data.ts";
 
 const worldOf =
@@ -149,4 +153,23 @@ test("a volume move ends when its source node is removed", () => {
   startMove(shop);
   shop.remove(shop.dataNode);
   expect(stage(shop)).toBe("cancel");
+});
+
+test("`volume use` brings back the old copies of both volumes of a service after both were forgotten", () => {
+  const shop = new Shop();
+  const db = serviceOf("shop", "db", { replicas: 1, volume: "data" });
+  const { container } = db.template;
+  const mounts = container.mounts.flatMap((mount) => [mount, { ...mount, volume: "logs", target: "/logs" }]);
+  shop.run(
+    deployStack(stackOf("shop", [{ ...db, template: { ...db.template, container: { ...container, mounts } } }])),
+  );
+  shop.settle();
+  shop.settle();
+  const volumeNamesOnNode = new Set(["data", "logs"]);
+  for (const ref of volumeNamesOnNode) shop.run(abandonVolumeData({ ref, isConnected: () => false }));
+  shop.run(useVolumeData({ ref: "data", node: shop.dataNode, worldOf: worldOf(shop), volumeNamesOnNode }));
+  shop.settle();
+  const pins = [...shop.world.state.volumePin.values()];
+  expect(pins.map(({ createdOnNodeIds }) => createdOnNodeIds)).toEqual([[shop.dataNode], [shop.dataNode]]);
+  expect(shop.place).toBe(shop.dataNode);
 });
