@@ -5,6 +5,7 @@ import { taskUnavailableVolumeHint } from "../../../src/api/data-hint.ts";
 import { volumeView } from "../../../src/api/volumes/volume-views.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { startService } from "../../../src/core/commands/stop-start.ts";
+import { volumeReplicaOf } from "../../../src/core/facts/volume-replicas.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
@@ -47,7 +48,8 @@ export class AdviceFollower {
   async #follow(hint: string): Promise<void> {
     const { nodes } = this.#cluster;
     for (const [, verb, name, node, deadNode] of hint.matchAll(COMMAND)) {
-      // The second copy is the best way out, so the user takes no other while davit names it.
+      // The second copy is the best way out, so the user takes no other while davit names it, unless its host is gone.
+      if (verb === "promote" && this.#isReplicaHostGone(name)) continue;
       if (verb === "promote") return void (await this.#run(verb, name, undefined));
       const named = node ?? deadNode;
       for (const host of named === "NODE" ? nodes : [nodes.find((one) => one.name === named)]) {
@@ -58,6 +60,14 @@ export class AdviceFollower {
         return;
       }
     }
+  }
+
+  /** A host that has left is still a node if the coordinator could not save its removal, or was restored since. */
+  #isReplicaHostGone(name: string | undefined): boolean {
+    const { state, nodes } = this.#cluster;
+    const volume = [...state.volume.values()].find((one) => one.name === name);
+    const nodeId = volume && volumeReplicaOf(state, volume.id)?.nodeId;
+    return nodes.some(({ id, isSupervised }) => id === nodeId && !isSupervised) && state.node.has(nodeId ?? "");
   }
 
   async #run(verb: string | undefined, name: string | undefined, host: Host | undefined): Promise<boolean> {
