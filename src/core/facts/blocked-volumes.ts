@@ -49,6 +49,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if ((awaitedNodes === undefined && conflict === undefined && unknownHosts.length === 0) || !tracksDataHistory(volume))
     return undefined;
   const chooseCommand = `davit volume use ${volume.name} --node NODE`;
+  const noCopyAdvice = `If no copy is left, run davit volume forget ${volume.name} --node NODE, and then restore a backup if there is one`;
   if (awaitedNodes !== undefined)
     return {
       reason: `the coordinator was restored, and ${awaitedNodes.join(", ")} may have newer data`,
@@ -62,7 +63,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if (conflict?.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
-      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. If no copy is left, run davit volume forget ${volume.name} --node NODE, and then restore a backup if there is one`,
+      hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. ${noCopyAdvice}`,
     };
   if (conflict?.kind === "untied")
     return isMountedByTyingService(state, volume)
@@ -78,7 +79,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
       nodes.length > 1
         ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks`
         : `the data history recorded on ${nodes.join()} says that the data there is not the current data`,
-    hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune`,
+    hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune. ${noCopyAdvice}`,
   };
 }
 

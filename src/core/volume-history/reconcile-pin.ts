@@ -61,7 +61,8 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
   else if (pin.nodeIds.length <= 1) {
     // A conflict between copies stays until a user resolves it.
     const choice = pin.conflict === undefined ? checkCopiesAgainstPin(pin, copies) : ({ kind: "unchanged" } as const);
-    next = withReportedCopies(context, volume, applyChoice(context, volume, pin, copies, choice), copies);
+    const checked = withChosenDataConfirmed(applyChoice(context, volume, pin, copies, choice), copies);
+    next = withReportedCopies(context, volume, checked, copies);
     // The first generation only gives a name to the data that the volume already has.
     if (choice.kind === "use" && pin.lineage === undefined && next.lineage !== undefined)
       for (const change of updateLastBackupOrigin(state, volume.id, choice.nodeId, {
@@ -100,6 +101,18 @@ function isPlacedOnLeftoverData(
 function hasPassedOverData({ nodeIds, staleNodeIds = [], lineage }: VolumePin, copies: readonly DataCopy[]): boolean {
   const isUnlisted = ({ nodeId }: DataCopy): boolean => !nodeIds.includes(nodeId) && !staleNodeIds.includes(nodeId);
   return lineage === undefined && copies.some((copy) => copy.history?.role === "primary" && isUnlisted(copy));
+}
+
+/**
+ * `volume forget --node` accepts any data on that node, or none. Once the node reports data of the new generation, the
+ * volume must exist there, even if no task has run yet. Otherwise its deletion would let a task start on an empty volume.
+ */
+function withChosenDataConfirmed(pin: VolumePin, copies: readonly DataCopy[]): VolumePin {
+  const { nodeIds, createdOnNodeIds, hasReplacedData, conflict, lineage } = pin;
+  if (hasReplacedData !== true || createdOnNodeIds !== undefined || conflict !== undefined) return pin;
+  const history = copies.find(({ nodeId }) => nodeIds.includes(nodeId))?.history;
+  const isConfirmed = history?.role === "primary" && history.lineage.generation === lineage?.generation;
+  return isConfirmed ? { ...pin, createdOnNodeIds: nodeIds } : pin;
 }
 
 function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin {

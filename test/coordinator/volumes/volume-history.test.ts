@@ -760,3 +760,27 @@ test("a volume is reported as missing if its data is deleted while a restored co
   await cluster.wait();
   expect(cluster.view()).toMatchObject({ nodes: ["n1"], isMissing: true });
 });
+
+test("data that `volume forget --node` has chosen counts as gone if it is deleted before a task has used it", async () => {
+  const cluster = await started();
+  await cluster.move("n2");
+  await cluster.run(scaleService({ ref: "shop_db", replicas: 0 }));
+  await cluster.run(abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true }));
+  cluster.disk("n1").entries.delete("data");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view()).toMatchObject({ nodes: ["n1"], isMissing: true });
+});
+
+test("the advice for two conflicting copies of a volume leads out of the conflict after both were deleted", async () => {
+  const cluster = await started();
+  await cluster.run(scaleService({ ref: "shop_db", replicas: 0 }));
+  const id = asId<"volume">(cluster.view().id);
+  const conflict = { kind: "diverged", nodes: ["n1", "n2"], lineages: [] } as const;
+  cluster.shop.world.state.volumePin.set(id, { id, nodeIds: [asId("n1"), asId("n2")], conflict });
+  cluster.disk("n1").entries.delete("data");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view().hold?.hint).toContain("If no copy is left, run davit volume forget data --node NODE");
+  await cluster.run(abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true }));
+  await cluster.run(scaleService({ ref: "shop_db", replicas: 1 }));
+  expect(await cluster.write("new")).toEqual(["new"]);
+});
