@@ -116,6 +116,8 @@ export interface Backend {
   controllers(): readonly ControllerStatus[];
   /** Whether a node's ingress serves the dashboard, and if not, why. */
   dashboardStatusOf(id: NodeId): Omit<DashboardView["nodes"][number], "name">;
+  /** Returns the ID of the node on the coordinator's host, if there is one. */
+  ownNodeId(): string | undefined;
   /** The free space of the coordinator's disk, and whether its store can be written. */
   storageStatus(): StorageStatus;
   /** Inspects an image in a node's container engine. */

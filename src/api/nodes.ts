@@ -86,7 +86,7 @@ function nodeRecordHandlers(deps: ApiDependencies) {
         patch.hostKeyFingerprint === undefined
           ? undefined
           : await backend.verifyHostKey(findNode(deps, ref).id, patch.hostKeyFingerprint, patch.address);
-      const command = updateNode({ ref, patch, hostKeys, ifMatch });
+      const command = updateNode({ ref, patch, hostKeys, ifMatch, coordinatorNodeId: backend.ownNodeId() });
       return toNodeView(deps, (await mutate(deps, actor, "node.update", command)).result);
     },
     "POST /v1/nodes/{ref}/confirm-dead": async ({ params, actor, ifMatch }) => {

@@ -123,6 +123,7 @@ export function taskView(world: World, task: Task): TaskView {
     ...optionalField("failureCause", failureCauseOf(status)),
     ...optionalField("lastFailure", lastFailureOf(status)),
     ...(task.desired === "running" && task.deregistration !== undefined ? { isDeregistering: true as const } : {}),
+    ...(status?.exhausted === true ? { isExhausted: true as const } : {}),
     ...(isUnreachableWithoutFailover(world, task)
       ? { nodeSilent: true as const }
       : optionalField("healthy", healthOf(status))),

@@ -49,6 +49,8 @@ export const taskSchema = z
     lastFailure: optional(z.object({ reason: text, lastOutput: optional(text) })),
     /** Set while the task is being removed from load balancing, before it is stopped. */
     isDeregistering: optional(z.literal(true)),
+    /** Set if the task has ended and its restart policy allows no further attempt. */
+    isExhausted: optional(z.literal(true)),
     healthy: optional(z.boolean()),
     exitCode: optional(integer),
     nodeId: optional(text),

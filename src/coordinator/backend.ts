@@ -85,6 +85,7 @@ export type BackendInput = {
   readonly usage: Backend["usage"];
   readonly controllers: Backend["controllers"];
   readonly dashboardStatusOf: Backend["dashboardStatusOf"];
+  readonly ownNodeId: Backend["ownNodeId"];
   readonly storage: Backend["storageStatus"];
 };
 
@@ -132,6 +133,7 @@ export function createBackend(input: BackendInput): Backend {
     usage: input.usage,
     controllers: input.controllers,
     dashboardStatusOf: input.dashboardStatusOf,
+    ownNodeId: input.ownNodeId,
     storageStatus: input.storage,
     joinNode: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
     joiningHosts: () => input.joins.joiningHosts(),

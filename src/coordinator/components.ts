@@ -222,6 +222,7 @@ export function createComponents(input: ComponentsInput) {
     recovery: recovery.view,
     controllers: () => runner.statuses(),
     dashboardStatusOf: (id) => dashboard.statusOf(id),
+    ownNodeId: THIS_MACHINE.nodeId,
     storage: () => storage.storageStatus(),
     encrypt: (text) => encrypt(secretKey, text),
     jitterOf: createJitter(adapters.hasher),

@@ -102,7 +102,8 @@ async function updateService(request: DockerRequest): Promise<Response> {
   const spec = mergeSwarmSpec(current, { ...swarm, Name: swarm.Name || current.name }, reader);
   const loginWarnings = await checkRegistryLogin(request, spec);
   // Clients read ForceUpdate as 0, and change it to get new tasks.
-  const [force, pull] = [Boolean(swarm.TaskTemplate?.ForceUpdate), wantsPull(swarm)];
+  const force = Boolean(swarm.TaskTemplate?.ForceUpdate) || changesCompletions(current, spec);
+  const pull = wantsPull(swarm);
   const isScaling = current.mode.kind === "replicated" && (stopped === true || !deepEqual(current.mode, spec.mode));
   // Scaling must keep the secret values of the current version, which are earlier ones after a rollback.
   if (
@@ -125,6 +126,11 @@ async function updateService(request: DockerRequest): Promise<Response> {
     const { image } = spec.template.container;
     return answer(loginWarnings, warnings, [`cannot look for a newer ${image}, so ${spec.name} keeps its image`]);
   }
+}
+
+/** The docker command waits for the new number of completions, which only a new run of the job can reach. */
+function changesCompletions({ mode: before }: ServiceSpec, { mode: after }: ServiceSpec): boolean {
+  return before.kind === "replicated-job" && after.kind === before.kind && after.completions !== before.completions;
 }
 
 function bodyOf(spec: ServiceSpec, swarm: SwarmServiceSpec) {

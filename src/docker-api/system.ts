@@ -23,6 +23,7 @@ export const SYSTEM_HANDLERS: Handlers = {
       cluster.nodes(),
     ]);
     const managers = nodes.map(toSwarmNode).filter(({ Spec }) => Spec.Role === "manager");
+    const [self] = [...managers, ...nodes.filter(({ isDefaultManager }) => isDefaultManager).map(toSwarmNode)];
     const sum = (amount: "cpus" | "memoryBytes"): number =>
       Math.round(nodes.reduce((total, { resources }) => total + resources[amount], 0));
     return Response.json({
@@ -36,8 +37,8 @@ export const SYSTEM_HANDLERS: Handlers = {
       SystemTime: new Date(nowMs()).toISOString(),
       Swarm: {
         // The socket is on no node. `self` means the first manager, as it does for most users of Swarm.
-        NodeID: managers[0]?.ID ?? "",
-        NodeAddr: managers[0]?.Status.Addr ?? "",
+        NodeID: self?.ID ?? "",
+        NodeAddr: self?.Status.Addr ?? "",
         LocalNodeState: "active",
         ControlAvailable: true,
         Error: "",

@@ -62,7 +62,10 @@ function desiredTasksOf({ mode, desired }: ServiceView, job: JobView | undefined
 
 export function desiredStateOf(task: TaskView): string {
   if (task.run !== undefined && (task.desired === "running" || task.state === "complete")) return "complete";
-  return task.isDeregistering === true ? "shutdown" : task.desired;
+  // davit keeps the task of a lost node in case the node returns. Scripts would count it beside its replacement.
+  const isLost = task.unseenSince !== undefined && task.nodeSilent !== true;
+  const isEnding = isLost || task.isDeregistering === true || task.isExhausted === true;
+  return isEnding && task.desired === "running" ? "shutdown" : task.desired;
 }
 
 export function toSwarmTaskObject(task: TaskView, specs: ServiceSpecs, knowsNewFields: boolean): SwarmTask {

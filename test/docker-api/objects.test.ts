@@ -100,6 +100,29 @@ describe("nodes", () => {
     expect(await docker.call("GET /info")).toMatchObject({ Swarm: { NodeID: ID, Managers: 1, Nodes: 1 } });
   });
 
+  test("the coordinator's host stays a manager and `self` from the moment when it is demoted as the last one", async () => {
+    const { docker, client, backend } = await serveDocker();
+    backend.model.node("n2");
+    const setRole = (ref: string, role: "manager" | "worker") =>
+      client("PATCH /v1/nodes/{ref}", { ref, body: { role } });
+    await setRole("n1", "manager");
+    await setRole("n2", "manager");
+    expect((await setRole("n1", "worker")).isDefaultManager).toBeUndefined();
+    expect((await setRole("n2", "worker")).isDefaultManager).toBeUndefined();
+    const { id } = await setRole("n1", "manager");
+    const TaskTemplate = { Placement: { Constraints: ["node.role == manager"] } };
+    const { ID } = await docker.call<{ ID: string }>(
+      "POST /services/create",
+      plainService("proxy", {}, { TaskTemplate }),
+    );
+    backend.run(5_000);
+    const tasks = backend.model.running(ID);
+    await setRole("n1", "worker");
+    backend.run(5_000);
+    expect([tasks.length, backend.model.live(ID)]).toEqual([1, tasks]);
+    expect(await docker.call("GET /info")).toMatchObject({ Swarm: { NodeID: id, Managers: 0 } });
+  });
+
   test("removing a node that is ready requires --force", async () => {
     const { docker } = await serveDocker();
     expect(await docker.refusal("DELETE /nodes/n1")).toContain("409 node n1 is not down and can't be removed");
@@ -149,6 +172,22 @@ describe("tokens", () => {
     expect(Spec.TaskTemplate?.ContainerSpec?.Env).toEqual(["A=********", "B=********"]);
     expect((await viewer.call<SwarmConfig>("GET /configs/shop_site")).Spec.Data).toBeUndefined();
     expect(await viewer.refusal("POST /services/shop_web/update?version=1", Spec)).toContain("403");
+  });
+
+  test("a confined token cannot take the name of a config of a stack with a longer name", async () => {
+    const serving = await serveDocker();
+    const docker = new DockerClient((await confinedTo(serving, "ci")).ci);
+    const config = (Name: string, text = "x") => ({ Name, Labels: stackLabel("ci"), Data: btoa(text) });
+    await docker.call("POST /configs/create", config("ci_a_old"));
+    await serving.docker.call("POST /services/create", plainService("ci_a_web", {}, { Labels: stackLabel("ci_a") }));
+    expect(await docker.refusal("POST /configs/create", config("ci_a_new"))).toContain("reserved outside the stack");
+    await docker.call("POST /configs/ci_a_old/update?version=1", config("ci_a_old", "y"));
+  });
+
+  test("a confined token learns how to create a secret of its own stack", async () => {
+    const docker = new DockerClient((await confinedTo(await serveDocker(), "ci")).ci);
+    const refusal = await docker.refusal("POST /secrets/create", { Name: "ci_key", Data: btoa("x") });
+    expect(refusal).toContain("docker secret create --label com.docker.stack.namespace=STACK");
   });
 
   test("a confined token deploys its stack, and neither sees nor uses anything else", async () => {

@@ -119,6 +119,45 @@ describe("services", () => {
     expect(await client("GET /v1/jobs")).toMatchObject([{ lastRun: { number: 2 } }]);
   });
 
+  test("scaling a job starts another run, and a new label does not", async () => {
+    const { docker, client, backend } = await serveDocker();
+    const modeOf = (TotalCompletions: number) => ({ ReplicatedJob: { MaxConcurrent: 2, TotalCompletions } });
+    await docker.call("POST /services/create", plainService("seed", {}, { Mode: modeOf(1) }));
+    backend.run(1_000);
+    for (const { id } of backend.model.state.task.values())
+      backend.model.status(id, { state: "complete", exitCode: 0, exhausted: true });
+    await docker.update("seed", (spec) => ({ ...spec, Labels: { a: "b" } }));
+    backend.run(1_000);
+    expect(await client("GET /v1/jobs")).toMatchObject([{ lastRun: { number: 1, completed: 1 } }]);
+    await docker.update("seed", (spec) => ({ ...spec, Mode: modeOf(4) }));
+    backend.run(1_000);
+    expect(await client("GET /v1/jobs")).toMatchObject([{ lastRun: { number: 2, wanted: 4 } }]);
+  });
+
+  test("a task that has ended and will not start again has the desired state shutdown", async () => {
+    const { docker, backend } = await serveDocker();
+    const TaskTemplate = { RestartPolicy: { Condition: "none" } };
+    await docker.call("POST /services/create", plainService("once", {}, { TaskTemplate }));
+    backend.run(1_000);
+    expect(await docker.list("/tasks", { "desired-state": ["running"] })).toHaveLength(1);
+    for (const { id } of backend.model.state.task.values())
+      backend.model.status(id, { state: "complete", exitCode: 0, exhausted: true });
+    backend.run(1_000);
+    expect(await docker.list("/tasks", { "desired-state": ["running"] })).toEqual([]);
+    expect(await docker.call("GET /tasks")).toMatchObject([{ DesiredState: "shutdown" }]);
+  });
+
+  test("the task of a lost node has the desired state shutdown, so only its replacement counts", async () => {
+    const { docker, backend } = await serveDocker();
+    await docker.call("POST /services/create", plainService("web"));
+    backend.run(5_000);
+    const other = backend.model.node("n2");
+    for (const { id } of backend.model.state.node.values()) if (id !== other) backend.model.lose(id);
+    backend.run(30_000);
+    expect(await docker.list("/tasks", { "desired-state": ["running"] })).toMatchObject([{ NodeID: other }]);
+    expect(await docker.list("/tasks", { "desired-state": ["shutdown"] })).toHaveLength(1);
+  });
+
   test("a client that asks for a tag's digest gets the newest image, and the specification keeps the tag", async () => {
     const { client } = await serveDocker();
     const calls: string[] = [];

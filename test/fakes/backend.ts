@@ -344,6 +344,7 @@ export async function createTestBackend(imagesFolder = "/dev/null/images"): Prom
     nextRunTime: createNextRunCalculator(),
     auditLog: refusals,
     dashboardStatusOf: (id) => around.dashboardStatusOn(id),
+    ownNodeId: () => [...queue.state.node.values()].find(({ name }) => name === "n1")?.id,
     controllers: () => [refusals.status(), usage.status()],
     storage: () => storageController.storageStatus(),
     backup: createBackupRunner({ snapshot: copy, secretKey, queue, epochHistory, clock }),

@@ -106,6 +106,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     usage: modelMeter({ ...coordinator.context, worldOf: (state) => coordinator.worldOf(state) }),
     controllers: () => [],
     dashboardStatusOf: () => ({ state: "pending" }),
+    ownNodeId: () => undefined,
     storage: () => ({ hostName: "manager", dataDir, disk: undefined, writeError: undefined }),
     joins: nowhere,
     upgrades: nowhere,

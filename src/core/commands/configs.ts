@@ -2,6 +2,7 @@
 // them. Pure.
 
 import type { ConfigRequest } from "../../contract/configs.ts";
+import { StackScope } from "../confinement/stack-scope.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import { invariant } from "../model/invariant.ts";
@@ -29,7 +30,7 @@ export function putConfig(input: ConfigInput): Command<NamedConfig> {
   return (state, context) => {
     const { name, stack, data, labels = {}, ifMatch } = input;
     const file = context.hashBytes(Buffer.from(data, "base64"));
-    checkInput(input, file, context);
+    checkInput(state, input, file, context);
     const existing = namedConfigsOf(state).find((config) => config.name === name);
     if (existing !== undefined && (ifMatch === undefined || existing.stack !== stack))
       throw new DavitError("already_exists", `cannot create config ${name}: it exists`, {
@@ -87,14 +88,17 @@ function isMountOf(mount: Mount, { name, file }: NamedConfig): boolean {
   return mount.kind === "config" && mount.name === name && mount.config === file;
 }
 
-function checkInput({ name, stack, data, labels }: ConfigInput, id: string, context: CommandContext): void {
+function checkInput(state: State, input: ConfigInput, id: string, context: CommandContext): void {
+  const { name, stack, data, labels } = input;
   const contents = contentProblem({ id, data }, Buffer.from(data, "base64"), context.hashBytes);
   const problems = [
     !VOLUME_NAME.test(name) && "a name has 1–255 characters of [a-zA-Z0-9_.-], and starts with a letter or digit",
     contents !== undefined && `its data ${contents}`,
     JSON.stringify(labels ?? {}).length > MAX_LABEL_CHARS && `its labels have more than ${MAX_LABEL_CHARS} characters`,
     // Otherwise a confined token could take the names that other stacks need.
-    context.isConfined === true && !name.startsWith(`${stack}_`) && `a confined token needs a name like ${stack}_NAME`,
+    context.isConfined === true &&
+      (stack === undefined || !new StackScope(state, stack).owns("config", name)) &&
+      `a confined token needs a name like ${stack}_NAME that is not taken or reserved outside the stack`,
   ];
   throwIfInvalid(`create config ${name}`, [
     ...validateStackName(stack),

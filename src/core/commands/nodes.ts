@@ -37,6 +37,8 @@ export function updateNode(input: {
   /** The new SSH host keys of the node and its jump hosts, already accepted by the user. */
   readonly hostKeys?: Pick<Node, "hostKey" | "jump"> | undefined;
   readonly ifMatch?: IfMatch | undefined;
+  /** The node on the coordinator's host, if there is one. */
+  readonly coordinatorNodeId?: string | undefined;
 }): Command<Node> {
   return (state, { nowMs }) => {
     const node = findByNameOrId("node", state.node.values(), input.ref);
@@ -49,8 +51,11 @@ export function updateNode(input: {
     const nextDeadlineMs = patch.availability === undefined ? drainUntilMs : patchedDeadlineMs;
     const generic = patchedGenericResources(node, patch);
     const isStillDead = confirmedDeadAtMs !== undefined && patch.availability !== "active";
+    // The mark must come in the same commit, or the planner would stop the tasks that need a manager.
+    const staysManager = patch.role === "worker" && node.id === input.coordinatorNodeId && isOnlyManager(state, node);
     const next: Unindexed<"node"> = {
       ...withRole(rest, patch.role),
+      ...(staysManager ? { defaultManager: "provisional" as const } : {}),
       ...input.hostKeys,
       name: patch.name ?? node.name,
       availability: patch.availability ?? node.availability,
@@ -69,6 +74,10 @@ export function updateNode(input: {
     if (patch.role === "manager") unmarkDefaultManager(changeSet, state, node.id);
     return changeSet.finish(record);
   };
+}
+
+function isOnlyManager(state: State, node: Node): boolean {
+  return [...state.node.values()].every(({ id, isManager = false }) => isManager === (id === node.id));
 }
 
 function withRole<Fields extends Pick<Node, "isManager" | "defaultManager">>(node: Fields, role: NodePatch["role"]) {

@@ -1,4 +1,4 @@
-// Decides which services, volumes, networks, secrets, images and host names are a stack's own. An existing object
+// Decides which services, volumes, networks, secrets, configs, images and host names are a stack's own. An existing object
 // belongs to the stack in its record. A new object belongs to the stack whose name is the prefix of the object's name.
 // A confined token (an API token restricted to certain stacks) may use only a stack's own objects, unless an admin has
 // given the stack a grant (a permission) for another object. Pure.
@@ -7,12 +7,14 @@ import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { dashboardOf } from "../model/dashboard.ts";
 import type { StackGrants } from "../model/grants.ts";
 import { coversHost, type IngressSpec } from "../model/ingress.ts";
+import { namedConfigsOf } from "../model/named-config.ts";
 import type { Cluster } from "../model/records.ts";
 import type { ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 
 export type NamedKind = "service" | "volume" | "network" | "secret";
+type OwnedKind = NamedKind | "config";
 
 type DeployedRoutes = { readonly own: readonly IngressSpec[]; readonly others: readonly { readonly host: string }[] };
 
@@ -20,7 +22,7 @@ export class StackScope {
   readonly stack: string;
   readonly grants: readonly string[];
   readonly #state: State;
-  readonly #owners = new Map<NamedKind, ReadonlyMap<string, string | undefined>>();
+  readonly #owners = new Map<OwnedKind, ReadonlyMap<string, string | undefined>>();
   /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
   readonly #longerPrefixes: readonly string[];
   #routes: DeployedRoutes | undefined;
@@ -36,7 +38,7 @@ export class StackScope {
       .map((other) => (other.endsWith("*") ? other.slice(0, -1) : `${other}_`));
   }
 
-  owns(kind: NamedKind, name: string): boolean {
+  owns(kind: OwnedKind, name: string): boolean {
     if (kind === "secret" && name === PASSWORD_SECRET) return false;
     const owners = this.#ownersOf(kind);
     if (owners.has(name)) return owners.get(name) === this.stack;
@@ -103,7 +105,7 @@ export class StackScope {
     return others.has(`${port}/${protocol}`) && !own.has(`${port}/${protocol}`);
   }
 
-  #ownersOf(kind: NamedKind): ReadonlyMap<string, string | undefined> {
+  #ownersOf(kind: OwnedKind): ReadonlyMap<string, string | undefined> {
     const owners = this.#owners.get(kind) ?? new Map(ownerEntries(this.#state, kind));
     this.#owners.set(kind, owners);
     return owners;
@@ -138,13 +140,14 @@ function knownStacks(state: State): readonly string[] {
   const records = [state.service, state.volume, state.network, state.secret, state.userToken].flatMap(
     (byId): readonly { readonly stack?: string }[] => [...byId.values()],
   );
-  return [...new Set(records.flatMap(({ stack }) => stack ?? []))];
+  return [...new Set([...records, ...namedConfigsOf(state)].flatMap(({ stack }) => stack ?? []))];
 }
 
 /** An external volume or network has no owner. Its `stack` field only names the first stack that referred to it. */
-function ownerEntries(state: State, kind: NamedKind): readonly (readonly [string, string | undefined])[] {
+function ownerEntries(state: State, kind: OwnedKind): readonly (readonly [string, string | undefined])[] {
   const entryOf = (record: { readonly name: string; readonly stack?: string; readonly external?: boolean }) =>
     [record.name, record.external === true ? undefined : record.stack] as const;
+  if (kind === "config") return namedConfigsOf(state).map(entryOf);
   const records = [...state[kind].values()].map(entryOf);
   if (kind !== "volume") return records;
   // A new volume would get the data that an earlier volume of that name has left on a node.

@@ -274,7 +274,7 @@ function withNewestVersion(
         : ADOPTION_REASON,
     },
   });
-  const { rolloutRequest: _, ...rest } = service;
+  const { rolloutRequest: _, isPartialDeployment: _isPartial, ...rest } = service;
   return {
     ...rest,
     ...(hasMixedVersions ? { rolloutRequest: { paused: true, promotions: 0, resumes: 0 } } : {}),
