@@ -135,6 +135,8 @@ export type IngressRoutes = {
   /** If true, all routes respond with status 503 and the maintenance page. */
   readonly maintenance: boolean;
   readonly routes: readonly IngressSpec[];
+  /** Set if the service's last task is frozen when it is idle. The proxy must then leave an unused task alone. */
+  readonly sleepsLightly?: true;
 };
 
 /** A TLS certificate for the ingress. Key: "secret/certificate/<name>". */

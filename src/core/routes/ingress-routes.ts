@@ -36,7 +36,8 @@ export function buildIngressSection(state: State, serviceId: ServiceId): Ingress
   const { name, maintenance = false } = service;
   // Commands refuse routes at the dashboard's host name, but an automatic rollback or a restore can bring one back.
   const routes = spec.ingress.filter(({ host }) => host !== dashboardOf(state)?.host).map(withSupportedErrorPages);
-  return { kind: "ingress", serviceId, name, maintenance, routes };
+  const sleepsLightly = spec.scale?.sleep === "light";
+  return { kind: "ingress", serviceId, name, maintenance, routes, ...(sleepsLightly && { sleepsLightly }) };
 }
 
 /**

@@ -29,7 +29,8 @@ export type ProxyRoute = {
   readonly serviceId: ServiceId;
   /** The service's full name. */
   readonly serviceName: string;
-  readonly spec: IngressSpec;
+  /** `sleepsLightly` counts as an option, so such a route gets a backend of its own. */
+  readonly spec: IngressSpec & { readonly sleepsLightly?: true };
   readonly isInMaintenance: boolean;
   /** Sorted by address. */
   readonly servers: readonly ProxyServer[];
@@ -59,7 +60,7 @@ export function proxyConfig(
 ): ProxyConfig {
   const routes = new Map<string, ProxyRoute>();
   const services = new Map(view.services.map((service) => [service.serviceId, service]));
-  for (const { serviceId, name, maintenance, routes: specs } of view.ingress.toSorted(byId)) {
+  for (const { serviceId, name, maintenance, routes: specs, sleepsLightly } of view.ingress.toSorted(byId)) {
     const endpoints = activeEndpoints(services.get(serviceId)?.endpoints ?? []);
     for (const spec of specs.map(withSupportedErrorPages)) {
       const key = routeKey(spec);
@@ -72,7 +73,7 @@ export function proxyConfig(
         key,
         serviceId,
         serviceName: name,
-        spec,
+        spec: sleepsLightly ? { ...spec, sleepsLightly } : spec,
         isInMaintenance: maintenance,
         servers: withReducedWeights(servers).sort((a, b) => (a.address < b.address ? -1 : 1)),
       });

@@ -16,9 +16,11 @@ import type { ProxyRoute, ProxyServer } from "./proxy-config.ts";
  */
 export const ROUTE_HAS_FLAG = "var(txn.route) -m sub";
 
+type BackendOptions = IngressOptions & Pick<ProxyRoute["spec"], "sleepsLightly">;
+
 /** The route's options, and the other route fields that a backend's configuration depends on. */
 export type BackendInput = {
-  readonly options: IngressOptions;
+  readonly options: BackendOptions;
   readonly path: string;
   readonly isTls: boolean;
   /** The route's key. The sticky cookie's name is derived from it, so it is the same on every node. */
@@ -62,12 +64,18 @@ export function renderBackendBody(input: BackendInput, hash: (text: string) => s
     ...Object.entries(options.errorPages ?? {})
       .toSorted(([a], [b]) => (a < b ? -1 : 1))
       .map(([status, page]) => `http-error status ${status} content-type text/html string ${quoteWord(page)}`),
-    `default-server weight 1 ${options.protocol === "h2c" ? "proto h2 " : ""}${HEALTH_CHECK_OPTIONS}`,
+    `default-server weight 1 ${options.protocol === "h2c" ? "proto h2 " : ""}${serverOptions(options)}`,
   ];
 }
 
+/** A check would wake a frozen task, and an idle connection would keep the agent from freezing it. */
+function serverOptions({ sleepsLightly }: BackendOptions): string {
+  return sleepsLightly ? "pool-max-conn 0" : HEALTH_CHECK_OPTIONS;
+}
+
 /** Renders a backend for TCP passthrough. During maintenance, connections are rejected. */
-function renderTcpBody({ allow, deny, tunnelTimeoutMs }: IngressOptions): readonly string[] {
+function renderTcpBody(options: BackendOptions): readonly string[] {
+  const { allow, deny, tunnelTimeoutMs } = options;
   const timeout = `${toInteger(tunnelTimeoutMs ?? DEFAULT_TUNNEL_TIMEOUT_MS)}ms`;
   return [
     "mode tcp",
@@ -76,7 +84,7 @@ function renderTcpBody({ allow, deny, tunnelTimeoutMs }: IngressOptions): readon
     "retry-on conn-failure",
     `timeout server ${timeout}`,
     `timeout tunnel ${timeout}`,
-    `default-server weight 1 ${HEALTH_CHECK_OPTIONS}`,
+    `default-server weight 1 ${serverOptions(options)}`,
   ];
 }
 
