@@ -15,6 +15,7 @@ import {
   hasReleasedResources,
   leasedTasks,
   taskName,
+  isHealthy,
 } from "../facts/tasks.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import { fencingToken } from "../model/fencing-token.ts";
@@ -476,5 +477,11 @@ export class ClusterView {
   /** Returns the task that this slot must run next to (`x-davit.with`), or the reason why there is none. */
   colocatedTaskOrReason(partner: string, slot: number): Task | string {
     return colocatedTask(this.#world, this.usage, partner, slot);
+  }
+
+  /** Whether both this task and another one of its slot, on that node, are healthy. One of them is about to stop. */
+  hasHealthyDuplicateOn(task: Task, nodeId: NodeId): boolean {
+    const others = this.usage.tasksInSlot(task.serviceId, task.slot).filter((other) => other.nodeId === nodeId);
+    return isHealthy(this.#world, task) && others.some((other) => isHealthy(this.#world, other));
   }
 }

@@ -189,7 +189,13 @@ export function reasonToMove(view: ClusterView, task: EvaluatedTask): string | u
   if (lockReason !== undefined) return lockReason;
   const { with: partner } = template.placement;
   const partnerTask = partner === undefined ? undefined : view.colocatedTaskOrReason(partner, record.slot);
-  if (typeof partnerTask === "object" && partnerTask.nodeId !== node.id)
+  // After a lost node has returned, a sidecar waits to see which of the two main tasks stays.
+  const isSidecar = template.container.networkMode === "service";
+  if (
+    typeof partnerTask === "object" &&
+    partnerTask.nodeId !== node.id &&
+    !(isSidecar && view.hasHealthyDuplicateOn(partnerTask, node.id))
+  )
     return `${partner}.${record.slot} is on ${view.nodeName(partnerTask.nodeId)} now`;
   // A co-located task waits until its partner task has moved.
   if (node.availability === "drain" && typeof partnerTask !== "object") return `${node.name} is draining`;

@@ -212,3 +212,18 @@ test("a main service cannot be removed before its sidecar", async () => {
   await commit(removeService({ ref: "shop_side" }));
   expect((await commit(removeService({ ref: "shop_main" }))).name).toBe("shop_main");
 });
+
+test("when a lost node returns soon, both the main task and the sidecar on that node keep running", async () => {
+  const { model, commit, idOf } = cluster();
+  // With these names, the sidecar is planned before its main service.
+  const services = { app: { image: "web:v1", network_mode: "service:web" }, web: { image: "web:v1" } };
+  await commit(deployStack(load(JSON.stringify({ name: "shop", services })).stack ?? expect.fail("no stack")));
+  const tasks = () => ["web", "app"].flatMap((key) => model.running(idOf(key)));
+  const before = tasks().map(({ id }) => id);
+  const node = tasks()[0]?.nodeId ?? expect.fail("no task");
+  model.lose(node);
+  model.run(10_000);
+  model.reconnect(node);
+  model.run(10_000);
+  expect(tasks().map(({ id }) => id)).toEqual(before);
+});
