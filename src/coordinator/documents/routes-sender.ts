@@ -1,7 +1,7 @@
 // Sends the routes (the network configuration) to one agent, and tracks which revision the agent has received and
 // applied. Each update is split into parts. Only one update is in flight at a time. Later commits are merged into the
 // next update, so a slow connection builds no backlog. Each update is computed and encoded once for all nodes that need
-// it (`RoutesUpdateCache`).
+// it, in `RoutesUpdateCache`.
 
 import type { Routes, RoutesDelta } from "../../core/model/routes.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../core/model/assignments.ts";
