@@ -30,6 +30,8 @@ export class PlanChecks extends BaseObserver {
   #coordinating: RunningCoordinator | undefined;
   /** The failed rollouts, as `<service>/<version>/<force>`. An entry remains until a user changes the service. */
   readonly #failed = new Set<string>();
+  /** The version from which each update began, by service ID and new version. */
+  readonly #fromVersions = new Map<string, number | undefined>();
   readonly #trials: TrialChecks;
   readonly #parallelism: ParallelismChecks;
   readonly #withdrawnMs = new Map<string, number>();
@@ -329,8 +331,10 @@ export class PlanChecks extends BaseObserver {
       return;
     }
     this.#findings.check("S11", !before.isRollback, () => `a rollback of ${service.name} is rolled back`);
+    // Versions above the one that the update began from were rolled back, so they do not count.
+    const highest = Math.min(this.#fromVersions.get(`${service.id}/${before.version}`) ?? Infinity, before.version - 1);
     const stable = [...state.serviceVersion.values()].filter(
-      (version) => version.serviceId === service.id && version.stable && version.version < before.version,
+      (version) => version.serviceId === service.id && version.stable && version.version <= highest,
     );
     const newest = Math.max(0, ...stable.map((version) => version.version));
     this.#findings.check(
@@ -344,6 +348,7 @@ export class PlanChecks extends BaseObserver {
   /** Tracks failed rollouts. Resuming a rollout clears its failure. */
   #checkRolloutChange(state: MutableState, rollout: Rollout): void {
     this.#checkFailureRatio(state, rollout);
+    this.#fromVersions.set(`${rollout.id}/${rollout.toVersion}`, rollout.fromVersion);
     const key = `${rollout.id}/${rollout.toVersion}/${rollout.forceUpdateCount}`;
     const before = state.rollout.get(rollout.id);
     const wasPaused = before?.state === "paused";
