@@ -1,10 +1,11 @@
 // Provides the few file operations that the volume store needs. Docker keeps a volume's data in the folder `_data`, and
 // davit keeps its own files beside that folder, where containers cannot see them and `docker volume rm` deletes them.
 
-import { chmod, mkdir, open, rename, rm, stat } from "node:fs/promises";
+import { chmod, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { EngineVolume } from "../../../../src/ports/engine-volumes.ts";
 import { isEmptyFolder, readIfExists, writeDurably } from "../../state/disk.ts";
+import { syncDirectory } from "../../state/write-folder.ts";
 
 /** The folder beside `_data` that holds an outdated replica until it is deleted. */
 const TRASH_FOLDER = "davit-old";
@@ -75,7 +76,7 @@ async function createFolder(path: string): Promise<DataFolder> {
   await mkdir(path);
   // The mode must not depend on the agent's umask.
   await chmod(path, 0o755);
-  await syncFolder(dirname(path));
+  await syncDirectory(dirname(path));
   return await readFolder(path);
 }
 
@@ -90,14 +91,5 @@ async function statFolder(path: string): Promise<DataFolder | undefined> {
 
 async function renameDurably(from: string, to: string): Promise<void> {
   await rename(from, to);
-  for (const path of new Set([dirname(to), dirname(from)])) await syncFolder(path);
-}
-
-async function syncFolder(path: string): Promise<void> {
-  const folder = await open(path, "r");
-  try {
-    await folder.sync();
-  } finally {
-    await folder.close();
-  }
+  for (const path of new Set([dirname(to), dirname(from)])) await syncDirectory(path);
 }
