@@ -9,6 +9,7 @@ import { invariant } from "../model/invariant.ts";
 import { MAX_STACK_CONFIG_BYTES, type Mount } from "../model/mounts.ts";
 import { type NamedConfig, namedConfigsOf } from "../model/named-config.ts";
 import type { Service } from "../model/records.ts";
+import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { ChangeSet, checkRecordVersion, type IfMatch } from "./change-set.ts";
 import { contentProblem } from "./checks/check-configs.ts";
@@ -16,7 +17,7 @@ import { validateStackName, VOLUME_NAME } from "./checks/check-spec.ts";
 import { throwIfInvalid, validationError } from "./checks/validation-error.ts";
 import { type Command, type CommandContext, unchanged } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
-import { applySpec, restartDependents, serviceEvent } from "./services.ts";
+import { updateServices } from "./update-services.ts";
 import { specOf } from "./versions.ts";
 
 /** The limits for each stack, and for the shared configs. Every change of a config rewrites the cluster's record. */
@@ -54,7 +55,8 @@ export function putConfig(input: ConfigInput): Command<NamedConfig> {
     if (!state.configFile.has(file)) changeSet.addChange({ op: "put", kind: "configFile", record: { id: file, data } });
     storeConfigs(state, changeSet, [...others, config]);
     addEvent(changeSet, config, existing === undefined ? "created" : "updated");
-    if (existing !== undefined && existing.file !== file) updateServices(state, changeSet, existing, file, context);
+    if (existing !== undefined && existing.file !== file)
+      updateUsersOfConfig(state, changeSet, existing, file, context);
     return changeSet.finish(config);
   };
 }
@@ -135,26 +137,22 @@ function addEvent(changeSet: ChangeSet, { id, name, stack }: NamedConfig, verb: 
 }
 
 /** A stack's config changes only that stack's services, because the caller may have no rights to others. */
-function updateServices(
+function updateUsersOfConfig(
   state: State,
   changeSet: ChangeSet,
   before: NamedConfig,
   file: string,
   context: CommandContext,
 ): void {
-  const reason = `config ${before.name} changed`;
-  const updated = servicesUsingConfig(state, before)
-    .filter(({ stack }) => before.stack === undefined || stack === before.stack)
-    .map((service) => {
-      const { template, ...rest } = specOf(state, service);
-      const mounts = template.container.mounts.map((mount) =>
-        isMountOf(mount, before) ? { ...mount, config: file } : mount,
-      );
-      const spec = { ...rest, template: { ...template, container: { ...template.container, mounts } } };
-      const change = { createsVersion: true, force: false, reason, isPartialDeployment: true };
-      const next = applySpec(state, changeSet, service, spec, change, context);
-      changeSet.addEvent(serviceEvent("service.updated", next, reason));
-      return next;
-    });
-  restartDependents(state, changeSet, updated, context);
+  const users = servicesUsingConfig(state, before).filter(
+    ({ stack }) => before.stack === undefined || stack === before.stack,
+  );
+  const changeSpec = ({ template, ...rest }: ServiceSpec): ServiceSpec => {
+    const mounts = template.container.mounts.map((mount) =>
+      isMountOf(mount, before) ? { ...mount, config: file } : mount,
+    );
+    return { ...rest, template: { ...template, container: { ...template.container, mounts } } };
+  };
+  const change = { reason: `config ${before.name} changed`, isPartialDeployment: true, changeSpec };
+  updateServices(state, changeSet, users, change, context);
 }

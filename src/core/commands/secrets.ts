@@ -5,6 +5,7 @@ import { DavitError } from "../model/errors.ts";
 import { invariant } from "../model/invariant.ts";
 import type { MissingItem } from "../model/restore.ts";
 import { type Secret, secretUses } from "../model/secret.ts";
+import type { ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { validateStackName } from "./checks/check-spec.ts";
 import {
@@ -19,8 +20,8 @@ import { throwIfInvalid } from "./checks/validation-error.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { itemsMissingAfterRestore, withMissingItemsResolved } from "./restore.ts";
 import { hasBackupsEncryptedWith, ownerOfSecret, servicesUsingSecret, volumesUsingSecret } from "./secret-users.ts";
-import { applySpec, restartDependents, serviceEvent } from "./services.ts";
 import { findSecretByName, storeSecret, secretValueLookup, withSecretValues } from "./stacks/stack-secrets.ts";
+import { updateServices } from "./update-services.ts";
 import { specOf } from "./versions.ts";
 
 /**
@@ -63,7 +64,7 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: s
       !itemsMissingAfterRestore(state).some(isThisSecret)
     )
       return unchanged(existing);
-    updateServices(state, newSecret, stack, context, changeSet);
+    updateUsersOfSecret(state, newSecret, stack, context, changeSet);
     const outcome = changeSet.finish(undefined);
     const stored = outcome.changes.find((change) => change.op === "put" && change.kind === "secret");
     const result = (stored as { readonly record: Secret } | undefined)?.record ?? existing;
@@ -72,7 +73,7 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: s
   };
 }
 
-function updateServices(
+function updateUsersOfSecret(
   state: State,
   newSecret: IncomingSecret,
   stack: string | undefined,
@@ -96,15 +97,12 @@ function updateServices(
     `change secret ${newSecret.name}`,
     servicesToUpdate.flatMap((service) => validateSecretVariables(specOf(state, service), valueOf)),
   );
-  const reason = `secret ${newSecret.name} changed`;
-  const updatedServices = servicesToUpdate.map((service) => {
-    const spec = withSecretValues(specOf(state, service), valueOf);
-    const change = { createsVersion: true, force: false, reason, isPartialDeployment: stack !== undefined };
-    const next = applySpec(state, changeSet, service, spec, change, context);
-    changeSet.addEvent(serviceEvent("service.updated", next, reason));
-    return next;
-  });
-  restartDependents(state, changeSet, updatedServices, context);
+  const change = {
+    reason: `secret ${newSecret.name} changed`,
+    isPartialDeployment: stack !== undefined,
+    changeSpec: (spec: ServiceSpec) => withSecretValues(spec, valueOf),
+  };
+  updateServices(state, changeSet, servicesToUpdate, change, context);
 }
 
 /** Removes a secret. Throws `in_use` while a service or a volume's backups use it. */

@@ -1,0 +1,33 @@
+// Gives the services that use a changed secret or config a new version, outside a deployment. Pure.
+
+import type { Service } from "../model/records.ts";
+import type { ServiceSpec } from "../model/service-spec.ts";
+import type { State } from "../model/world.ts";
+import type { ChangeSet } from "./change-set.ts";
+import type { CommandContext } from "./command.ts";
+import { applySpec, restartDependents, serviceEvent } from "./services.ts";
+import { specOf } from "./versions.ts";
+
+type SpecChange = {
+  readonly reason: string;
+  readonly isPartialDeployment: boolean;
+  /** Returns the new specification of a service. */
+  readonly changeSpec: (spec: ServiceSpec) => ServiceSpec;
+};
+
+/** Creates the versions, and restarts the services that depend on these with `restart: true`. */
+export function updateServices(
+  state: State,
+  changeSet: ChangeSet,
+  services: readonly Service[],
+  { reason, isPartialDeployment, changeSpec }: SpecChange,
+  context: CommandContext,
+): void {
+  const change = { createsVersion: true, force: false, reason, isPartialDeployment };
+  const updatedServices = services.map((service) => {
+    const next = applySpec(state, changeSet, service, changeSpec(specOf(state, service)), change, context);
+    changeSet.addEvent(serviceEvent("service.updated", next, reason));
+    return next;
+  });
+  restartDependents(state, changeSet, updatedServices, context);
+}
