@@ -3,9 +3,9 @@
 
 import type { ConfigRequest } from "../../contract/configs.ts";
 import { StackScope } from "../confinement/stack-scope.ts";
+import { clusterOf } from "../facts/nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { invariant } from "../model/invariant.ts";
 import { MAX_STACK_CONFIG_BYTES, type Mount } from "../model/mounts.ts";
 import { type NamedConfig, namedConfigsOf } from "../model/named-config.ts";
 import type { Service } from "../model/records.ts";
@@ -54,7 +54,7 @@ export function putConfig(input: ConfigInput): Command<NamedConfig> {
     const changeSet = new ChangeSet();
     if (!state.configFile.has(file)) changeSet.addChange({ op: "put", kind: "configFile", record: { id: file, data } });
     storeConfigs(state, changeSet, [...others, config]);
-    addEvent(changeSet, config, existing === undefined ? "created" : "updated");
+    addConfigEvent(changeSet, config, existing === undefined ? "created" : "updated");
     if (existing !== undefined && existing.file !== file)
       updateUsersOfConfig(state, changeSet, existing, file, context);
     return changeSet.finish(config);
@@ -74,7 +74,7 @@ export function removeConfig(ref: string, ifMatch: IfMatch | undefined): Command
     const changeSet = new ChangeSet();
     const others = namedConfigsOf(state).filter((other) => other !== config);
     storeConfigs(state, changeSet, others);
-    addEvent(changeSet, config, "removed");
+    addConfigEvent(changeSet, config, "removed");
     return changeSet.finish(undefined);
   };
 }
@@ -120,14 +120,13 @@ function checkRoom(state: State, { name, stack, data }: ConfigInput, others: rea
   );
 }
 
-function storeConfigs(state: State, changeSet: ChangeSet, configs: readonly NamedConfig[]): void {
-  const [cluster] = state.cluster.values();
-  invariant(cluster !== undefined, "the cluster has no record");
+/** Replaces all named configs of the cluster. */
+export function storeConfigs(state: State, changeSet: ChangeSet, configs: readonly NamedConfig[]): void {
   const namedConfigs = configs.toSorted((a, b) => (a.name < b.name ? -1 : 1));
-  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, namedConfigs } });
+  changeSet.addChange({ op: "put", kind: "cluster", record: { ...clusterOf(state), namedConfigs } });
 }
 
-function addEvent(changeSet: ChangeSet, { id, name, stack }: NamedConfig, verb: string): void {
+export function addConfigEvent(changeSet: ChangeSet, { id, name, stack }: NamedConfig, verb: string): void {
   changeSet.addEvent({
     type: `config.${verb}`,
     subject: { kind: "config", id, name },
