@@ -1,9 +1,7 @@
 // Defines the flags for a function's files and data, and converts them to Compose keys. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
-
-const stringFlag = (placeholder: string, brief: string) =>
-  ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
+import { stringFlag } from "./string-flag.ts";
 
 /** Flags shared with `davit function dev`. */
 export const FILE_FLAGS = {

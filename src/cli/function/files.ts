@@ -1,7 +1,7 @@
 // Decides which files of a project come along with a function: `public/`, what the sources name by a relative path,
 // the assets, and what the user lists. It reads the sources as text and runs none of them.
 
-import { existsSync, readdirSync, readFileSync, realpathSync, type Stats, statSync } from "node:fs";
+import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import type { CollectedFiles, FileRequest } from "../../compose/x-davit/function-files.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -9,13 +9,13 @@ import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
 import { DATA_LINK } from "../../core/model/function-files.ts";
 import { type LocalEntry, MAX_STORED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../../core/model/stored-folder.ts";
 import { FILES_PROBLEM, findPathReferences, isPrivateName, usesOwnPath } from "./files-rules.ts";
+import { hasProjectFile } from "./project.ts";
 
 /** `root` becomes the function's working directory. `sources` are the bundled files. All paths are absolute. */
 export type Project = { readonly root: string; readonly sources: readonly string[] };
 
 /** Folders that hold a project's code, and are not projects themselves. */
 const CODE_FOLDER = /^(src|dist|build|out|lib|bin|app|api|server|backend|functions|worker)$/;
-const PROJECT_FILES = ["package.json", "deno.json", "deno.jsonc", "wrangler.toml", "wrangler.json", "wrangler.jsonc"];
 /** A database that the code opens by name is most likely the developer's own, and would be read-only in the cluster. */
 const DATABASE_FILE = /\.(db|sqlite3?)(-wal|-shm|-journal)?$/i;
 /** The place of assets that lie outside the project. */
@@ -24,9 +24,8 @@ const MAX_KEY_FILE_BYTES = 64 * 1024;
 
 /** Returns the project folder of an entry file: its own folder, or the one above folders such as `src`. */
 export function projectRootOf(entry: string): string {
-  const isProject = (folder: string): boolean => PROJECT_FILES.some((name) => existsSync(join(folder, name)));
   for (let folder = dirname(entry); ; folder = dirname(folder)) {
-    if (isProject(folder)) return folder;
+    if (hasProjectFile(folder)) return folder;
     if (!CODE_FOLDER.test(basename(folder))) return dirname(entry).replace(/(?<=.)\/src$/, "");
   }
 }

@@ -14,9 +14,8 @@ import {
   functionFileKeys,
 } from "./files-flags.ts";
 import { SCALE_FLAG_BY_KEY, SCALE_FLAGS, scaleKeyOf } from "./scale-flags.ts";
+import { stringFlag } from "./string-flag.ts";
 
-const stringFlag = (placeholder: string, brief: string) =>
-  ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
 const repeatableFlag = (placeholder: string, brief: string) =>
   ({ ...stringFlag(placeholder, brief), variadic: true }) as const;
 

@@ -18,6 +18,8 @@ export type Project = {
 };
 
 export const SOURCE_FILE_PATTERN = /\.([cm]?[jt]s|[jt]sx)$/;
+const PACKAGE_FILES = ["package.json", "deno.json", "deno.jsonc"];
+const PROJECT_FILES = [...WRANGLER_FILES, ...PACKAGE_FILES];
 const USUAL_ENTRIES = ["server", "index", "main", "app", "worker", "mod"].flatMap((name) =>
   ["", "src/"].flatMap((folder) =>
     ["ts", "tsx", "js", "jsx", "mts", "mjs", "cjs"].map((extension) => `${folder}${name}.${extension}`),
@@ -31,10 +33,14 @@ export function isFolder(path: string): boolean {
   return existsSync(path) && statSync(path).isDirectory();
 }
 
+export function hasProjectFile(folder: string): boolean {
+  return PROJECT_FILES.some((name) => existsSync(join(folder, name)));
+}
+
 /** `path` is absolute. Messages name files relative to `cwd`. */
 export function readProject(path: string, cwd: string): Project {
   if (!isFolder(path)) return { entry: path, problems: [], warnings: warnOfUnreadWranglerFile(path, cwd), sources: [] };
-  const sources = [...WRANGLER_FILES, "package.json", "deno.json", "deno.jsonc", "src"].map((name) => join(path, name));
+  const sources = [...PROJECT_FILES, "src"].map((name) => join(path, name));
   const wranglerPath = findWranglerFile(path);
   if (wranglerPath !== undefined) {
     const wrangler = readWranglerFile(wranglerPath, cwd);
@@ -51,9 +57,8 @@ export function readProject(path: string, cwd: string): Project {
 /** Returns the folder of a file's project: the nearest one with a project file, or else the file's own. */
 export function projectFolderOf(path: string): string {
   if (isFolder(path)) return path;
-  const markers = [...WRANGLER_FILES, "package.json", "deno.json", "deno.jsonc"];
   for (let folder = dirname(path); folder !== dirname(folder); folder = dirname(folder))
-    if (markers.some((name) => existsSync(join(folder, name)))) return folder;
+    if (hasProjectFile(folder)) return folder;
   return dirname(path);
 }
 
@@ -72,9 +77,7 @@ function warnOfUnreadWranglerFile(path: string, cwd: string): readonly BundleMes
  * script, then usual names, then the only source file. Throws if a project file is invalid.
  */
 function findEntry(folder: string, cwd: string): string | undefined {
-  const [npm, deno, denoWithComments] = ["package.json", "deno.json", "deno.jsonc"].map((name) =>
-    readProjectFile(join(folder, name), cwd),
-  );
+  const [npm, deno, denoWithComments] = PACKAGE_FILES.map((name) => readProjectFile(join(folder, name), cwd));
   const scripts = { ...denoWithComments?.tasks, ...deno?.tasks, ...npm?.scripts };
   const filesOf = (names: readonly unknown[]): readonly string[] =>
     names

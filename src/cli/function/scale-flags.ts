@@ -1,16 +1,20 @@
 // Defines the flags of `davit function deploy` for autoscaling and sleep, and converts them to `x-davit.scale`. Pure.
 
 import { DavitError } from "../../core/model/errors.ts";
-
-const flag = (placeholder: string, brief: string) =>
-  ({ kind: "parsed", parse: String, optional: true, placeholder, brief }) as const;
+import { stringFlag } from "./string-flag.ts";
 
 export const SCALE_FLAGS = {
-  max: flag("NUMBER", "let the number of tasks follow the load, up to this; needs --target-requests or --target-cpu"),
-  min: flag("NUMBER", "with --max: the lowest number of tasks (default: 1, or 0 with --idle or --sleep)"),
-  targetRequests: flag("NUMBER", "with --max and --host: the requests a second that each task should get"),
-  targetCpu: flag("CORES", "with --max: the CPU that each task should use, such as 0.7"),
-  sleep: flag("MODE", "when idle, deep (default) stops the last task; light freezes it, so that it wakes at once"),
+  max: stringFlag(
+    "NUMBER",
+    "let the number of tasks follow the load, up to this; needs --target-requests or --target-cpu",
+  ),
+  min: stringFlag("NUMBER", "with --max: the lowest number of tasks (default: 1, or 0 with --idle or --sleep)"),
+  targetRequests: stringFlag("NUMBER", "with --max and --host: the requests a second that each task should get"),
+  targetCpu: stringFlag("CORES", "with --max: the CPU that each task should use, such as 0.7"),
+  sleep: stringFlag(
+    "MODE",
+    "when idle, deep (default) stops the last task; light freezes it, so that it wakes at once",
+  ),
 } as const;
 
 /** Maps keys of the generated service to the flags that set them. */
