@@ -2,7 +2,7 @@
 // lists get its order, so that both ways of deploying give the same specification. Pure.
 
 import { DEFAULT_RESTART } from "../compose/spec/deploy.ts";
-import { HEALTHCHECK_DEFAULTS } from "../compose/spec/health.ts";
+import { HEALTHCHECK_DEFAULTS, MIN_HEALTH_DURATION_MS } from "../compose/spec/health.ts";
 import { comparePorts, DYNAMIC_PORTS } from "../compose/spec/ports.ts";
 import { DEFAULT_STOP_GRACE_MS } from "../compose/spec/service.ts";
 import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "../compose/x-davit/job.ts";
@@ -42,9 +42,6 @@ import {
 import { fromSwarmMounts } from "./from-swarm-mounts.ts";
 import { invalidField, quote, unsupported } from "./shapes.ts";
 import type * as Swarm from "./swarm-types.ts";
-
-/** As in a Compose file: more frequent health checks would keep a node busy. */
-const MIN_HEALTH_DURATION_MS = 100;
 
 const milliseconds = (duration: number | undefined): number | undefined =>
   duration === undefined ? undefined : Math.round(duration / NANOSECONDS_PER_MS);

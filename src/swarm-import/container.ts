@@ -2,6 +2,7 @@
 // the stack, so stack-objects.ts translates them. Pure.
 
 import { unknownPlaceholders } from "../core/assignments/templates.ts";
+import { SECURITY_OPTIONS } from "../docker-api/conventions.ts";
 import type { SwarmContainerSpec, SwarmHealthcheck, SwarmPrivileges } from "../docker-api/swarm-types.ts";
 import { userLabels } from "./swarm.ts";
 import { type AddDifference, type Fields, formatDuration, ifSet, reportUnread, withoutEmpty } from "./values.ts";
@@ -93,9 +94,9 @@ function securityOptionsOf(privileges: SwarmPrivileges, addDifference: AddDiffer
   reportUnread(addDifference, "Privileges", { ...unread, "Seccomp.Profile": Seccomp?.Profile });
   const { Disable, ...context } = SELinuxContext ?? {};
   return [
-    ...(NoNewPrivileges === true ? ["no-new-privileges:true"] : []),
-    ...(Seccomp?.Mode === "unconfined" ? ["seccomp=unconfined"] : []),
-    ...(AppArmor?.Mode === "disabled" ? ["apparmor=unconfined"] : []),
+    ...(NoNewPrivileges === true ? [SECURITY_OPTIONS.noNewPrivileges] : []),
+    ...(Seccomp?.Mode === "unconfined" ? [SECURITY_OPTIONS.noSeccomp] : []),
+    ...(AppArmor?.Mode === "disabled" ? [SECURITY_OPTIONS.noAppArmor] : []),
     ...(Disable === true ? ["label=disable"] : []),
     ...Object.entries(context).flatMap(([name, value]) => (value === "" ? [] : `label=${name.toLowerCase()}:${value}`)),
   ];

@@ -1,6 +1,7 @@
 // Finds the data that Compose files do not carry: volumes, paths on hosts and the values of secrets. A Swarm does not
 // know where a volume has data, so the nodes are those on which its services' tasks have run. Pure.
 
+import { SECRETS_FOLDER } from "../docker-api/conventions.ts";
 import type { SwarmMount, SwarmNode, SwarmService } from "../docker-api/swarm-types.ts";
 import { secretPath, volumeName } from "./stack-objects.ts";
 import { type StartedTask, startedTasks, type Swarm } from "./swarm.ts";
@@ -93,5 +94,5 @@ function secretFileIn({ task, node }: StartedTask, name: string): readonly NonNu
   if (reference === undefined) return [];
   const file = reference.File?.Name ?? name;
   const container = task.Status.ContainerStatus?.ContainerID?.slice(0, 12) ?? "";
-  return [{ node, container, file: file.startsWith("/") ? file : `/run/secrets/${file}` }];
+  return [{ node, container, file: file.startsWith("/") ? file : SECRETS_FOLDER + file }];
 }

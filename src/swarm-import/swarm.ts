@@ -1,5 +1,6 @@
 // Defines what the import reads from a Swarm, and answers questions about it. Pure.
 
+import { IMAGE_LABEL, STACK_LABEL } from "../docker-api/conventions.ts";
 import type {
   SwarmAttachment,
   SwarmConfig,
@@ -20,9 +21,8 @@ export type Swarm = {
   readonly configs: readonly SwarmConfig[];
 };
 
-const STACK_LABEL = "com.docker.stack.namespace";
 /** `docker stack deploy` adds these labels itself. */
-const GENERATED_LABELS: ReadonlySet<string> = new Set([STACK_LABEL, "com.docker.stack.image"]);
+const GENERATED_LABELS: ReadonlySet<string> = new Set([STACK_LABEL, IMAGE_LABEL]);
 
 /** Returns the stack that has created an object with these labels. */
 export function stackOf(labels: SwarmLabels | null | undefined): string | undefined {

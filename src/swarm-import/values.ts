@@ -1,5 +1,7 @@
 // Converts Swarm's values and names to those of a Compose file, and reports the fields that nothing has read. Pure.
 
+import { shortNameOf } from "../docker-api/conventions.ts";
+
 /** A part of a Compose file. */
 export type Fields = Readonly<Record<string, unknown>>;
 
@@ -63,5 +65,5 @@ export class Keys {
 
 /** Removes the stack's prefix from the name of an object: `shop_web` becomes `web`. */
 export function shortName(name: string, stack: string | undefined): string {
-  return stack !== undefined && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
+  return shortNameOf(name, stack) ?? name;
 }

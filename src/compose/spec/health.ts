@@ -75,11 +75,14 @@ function readTimings(reader: ComposeReader, node: ComposeNode | undefined, path:
   return Object.fromEntries(Object.entries(timings).filter(([, value]) => value !== undefined));
 }
 
-/** Reads a duration of at least 100 ms. As in Docker, 0 means the default. */
+/** More frequent health checks would keep a node busy. */
+export const MIN_HEALTH_DURATION_MS = 100;
+
+/** Reads a duration of at least MIN_HEALTH_DURATION_MS. As in Docker, 0 means the default. */
 function readPositiveDuration(reader: ComposeReader, node: ComposeNode | undefined, path: string): number | undefined {
   const value = reader.duration(node, path) || undefined;
-  if (value === undefined || node === undefined || value >= 100) return value;
-  return reader.reportProblem(node.at, path, "is too short: the minimum is 100ms");
+  if (value === undefined || node === undefined || value >= MIN_HEALTH_DURATION_MS) return value;
+  return reader.reportProblem(node.at, path, `is too short: the minimum is ${MIN_HEALTH_DURATION_MS}ms`);
 }
 
 function readTest(reader: ComposeReader, node: ComposeNode | undefined, path: string): Probe | undefined {

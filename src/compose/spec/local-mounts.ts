@@ -5,7 +5,7 @@ import { posix } from "node:path";
 import { FOLDER_ROOT, type FolderEntry } from "../../core/model/folder-contents.ts";
 import type { Mount } from "../../core/model/mounts.ts";
 import type { VolumeSpec } from "../../core/model/service-spec.ts";
-import type { LocalEntry } from "../../core/model/stored-folder.ts";
+import { type LocalEntry, MAX_MOUNTED_FOLDER_BYTES } from "../../core/model/stored-folder.ts";
 import type { FolderContents, ReadFile } from "../tree/disk.ts";
 import type { SourceLocation } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
@@ -172,7 +172,11 @@ export class LocalMounts {
       folderContents.kind === "tooLarge"
         ? `has ${folderContents.reason}, too many to copy to the nodes`
         : `cannot be copied to the nodes (${folderContents.path === "" ? "" : `${folderContents.path}: `}${folderContents.reason})`;
-    const message = `'${source}' ${reason}: add it to the image, or copy it into a named volume${isWritable && folderContents.kind === "tooLarge" ? ". With :ro, a folder may have 100 MiB" : ""}`;
+    const readOnlyHint =
+      isWritable && folderContents.kind === "tooLarge"
+        ? `. With :ro, a folder may have ${MAX_MOUNTED_FOLDER_BYTES / 1_048_576} MiB`
+        : "";
+    const message = `'${source}' ${reason}: add it to the image, or copy it into a named volume${readOnlyHint}`;
     reader.problems.push({ at, path: keyPath, message, ...(isWritable ? { writableFolder } : {}) });
     return undefined;
   }

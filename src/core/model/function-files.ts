@@ -1,6 +1,6 @@
 // Defines where a serverless function finds its files and its data, for the CLI, the agent and the runtime. Pure.
 
-import { isServerlessFunction, RUNTIME_SUBCOMMAND } from "./function.ts";
+import { isServerlessFunction, RUNTIME_PATH, RUNTIME_SUBCOMMAND } from "./function.ts";
 
 /** The path of the files that come along, in the container. */
 export const FILES_FOLDER = "/function-files";
@@ -27,7 +27,7 @@ export const RESTORED_SNAPSHOT_FOLDER = ".davit-restored-snapshot";
 export const SNAPSHOT_ARGUMENTS = { before: "--create-snapshot", after: "--remove-snapshot" } as const;
 
 export function snapshotCommand(step: keyof typeof SNAPSHOT_ARGUMENTS): readonly string[] {
-  return ["/davit", RUNTIME_SUBCOMMAND, SNAPSHOT_ARGUMENTS[step]];
+  return [RUNTIME_PATH, RUNTIME_SUBCOMMAND, SNAPSHOT_ARGUMENTS[step]];
 }
 
 type Container = { readonly image: string; readonly env: Readonly<Record<string, string>> };

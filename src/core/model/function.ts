@@ -25,6 +25,8 @@ export const SCHEDULED_SUFFIX = "-scheduled";
  * folder.
  */
 export const RUNTIME_SUBCOMMAND = "run-function";
+/** The path of the davit binary in a function's container. */
+export const RUNTIME_PATH = "/davit";
 
 /** Environment variables that configure the runtime. */
 export const RUNTIME_VARIABLES = {

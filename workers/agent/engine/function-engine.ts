@@ -7,6 +7,7 @@ import {
   BUNDLE_FOLDER,
   FUNCTION_IMAGE,
   isServerlessFunction,
+  RUNTIME_PATH,
   RUNTIME_SUBCOMMAND,
   RUNTIME_VARIABLES,
 } from "../../../src/core/model/function.ts";
@@ -26,7 +27,6 @@ import { splitReference } from "./image-reference.ts";
 import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
 
-const RUNTIME_PATH = "/davit";
 const NOBODY = 65_534;
 const IMAGE_FILES = {
   "etc/passwd": "root:x:0:0::/tmp:/nonexistent\nnobody:x:65534:65534::/tmp:/nonexistent\n",
