@@ -25,9 +25,8 @@ export function validateSidecar(spec: ServiceSpec): readonly ValidationError[] {
   };
   return [
     ...Object.entries(settings).flatMap(([key, value = []]) => (value.length === 0 ? [] : `set '${key}' there`)),
-    ...(spec.autoscale === undefined ? [] : ["it cannot scale with its own load"]),
+    ...(spec.autoscale === undefined ? [] : ["it cannot scale with its own load: remove x-davit.scale"]),
     ...(mode.kind === "replicated" ? [] : [`it must be replicated, not ${mode.kind}`]),
-    ...(spec.autoscale === undefined ? [] : ["it has as many replicas: remove x-davit.scale"]),
     ...(hasOverlappingUpdates(spec) ? [`its old and new tasks cannot run at once: ${STOP_FIRST_ADVICE}`] : []),
   ].map((problem) => validationError(name, `uses the network of ${main}, so ${problem}`));
 }
