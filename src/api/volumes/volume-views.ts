@@ -87,10 +87,11 @@ function dataStateFields(
     staleNodeIds = [],
     conflict,
   } = state.volumePin.get(volume.id) ?? {};
+  const nodeIdsInUse = conflict === undefined ? [] : nodesUsingVolume(state, volume);
   const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...staleNodeIds].flatMap((nodeId) => {
     const atMs = staleUsedAtMs[nodeId];
     if (atMs === undefined) return [];
-    const isInUse = conflict !== undefined && nodesUsingVolume(state, volume).includes(nodeId);
+    const isInUse = nodeIdsInUse.includes(nodeId);
     return [{ node: nodeName(state, nodeId), at: toIsoTime(atMs), ...(isInUse && { isInUse }) }];
   });
   return {
