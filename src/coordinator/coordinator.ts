@@ -96,7 +96,7 @@ export class Coordinator {
     this.#shuttingDownNodes = new ShuttingDownNodes({
       queue,
       log: log.with({ part: "shuttingDown" }),
-      sendCountOfTasksToMove: (id, tasks) => this.#sessions.sendMovingTaskCount(id, tasks),
+      sendMovingTaskCount: (id, tasks) => this.#sessions.sendMovingTaskCount(id, tasks),
     });
     const context: ControllerContext = {
       queue,

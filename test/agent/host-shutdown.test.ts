@@ -63,12 +63,12 @@ describe("host shutdown", () => {
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 1_000);
     expect(side.isShuttingDown).toBe(true);
-    session.sendCountOfTasksToMove(2);
+    session.sendMovingTaskCount(2);
     await advanceInSteps(world, 20_000);
     expect(waitedMs()).toBeUndefined();
     expect(world.core.statusText).toContain("before the host shuts down: 2");
     expect(world.core.readyTaskIds?.size).toBe(1);
-    session.sendCountOfTasksToMove(0);
+    session.sendMovingTaskCount(0);
     await advanceInSteps(world, 500);
     expect(world.core.readyTaskIds?.size).toBe(0);
     expect(waitedMs()).toBeUndefined();
@@ -80,13 +80,13 @@ describe("host shutdown", () => {
     const { world, side, session } = await connected();
     const { waitedMs } = leave(world);
     await advanceInSteps(world, 500);
-    session.sendCountOfTasksToMove(1);
+    session.sendMovingTaskCount(1);
     side.isShuttingDown = false;
     const next = await side.connect(world).opening;
     await advanceInSteps(world, 500);
     expect(side.isShuttingDown).toBe(true);
     expect(waitedMs()).toBeUndefined();
-    next.sendCountOfTasksToMove(0);
+    next.sendMovingTaskCount(0);
     await advanceInSteps(world, 500 + PEER_REROUTE_MS);
     expect(waitedMs()).toBeDefined();
   });
@@ -99,7 +99,7 @@ describe("host shutdown", () => {
 
     const left = await connected();
     const second = leave(left.world);
-    left.session.sendCountOfTasksToMove(1);
+    left.session.sendMovingTaskCount(1);
     await advanceInSteps(left.world, 2_000);
     left.session.close("the coordinator stops", true);
     await advanceInSteps(left.world, 1_000 + PEER_REROUTE_MS);
@@ -115,7 +115,7 @@ describe("host shutdown", () => {
     const stuck = await connected();
     const second = leave(stuck.world);
     await advanceInSteps(stuck.world, 500);
-    stuck.session.sendCountOfTasksToMove(1);
+    stuck.session.sendMovingTaskCount(1);
     await advanceInSteps(stuck.world, MAX_SHUTDOWN_DELAY_MS + 2 * PEER_REROUTE_MS);
     expect(second.waitedMs()).toBe(MAX_SHUTDOWN_DELAY_MS + PEER_REROUTE_MS);
   });

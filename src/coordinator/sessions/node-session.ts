@@ -282,7 +282,7 @@ export class NodeSession {
   }
 
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
-  sendCountOfTasksToMove(tasks: number): void {
+  sendMovingTaskCount(tasks: number): void {
     if (this.#closeReason === undefined) this.#stream.send({ type: "shutdownProgress", tasks });
   }
 

@@ -161,7 +161,7 @@ export class Sessions {
 
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
   sendMovingTaskCount(id: NodeId, taskCount: number): void {
-    this.#connections.get(id)?.session?.sendCountOfTasksToMove(taskCount);
+    this.#connections.get(id)?.session?.sendMovingTaskCount(taskCount);
   }
 
   /** Sends changed routes to all nodes. */

@@ -11,7 +11,7 @@ export type ShuttingDownNodesInput = {
   readonly queue: Pick<CommitQueue, "state" | "commit">;
   readonly log: Log;
   /** Sends a node the number of its tasks that are still moving. */
-  readonly sendCountOfTasksToMove: (id: NodeId, tasks: number) => void;
+  readonly sendMovingTaskCount: (id: NodeId, tasks: number) => void;
 };
 
 export class ShuttingDownNodes {
@@ -55,13 +55,13 @@ export class ShuttingDownNodes {
 
   /** Sends changed task counts to the waiting nodes. Call it whenever the planner is idle. */
   sendCounts(): void {
-    const { queue, sendCountOfTasksToMove } = this.#input;
+    const { queue, sendMovingTaskCount } = this.#input;
     for (const [id, lastSent] of this.#lastSentCounts) {
       const tasks = shutdownTasksOf(queue.state, id);
       const movingCount = tasks.moving.length;
       if (lastSent === movingCount) continue;
       this.#lastSentCounts.set(id, movingCount);
-      sendCountOfTasksToMove(id, movingCount);
+      sendMovingTaskCount(id, movingCount);
       if (this.#pendingEventNodeIds.delete(id)) this.#emitShutdownEvent(id, tasks);
     }
   }

@@ -24,7 +24,7 @@ test("while a node shuts down, the coordinator reports to it how many of its tas
   const leaving = new ShuttingDownNodes({
     queue,
     log: silentLog,
-    sendCountOfTasksToMove: (_, tasks) => void told.push(tasks),
+    sendMovingTaskCount: (_, tasks) => void told.push(tasks),
   });
   const pass = (): void => {
     for (const id of leaving.ids) world.leaving.add(id);
