@@ -188,7 +188,7 @@ export interface Backend {
    * length, payload.
    */
   openExec(id: TaskId, options: TaskExecOptions): Promise<Duplex>;
-  /** Like `openExec`, for `davit run`, `cp` and `port-forward`. */
+  /** Like `openExec`, but opens the streams of `davit run`, `cp` and `port-forward`. */
   openTaskStream(id: TaskId, request: TaskStreamRequest): Promise<Duplex>;
   /** Returns the stored and observed state of a node's agent, as JSON. */
   nodeState(id: NodeId): Promise<unknown>;
@@ -218,7 +218,10 @@ export interface Backend {
    * nodes' current state.
    */
   checkVolumeMove(transfer: VolumeTransfer): Promise<void>;
-  /** Lists the backups of a volume, oldest first. `viaNode` reads the list, and needs restic to do so. */
+  /**
+   * Lists the backups of a volume, oldest first. The node `viaNode` reads the list with the backup program restic.
+   * `mayInstall` allows installing restic on that node.
+   */
   volumeSnapshots(
     volume: Volume,
     viaNode: NodeId,

@@ -1,5 +1,6 @@
 // Renders the metrics that alert rules need: replicas, restarts, jobs, disks and problems. The metrics come from the
-// same views as `davit status`, so both show the same state. examples/prometheus has matching alert rules. Pure.
+// same views as `davit status`, so the metrics and that command show the same state. examples/prometheus has matching
+// alert rules. Pure.
 
 import type { ClusterProblem } from "../contract/status.ts";
 import type { JobRun } from "../core/model/job.ts";

@@ -22,7 +22,7 @@ type Entry = {
   readonly bodyHash: string;
   readonly atMs: number;
   readonly response: Promise<CachedResponse | undefined>;
-  /** 0 while the request is in progress. Such an entry is never evicted. */
+  /** The size of the cached response. It is 0 while the request is in progress, and the entry is then never evicted. */
   bytes: number;
 };
 type CallerCache = { readonly entries: Map<string, Entry>; bytes: number };

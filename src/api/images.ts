@@ -43,7 +43,7 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
     },
     "POST /v1/image-uploads": async ({ body, actor }) => {
       requirePushAccess(deps, actor, body.stack);
-      await uploads.relyOn(actor, body.digests);
+      await uploads.countReusedLayers(actor, body.digests);
       return await blobs.findMissing(body.digests, backend.nowMs());
     },
     "PUT /v1/image-uploads/{digest}": async ({ params: { digest }, query: { size, offset = 0 }, actor, c }) => {
@@ -52,7 +52,8 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const blob = { digest, sizeBytes: size };
       const bytes = deps.streams.whileAuthorized(actor, readUploadBody(deps, c.req.raw));
       await uploads.run(actor, blob, () => blobs.receive(blob, offset, bytes));
-      // Copy the layer to the standby now: clients set no timeout on uploads, but do on the request that adds an image.
+      // Copy the layer to the standby coordinator now, not when the image is added. Copying can be slow, and clients
+      // set a timeout on the request that adds an image, but none on uploads.
       if ((await blobs.sizeOf(digest)) === size) await backend.standby.copyLayers([blob]);
       return undefined;
     },

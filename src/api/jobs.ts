@@ -173,8 +173,8 @@ function isAutomaticRun({ cause }: JobRun): boolean {
 }
 
 /**
- * Whether a manual request or a deploy needs a run that the control loop has not created yet. `requestedRunCount` counts manual
- * requests; `deploymentKey` identifies the last deployment that started a run.
+ * Whether a manual request or a deploy needs a run that the control loop has not created yet. `requestedRunCount`
+ * counts manual requests; `deploymentKey` identifies the last deployment that started a run.
  */
 function isRunPending(world: World, service: Service): boolean {
   const { state } = world;

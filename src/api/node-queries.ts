@@ -5,12 +5,15 @@ import { SerialQueue } from "../core/model/serial-queue.ts";
 import type { Actor } from "./context.ts";
 import type { OpenStreams } from "./open-streams.ts";
 
-/** The queries of one caller and one kind. `waiting` has the results of those that have not started, by subject. */
-type Lane = { readonly queue: SerialQueue; readonly waiting: Map<string, Promise<unknown>> };
+/**
+ * The queries of one caller and one kind. `waiting` maps the subject of each query that has not started to the promise
+ * of its result.
+ */
+type QueryQueue = { readonly queue: SerialQueue; readonly waiting: Map<string, Promise<unknown>> };
 
 export class NodeQueries {
   readonly #streams: Pick<OpenStreams, "tokenErrorOf">;
-  readonly #lanes = new Map<string, Lane>();
+  readonly #queues = new Map<string, QueryQueue>();
 
   constructor(streams: Pick<OpenStreams, "tokenErrorOf">) {
     this.#streams = streams;
@@ -22,21 +25,21 @@ export class NodeQueries {
    */
   run<Result>(actor: Actor, kind: string, subject: string, query: () => Promise<Result>): Promise<Result> {
     const key = `${actor.id} ${kind}`;
-    const lane = this.#lanes.get(key) ?? { queue: new SerialQueue(), waiting: new Map<string, Promise<unknown>>() };
-    this.#lanes.set(key, lane);
+    const entry = this.#queues.get(key) ?? { queue: new SerialQueue(), waiting: new Map<string, Promise<unknown>>() };
+    this.#queues.set(key, entry);
     const result =
-      (lane.waiting.get(subject) as Promise<Result> | undefined) ??
-      lane.queue.run(async () => {
-        lane.waiting.delete(subject);
+      (entry.waiting.get(subject) as Promise<Result> | undefined) ??
+      entry.queue.run(async () => {
+        entry.waiting.delete(subject);
         try {
           const tokenError = this.#streams.tokenErrorOf(actor);
           if (tokenError !== undefined) throw tokenError;
           return await query();
         } finally {
-          if (lane.waiting.size === 0) this.#lanes.delete(key);
+          if (entry.waiting.size === 0) this.#queues.delete(key);
         }
       });
-    lane.waiting.set(subject, result);
+    entry.waiting.set(subject, result);
     return result;
   }
 }

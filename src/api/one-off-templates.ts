@@ -11,8 +11,8 @@ import type { Actor } from "./context.ts";
 import { MAX_BUFFERED_BODY_BYTES, PerCallerLimit } from "./limits.ts";
 
 /**
- * How long a template is kept. The CLI connects right after it sends the template, so this only has to allow for a slow
- * connection.
+ * How long a template is kept. The CLI connects right after it sends the template, so the time only has to allow for a
+ * slow connection.
  */
 const LIFETIME_MS = 60_000;
 /** The number of stored templates is limited, because each may contain several megabytes of config files. */

@@ -1,5 +1,5 @@
-// Tracks each caller's event streams, exec sessions, uploads and exports, and enforces their limits. Tokens are rechecked
-// every second, so the streams of a revoked or expired token end within a second.
+// Tracks each caller's event streams, exec sessions, uploads and exports, and enforces their limits. Tokens are
+// rechecked every second, so the streams of a revoked or expired token end within a second.
 
 import { invalidationReason } from "../auth/user-tokens.ts";
 import { DavitError } from "../core/model/errors.ts";

@@ -193,7 +193,8 @@ function serviceOutcome(
   if (permanentFailure !== undefined) return permanentFailure;
   const placementFailure = placementFailureMessage(world, summary);
   if (placementFailure !== undefined) {
-    // An unresponsive node is not lost yet, and may still run the task.
+    // An unresponsive node is not lost yet, and may still run the task. A task with `onLeaseLost: "stop"` must never
+    // run twice. It needs a node whose watchdog can stop it, and a new agent may still be testing its watchdog.
     const mayFitSoon =
       isAnyNodeUnresponsive(world) ||
       (summary.version.spec.template.onLeaseLost === "stop" && isAnyWatchdogUntested(world));
@@ -384,12 +385,13 @@ function isAboutToBeReplaced(world: World, { service, version }: ServiceSummary,
 }
 
 /**
- * Whether the task waits for its predecessor (the task that it replaces) to stop. This stays true after the predecessor
- * has ended, until the coordinator next plans the tasks.
+ * Whether the task waits for its predecessor (the task that it replaces) to stop. The result stays true after the
+ * predecessor has ended, until the coordinator next plans the tasks.
  */
 function waitsForPredecessor(world: World, task: Task): boolean {
   const predecessor = task.replaces === undefined ? undefined : world.state.task.get(task.replaces);
-  // A task with a lease also waits for the task of a removed service with the same name.
+  // A task with a lease (one that must never run twice) also waits for the task of a removed service with the same
+  // name.
   if (predecessor === undefined) return hasTaskLease(world, task) && task.waitsFor === "task";
   if (isOnLostNode(world, predecessor)) return false;
   return isStopping(predecessor) && task.waitsFor === "task";

@@ -118,7 +118,7 @@ export function serviceProblem(
     nowMs,
   );
   const isUpdateHalted = hasFailedUpdate(world, service);
-  // A short Docker outage during a crash loop does not make the node the cause.
+  // The crash loop is reported even during a short Docker outage, because the outage did not cause the crashes.
   const isExplainedByCrashLoop =
     currentProblem === undefined || ["exit", "health_check", "engine_down"].includes(currentProblem.cause);
   const problem =

@@ -120,7 +120,8 @@ function writeHandlers(deps: ApiDependencies) {
     "POST /v1/services/{ref}/scale": async ({ params, body, actor, ifMatch }) => {
       const ref = authorizeService(deps, actor, "service.scale", params.ref);
       const { state } = deps.backend.world();
-      // The planner creates the volumes right after the commit, so the warnings must be computed before it.
+      // The warnings are about the data of earlier, removed volumes with the same names. They are computed before the
+      // commit, because the new replicas get their volumes right after the commit.
       const warnings = keptReplicaDataWarnings(state, specOf(state, findService(deps, ref)), body.replicas);
       const command = scaleService({ ref, ifMatch, replicas: body.replicas });
       const { result } = await mutate(deps, actor, "service.scale", command);
@@ -171,7 +172,7 @@ function wholeSpecHandlers(deps: ApiDependencies) {
   ) => {
     const { spec, volumes = [] } = request;
     requireStackAccess(deps, actor, action, spec.stack);
-    // A new service of a preview expires with it.
+    // If the stack is a preview (a stack with an expiry time), a new service expires together with the stack.
     const withExpiry =
       spec.stack === undefined ? change : withLifetime({ name: spec.stack, volumes }, undefined, change);
     const resolved = await withImageDigests(deps.backend, withExpiry, pull);
@@ -349,7 +350,7 @@ export function serviceView(
   };
 }
 
-/** Whether the planner has yet to react to the service's last change, or to a request to resume. */
+/** Whether the rollout does not yet reflect the service's last change, or a request to resume. */
 function isRolloutOutdated({ version, forceUpdateCount, rolloutRequest }: Service, rollout?: Rollout): boolean {
   if (rollout?.toVersion !== version || rollout.forceUpdateCount !== forceUpdateCount) return true;
   return rollout.state === "paused" && (rolloutRequest?.resumes ?? 0) > (rollout.handledRequests?.resumes ?? 0);

@@ -1,4 +1,5 @@
-// Handles the API endpoints that show and change the limits of stacks and tokens.
+// Handles the API endpoints that show and change the limits of stacks and tokens. Here, `scope` is the name or pattern
+// of the stacks whose limits are meant. `actor.scopes` is something else: the permissions of the caller's token.
 
 import { confinementOfScopes, stackOfScopes } from "../auth/roles.ts";
 import type * as contract from "../contract/limits.ts";
@@ -32,24 +33,24 @@ function limitsView({ backend, uploads }: ApiDependencies, scope: string | undef
   checkLimitScope(scope);
   const { state } = backend.world();
   const settings = limitSettingsOf(state);
-  const owners = [...state.service.values(), ...state.volume.values(), ...state.image.values()];
-  const scopes = scope === undefined ? new Set(owners.map(({ stack }) => stack)) : [scope];
+  const stackObjects = [...state.service.values(), ...state.volume.values(), ...state.image.values()];
+  const scopes = scope === undefined ? new Set(stackObjects.map(({ stack }) => stack)) : [scope];
   const sizes = [...scopes].map((stack) => ({ stack, size: sizeOfScope(state, stack) }));
-  const isConcerned = (stack: string | undefined): boolean =>
+  const isRelevantStack = (stack: string | undefined): boolean =>
     scope === undefined || (stack !== undefined && matchesStack(stack, scope));
-  const uploaders = uploads.usage().filter(({ actor }) => isConcerned(stackOfScopes(actor.scopes)));
+  const uploaders = uploads.usage().filter(({ actor }) => isRelevantStack(stackOfScopes(actor.scopes)));
   return {
     limits: LIMIT_NAMES.map((name) => {
-      const users =
+      const consumers =
         name === "uploads"
           ? uploaders.map(({ actor, bytes }) => ({ by: actor.name, used: bytes }))
           : sizes.map(({ stack, size }) => ({ by: stack, used: size[name] }));
-      const [largest] = users.filter(({ used }) => used > 0).toSorted((a, b) => b.used - a.used);
+      const [largest] = consumers.filter(({ used }) => used > 0).toSorted((a, b) => b.used - a.used);
       const limit = limitOf(settings, name, scope);
       return { name, limit, used: largest?.used ?? 0, ...optionalField("usedBy", largest?.by) };
     }),
     settings: settings
-      .filter(({ stack }) => stack === undefined || isConcerned(stack))
+      .filter(({ stack }) => stack === undefined || isRelevantStack(stack))
       .flatMap(({ stack, values }) =>
         LIMIT_NAMES.flatMap((name) => {
           const limit = values[name];

@@ -1,4 +1,5 @@
-// Defines what the API needs from the coordinator to show and change its standby.
+// Defines what the API needs from the coordinator to show and change its standby: a second coordinator that takes over
+// if the first (the primary) fails. The witness is a third node that decides which of the two is the primary.
 
 import type { JoinProgress } from "../contract/nodes.ts";
 import type { MemberView, StandbyView } from "../contract/standby.ts";
@@ -8,7 +9,7 @@ import type { Node } from "../core/model/records.ts";
 export interface StandbyBackend {
   exists(): boolean;
   view(): StandbyView;
-  /** Asks the agents on the machines of the primary and the standby what runs there. */
+  /** Asks the agents on the primary's and the standby's machines about the coordinator on their machine. */
   members(): Promise<readonly MemberView[]>;
   /** Resolves when the standby's service runs. The data is copied later. A repeated call repairs the installation. */
   add(node: Node, witness: Node | undefined, report: (progress: JoinProgress) => void): Promise<void>;

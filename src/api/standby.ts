@@ -1,4 +1,5 @@
-// Handles the API endpoints for the standby coordinator.
+// Handles the API endpoints for the standby coordinator, which takes over if the primary coordinator fails. The witness
+// is a third node that decides which of the two is the primary.
 
 import type * as contract from "../contract/standby.ts";
 import { type Handlers, writeAuditEntry } from "./bind.ts";

@@ -1,6 +1,6 @@
-// Handles GET /v1/status, which returns the problems of the cluster and the state of the controllers. A token that is
-// limited to a stack sees only that stack's problems. Also handles the request that dismisses the warnings left after
-// the coordinator was restored from a backup.
+// Handles GET /v1/status, which returns the problems of the cluster and the state of the controllers (the coordinator's
+// background loops). A token that is limited to a stack sees only that stack's problems. Also handles the request that
+// dismisses the warnings left after the coordinator was restored from a backup.
 
 import packageJson from "../../package.json" with { type: "json" };
 import type * as contract from "../contract/status.ts";

@@ -252,7 +252,10 @@ async function sendProgress(
   }
 }
 
-/** Treats an unschedulable service as done only after it has stayed unschedulable for the grace period. */
+/**
+ * Reports an unschedulable service as failed (`done`, but not `ok`) only after it has stayed unschedulable for the
+ * grace period.
+ */
 function applyGracePeriod(view: ProgressView, unschedulableSince: Map<string, number>, nowMs: number): ProgressView {
   if (view.state !== "unplaceable") {
     unschedulableSince.delete(view.serviceId);

@@ -56,7 +56,7 @@ export class UploadQuotas {
   }
 
   /** Counts the stored layers that a push reuses. They are kept for the push even if their image is removed. */
-  async relyOn(actor: Actor, digests: readonly string[]): Promise<void> {
+  async countReusedLayers(actor: Actor, digests: readonly string[]): Promise<void> {
     const { blobs } = this.#backend;
     for (const digest of new Set(digests)) {
       const bytes = await blobs.sizeOf(digest);
@@ -74,7 +74,7 @@ export class UploadQuotas {
     return [...this.#uploaders.values()].map(({ actor, files }) => ({ actor, bytes: this.#pendingBytes(files) }));
   }
 
-  /** Admins have no limit, because they could raise it. */
+  /** Throws `too_large` if the upload would exceed the token's limit. Admins are exempt: they could raise the limit. */
   #checkLimit(actor: Actor, { digest, sizeBytes }: ImageBlob): void {
     if (isAllowed(actor.scopes, "api:admin")) return;
     const stack = stackOfScopes(actor.scopes);
@@ -97,8 +97,8 @@ export class UploadQuotas {
   }
 
   /**
-   * Cached, because this is called for each file or token. The cache lasts only until the state changes, because a push
-   * can finish between two calls.
+   * Returns the digests of the files that belong to an image. The result is cached, because the method is called for
+   * each file or token. The cache lasts only until the state changes, because a push can finish between two calls.
    */
   #digestsInImages(): ReadonlySet<string> {
     const revision = this.#backend.revision();
@@ -127,23 +127,23 @@ export class UploadQuotas {
     if (!this.#isCheckScheduled) return;
     const { clock, log } = this.#options;
     clock.after(CHECK_INTERVAL_MS, () => {
-      this.#dropEndedUploads()
+      this.#dropAbandonedUploads()
         .catch((error: unknown) => log.warn("cannot delete the uploads of a token", { reason: reasonOf(error) }))
         .finally(() => this.#scheduleCheck());
     });
   }
 
   /** Deletes the files of expired or revoked tokens, unless an image or another push needs them. */
-  async #dropEndedUploads(): Promise<void> {
+  async #dropAbandonedUploads(): Promise<void> {
     const { blobs } = this.#backend;
     for (const [id, { actor, files }] of this.#uploaders) {
-      const hasEnded = this.#streams.tokenErrorOf(actor) !== undefined;
+      const isTokenInvalid = this.#streams.tokenErrorOf(actor) !== undefined;
       for (const [digest, { atMs }] of files) {
         const isExpired = this.#backend.nowMs() - atMs > UPLOAD_RETENTION_MS;
-        if (blobs.isReceiving(digest) || !(hasEnded || isExpired)) continue;
+        if (blobs.isReceiving(digest) || !(isTokenInvalid || isExpired)) continue;
         files.delete(digest);
-        const isWanted = [...this.#uploaders.values()].some((other) => other.files.has(digest));
-        if (hasEnded && !isWanted && !this.#digestsInImages().has(digest)) await blobs.discard(digest);
+        const isUsedByOtherPush = [...this.#uploaders.values()].some((other) => other.files.has(digest));
+        if (isTokenInvalid && !isUsedByOtherPush && !this.#digestsInImages().has(digest)) await blobs.discard(digest);
       }
       if (files.size === 0) this.#uploaders.delete(id);
     }

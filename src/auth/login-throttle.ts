@@ -35,7 +35,10 @@ export class LoginThrottle {
     return 0;
   }
 
-  /** Takes back one attempt. Earlier ones still count, so a valid login between guesses does not reset the wait. */
+  /**
+   * Takes back one attempt, after a valid login. Earlier attempts still count, so a valid login between guesses does
+   * not reset the wait.
+   */
   uncountAttempt(key: string): void {
     const last = this.#attempts.get(key);
     if (last !== undefined) this.#attempts.set(key, { ...last, count: last.count - 1 });

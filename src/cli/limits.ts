@@ -8,7 +8,7 @@ import { formatAmount, LIMIT_NAMES, type LimitName, LIMITS } from "../core/model
 import { type CliContext, JSON_FLAG, printJson, printResult } from "./context.ts";
 import { renderTable } from "./render/table.ts";
 
-/** A user who gives a smaller size has probably forgotten the unit. */
+/** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */
 const MIN_BYTES = 1024;
 
 type NewLimit = number | "default";

@@ -19,14 +19,17 @@ const PLACEHOLDERS: ReadonlySet<string> = new Set([".gitkeep", ".keep", ".gitign
 const PERMISSION_BITS = 0o777;
 
 type Limits = { readonly files: number; readonly bytes: number; readonly entries: number };
+/** The limits of a small folder, whose files are sent as part of the stack's specification. */
 const CONFIG_LIMITS: Limits = { files: MAX_FOLDER_FILES, bytes: MAX_FOLDER_BYTES, entries: MAX_FOLDER_ENTRIES };
+/** The limits of a large folder, which is uploaded separately and stored like an image. */
 const STORED_LIMITS: Limits = { files: Infinity, bytes: MAX_MOUNTED_FOLDER_BYTES, entries: MAX_STORED_FOLDER_ENTRIES };
 
 type ScannedEntry = { readonly path: string; readonly stats: Stats };
 
 /**
  * Reads the directory recursively. The result is "ok" with the entries, "tooLarge" if a size limit is exceeded, or
- * "failed". Never throws.
+ * "failed". A "tooLarge" result has the function `listLarge`, which reads the directory again with the limits of a
+ * large folder. Never throws.
  */
 export function readFolder(folder: string): FolderContents {
   const contents = scanFolder(folder, CONFIG_LIMITS, (entry) => toFolderEntry(folder, entry));

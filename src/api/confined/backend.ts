@@ -1,6 +1,6 @@
 // Wraps the backend for one confined token: a token that may see and change only certain stacks. Such a token uses the
 // normal API handlers. But the handlers read a state that has only the token's stacks, and their commands are checked
-// inside the commit. So a handler cannot forget a filter.
+// inside the commit. So no handler has to filter out the other stacks itself.
 
 import type { DeployStepView } from "../../contract/stacks.ts";
 import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
@@ -78,6 +78,7 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     const limited = confinement.pattern.endsWith("*") ? withinLimits(confined, confinement.pattern) : confined;
     return (state, context) => audited(() => limited(state, context));
   };
+  // `task` and `volume` throw if the token may not access their argument, and otherwise return the argument.
   const task = (id: TaskId): TaskId => {
     const { state } = backend.world();
     audited(() => checkTaskAccess(confinement, state, state.task.get(id)));
@@ -99,7 +100,10 @@ function confinedActions(backend: Backend, confinement: Confinement) {
   } satisfies Partial<Backend>;
 }
 
-/** A command sees the whole state, so its errors and warnings can describe nodes and objects of other stacks. */
+/**
+ * Hides the names of other stacks' objects in a command's result and errors. A command sees the whole state, so its
+ * errors and warnings can describe nodes and objects of other stacks.
+ */
 function withFilteredTexts<Result>(pattern: string, command: Command<Result>): Command<Result> {
   return (state, context) => {
     const filter: TextFilter = (value) => withAdminNotes(textFilter(state, pattern)(value));

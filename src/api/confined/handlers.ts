@@ -26,7 +26,8 @@ export function handlersByCaller(
   const byToken = new Map<string, { readonly actor: Actor; readonly handlers: AllHandlers }>();
   let notifications = 0;
   deps.backend.onChange(() => void (notifications += 1));
-  // Other listeners may hear of a commit before the listener above does. The revision changes the count for them.
+  // After a commit, other listeners may run before the listener above. The count includes the revision, so that they
+  // already see a new count.
   const changeCount = (): number => deps.backend.revision() + notifications;
   return (actor) => {
     const pattern = confinementOfScopes(actor.scopes);
@@ -52,7 +53,10 @@ export function handlersByCaller(
   };
 }
 
-/** An error about a node that does not answer, or about a transfer between nodes, can name their addresses. */
+/**
+ * Hides node addresses in the handlers' errors. An error about a node that does not answer, or about a transfer between
+ * nodes, can name their addresses.
+ */
 function withoutAddressesInErrors({ backend }: ApiDependencies, pattern: string, handlers: AllHandlers): AllHandlers {
   const wrap = (handle: (input: never) => unknown) => async (input: never) => {
     try {
@@ -95,7 +99,8 @@ function wholeStateHandlers({ backend }: ApiDependencies, confined: ApiDependenc
       ...confined,
       backend: {
         ...confined.backend,
-        // The nodes would ask the registry with the cluster's login.
+        // A node queries the registry with the cluster's login. So the query is made only if the stack has the grant (a
+        // permission from an admin) that the image needs.
         resolveImage: async (node, image) => {
           const [grant] = missingImageGrants(backend.world().state, pattern, image);
           return grant === undefined

@@ -19,7 +19,7 @@ import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { optionalField } from "../view-helpers.ts";
 
-/** A node's response. For `listed`, `nowMs` is the node's time when it made the list. */
+/** A node's response. If `kind` is "listed", `nowMs` is the node's time when it made the list. */
 export type NodeListing = { readonly node: Node; readonly logs: readonly NodeLog[] } & (
   | { readonly kind: "listed"; readonly nowMs: number }
   | { readonly kind: "oldAgent" }

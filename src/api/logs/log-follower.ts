@@ -20,9 +20,9 @@ import type { ReadPositions } from "./past-lines.ts";
 /** Maximum number of logs that are followed at once. Each uses one channel of an SSH connection. */
 const MAX_FOLLOWED_TASKS = 200;
 /**
- * With `since` alone, Docker reads a log from its start. To avoid that, the follower passes this number as `tail` if
- * the client requested few past lines. Those lines are sent quickly, so a task cannot write this many new lines before
- * the follower starts.
+ * With `since` alone, Docker reads a log from its start. To avoid that, the follower also passes this number as `tail`,
+ * but only if the client requested few past lines. No line is lost then: a few past lines are sent so quickly that a
+ * task cannot write this many new lines in the meantime.
  */
 const CATCH_UP_LINES = 10_000;
 

@@ -15,7 +15,10 @@ import { LogFollower, startedAttempts } from "./log-follower.ts";
 import { LogRequest } from "./log-request.ts";
 import { sendPastLines } from "./past-lines.ts";
 
-/** Buffer limit for slow clients. Each followed task can add a line of 64 KiB after the buffer is congested. */
+/**
+ * Buffer limit for slow clients. It is large because each followed task can still add one line of up to 64 KiB after
+ * sending has paused for the client.
+ */
 const MAX_BUFFERED_BYTES = 16 * 1024 * 1024;
 
 /** The stack, services, job run or task whose logs are requested. The query can narrow the selection. */

@@ -11,10 +11,11 @@ import { type CliContext, printInfo, printResult } from "../context.ts";
 
 /** With these variables, docker would use another server, or TLS on the socket. */
 const CONNECTION_VARIABLES = new Set(["DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"]);
-/** docker's own flags before its command: those that choose a server, and the others that take a value. */
+/** Matches docker's global flags that select a server or configure TLS. */
 const CONNECTION_FLAG = /^(-D?[Hc]|--host|--context|--tls)/;
+/** docker's other global flags that take a value. */
 const FLAGS_WITH_VALUE = new Set(["--config", "-l", "--log-level"]);
-/** Shells report a program that a signal has ended with this number plus the signal's. */
+/** If a signal ends a program, shells report this number plus the signal's number as the exit code. */
 const SIGNAL_EXIT_BASE = 128;
 
 /** Returns the exit code of docker. */
@@ -52,7 +53,10 @@ async function serve(context: CliContext, path: string): Promise<DockerServer> {
   return await serveDockerApi(path, { client, nowMs, setTimer, randomName: () => randomBytes(4).toString("hex") });
 }
 
-/** Otherwise a command that is meant for the cluster would change another server. */
+/**
+ * Throws if a flag of docker selects a server. With such a flag, a command that is meant for the cluster would change
+ * another server.
+ */
 function refuseConnectionFlags(argv: readonly string[]): void {
   for (let index = 0; argv[index]?.startsWith("-") === true; index += FLAGS_WITH_VALUE.has(argv[index] ?? "") ? 2 : 1)
     if (CONNECTION_FLAG.test(argv[index] ?? ""))
@@ -65,7 +69,7 @@ function spawnDocker(context: CliContext, argv: readonly string[], socketPath: s
   const inherited = Object.entries(context.env).filter(([name]) => !CONNECTION_VARIABLES.has(name));
   const env = { ...Object.fromEntries(inherited), DOCKER_HOST: `unix://${socketPath}` };
   const child = spawn("docker", [...argv], { cwd: context.cwd, env, stdio: "inherit" });
-  // The socket must stay until docker has ended.
+  // On Ctrl-C, forward the signal instead of exiting, because docker needs the socket until it has ended.
   const stopListening = context.onInterrupt(() => void child.kill("SIGINT"));
   return new Promise<number>((ended, fail) => {
     child.on("error", (error: NodeJS.ErrnoException) => {

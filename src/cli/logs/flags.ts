@@ -105,7 +105,10 @@ function parseAttempt(text: string): number {
   return Number(text);
 }
 
-/** Converts a timestamp, a time of day, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. */
+/**
+ * Converts a timestamp, a time of day, or a duration such as "10m" for 10 minutes ago, to an ISO timestamp. With
+ * `rangeStartMs`, a time of day means its first occurrence after that time.
+ */
 export function parseTime(text: string, nowMs: number, rangeStartMs?: number): string {
   const agoMs = parseDurationMs(text);
   // Date.parse would read a bare number, such as a duration without its unit, as a month or a year.

@@ -8,7 +8,7 @@ import { type CliContext, JSON_FLAG, printJson, printResult } from "../context.t
 import { parseDurationMs } from "../../core/model/duration.ts";
 import { formatBytes } from "../render/units.ts";
 
-/** A smaller limit would keep almost nothing. A user who gives one has probably forgotten the unit. */
+/** The smallest size limit, apart from 0. A user who gives a smaller size has probably forgotten the unit. */
 const MIN_BYTES = 64 * 1024;
 const TIME_UNITS = [
   ["d", 86_400_000],

@@ -1,5 +1,5 @@
 // Embeds the manual in the binary, for `davit help TOPIC`. The pages for developers are left out, because they are
-// about the sources.
+// about the source code.
 
 import topics from "../../../docs/README.md" with { type: "text" };
 import api from "../../../docs/api.md" with { type: "text" };

@@ -1,4 +1,6 @@
-// Defines `davit node drain`, which moves a node's tasks to other nodes and waits until the node is empty.
+// Defines `davit node drain`, which moves a node's tasks to other nodes and waits until the node is empty. A bound
+// volume is one whose data is only on the node, so that its service cannot run elsewhere. Idle data means the unused
+// volumes and the backups on the node.
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../../core/model/errors.ts";
@@ -234,8 +236,8 @@ function renderRemainingTasks(name: string, remainingTasks: readonly TaskView[])
 }
 
 /**
- * Whether the task still blocks the drain. Two kinds of task do not. A task that has ended is in the node's task list
- * only as history. A task in the state `complete` never moves.
+ * Whether the task still blocks the drain. A task that has ended does not, because it is in the node's task list only
+ * as history. Nor does a task in the state `complete`, because such a task never moves.
  */
 function blocksDrain(task: TaskView): boolean {
   if (task.state === "complete") return false;

@@ -45,7 +45,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
   if (options.volumes) await throwIfNodeHasLastCopy(this, node);
-  if (options.volumes && !yes && !this.canPrompt) await throwIfNodeHasOnlyData(this, node);
+  if (options.volumes && !yes && !this.canPrompt) await throwIfDataExistsOnlyOnNode(this, node);
   await printAffectedData(this, node);
   if (!yes && this.canPrompt && !(await confirmRemoval(this, node, options.volumes)))
     return printInfo(this, "nothing was changed");
@@ -93,10 +93,10 @@ async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): 
 }
 
 /**
- * Throws `conflict` if the node has data that is in no second copy and no backup that can be reached. Only a
- * confirmation may delete that.
+ * Throws `conflict` if a volume's data exists only on this node, with no reachable second copy or backup. Deleting such
+ * data needs the user's confirmation.
  */
-async function throwIfNodeHasOnlyData(context: CliContext, { name }: NodeView): Promise<void> {
+async function throwIfDataExistsOnlyOnNode(context: CliContext, { name }: NodeView): Promise<void> {
   const client = await context.client();
   const otherNodes = (await client("GET /v1/nodes")).filter((node) => node.name !== name && node.presence === "ready");
   const isOtherReadyNode = (other: string): boolean => otherNodes.some((node) => node.name === other);
@@ -104,7 +104,8 @@ async function throwIfNodeHasOnlyData(context: CliContext, { name }: NodeView): 
     repository?.kind === "node" ? isOtherReadyNode(repository.node) : repository?.kind !== "directory";
   const volumes = (await client("GET /v1/volumes")).filter((volume) => {
     const { nodes, external, isMissing, isForgotten, oldOn = [], copy, backup } = volume;
-    // After a start with an empty volume, only old copies have the earlier data.
+    // `isForgotten` means that the volume started empty after `davit volume forget`. Its earlier data is then only in
+    // the outdated copies on the nodes in `oldOn`.
     if (isForgotten === true && oldOn.includes(name)) return true;
     const hasCopy = copy?.at !== undefined && isOtherReadyNode(copy.node);
     const hasBackup =

@@ -73,7 +73,10 @@ function nameAndTag(image: string): string {
   return shortReference(image).split("@")[0] ?? image;
 }
 
-/** The reference of a stored image has `-` instead of `:` before a registry's port. */
+/**
+ * Compares two image names. `:` and `-` count as equal, because an image that the cluster stores has `-` instead of `:`
+ * before a registry's port.
+ */
 function isSameName(first: string, second: string): boolean {
   return nameAndTag(first).replaceAll(":", "-") === nameAndTag(second).replaceAll(":", "-");
 }

@@ -1,4 +1,5 @@
-// Uploads the large folders of a stack before the stack itself, as images of the cluster's store.
+// Uploads the large local folders that a stack's services mount, before the stack is deployed. The cluster stores each
+// such folder in the same way as a pushed image.
 
 import { DavitError } from "../../core/model/errors.ts";
 import { functionHas } from "../../core/model/function-files.ts";

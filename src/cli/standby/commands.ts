@@ -1,4 +1,5 @@
-// Defines the `davit standby` commands, which manage the second coordinator that takes over when the first one fails.
+// Defines the `davit standby` commands, which manage the second coordinator that takes over when the first one (the
+// primary) fails. The two together are called the pair.
 
 import { buildCommand } from "@stricli/core";
 import { NoAnswerError } from "../../client/response-errors.ts";
@@ -102,7 +103,10 @@ async function showWhenSettled(
     throw notCompleteError(operation, view, "davit keeps trying. See journalctl -u davit on both machines");
 }
 
-/** The standby stops during `add` and `rm`, which breaks any connection that went through the standby. */
+/**
+ * Adds a hint to the error of a broken connection. The standby stops during `add` and `rm`, which breaks any connection
+ * that went through the standby.
+ */
 function explainBrokenConnection(error: unknown): never {
   if (!(error instanceof NoAnswerError)) throw error;
   throw new DavitError(error.code, error.message, {

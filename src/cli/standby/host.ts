@@ -44,7 +44,10 @@ const COORDINATOR_FILE_PATTERNS = [
   /^(images|lock|disk-test|reserve)$/,
 ] as const;
 
-/** Whether `davit standby rm` deletes this file. Users keep their own copies beside davit's, such as `davit.db.bak`. */
+/**
+ * Whether `davit standby rm` deletes this file. Other files stay, because users keep their own files, such as
+ * `davit.db.bak`, in the data directory.
+ */
 export function isCoordinatorFile(name: string): boolean {
   return COORDINATOR_FILE_PATTERNS.some((pattern) => pattern.test(name));
 }
@@ -112,7 +115,10 @@ async function assertNoOtherCluster({ env }: CliContext, dataDir: string, cluste
   throw new DavitError("conflict", "the coordinator of another cluster runs there", { hint: "choose another node" });
 }
 
-/** Opening the data of a stopped coordinator would migrate the data, which may belong to another cluster. */
+/**
+ * Throws if the directory has the data of a stopped coordinator that was neither a primary nor a standby. That data may
+ * belong to another cluster, and opening it would migrate its database.
+ */
 export function assertNoStoppedCoordinator(dataDir: string): void {
   if (!existsSync(join(dataDir, "davit.db")) || existsSync(join(dataDir, MEMBER_FILE))) return;
   throw new DavitError("conflict", `${dataDir} there has the data of a stopped coordinator`, {

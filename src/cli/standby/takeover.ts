@@ -54,7 +54,10 @@ async function runTakeover(this: CliContext, { force, yes }: Flags): Promise<voi
   printResult(this, "this machine has the primary now; davit standby ls shows the rest");
 }
 
-/** `view` is undefined if the coordinator on this machine does not answer. */
+/**
+ * Throws `conflict` if a takeover is unnecessary or unsafe. `view` is undefined if the coordinator on this machine does
+ * not answer.
+ */
 export function checkTakeover(view: StandbyView | undefined, force: boolean): void {
   if (view?.problem?.kind === "primary_unreachable" && !force)
     throw new DavitError("conflict", `cannot take over: ${view.problem.message}`, {
@@ -69,8 +72,14 @@ export function checkTakeover(view: StandbyView | undefined, force: boolean): vo
   });
 }
 
+/**
+ * Returns the warning that precedes the confirmation. In it, a coordinator has "worked alone" if it accepted changes
+ * that it did not copy to this machine.
+ */
 export function describeRisk(view: StandbyView | undefined): string {
   const other = (view?.answeredBy === view?.primary ? view?.standby : view?.primary) ?? "the other coordinator";
+  // Both kinds of problem mean that this machine cannot get the deciding vote. With `vote_on_primary`, there is no
+  // witness and the other coordinator has the vote. With `vote_unreachable`, the witness does not answer.
   const hasAllChanges = view?.problem?.kind === "vote_on_primary" || view?.problem?.kind === "vote_unreachable";
   return [
     hasAllChanges

@@ -1,5 +1,5 @@
 // Runs `davit swarm import`: reads the Swarm, writes its files, asks for the values of secrets, and prints the report.
-// It can run again on the same folder, and then keeps the secrets that are there.
+// A second run on the same folder keeps the secret values that are already in that folder.
 
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -58,7 +58,10 @@ function checkNothingIsOverwritten(folder: string, output: string, files: Files)
     });
 }
 
-/** Returns the secrets that still have no value. An empty file has none: a failed `ssh … > FILE` leaves one. */
+/**
+ * Prompts for the values of secrets, and returns the secrets that still have no value. An empty file counts as no
+ * value, because a failed `ssh … > FILE` leaves an empty file behind.
+ */
 async function askForSecrets(
   context: CliContext,
   folder: string,
@@ -83,14 +86,17 @@ async function askForSecrets(
   return missing;
 }
 
-/** Only the user can read the files, because variables and configs hold passwords too. A kill leaves no half file. */
+/**
+ * Writes a file that only the user can read, because variables and configs can hold passwords too. The content goes to
+ * a temporary file first, so that an interrupted import leaves no partial file.
+ */
 function writeFile(folder: string, path: string, contents: string | Uint8Array): void {
   const file = join(folder, path);
-  const unfinished = `${file}~davit`;
+  const temporaryPath = `${file}~davit`;
   try {
     mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-    writeFileSync(unfinished, contents, { mode: 0o600 });
-    renameSync(unfinished, file);
+    writeFileSync(temporaryPath, contents, { mode: 0o600 });
+    renameSync(temporaryPath, file);
   } catch (cause) {
     throw new DavitError("storage_failed", `cannot write ${file}: ${reasonOf(cause)}`, {
       hint: "choose a folder that you can write to, with --output",

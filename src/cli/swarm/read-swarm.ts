@@ -12,7 +12,10 @@ import { withSshHint } from "../connect.ts";
 import { type CliContext, delay } from "../context.ts";
 
 const DOCKER_SOCKET = "/var/run/docker.sock";
-/** A manager without a quorum answers with an error after 20 s. */
+/**
+ * The timeout for reading the whole Swarm. It is well above the 20 s after which a manager without a quorum answers
+ * with its own error.
+ */
 const TIMEOUT_MS = 120_000;
 
 export type Manager = {
@@ -69,7 +72,8 @@ async function readObjects(get: (path: string) => Promise<unknown>): Promise<Swa
   };
   const services = await list<SwarmService>("/services");
   const networks = [...(await list<SwarmNetwork>("/networks"))];
-  // Services refer to the networks "host" and "bridge" by IDs that the list lacks.
+  // Services refer to the networks "host" and "bridge" by IDs that are not in the list of networks, so those networks
+  // are fetched one by one.
   for (const { Target: id = "" } of services.flatMap(attachmentsOf)) {
     if (networks.some(({ Id, Name }) => Id === id || Name === id)) continue;
     const network = (await get(`/networks/${encodeURIComponent(id)}`)) as SwarmNetwork | undefined;
@@ -97,7 +101,7 @@ async function getJson(dial: () => Promise<Duplex>, path: string): Promise<unkno
     const body = await text(response);
     if (response.statusCode === 404) return undefined;
     if (response.statusCode === 200) return JSON.parse(body);
-    // The rest of Docker's message advises to create a Swarm.
+    // Keep only the first sentence of Docker's message. The rest advises creating a Swarm, which would mislead here.
     throw new Error(/"message":\s*"(.*?)(\. |"\s*\})/.exec(body)?.[1] ?? `${path} has status ${response.statusCode}`);
   } finally {
     stream.destroy();

@@ -1,5 +1,5 @@
-// Writes the report of an import: what differs, which data must be brought over, and the commands of the move in their
-// order. Names come from the Swarm, so each is quoted for the shell. Pure.
+// Renders the report of `davit swarm import`: what differs in davit, which data must be migrated, and the commands for
+// the migration, in order. Names come from the Swarm, so each is quoted for the shell. Pure.
 
 import type { SwarmNode } from "../../docker-api/swarm-types.ts";
 import { quoteArgv } from "../../ssh/quote.ts";
@@ -60,16 +60,20 @@ export function renderReport({ swarm, translation, missingSecrets, refusals, man
   );
 }
 
-/** A replica's own volume exists only with its replica, and a deployment of stopped.yaml has only replicated services. */
+/**
+ * Whether deploying stopped.yaml creates the volume. That file deploys the replicated services without starting them.
+ * It creates neither the volumes of other services, nor per-replica volumes, which are created with their replica and
+ * have another name in davit than in the Swarm.
+ */
 function existsBeforeStart({ name, services, copies }: HostData): boolean {
   return services.some(isReplicated) && copies.every(({ source }) => source === name);
 }
 
 function describeData({ kind, name, services, copies }: HostData): Lines {
   const places = copies.map(({ node, isInUse }) => `${nodeName(node)}${isInUse ? "" : " (an earlier task)"}`);
-  const users = services.map(({ Spec }) => Spec.Name).join(", ");
+  const serviceNames = services.map(({ Spec }) => Spec.Name).join(", ");
   const where = places.length === 0 ? "the Swarm does not know its node: look on each host" : `on ${places.join(", ")}`;
-  const line = `${kind} ${name} of ${users}: ${where}`;
+  const line = `${kind} ${name} of ${serviceNames}: ${where}`;
   if (kind === "path") return [`${line}. It must exist on each node that may run the service`];
   if (copies.length < 2 || !services.some(isReplicated)) return [line];
   return [`${line}. Each of these nodes has its own data, but davit uses one. The commands below take the first`];
@@ -99,7 +103,11 @@ function dataSections(volumes: readonly HostData[]): readonly (readonly [string,
   ];
 }
 
-/** A replica's own volume already has its node. Only root can read the folders of volumes. */
+/**
+ * Returns the command that copies a volume from a Swarm node into davit. It logs in as root, because only root can read
+ * Docker's volume folders. A per-replica volume (whose name differs from `source`) gets no `--node`, because it is
+ * already on the node of its replica.
+ */
 function importCommand({ name }: HostData, { node, source }: DataCopy, newNode: string): string {
   const archive = sshCommand("root", node, [
     "tar",

@@ -15,14 +15,16 @@ import { formatBytes } from "../render/units.ts";
 /** Error codes of file systems that do not support hard links. */
 const NO_HARD_LINK_ERRORS: readonly unknown[] = ["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EMLINK"];
 
-/** A backup is unpacked in memory. The database of a large cluster has a few hundred MiB. */
+/**
+ * The size is limited because a backup is unpacked in memory. The database of a large cluster has a few hundred MiB.
+ */
 const DEFAULT_MAX_BACKUP_BYTES = 1024 ** 3;
-/** A backup has three files. */
+/** The maximum number of entries in the archive. A real backup has three files. */
 const MAX_ENTRIES = 100;
 
 /**
  * Verifies a backup that the coordinator has just sent, and returns its manifest. Throws `invalid_input` if it is
- * incomplete. It has no size limit, because every cluster must be able to make a backup.
+ * incomplete. The check has no size limit, because every cluster must be able to make a backup.
  */
 export async function verifyBackup(bytes: Uint8Array): Promise<BackupManifest> {
   return (await unpackBackup([bytes], Infinity)).manifest;

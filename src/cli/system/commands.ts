@@ -172,8 +172,8 @@ function logsHint({ type, subject, data = {} }: EventView): string {
 }
 
 /**
- * Parses an event number, a duration or a time. A duration stays as it is, so that the coordinator applies its own
- * clock. A time without a zone is local time.
+ * Parses an event number, a duration or a time. A duration is passed on unchanged, so that the coordinator subtracts it
+ * from its own current time. A time without a zone is local time.
  */
 function parseEventStart(this: CliContext, text: string): string {
   // A time of day depends on this machine's time zone. The coordinator reads all other forms.

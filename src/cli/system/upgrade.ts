@@ -1,6 +1,6 @@
 // Defines `davit upgrade`, which upgrades the coordinator and then the agents one by one. With --back it downgrades in
 // the opposite order. It runs all checks first. After an interruption, the same command resumes. If there is a standby,
-// the coordinator on the machine that the command reaches is upgraded first, then the other coordinator.
+// the coordinator that the command is connected to is upgraded first, then the other coordinator.
 
 import { statSync } from "node:fs";
 import { buildCommand } from "@stricli/core";
@@ -240,8 +240,8 @@ async function downgradeCluster(
 
 /**
  * Refuses a downgrade if the cluster has a standby, because a standby must never be older than its primary. A
- * coordinator that does not answer passes this check. Even then, the database of a primary or a standby is never
- * converted back to the older schema.
+ * coordinator that does not answer passes this check. That is safe, because the database of a primary or a standby is
+ * never converted back to the older schema.
  */
 async function throwIfStandbyExists(context: CliContext): Promise<void> {
   const view = await (await context.client())("GET /v1/standby").catch(() => undefined);
