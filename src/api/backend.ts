@@ -7,7 +7,7 @@ import type { DashboardView } from "../contract/dashboard.ts";
 import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../contract/nodes.ts";
 import type { RecoveryView } from "../contract/system.ts";
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
-import type { SealedCertificate } from "../core/commands/certificates.ts";
+import type { ValidatedCertificate } from "../core/commands/certificates.ts";
 import type { Command } from "../core/commands/command.ts";
 import type { PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import type { PackedBackup } from "../core/model/backup.ts";
@@ -260,7 +260,7 @@ export interface Backend {
   /** Encrypts the value of a secret. The result's id is a keyed digest that only this cluster can compute. */
   encryptSecret(name: string, bytes: Uint8Array): SecretValue;
   /** Validates a user-supplied certificate and encrypts it. Throws `invalid_input` with all validation errors. */
-  encryptCertificate(name: string, certificatePem: string, keyPem: string): SealedCertificate;
+  encryptCertificate(name: string, certificatePem: string, keyPem: string): ValidatedCertificate;
   /** Returns a number from 0 to 1 that is stable for a name. It spreads certificate renewals over time. */
   renewalJitterOf(name: string): number;
   /** Records that a user token was used. */

@@ -84,8 +84,8 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
 });
 
 /**
- * Warns that a deployer token without `--confined` can become root on the nodes. Users expect root access of an admin,
- * but not of a deployer for one stack.
+ * Warns that a deployer token without `--confined` can become root on the nodes. Users expect an admin to have root
+ * access, but not a deployer that is limited to one stack.
  */
 export function warnOfUnconfinedDeployer(context: CliContext, { role, confined }: TokenView): void {
   if (role === "deployer" && confined !== true)

@@ -1,6 +1,6 @@
 // Sends each request to one of several addresses, which belong to a primary coordinator and its standby. A health check
-// first finds an address that has a primary, so that a dead machine never gets the request. A read without an answer is
-// repeated. A write is repeated only if the answer says that nothing was done.
+// first finds an address that has a primary, so that a dead machine never gets the request. A read request that gets no
+// answer is repeated. A write is repeated only if the answer says that nothing was done.
 
 import type { HealthView } from "../contract/system.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -26,7 +26,7 @@ const HEALTH_CHECK = { method: "GET", path: "/v1/health" } as const;
 export function createFailoverTransport(transports: readonly Transport[], options: FailoverOptions): Transport {
   let order = transports;
   const choose = async (): Promise<Choice> => {
-    const choice = await findAnswering(order, options);
+    const choice = await findBestTransport(order, options);
     order = [choice.transport, ...order.filter((other) => other !== choice.transport)];
     return choice;
   };
@@ -36,7 +36,7 @@ export function createFailoverTransport(transports: readonly Transport[], option
     json: (call) => send(call, call.method === "GET", (transport) => transport.json(call)),
     bytes: (call) => send(call, call.method === "GET", (transport) => transport.bytes(call)),
     stream: (call) => send(call, call.method === "GET", (transport) => transport.stream(call)),
-    // An upgrade uses GET, but it starts a command in a container.
+    // A WebSocket upgrade uses GET, but counts as a write, because it starts a command in a container.
     upgrade: (call) => send(call, false, (transport) => transport.upgrade(call)),
   };
 }
@@ -60,8 +60,8 @@ async function repeat<Result>(
     } catch (error) {
       if (error instanceof NoAnswerError && !isRead) throw unknownOutcomeError(error);
       const isRefused = hasNoPrimary(error) && !(isSent && call.archive !== undefined);
-      // During a takeover, both addresses may be closed for a moment. If nothing has indicated a takeover, closed
-      // addresses are more likely to be wrong.
+      // During a takeover, both addresses may be closed for a moment. So a failed health check is repeated, but only if
+      // an earlier attempt has indicated a takeover. Otherwise the addresses are probably wrong.
       const isTakeoverRunning = !isSent && deadlineMs !== undefined;
       if (!(isRefused || isTakeoverRunning || error instanceof NoAnswerError) || call.signal?.aborted === true)
         throw error;
@@ -73,29 +73,33 @@ async function repeat<Result>(
   }
 }
 
+/** `noPrimaryError` is set if the coordinator behind `transport` answers, but has no primary. */
 type Choice = { readonly transport: Transport; readonly noPrimaryError?: unknown };
 
 /**
  * Resolves with the first transport that has a primary, or else with any transport that answers. A coordinator whose
  * cluster has no nodes is the last choice, because a coordinator that has lost its data starts a new, empty cluster.
  */
-async function findAnswering(transports: readonly Transport[], { pause }: FailoverOptions): Promise<Choice> {
+async function findBestTransport(transports: readonly Transport[], { pause }: FailoverOptions): Promise<Choice> {
   const abort = new AbortController();
   const { signal } = abort;
-  let turn: Promise<unknown> = Promise.resolve();
+  // Resolves when the next address may be checked: after the previous check has failed, or after a delay.
+  let nextCheckMayStart: Promise<unknown> = Promise.resolve();
   const withoutNodes = new Set<Transport>();
   const checkHealth = async (transport: Transport): Promise<void> => {
     signal.throwIfAborted();
-    // Older coordinators omit the field.
+    // Older coordinators omit `hasNodes`.
     const { hasNodes } = (await transport.json({ ...HEALTH_CHECK, signal })) as Partial<HealthView>;
     if (hasNodes !== false) return;
     withoutNodes.add(transport);
     throw new DavitError("unavailable", "the cluster has no nodes");
   };
   const choices = transports.map(async (transport): Promise<Choice> => {
-    const ownTurn = turn;
-    const check = ownTurn.then(() => checkHealth(transport));
-    turn = ownTurn.then(() => Promise.race([whenRejected(check), pause(NEXT_ADDRESS_DELAY_MS, signal)]));
+    const thisCheckMayStart = nextCheckMayStart;
+    const check = thisCheckMayStart.then(() => checkHealth(transport));
+    nextCheckMayStart = thisCheckMayStart.then(() =>
+      Promise.race([whenRejected(check), pause(NEXT_ADDRESS_DELAY_MS, signal)]),
+    );
     try {
       await check;
       return { transport };

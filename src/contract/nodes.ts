@@ -26,7 +26,9 @@ const nodeSchema = z
     availability,
     /** `manager` if a user has promoted the node. Coordinators before 0.3.0 omit it. */
     role: optional(z.enum(NODE_ROLES)),
-    /** Set on the worker that also meets `node.role == manager`, because no node is promoted. */
+    /**
+     * While no user has promoted a node, one worker meets the constraint `node.role == manager`. Set on that worker.
+     */
     isDefaultManager: optional(z.literal(true)),
     /** For a draining node: the deadline at which its remaining tasks are stopped. */
     drainUntil: optional(timestamp),
@@ -251,7 +253,10 @@ const nodePatchSchema = z
   .strictObject({
     name: optional(z.string()),
     availability: optional(z.enum(["active", "pause", "drain"])),
-    /** Decides which `node.role` constraints the node meets. Tasks that no longer meet theirs move. */
+    /**
+     * Decides which `node.role` constraints the node meets. Tasks whose constraints the node no longer meets move to
+     * other nodes.
+     */
     role: optional(z.enum(NODE_ROLES)),
     /**
      * With availability `drain`: after this time the node's remaining tasks are stopped, even if they have no

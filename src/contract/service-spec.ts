@@ -233,14 +233,20 @@ const scaleSpecSchema = z.strictObject({
   idleMs: count,
   /** The TCP container ports on which a connection scales the service up again, in ascending order. */
   ports: z.array(count).max(MAX_ITEMS),
-  /** With `light`, the last task is frozen and not stopped. It needs a `min` of 0. */
+  /**
+   * With `light`, the last task of an idle service is not stopped: its processes are paused with the cgroup freezer.
+   * This setting needs a `min` of 0.
+   */
   sleep: optional(z.literal("light")),
 });
 export type ScaleSpec = Infer<typeof scaleSpecSchema>;
 
 /** Autoscaling: how the number of replicas follows the load. At least one target is set. */
 export const autoscaleSpecSchema = z.strictObject({
-  /** 0 only together with `scale`, which stops the last task. The load never reduces the service below one task. */
+  /**
+   * The minimum number of replicas. It can be 0 only if the service also has `scale`, which stops the last task when
+   * the service is idle. Autoscaling itself never goes below one task.
+   */
   min: count,
   max: count,
   /** The target for the CPU use of each task. */
@@ -287,8 +293,8 @@ export const serviceSpecSchema = z
     /** Scale down while the service is idle. If absent, all replicas always run. */
     scale: optional(scaleSpecSchema),
     /**
-     * If set, the replicas of `mode` count only for a new service. A deployment keeps the present number, and moves it
-     * within the bounds.
+     * If set, `mode.replicas` applies only when the service is created. A later deployment keeps the current number of
+     * replicas, unless that number is outside `min` and `max`.
      */
     autoscale: optional(autoscaleSpecSchema),
     /** If false, running tasks are never moved to balance nodes, neither automatically nor by `davit rebalance`. */

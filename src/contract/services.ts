@@ -164,7 +164,7 @@ const serviceFields = {
 export const serviceSchema = z.object(serviceFields).openapi("Service");
 export type ServiceView = Infer<typeof serviceSchema>;
 
-/** `warnings` says what the change does to the service's data. Absent if there is nothing to say. */
+/** `warnings` says what the change does to the service's data. Absent if there are no warnings. */
 const changedServiceSchema = z
   .object({ ...serviceFields, warnings: optional(z.array(text)) })
   .openapi("ChangedService");
@@ -213,7 +213,10 @@ export type ServicePatch = Infer<typeof servicePatchSchema>;
 
 const serviceRequestSchema = z
   .strictObject({
-    /** Its networks and secrets must exist. A mount of a config has the ID of a named config, or stays as it is. */
+    /**
+     * The service's networks and secrets must exist. Each config mount must have the ID of a named config, or be a
+     * mount that the service already has.
+     */
     spec: serviceSpecSchema,
     /** The volumes to create if they do not exist. Existing volumes are not changed. */
     volumes: optional(z.array(volumeSpecSchema).max(MAX_ITEMS)),

@@ -31,7 +31,10 @@ export const taskSchema = z
     /** The number of the job run that the task belongs to. */
     run: optional(integer),
     specVersion: integer,
-    /** Set if the task does not have the current settings of its service, or was created before a restart. */
+    /**
+     * Set if the task does not have the current settings of its service, or was created before a user restarted the
+     * service.
+     */
     isOutdated: optional(z.literal(true)),
     image: text,
     desired: z.enum(["running", "shutdown", "remove"]),

@@ -77,10 +77,10 @@ export type CoordinatorPorts = InitializedState &
     readonly verifierOf: (publicJwk: string) => Verifier;
     readonly newIssuerKey: () => Promise<IssuerKey>;
     /**
-     * Resolves with the name of the other coordinator (primary or standby) if `davit takeover` replaced that
-     * coordinator while it worked on its own. See `PairMember.whenOtherWorkedAlone`.
+     * Resolves if it turns out that `davit takeover` replaced a primary that was running without its standby. The
+     * changes that the replaced primary accepted in that time are lost. The value is the name of that primary's node.
      */
-    readonly whenOtherWorkedAlone?: Promise<string> | undefined;
+    readonly whenTakeoverLostChanges?: Promise<string> | undefined;
   };
 
 export type AssembledCoordinator = {
@@ -98,7 +98,7 @@ export function assembleCoordinator(ports: CoordinatorPorts): AssembledCoordinat
   const trust = createTrust({ cluster: clusterOf(queue.state), epoch, clock, verifierOf, confirmPrimary, ...signers });
   const coordinator = new Coordinator({ ...ports, reconnectPolicy: reconnectDelayMs, trust });
   const controllers = [...coordinator.controllers, new KeyRotationController(coordinator.context, newIssuerKey)];
-  ports.whenOtherWorkedAlone
+  ports.whenTakeoverLostChanges
     ?.then((name) => queue.commit((state) => recordReplacedCoordinator(state, name)))
     .catch((error: unknown) =>
       ports.log.error("cannot record that the other coordinator had worked alone", { reason: reasonOf(error) }),

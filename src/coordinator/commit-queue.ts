@@ -205,7 +205,10 @@ export class CommitQueue {
     }
   }
 
-  /** Writes a transaction. It may use the reserved disk space if it revokes or removes, and stores nothing new. */
+  /**
+   * Writes a transaction. The transaction may use the reserved disk space if it is a revocation or a removal, and
+   * stores nothing new.
+   */
   #withReserve<Result>(
     reserve: Pick<DiskReserve, "use">,
     prepared: readonly PreparedCommit[],

@@ -121,6 +121,10 @@ type ComponentsInput = Awaited<ReturnType<typeof loadState>> & {
   readonly snapshot: BackupInput["snapshot"];
   readonly blobs: BlobStore;
   readonly measureDisk: ConstructorParameters<typeof StorageController>[1]["measureDisk"];
+  /**
+   * This coordinator's part in a primary/standby pair: its role (`member`), its server for the other coordinator's
+   * requests (`host`), and its outgoing connections (`network`).
+   */
   readonly pair: { readonly member: PairMember; readonly host: PairMemberServer; readonly network: SshPairNetwork };
   readonly options: UpOptions;
   readonly adapters: Adapters;
@@ -159,7 +163,8 @@ function createCoordinator(
     dialer: links,
     confirmPrimary: () => pair.member.confirmPrimary(),
     hasStandby: () => pair.member.hasStandby,
-    whenOtherWorkedAlone: pair.member.whenOtherWorkedAlone(),
+    // A promise that resolves if `davit takeover` has replaced a primary whose last changes this coordinator lacks.
+    whenTakeoverLostChanges: pair.member.whenTakeoverLostChanges(),
     decrypt: decryptValue,
     onNodeRemoved: (id) => links.closeNodeConnections(id),
     signerOf: signerFactory(decryptValue),

@@ -1,14 +1,14 @@
-// Plans the upgrade of a pair (a primary and its standby), and finds its problems before anything is changed. The "own"
-// member is the coordinator on the machine that the command reaches. Pure.
+// Plans the upgrade of a pair (a primary coordinator and its standby, the two "members"), and finds its problems before
+// anything is changed. The "own" member is the coordinator on the machine that the command reaches. Pure.
 
 import type { MemberView, StandbyView } from "../../contract/standby.ts";
 import type { ErrorDetail } from "../../core/model/errors.ts";
 import type { CoordinatorStep } from "./plan.ts";
 
 /** The action for the other member. `skip`: its agent does not answer. */
-export type OtherStep = "none" | "replace" | "skip";
+export type OtherMemberStep = "none" | "replace" | "skip";
 
-export type Pair = { readonly own: MemberView; readonly other: MemberView; readonly otherStep: OtherStep };
+export type Pair = { readonly own: MemberView; readonly other: MemberView; readonly otherStep: OtherMemberStep };
 
 /** Returns undefined unless `ownNodeId` is one of the members. `hashFor` returns the new binary's hash for a node. */
 export function planPair(
@@ -23,7 +23,10 @@ export function planPair(
   return { own, other, otherStep: other.installation.sha256 === hashFor(other.nodeId) ? "none" : "replace" };
 }
 
-/** Whether the standby could take over if the primary hands over. A handover needs no witness (tie-breaking node). */
+/**
+ * Whether the primary could hand its role to the standby now. Such a planned switch needs no witness (the third node
+ * that breaks ties after a failure).
+ */
 export function canSwitch({ state, problem }: StandbyView): boolean {
   return state === "protected" || (state === "unprotected" && problem?.kind === "no_witness");
 }
@@ -34,7 +37,7 @@ export function needsSwitch({ own, otherStep }: Pair, ownStep: CoordinatorStep):
 }
 
 /** Returns why the other member cannot get the version `version`, if that stops the upgrade. */
-export function findOtherProblem(
+export function findOtherMemberProblem(
   { own, other, otherStep }: Pair,
   ownStep: CoordinatorStep,
   version: string,
@@ -42,7 +45,7 @@ export function findOtherProblem(
   const { installation, node, role } = other;
   const where = `the ${role} on ${node}`;
   if (installation === undefined) {
-    // The nodes can still get the version that the primary has already.
+    // The primary already runs the new version, so the nodes can be upgraded without the standby.
     if (own.role === "primary" && ownStep === "none") return undefined;
     const removal = role === "standby" ? `. If it is gone for good, run davit standby rm ${node}` : "";
     return { where, message: "its agent does not answer", hint: `see davit node ls${removal}` };

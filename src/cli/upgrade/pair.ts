@@ -1,8 +1,9 @@
 // Runs the steps of `davit upgrade` for a pair: a primary coordinator and its standby, the two "members". The command
 // reaches the machine of one member, the "own" member, and upgrades that member like a single coordinator. If the own
-// member is the primary, it hands that role over when it restarts. The upgraded member then becomes the primary, and
-// installs its version on the other machine, as `davit standby add` does. So a new version first runs as the standby,
-// and the command needs no login on the other machine. Each step follows from what runs now, so no progress is stored.
+// member is the primary, it hands that role over when it restarts. A switch then makes the upgraded member the primary,
+// which installs its version on the other machine, as `davit standby add` does. So a new version first runs as the
+// standby, and the command needs no login on the other machine. Each step is derived from the versions that run now, so
+// no progress is stored.
 
 import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
@@ -14,7 +15,7 @@ import { poll } from "../poll.ts";
 import { notCompleteError, progressPrinter, waitForPair } from "../standby/wait.ts";
 import type { CoordinatorInstallation } from "./coordinator-host.ts";
 import type { NodeUpgrader } from "./nodes.ts";
-import { canSwitch, findOtherProblem, needsSwitch, type Pair, planPair } from "./pair-plan.ts";
+import { canSwitch, findOtherMemberProblem, needsSwitch, type Pair, planPair } from "./pair-plan.ts";
 import { type CoordinatorStep, type TargetBinary, throwIfProblems } from "./plan.ts";
 
 /** How long the check waits for members that have just restarted, for example after `apt` or an interrupted upgrade. */
@@ -45,7 +46,7 @@ export class PairUpgrade {
   async check(nodes: readonly NodeView[], ownStep: CoordinatorStep): Promise<Pair | undefined> {
     const pair = await this.#plan(nodes);
     if (pair === undefined) return undefined;
-    const problem = findOtherProblem(pair, ownStep, this.#version);
+    const problem = findOtherMemberProblem(pair, ownStep, this.#version);
     if (problem !== undefined) throwIfProblems([problem]);
     if (!needsSwitch(pair, ownStep)) return pair;
     const client = await this.#context.client();
@@ -68,7 +69,7 @@ export class PairUpgrade {
     const pair = await this.#plan(await readNodes());
     if (pair === undefined) return;
     const { own, other, otherStep } = pair;
-    const problem = findOtherProblem(pair, "none", this.#version);
+    const problem = findOtherMemberProblem(pair, "none", this.#version);
     if (problem !== undefined)
       throw new DavitError("conflict", `cannot upgrade ${problem.where}: ${problem.message}`, { hint: problem.hint });
     if (otherStep === "skip") return printInfo(this.#context, `skipped the standby: ${other.node} does not answer`);
@@ -97,18 +98,21 @@ export class PairUpgrade {
     });
   }
 
-  /** Repeats the request until the roles are exchanged, because a primary that cannot hand over stays the primary. */
+  /**
+   * Makes the standby on `node` the primary. Repeats the request until the roles are exchanged, because a primary that
+   * cannot hand over stays the primary. Returns false after Ctrl-C.
+   */
   async #switchTo(node: string): Promise<boolean> {
     const client = await this.#context.client();
     printInfo(this.#context, `coordinator  switch: ${node} takes over with the new version …`);
-    const readAndAsk = async (): Promise<StandbyView> => {
+    const readAndRequestSwitch = async (): Promise<StandbyView> => {
       const view = await client("GET /v1/standby");
       if (view.primary !== node && canSwitch(view)) await client("POST /v1/standby/switch").catch(ignoreNotYet);
       return view;
     };
     return await this.#waitFor(
       "the switch",
-      readAndAsk,
+      readAndRequestSwitch,
       ({ state, primary }) => state !== "waiting" && primary === node,
     );
   }

@@ -1,7 +1,7 @@
 // Renders the plan of an upgrade as a table, which `davit upgrade` shows before it changes anything.
 
 import { renderTable } from "../render/table.ts";
-import type { OtherStep, Pair } from "./pair-plan.ts";
+import type { OtherMemberStep, Pair } from "./pair-plan.ts";
 import type { CoordinatorStep, NodeStep } from "./plan.ts";
 
 const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", string>> = {
@@ -11,7 +11,8 @@ const COORDINATOR_STEP_LABELS: Readonly<Record<CoordinatorStep | "package", stri
   replace: "replace and restart",
 };
 
-const OTHER_STEP_LABELS: Readonly<Record<OtherStep, string>> = {
+/** With a primary and a standby: the labels for the coordinator on the machine that the command does not reach. */
+const OTHER_MEMBER_STEP_LABELS: Readonly<Record<OtherMemberStep, string>> = {
   none: COORDINATOR_STEP_LABELS.none,
   replace: "replace and restart, while it is the standby",
   skip: "its node is not connected: skip",
@@ -43,5 +44,5 @@ function coordinatorRows(label: string, pair: Pair | undefined): readonly (reado
     installation?.version ?? "",
     what,
   ];
-  return [row(pair.own, label), row(pair.other, OTHER_STEP_LABELS[pair.otherStep])];
+  return [row(pair.own, label), row(pair.other, OTHER_MEMBER_STEP_LABELS[pair.otherStep])];
 }

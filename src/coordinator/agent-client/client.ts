@@ -95,7 +95,7 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
       let hasEnded = false;
       const exchange = async (): Promise<string> => {
         const connection = await connecting;
-        // A request whose caller has been told of the timeout must not be sent any more.
+        // Do not send the request if the call has timed out while connecting.
         return hasEnded ? "" : await readText(node, (await send(connection, request)).response);
       };
       try {

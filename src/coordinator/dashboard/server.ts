@@ -16,7 +16,9 @@ import { DashboardSessions, type DashboardSessionsInput } from "./sessions.ts";
 
 /** The interval at which open WebSockets are checked. The API checks the tokens of its streams just as often. */
 const SESSION_CHECK_INTERVAL_MS = 1_000;
-/** The longest lifetime that browsers accept for a cookie. The session itself ends with its token. */
+/**
+ * The longest lifetime that browsers accept for a cookie. The session itself ends when its token expires or is revoked.
+ */
 const COOKIE_LIFETIME_S = 400 * 86_400;
 
 export type DashboardServerInput = DashboardSessionsInput & {

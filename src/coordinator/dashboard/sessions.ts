@@ -73,7 +73,10 @@ export class DashboardSessions {
     return findSessionToken(backend.world().state, sessionDigest(session), backend.nowMs());
   }
 
-  /** Signs the token again, because its text is stored nowhere. The result never leaves the coordinator. */
+  /**
+   * Recreates the signed token string from the token's record, because that string is stored nowhere. The string never
+   * leaves the coordinator.
+   */
   sign(token: UserToken): Promise<string> {
     const { backend, signer } = this.#input;
     return issueUserToken(signer, clusterOf(backend.world().state).id, token);

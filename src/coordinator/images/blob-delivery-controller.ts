@@ -1,6 +1,7 @@
-// Sends blobs to the nodes whose tasks wait for them: the layers of stored folders, and large configs, such as the parts
-// of a function's bundle. They go over the bulk connection, where the link is the only limit. A node also fetches its
-// configs over the control stream, 24 KiB for each round trip, and takes whichever arrives first.
+// Sends blobs to the nodes whose tasks wait for them: the layers of stored folders (large mounted folders, which the
+// coordinator stores as images), and large configs, such as the bundled code of a serverless function. Blobs use the
+// SSH connection for bulk data, which runs at the network's full speed. A node also fetches its configs over its slower
+// control stream (24 KiB for each round trip), and uses the copy that arrives first.
 
 import { usedConfigIds } from "../../core/assignments/assignments.ts";
 import { reasonOf } from "../../core/model/errors.ts";
@@ -17,16 +18,19 @@ import { Controller, type ControllerContext, type NextRunMs } from "../controlle
 import type { Retry } from "../controllers/work-queue.ts";
 
 const IDLE_INTERVAL_MS = 60_000;
-/** While a task waits, the offer is repeated at this interval, because the agent may have restarted. */
+/**
+ * While a task waits, the coordinator offers the blobs to the node at this interval, and the node answers with those
+ * that it lacks. The offer is repeated because the agent may have restarted.
+ */
 const OFFER_INTERVAL_MS = 2_000;
-/** The Base64 length up to which a config takes about as long over the control stream. */
+/** A config up to this Base64 length is not sent as a blob, because the control stream delivers it about as fast. */
 const SMALL_CONFIG_CHARS = 48 * 1024;
-/** Each blob costs round trips, so several are under way at once. */
+/** Each blob costs round trips, so several blobs are sent in parallel. */
 const BLOBS_AT_ONCE = 8;
 const GZIP_LEVEL = 2;
 
 /** What one task needs: a stored folder's reference, or else the IDs of its large configs. */
-type Need = { readonly node: Node; readonly folder?: string; readonly configIds: readonly string[] };
+type BlobRequirement = { readonly node: Node; readonly folder?: string; readonly configIds: readonly string[] };
 
 export class BlobDeliveryController extends Controller {
   readonly #blobs: BlobStore;
@@ -40,29 +44,29 @@ export class BlobDeliveryController extends Controller {
 
   protected override reconcile(): NextRunMs {
     const world = this.context.worldOf(this.context.queue.state);
-    const needs = findNeeds(world);
-    for (const need of needs) {
-      const { node, folder, configIds } = need;
+    const requirements = findRequirements(world);
+    for (const requirement of requirements) {
+      const { node, folder, configIds } = requirement;
       if (world.presence.get(node.id) === "ready")
         this.jobs.run(`${node.id} ${folder ?? configIds.map((id) => id.slice(0, 12)).join(" ")}`, () =>
-          this.#deliver(need),
+          this.#deliver(requirement),
         );
     }
-    return needs.length > 0 ? OFFER_INTERVAL_MS : IDLE_INTERVAL_MS;
+    return requirements.length > 0 ? OFFER_INTERVAL_MS : IDLE_INTERVAL_MS;
   }
 
-  async #deliver(need: Need): Promise<Retry | undefined> {
+  async #deliver(requirement: BlobRequirement): Promise<Retry | undefined> {
     const { clock, log } = this.context;
-    const { node, folder } = need;
+    const { node, folder } = requirement;
     try {
-      const blobs = await this.#blobsOf(need);
+      const blobs = await this.#blobsOf(requirement);
       const offer = { json: { ...(folder && { folder }), ...(blobs && { blobs }) } };
       const { missing } = await this.#agents.requestJson(node, "offerBlobs", offer);
       const parts = missing.flatMap(({ digest, offset }) => {
         const blob = blobs?.find((candidate) => candidate.digest === digest);
         return blob === undefined ? [] : [{ blob, offset }];
       });
-      await forEachAtOnce(parts, BLOBS_AT_ONCE, ({ blob, offset }) => this.#send(need, blob, offset));
+      await forEachAtOnce(parts, BLOBS_AT_ONCE, ({ blob, offset }) => this.#send(requirement, blob, offset));
       if (parts.length > 0) {
         const bytes = parts.reduce((sum, { blob, offset }) => sum + blob.sizeBytes - offset, 0);
         log.info("files sent", { node: node.name, folder, blobs: parts.length, bytes });
@@ -77,7 +81,7 @@ export class BlobDeliveryController extends Controller {
   }
 
   /** Returns undefined for a folder that the coordinator lacks. */
-  async #blobsOf({ folder, configIds }: Need): Promise<readonly ImageBlob[] | undefined> {
+  async #blobsOf({ folder, configIds }: BlobRequirement): Promise<readonly ImageBlob[] | undefined> {
     if (folder === undefined)
       return configIds.map((id) => ({
         digest: `sha256:${id}`,
@@ -87,7 +91,7 @@ export class BlobDeliveryController extends Controller {
     return image !== undefined && (await hasAllBlobs(this.#blobs, image)) ? image.layers : undefined;
   }
 
-  async #send({ node, folder }: Need, blob: ImageBlob, offset: number): Promise<void> {
+  async #send({ node, folder }: BlobRequirement, blob: ImageBlob, offset: number): Promise<void> {
     const query = {
       digest: blob.digest,
       size: String(blob.sizeBytes),
@@ -113,19 +117,19 @@ export class BlobDeliveryController extends Controller {
   }
 }
 
-function findNeeds({ state }: World): readonly Need[] {
-  const needs: Need[] = [];
+function findRequirements({ state }: World): readonly BlobRequirement[] {
+  const requirements: BlobRequirement[] = [];
   for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
     if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;
     const node = state.node.get(nodeId);
     const template = state.serviceVersion.get(versionKey(serviceId, specVersion))?.spec.template;
     const protocol = state.nodeStatus.get(nodeId)?.protocol ?? 1;
     if (node === undefined || template === undefined || protocol < FIRST_PROTOCOL_WITH_BLOBS) continue;
-    for (const folder of storedFoldersOf(template.container)) needs.push({ node, folder, configIds: [] });
+    for (const folder of storedFoldersOf(template.container)) requirements.push({ node, folder, configIds: [] });
     const configIds = [...usedConfigIds([template])].filter(
       (config) => (state.configFile.get(config)?.data.length ?? 0) > SMALL_CONFIG_CHARS,
     );
-    if (configIds.length > 0) needs.push({ node, configIds });
+    if (configIds.length > 0) requirements.push({ node, configIds });
   }
-  return needs;
+  return requirements;
 }

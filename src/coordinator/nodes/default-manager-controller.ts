@@ -11,7 +11,8 @@ export class DefaultManagerController extends Controller {
   constructor(context: ControllerContext, ownNodeId: () => string | undefined) {
     super(context, {
       name: "default-manager",
-      // A join may store the node before it writes the node's ID to the host. The first status comes after both.
+      // A join may store the node before it writes the node's ID to the host. The node's first status report comes
+      // after both steps, so the controller also wakes on `nodeStatus`.
       wakeOn: ({ kind }) => kind === "node" || kind === "nodeStatus" || kind === "serviceVersion",
     });
     this.#ownNodeId = ownNodeId;

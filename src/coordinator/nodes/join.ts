@@ -292,8 +292,8 @@ export class NodeJoiner {
   }
 
   /**
-   * Waits until the host's volumes are recorded. An earlier deployment could start a service on another node, without
-   * the service's data.
+   * Waits until the host's volumes are recorded. If a user deployed before then, a service could start on another node,
+   * without its data.
    */
   async #waitForVolumes(name: string, report: (progress: JoinProgress) => void): Promise<void> {
     const { clock, queue } = this.#input;

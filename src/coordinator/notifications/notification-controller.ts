@@ -33,7 +33,10 @@ import type { Retry } from "../controllers/work-queue.ts";
 
 const SETTING_NAME = "notifications";
 const CHECK_INTERVAL_MS = 5_000;
-/** A longer gap between two checks means that the process was suspended. The excess is not running time. */
+/**
+ * A longer gap between two checks means that the process was suspended. The time beyond this limit does not count
+ * towards the duration of a problem.
+ */
 const MAX_CHECK_GAP_MS = 3 * CHECK_INTERVAL_MS;
 /**
  * How often the state is saved if only the durations of problems have changed. A crash of the coordinator can delay a
@@ -42,7 +45,7 @@ const MAX_CHECK_GAP_MS = 3 * CHECK_INTERVAL_MS;
 const SAVE_INTERVAL_MS = 30_000;
 /** How far back to look in logs. A crash loop is reported up to this long after its first crash. */
 const LOG_LOOKBACK_MS = 1_800_000;
-/** How long a message waits for the store before it is sent unsaved. */
+/** How long to wait for a message to be saved. After this time, the message is sent anyway. */
 const SAVE_TIMEOUT_MS = 5_000;
 
 /** Sends `message`, or a ping if it is undefined. Resolves with undefined on success, and never rejects. */
@@ -193,7 +196,8 @@ export class NotificationController extends Controller implements NotificationBa
     isTest = false,
   ): void {
     const { outbox } = this.#state;
-    // Retry-After counts from the response. Other waits count from the last check, to keep the ping interval even.
+    // A Retry-After delay starts at the time of the response. Other delays start at the last check, to keep the ping
+    // interval even.
     const nowMs = failure?.retryAfterMs === undefined ? this.#state.nowMs : this.#runningTimeMs();
     if (failure !== undefined && failure.reason !== channelStatus(outbox, channel).error)
       this.context.log.warn("cannot send to a notification channel", { channel: channel.name, reason: failure.reason });

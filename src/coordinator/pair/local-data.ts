@@ -36,6 +36,10 @@ export class LocalData {
   readonly store: PairMemberStore;
   /** Failover votes. This coordinator stores them while there is no witness (a third node that stores the votes). */
   readonly votes: VoteStore;
+  /**
+   * Describes the newest write in this coordinator's database. `head.row` is the pair record, which names the primary
+   * and the standby.
+   */
   head: DatabaseHead;
   /** The records of MEMBER_RECORD_KINDS, at most a few seconds old. */
   state: State;

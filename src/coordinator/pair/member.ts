@@ -1,7 +1,8 @@
 // Manages a coordinator process's membership in a pair (a primary and its standby). `PairMember` decides when the
 // process may act as the coordinator, gives the process a replicated Store, and adds, removes and switches the standby.
 // Without a standby, the class only wraps the local store and runs no timer. `davit up` and the simulator both use the
-// class. The witness is an agent whose vote breaks ties between the two members. The pair record names the primary.
+// class. The witness is an agent whose vote breaks ties between the two members. The pair record names the primary. It
+// is stored in the database, and read here as `head.row`.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
@@ -29,9 +30,12 @@ import { RoleManager } from "./roles.ts";
 import { RunningTime, TICK_MS } from "./running-time.ts";
 import type { Connection } from "./standby.ts";
 
-/** Long enough to replace a dead witness first. */
+/** How long the removal of the standby may take. The time is long enough to replace a dead witness first. */
 const REMOVE_STANDBY_TIMEOUT_MS = 15_000;
-/** If the disk or the standby hangs, the process ends without handing over. */
+/**
+ * How long a stopping primary tries to hand over to the standby. The limit is needed because the disk or the standby
+ * may hang.
+ */
 const HAND_OVER_TIMEOUT_MS = 5_000;
 
 export type MemberInput = {
@@ -100,8 +104,11 @@ export class PairMember {
     return this.#storeWhenPrimary.promise;
   }
 
-  /** Resolves with the other member's name if `davit takeover` replaced that member while it worked on its own. */
-  whenOtherWorkedAlone(): Promise<string> {
+  /**
+   * Resolves with the other member's name if `davit takeover` replaced that member while it was the primary without a
+   * standby. The changes that the other member accepted in that time are lost.
+   */
+  whenTakeoverLostChanges(): Promise<string> {
     return this.#replacedCoordinator.promise;
   }
 
@@ -133,7 +140,7 @@ export class PairMember {
     return this.#roles?.primary?.lastHeartbeatReply === undefined ? undefined : this.#otherNode();
   }
 
-  /** See ConfirmPrimary. */
+  /** Asks the standby to confirm that this member is still the primary. Undefined if no standby could take over. */
   confirmPrimary(): Promise<void> | undefined {
     if (this.#roles === undefined) return undefined;
     return this.#stopReason === undefined
@@ -262,7 +269,10 @@ export class PairMember {
     return (this.#handOverResult ??= this.#handOver());
   }
 
-  /** If MEMBER_FILE stayed, a coordinator without its database would wait for a copy instead of refusing to start. */
+  /**
+   * Deletes MEMBER_FILE, which marks this machine as a member. If the file stayed and the database were lost later, the
+   * coordinator would act as a new standby and wait for a database, instead of refusing to start.
+   */
   async #deleteIdentity(): Promise<void> {
     const { store, log } = this.#input;
     await store
@@ -296,7 +306,7 @@ export class PairMember {
       context,
       {
         onBecomeActingPrimary: () => void this.#beginActing(),
-        onOtherWorkedAlone: (node) => this.#replacedCoordinator.resolve(this.#localData.nameOf(node)),
+        onTakeoverLostChanges: (node) => this.#replacedCoordinator.resolve(this.#localData.nameOf(node)),
         restart: (reason) => this.#restart(reason),
         restartAfter: (reason, work) => this.#restartAfter(reason, work),
       },
@@ -324,6 +334,7 @@ export class PairMember {
     });
   }
 
+  /** Answers a request of the other member. The reply "stranger" means that the request is not for this member. */
   async #reply(request: PairRequest, connection: Connection): Promise<PairReplyBody> {
     const roles = this.#roles;
     if (roles?.context.identity.pair !== request.pair || roles.context.identity.node !== request.to)

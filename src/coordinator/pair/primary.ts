@@ -2,6 +2,7 @@
 // heartbeats to renew its lease, the period in which the standby promises not to take over. The primary continues alone
 // when the standby fails, pairs again when the standby has caught up, and replaces votes. A vote is a tie-breaker that
 // a witness (normally the agent on a third node) grants to only one member. A member needs the votes to continue alone.
+// The pair record (`head.row`) is the database record with the roles and the votes.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -41,8 +42,11 @@ export type PrimaryEvents = {
   /** Called after each answer and each failed heartbeat. */
   readonly onChange: () => void;
   readonly onStepDown: (reason: StepDownReason) => void;
-  /** Called if a forced takeover replaced a member that worked alone. That member may have acknowledged changes. */
-  readonly onOtherWorkedAlone: () => void;
+  /**
+   * Called if a forced takeover replaced a primary that ran without its standby. The changes that the replaced primary
+   * acknowledged in that time are lost.
+   */
+  readonly onTakeoverLostChanges: () => void;
   /** Stores the epochs (start numbers) of a primary that a forced takeover has replaced. */
   readonly saveOtherMemberEpochs: (epochs: EpochHistory) => Promise<void>;
 };
@@ -134,10 +138,13 @@ export class Primary {
     return isVoteAvailable(input) ? undefined : { kind: "witness_unreachable" };
   }
 
-  /** See ConfirmPrimary. */
+  /**
+   * Resolves when the standby has confirmed that this member is still the primary, or when this member has continued
+   * alone. Returns undefined if the members are not paired.
+   */
   confirmStillPrimary(): Promise<void> | undefined {
     if (!isPaired(this.#context.localData.head.row)) return undefined;
-    // Without a successful last heartbeat, the heartbeat loop is already retrying.
+    // Send a heartbeat now. If the last heartbeat did not succeed, the heartbeat loop is already retrying.
     if (this.lastHeartbeatReply?.isGranted === true) this.#heartbeats.wake();
     return new Promise((resolve, reject) => void this.#confirmationWaiters.push({ resolve, reject }));
   }
@@ -238,7 +245,7 @@ export class Primary {
     if (reason !== undefined) this.#events.onStepDown(reason);
     else if (reply.epochs !== undefined) await this.#events.saveOtherMemberEpochs(reply.epochs);
     if (this.#isStopped) return false;
-    if (hasWorkedAloneUnseen(reply.head, this.#context.localData.head)) this.#events.onOtherWorkedAlone();
+    if (hasWorkedAloneUnseen(reply.head, this.#context.localData.head)) this.#events.onTakeoverLostChanges();
     this.lastHeartbeatReply = reply;
     this.#hasReceivedReply = true;
     return true;

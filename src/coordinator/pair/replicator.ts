@@ -1,7 +1,8 @@
 // Sends the primary's writes to the standby, and reports when a write is committed. While the two coordinators are
 // paired (the standby may take over), a write is committed when both disks have it, or when the primary has continued
 // alone. If the standby lacks more than the recent writes, the standby gets a copy of the database. Image layers always
-// arrive before the data that refers to them. A "head" says how far a database has been written.
+// arrive before the data that refers to them. A "head" says how far a database has been written. Its field `row` is the
+// pair record, which holds the roles of the two coordinators.
 
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -21,7 +22,10 @@ import { StandbyLink } from "./standby-link.ts";
 
 /** Size limit for the writes kept in memory. Beyond it, the standby gets a copy of the database instead. */
 const MAX_BACKLOG_CHARS = 32 * 1024 * 1024;
-/** Long, because the standby checks and syncs the whole file before it answers the last part of a database copy. */
+/**
+ * The timeout is long, because the standby checks and syncs the whole file before it answers the last part of a
+ * database copy.
+ */
 const ANSWER_TIMEOUT_MS = 60_000;
 const FIRST_RETRY_MS = 250;
 const MAX_RETRY_MS = 30_000;
@@ -44,7 +48,7 @@ export class Replicator {
   #backlogBase: DatabaseHead;
   /** What the standby is known to have. Undefined until the standby has been queried. */
   #standbyHead: DatabaseHead | undefined;
-  /** The images of commits that have begun, until their layers are on the standby. */
+  /** The images that recent commits refer to. An image stays in this list until its layers are on the standby. */
   #pendingImages: StoredImage[] = [];
   #committedPosition: number;
   #waiters: Waiter[] = [];

@@ -1,6 +1,7 @@
 // Decides whether this process is the primary or the standby. These two members form a pair, and the replicated pair
-// record names the primary. The primary may run the coordinator while it has a lease (a time-limited permission) from
-// the standby, or while it runs alone. A process that has run the coordinator must restart to become the standby.
+// record (`head.row`) names the primary. The primary may run the coordinator while it has a lease (a time-limited
+// permission) from the standby, or while it runs alone. A process that has run the coordinator must restart to become
+// the standby.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -17,8 +18,11 @@ import { WitnessClient } from "./witnesses.ts";
 export type RoleEvents = {
   /** Called once, when this member may start the coordinator. */
   readonly onBecomeActingPrimary: () => void;
-  /** See `PrimaryEvents`. */
-  readonly onOtherWorkedAlone: (node: NodeId) => void;
+  /**
+   * Called if a forced takeover replaced the primary on `node` while that primary ran without its standby. The changes
+   * that it acknowledged in that time are lost.
+   */
+  readonly onTakeoverLostChanges: (node: NodeId) => void;
   /** The process must end and start again. The listener calls `stop`. */
   readonly restart: (reason: string) => void;
   /** The process must end after `work`, and the coordinator must write nothing from now on. */
@@ -99,12 +103,15 @@ export class RoleManager {
     this.primary = new Primary(this.context, pairRecord.standby, this.#witnesses, {
       onChange: () => this.#startOrStopCoordinator(),
       onStepDown: (reason) => this.#stepDown(reason),
-      onOtherWorkedAlone: () => this.#events.onOtherWorkedAlone(pairRecord.standby),
+      onTakeoverLostChanges: () => this.#events.onTakeoverLostChanges(pairRecord.standby),
       saveOtherMemberEpochs: (epochs) => this.#addMissingEpochs(epochs),
     });
   }
 
-  /** Starts or ends the coordinator if the lease, the votes or the disk call for it. */
+  /**
+   * Starts the coordinator once this member may act as the primary. Restarts the process if this member may no longer
+   * act, or if its disk is full and the standby can take over.
+   */
   #startOrStopCoordinator(): void {
     const { primary } = this;
     const { localData } = this.context;

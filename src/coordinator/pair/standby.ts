@@ -1,6 +1,8 @@
 // Runs the standby coordinator: it answers the primary's heartbeats, stores the primary's data, and takes over when the
 // primary is silent or hands over. A former primary uses this class too, until it has the new primary's data. A member
-// is either of the two coordinators. The replicated pair record says which one is the primary.
+// is either of the two coordinators. The replicated pair record (`head.row`) says which one is the primary. To take
+// over, the standby needs the votes: single-use tokens that a witness (normally the agent on a third node) grants to
+// only one member.
 
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Change } from "../../core/model/records.ts";
@@ -47,7 +49,7 @@ export class Standby {
   #newestConnection = 0;
   /** Counts the answers to the primary. Each answer cancels a running attempt to take over. */
   #answerCount = 0;
-  /** The votes that the primary has given to this member from its own disk. */
+  /** The votes that were stored on the primary's disk, and that the primary gave to this member in a handover. */
   #grantedVoteIds: readonly string[] = [];
   #takeoverAttempt: Promise<void> | undefined;
   #takeoverFailure: PairProblemCause | undefined;
@@ -88,8 +90,9 @@ export class Standby {
   }
 
   /**
-   * Returns the change that relates the stored clock reading to this machine's boot clock. The commit queue then treats
-   * the difference between the members' wall clocks as a jump, and moves the stored timers.
+   * The cluster record stores a reading of the previous primary's clocks. Returns the change that converts the
+   * reading's boot time to this machine's boot clock. The commit queue then treats the difference between the members'
+   * wall clocks as a clock jump, and shifts the stored timestamps.
    */
   clockChanges(state: State): readonly Change[] {
     const [cluster] = state.cluster.values();

@@ -15,13 +15,16 @@ import { createSigners } from "../keys/trust.ts";
 import { Channel, BufferedStream } from "./channel.ts";
 import type { PairContext } from "./context.ts";
 
-/** Well below the time after which an agent closes a silent stream. */
+/** The time between checks of the witness. It is well below the time after which an agent closes a silent stream. */
 const WITNESS_CHECK_INTERVAL_MS = 2_000;
-/** For the other nodes. Their checks are rare, because each costs an SSH login and only detects a blocking firewall. */
+/**
+ * The time between checks of a node that is not the witness. These checks are rare, because each costs an SSH login and
+ * only detects a blocking firewall.
+ */
 const IDLE_CHECK_INTERVAL_MS = 300_000;
 /**
- * Applies to an agent that is too old or could not write a vote. Also applies to a node that stays unreachable, unless
- * that node is the witness or a new witness is needed.
+ * The time between checks of an agent that is too old or could not write a vote. The same time applies to a node that
+ * stays unreachable, unless that node is the witness or a new witness is needed.
  */
 const FAILED_CHECK_INTERVAL_MS = 30_000;
 const ANSWER_TIMEOUT_MS = 3_000;
@@ -42,7 +45,7 @@ type AgentLink = {
   lastResponseAtMs: number;
   /** The checks that have failed since the last answer. */
   failureCount: number;
-  /** Whether the node had a working coordinator at its last answer. */
+  /** Whether a coordinator was connected to the node at the time of its last answer. */
   hasCoordinator: boolean;
   isChecking: boolean;
 };

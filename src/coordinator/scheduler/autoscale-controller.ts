@@ -1,5 +1,6 @@
 // Measures the load of autoscaled services every five seconds, and commits the number of replicas that
-// src/core/autoscale decides on. It asks no node while there is no such service. All its history is in memory.
+// src/core/autoscale decides on. While no service is autoscaled, the controller queries no node. The history of the
+// load is kept only in memory.
 
 import { decideReplicas, EMPTY_HISTORY, type ScalingHistory } from "../../core/autoscale/decide.ts";
 import {
@@ -26,7 +27,9 @@ import { canComputeRates, type NodeSample } from "../../core/usage/usage-view.ts
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import { readNodeCounters, type SamplerInput } from "../usage/sampler.ts";
 
-/** Readings that are further apart give no rate, as after a pause of the coordinator. */
+/**
+ * No rate is computed from two readings that are further apart than this, for example after the coordinator was paused.
+ */
 const MAX_READING_AGE_MS = 3 * SAMPLE_INTERVAL_MS;
 
 type TrackedService = {
@@ -101,7 +104,8 @@ export class AutoscaleController extends Controller {
     const sample = measureLoad({ world, serviceId: service.id, autoscale, tasks, readyTimes, nodeSamples, nowMs });
     const facts = scalingFactsOf(world, autoscaled, tasks, this.context.clock.nowMs());
     const decision = decideReplicas(facts, previous?.history ?? EMPTY_HISTORY, sample);
-    // A deployment clears the reported obstacle, because it may have raised the maximum.
+    // An obstacle is the reason why a service cannot get the number of tasks that it needs. A deployment clears the
+    // reported obstacle, because the deployment may have raised the maximum.
     const earlierObstacle =
       previous?.version === service.version ? previous.obstacle : resumeObstacle(service.scalingObstacle, nowMs);
     const obstacle = trackObstacle(earlierObstacle, obstacleOf(autoscale, decision), nowMs);

@@ -1,5 +1,6 @@
-// Keeps the number of replicas of each sidecar equal to that of its main service. The controller checks at start-up and
-// after each change to a service.
+// Keeps the number of replicas of each sidecar equal to that of its main service. A sidecar is a service that shares
+// the network of another service (`network_mode: service:NAME`). The controller checks at start-up and after each
+// change to a service.
 
 import { scaleSidecars } from "../../core/commands/sidecars.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";

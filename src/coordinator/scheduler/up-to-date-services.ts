@@ -121,7 +121,8 @@ export class UpToDateServices {
           break;
         case "serviceVersion":
         case "run":
-          // A new sidecar can make its main service move.
+          // A new sidecar (a service that shares another service's network) can make the tasks of that other service
+          // move.
           if (
             change.op === "put" &&
             change.kind === "serviceVersion" &&

@@ -279,6 +279,8 @@ function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTem
       external: volume.external,
       mustExist,
       ...(mustExist || parts === undefined ? {} : { parts }),
+      // `lineage` identifies the version of the data that the task must get. `hadHistory` makes the agent refuse a
+      // volume that Docker has created again. `checksDriver` makes it refuse a volume with another driver or options.
       ...(lineage !== undefined && nodeIds.includes(nodeId) ? { lineage } : {}),
       ...(hadHistoryOn(state, volume, nodeId) && { hadHistory: true }),
       ...(volume.checksDriver && { checksDriver: true }),

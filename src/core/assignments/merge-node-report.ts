@@ -23,6 +23,7 @@ export function mergeNodeReport(
   const lastSeenAtMs = stored?.lastSeenAtMs;
   const hasRecovered = Object.keys(stored?.conditions ?? {}).some((name) => !(name in conditions));
   const recoveredAtMs = hasRecovered ? nowMs : stored?.recoveredAtMs;
+  // `formerProtocol` keeps the highest protocol version that the node has reported, after a downgrade of its agent.
   const formerProtocol = stored?.formerProtocol ?? stored?.protocol ?? 1;
   return {
     lostAtMs: stored?.lostAtMs ?? [],

@@ -1,6 +1,7 @@
-// Decides the number of replicas of an autoscaled service from a new sample of its load and the earlier ones. It grows
-// at once and shrinks only after five minutes. The history is in memory only: without one, the present count is taken
-// as needed, so a new coordinator does not shrink at first. Pure.
+// Decides the number of replicas of an autoscaled service from a new sample of its load and the earlier samples. A
+// service grows at once, but shrinks only after five minutes of lower load. The history is kept only in memory. Without
+// a history, the service is assumed to need its current number of replicas (`count`), so no service shrinks right after
+// the coordinator starts. Pure.
 
 import { clampToBounds } from "../model/scale.ts";
 import type { AutoscaleSpec } from "../model/service-spec.ts";
@@ -22,7 +23,7 @@ export type ScalingFacts = {
   readonly cpuLimit: number;
   /** `trial` is the first phase of a canary or blue-green update. */
   readonly rollout: "none" | "updating" | "trial";
-  /** The slots whose task is starting. A task that has failed, or that has no node, is not. */
+  /** The slots (replica numbers) whose task is starting. A task that has failed or has no node does not count. */
   readonly startingSlots: readonly number[];
   readonly roomFor: (tasks: number) => Room;
 };
@@ -30,11 +31,16 @@ export type ScalingFacts = {
 /** All times are of the coordinator's boot clock. */
 export type ScalingHistory = {
   readonly samples: readonly LoadSample[];
+  /** The number of tasks that the service needed at each sample within SHRINK_WINDOW_MS. */
   readonly needed: readonly { readonly atMs: number; readonly tasks: number }[];
-  /** The count after the last decision. If the service has another one, a user or a wake has changed it. */
+  /**
+   * The number of replicas after the last decision. If the service now has a different number, a user has scaled it, or
+   * it was started again after being idle.
+   */
   readonly count: number;
   /** The count before the last growth, until the added tasks have started. */
   readonly grownFrom: number | undefined;
+  /** The time of the last surge: a load of at least twice the target. */
   readonly surgeAtMs: number;
   readonly shrunkAtMs: number;
 };
@@ -82,10 +88,10 @@ function recordSample(facts: ScalingFacts, previous: ScalingHistory, sample: Loa
   const input = { ...facts, samples, nowMs };
   const surgeAtMs = isSurge(input) ? nowMs : previous.surgeAtMs;
   const demand = demandOf(input, nowMs - surgeAtMs < LONG_WINDOW_MS);
-  const needsPresentCount = count !== previous.count || !isFullyMeasured(input);
+  const mustKeepCurrentCount = count !== previous.count || !isFullyMeasured(input);
   const needed = [
     ...previous.needed.filter(({ atMs }) => nowMs - atMs < SHRINK_WINDOW_MS),
-    { atMs: nowMs, tasks: Math.max(demand.tasks, needsPresentCount ? count : 0) },
+    { atMs: nowMs, tasks: Math.max(demand.tasks, mustKeepCurrentCount ? count : 0) },
   ];
   const isStarting = startingSlots.some((slot) => slot > (previous.grownFrom ?? Infinity));
   const grownFrom = isStarting ? previous.grownFrom : undefined;

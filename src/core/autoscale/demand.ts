@@ -1,19 +1,20 @@
-// Calculates how many tasks a service's load needs: the total load divided by the target for one task. It never
-// multiplies a ratio by the number of running tasks, so the extra tasks of an update cause no growth. Pure.
+// Calculates how many tasks a service's load needs: the total load divided by the target for one task. That division
+// does not involve the number of running tasks, so the extra tasks during an update do not make the service grow. Pure.
 
 import type { AutoscaleSpec } from "../model/service-spec.ts";
 import { type LoadSample, SAMPLE_INTERVAL_MS } from "./load.ts";
 
+/** The load is averaged over the long window. After a surge, the average over the short window is used too. */
 export const LONG_WINDOW_MS = 30_000;
 const SHORT_WINDOW_MS = 10_000;
 /** A load within this fraction of the target changes nothing. */
 const TOLERANCE = 0.1;
-/** A load of this many times the target is a surge, for which the short window counts. */
+/** A load of at least this many times the target is a surge. */
 const SURGE_FACTOR = 2;
 /** Tasks that use this fraction of their CPU limit would use more if they could. */
 const SATURATION = 0.95;
 
-/** The number of tasks that a load needs, whatever the service's bounds are, with the figures that it follows from. */
+/** The number of tasks that a load needs, regardless of `min` and `max`, and the values that it was computed from. */
 export type Demand = {
   readonly tasks: number;
   /** With `cpu_limit`, `target` is the limit that the tasks have reached. */
@@ -47,7 +48,7 @@ export function demandOf(input: DemandInput, hadSurge: boolean): Demand {
   return demands.reduce((largest, demand) => (demand.tasks > largest.tasks ? demand : largest));
 }
 
-/** Whether the samples cover the long window, and no figure is missing in them. */
+/** Whether the samples cover the long window, and no measurement is missing in them. */
 export function isFullyMeasured({ samples, nowMs }: DemandInput): boolean {
   const recent = samplesIn(samples, LONG_WINDOW_MS, nowMs);
   return recent.length === LONG_WINDOW_MS / SAMPLE_INTERVAL_MS && recent.every(({ missing }) => missing === undefined);
@@ -57,7 +58,9 @@ export function samplesIn(samples: readonly LoadSample[], windowMs: number, nowM
   return samples.filter(({ atMs }) => nowMs - atMs < windowMs).slice(-windowMs / SAMPLE_INTERVAL_MS);
 }
 
-/** Describes the figures, such as "287 requests a second in the last 10 s; the target is 50 for each task". */
+/**
+ * Describes the load and its target, such as "287 requests a second in the last 10 s; the target is 50 for each task".
+ */
 export function describeDemand({ signal, load, target, windowMs }: Demand): string {
   const amount = signal === "requests" ? `${Number(load.toFixed(1))} requests a second` : `${load.toFixed(2)} cores`;
   const comparison =
@@ -80,8 +83,8 @@ function signalDemands(input: DemandInput, windowMs: number): readonly Demand[] 
 }
 
 /**
- * Doubles the count if the tasks are at their limit, which hides how much more they need. All tasks must have been
- * measured, or the old tasks would cause a second doubling while the new ones start.
+ * Doubles the count if the tasks are at their CPU limit, because the measured load then does not show how much CPU they
+ * need. All tasks must have been measured, or the old tasks would cause a second doubling while the new ones start.
  */
 function saturationDemand(input: DemandInput): readonly Demand[] {
   const { count, cpuLimit, samples, nowMs } = input;

@@ -1,5 +1,5 @@
-// Measures the total load of a service between two readings of the nodes' counters. What could not be measured is left
-// out and named, so a sample is never higher than the true load. Pure.
+// Measures the total load of a service between two readings of the nodes' counters. A task or node that could not be
+// measured is left out, and the sample records the reason. So a sample is never higher than the true load. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import { isHealthy, taskName } from "../facts/tasks.ts";
@@ -14,7 +14,10 @@ export const SAMPLE_INTERVAL_MS = 5_000;
 /** A task's CPU time is left out for this long after it became ready, because programs work hardest at their start. */
 const WARM_UP_MS = 10_000;
 
-/** The reason for a missing figure that is no fault of the measurement. A task that fails is a problem of its own. */
+/**
+ * The reason for a missing measurement if tasks are not ready or are still warming up. Autoscaling does not report this
+ * reason as a problem, because failing tasks are reported separately.
+ */
 export const TASKS_STARTING = "its tasks are starting";
 
 export type LoadSample = {
@@ -41,7 +44,10 @@ export type LoadInput = {
   readonly nowMs: number;
 };
 
-/** Returns the nodes that know the load. Requests are counted where they enter the cluster, which can be any node. */
+/**
+ * Returns the nodes whose counters are needed to measure the service's load. Requests are counted where they enter the
+ * cluster, which can be any node.
+ */
 export function nodesToRead(world: World, autoscale: AutoscaleSpec, tasks: readonly Task[]): readonly Node[] {
   const nodes = [...world.state.node.values()].filter(({ id }) => !isLost(world, id));
   if (autoscale.requestsPerSecond !== undefined) return nodes;
@@ -80,7 +86,8 @@ function cpuOfTasks({ world, tasks, readyTimes, nodeSamples, nowMs }: LoadInput)
     const sample = task.nodeId === undefined ? undefined : nodeSamples.get(task.nodeId);
     if (sample !== undefined && "reason" in sample) return `${sample.node.name} sends no figures: ${sample.reason}`;
     const readyForMs = nowMs - (readyTimes.get(attemptKey(world, task)) ?? nowMs);
-    // The sample covers the whole interval before now. Half an interval is tolerance for late timers.
+    // A sample covers the last SAMPLE_INTERVAL_MS, so the warm-up must have ended one interval ago. Only half an
+    // interval is required here, as tolerance for late timers.
     if (sample === undefined || readyForMs < WARM_UP_MS + SAMPLE_INTERVAL_MS / 2) return TASKS_STARTING;
     const [before, after] = [sample.before.tasks[task.id], sample.after.tasks[task.id]];
     const isSameContainer = after !== undefined && before?.containerId === after.containerId;

@@ -1,5 +1,6 @@
-// Tracks what keeps an autoscaled service from having the right number of tasks, and decides when that has lasted long
-// enough to be a problem. Pure.
+// Tracks the obstacle that keeps an autoscaled service from having the right number of tasks: its `max` ("maximum"),
+// full nodes ("room"), or missing measurements ("figures"). Decides when an obstacle has lasted long enough to be
+// reported as a problem. Pure.
 
 import type { ScalingObstacle } from "../model/scale.ts";
 import type { AutoscaleSpec } from "../model/service-spec.ts";
@@ -8,7 +9,10 @@ import { describeDemand } from "./demand.ts";
 import { TASKS_STARTING } from "./load.ts";
 
 const REPORT_AFTER_MS = 600_000;
-/** An obstacle has ended when it was not seen for this long, so that a load near the limit gives one problem. */
+/**
+ * An obstacle has ended when it was not seen for this long, so that a load that fluctuates around the limit is reported
+ * as one problem and not as many.
+ */
 const ENDED_AFTER_MS = 60_000;
 
 /** The times are of the coordinator's boot clock. */
@@ -23,7 +27,7 @@ export function obstacleOf({ max }: AutoscaleSpec, decision: ScalingDecision): S
   return missing === undefined || missing === TASKS_STARTING ? undefined : { cause: "figures", reason: missing };
 }
 
-/** Continues an obstacle that an earlier coordinator has reported. */
+/** Resumes tracking an obstacle that is already reported, for example after a restart of the coordinator. */
 export function resumeObstacle(obstacle: ScalingObstacle | undefined, nowMs: number): TrackedObstacle | undefined {
   return obstacle === undefined ? undefined : { obstacle, sinceMs: nowMs - REPORT_AFTER_MS, seenMs: nowMs };
 }

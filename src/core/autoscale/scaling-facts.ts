@@ -1,4 +1,4 @@
-// Collects from the cluster's state what the decision about a service's number of replicas depends on. Pure.
+// Reads the inputs for autoscaling a service from the cluster's state. Pure.
 
 import { isInProgress, phaseOf } from "../facts/rollouts.ts";
 import { hasFailed, hasTerminated, isHealthy, isOnLostNode } from "../facts/tasks.ts";
@@ -21,7 +21,7 @@ export type AutoscaledService = {
   readonly count: number;
 };
 
-/** Returns the services whose count follows their load now. A service that sleeps or is stopped has no load. */
+/** Returns the services that are autoscaled now. Leaves out those that are stopped, or scaled down for being idle. */
 export function autoscaledServices(state: State): readonly AutoscaledService[] {
   return [...state.service.values()].flatMap((service) => {
     const { id, mode, stopped, idleReplicas } = service;
@@ -68,7 +68,10 @@ function startingSlotsOf(world: World, tasks: readonly Task[]): readonly number[
   return tasks.filter((task) => !readySlots.has(task.slot) && isStarting(task)).map(({ slot }) => slot);
 }
 
-/** Places the additional tasks on a private copy of the nodes' usage, as the planner will. */
+/**
+ * Returns how many of `taskCount` additional tasks fit on the nodes. Simulates the planner's placement on a private
+ * copy of the nodes' usage.
+ */
 function roomFor(world: World, { service, version, count }: AutoscaledService, taskCount: number, nowMs: number): Room {
   const usage = new ClusterUsage(world.state, world.routesGeneration > 0);
   const { id: serviceId, forceUpdateCount } = service;

@@ -1,5 +1,5 @@
-// Commits the decisions of autoscaling: a new number of replicas, and the obstacle that has become a problem. Neither
-// makes a new version. Pure.
+// Commits the decisions of autoscaling: a new number of replicas, and the obstacle (a lasting reason why the service
+// cannot get the tasks that it needs). Neither change creates a new version of the service. Pure.
 
 import { type ScalingStep, SHRINK_WINDOW_MS } from "../autoscale/decide.ts";
 import { describeDemand } from "../autoscale/demand.ts";
@@ -17,7 +17,10 @@ export type ScalingChange = {
   readonly obstacle: ScalingObstacle | undefined;
 };
 
-/** Whether the change is worth a commit. An obstacle keeps the figures from when it was first reported. */
+/**
+ * Whether the change is worth a commit. Only a different cause counts as a change of the obstacle, so new numbers in
+ * the obstacle's text cause no commit.
+ */
 export function changesService({ service, step, obstacle }: ScalingChange): boolean {
   return step !== undefined || obstacle?.cause !== service.scalingObstacle?.cause;
 }

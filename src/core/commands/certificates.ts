@@ -17,13 +17,16 @@ import { type ServiceRef, serviceEvent } from "./services.ts";
 
 const CERTIFICATE_NAME_PATTERN = /^[a-z0-9][a-z0-9._-]{0,62}$/;
 
-export type SealedCertificate = Pick<Certificate, "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "encryptedPem">;
+export type ValidatedCertificate = Pick<
+  Certificate,
+  "hosts" | "issuer" | "notBeforeMs" | "notAfterMs" | "encryptedPem"
+>;
 
 /**
  * Stores or replaces a certificate that the user supplies (source "own"). If `name` is a host name, the certificate
  * replaces that host's automatic certificate.
  */
-export function putCertificate(name: string, certificate: SealedCertificate): Command<Certificate> {
+export function putCertificate(name: string, certificate: ValidatedCertificate): Command<Certificate> {
   return (state) => {
     if (!CERTIFICATE_NAME_PATTERN.test(name) && hostNameError(name) !== undefined)
       throw new DavitError("invalid_input", `cannot add certificate: '${name.slice(0, 80)}' is not a valid name`, {

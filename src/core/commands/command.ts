@@ -34,7 +34,7 @@ export type CommandContext = {
    * version's digest.
    */
   readonly digests?: DigestSource;
-  /** Set for the dry run of a deployment, before which no folder is uploaded. */
+  /** Set for the dry run of a deployment. The client uploads no folders for a dry run, so they may be missing. */
   readonly isDryRun?: boolean;
   /** Set if a confined token has sent the request. */
   readonly isConfined?: boolean;

@@ -187,7 +187,7 @@ export class CoordinatorMachine implements NetworkMachine {
       decrypt: (encrypted) => encrypted,
       onNodeRemoved: () => {},
       confirmPrimary: () => member?.confirmPrimary(),
-      whenOtherWorkedAlone: member?.whenOtherWorkedAlone(),
+      whenTakeoverLostChanges: member?.whenTakeoverLostChanges(),
       hasStandby: () => this.pair !== undefined && this.file.row !== undefined,
       onFatalError,
     });

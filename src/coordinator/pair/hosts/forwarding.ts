@@ -99,7 +99,7 @@ function openTunnel(dial: MemberDialer, origin: RequestOrigin, onClosed: () => v
   return { tunnel: promise, close: () => close() };
 }
 
-/** On the primary: connects what a standby forwards to the API's listener at `socketPath`. */
+/** Runs on the primary. Passes each connection that the standby forwards to the API's listener at `socketPath`. */
 export function serveForwarded(stream: Duplex, socketPath: string): Tunnel {
   writeJsonLine(stream, { isReady: true });
   const tunnel = new Tunnel(stream, () => connect(socketPath));
@@ -121,7 +121,7 @@ function refuse({ view, clock }: ForwarderInput, socket: Socket, origin: Request
     const problem = current.problem ?? { kind: "forwarding", message: cause ?? "the primary is starting" };
     if (/^GET \/v1\/standby[ ?]/.test(head.toString("latin1", 0, 32)))
       return send(socket, 200, "application/json", { ...current, state: "waiting", problem });
-    // The client may be on another machine, so the texts say which one "this machine" is.
+    // The problem's texts may say "this machine", but the client may be on another one. So name the standby's node.
     const self = current.answeredBy ?? "the standby";
     const hint = problem.command === undefined ? undefined : `on ${self}: ${problem.command}`;
     return respondUnavailable(socket, `no primary coordinator answers. ${self} says: ${problem.message}`, hint);

@@ -81,7 +81,10 @@ export class PairMemberServer {
     });
   }
 
-  /** Frees the API's socket and port, and lets `serve` bind them. The standby's clients then reach that server too. */
+  /**
+   * Frees the API's socket and port, and lets `serve` bind them. Requests that the standby forwards then reach the new
+   * API server too.
+   */
   becomePrimary(serve: () => ApiServer): ApiServer {
     this.#cleanup.stop();
     this.#forwarder?.close();

@@ -1,5 +1,5 @@
 // Connects one coordinator of a primary/standby pair to the other and to the agents, over SSH with the cluster's key.
-// It does not reuse the connections that manage the nodes, because only the primary has such connections.
+// This module does not reuse the connections that manage the nodes, because only the primary has such connections.
 
 import type { Duplex } from "node:stream";
 import { reasonOf } from "../../../core/model/errors.ts";

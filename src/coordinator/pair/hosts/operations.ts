@@ -211,7 +211,7 @@ async function copyOtherBinaries(
 ): Promise<void> {
   const nodeArchitecture = architectureOf(input.world().state.nodeStatus.get(node.id)?.platform.arch ?? "");
   const architecture = nodeArchitecture === "x64" ? "arm64" : "x64";
-  // The primary itself has that binary only if its user has put it there.
+  // The primary has the binary for the other architecture only if a user has put it next to the primary's own binary.
   const binary = await input.binaryFor(architecture).catch(() => undefined);
   const [shell, path] = [input.shellFor(node), `${folder}/davit-linux-${architecture}`];
   if (binary === undefined || (await hasFileWithHash(shell, path, binary.sha256))) return;

@@ -1,6 +1,7 @@
 // Decides what a restore does with the database record that names the primary coordinator and its standby. The record
-// in a backup may be out of date, so it is deleted, and the restored coordinator has no standby. Without a backup, the
-// data of a primary or standby can be used only in a takeover, which forces this machine to become the primary.
+// in a backup may be out of date, so it is deleted, and the restored coordinator has no standby. A restore without a
+// backup uses the existing data directory. If that directory belongs to a primary or a standby, only a takeover is
+// allowed, which forces this machine to become the primary.
 
 import { DavitError } from "../../../core/model/errors.ts";
 import type { PairMemberStore } from "../../../ports/pair.ts";

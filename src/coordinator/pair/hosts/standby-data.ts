@@ -19,7 +19,10 @@ type DataDirAccess = {
   readonly replace: () => Promise<string | undefined>;
 };
 
-/** Returns the folder with the previous data, unless that was an empty cluster. Refuses another cluster's data. */
+/**
+ * Returns the folder to which the previous data was moved, unless that data was an empty cluster. Throws `conflict` if
+ * the directory has another cluster's data.
+ */
 export async function prepareStandbyData(
   dataDir: string,
   { clusterId, secretKey, memberText }: StandbySetup,
@@ -28,7 +31,7 @@ export async function prepareStandbyData(
   const files = { [MEMBER_FILE]: Buffer.from(memberText), "secret.key": Buffer.from(secretKey, "base64") };
   const read = (name: string): Buffer | undefined =>
     existsSync(join(dataDir, name)) ? readFileSync(join(dataDir, name)) : undefined;
-  // A machine that began as the primary wrote this file itself and padded it, so the text is trimmed.
+  // Trim the text, because MEMBER_FILE is padded on a machine that began as the primary and wrote the file itself.
   const isThisMember = read(MEMBER_FILE)?.toString().trim() === memberText;
   if (isThisMember && read("secret.key")?.equals(files["secret.key"]) === true) return undefined;
   const state = await load();

@@ -23,8 +23,8 @@ function explainProblem(
   { state, presence }: World,
   installingOn: Node | undefined,
 ): PairProblem | undefined {
-  const isSilent = problem?.kind === "standby_unreachable" || problem?.kind === "standby_has_no_data";
-  if (installingOn !== undefined && isSilent)
+  const isStandbyMissing = problem?.kind === "standby_unreachable" || problem?.kind === "standby_has_no_data";
+  if (installingOn !== undefined && isStandbyMissing)
     return describeProblem({ kind: "installing" }, { other: installingOn.name, witness: "" });
   if (problem?.kind !== "no_witness") return problem;
   const thirdNodes = [...state.node.values()].filter(

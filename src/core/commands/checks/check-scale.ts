@@ -35,7 +35,10 @@ export function validateScaleToZero({ name, scale, mode, template, reach }: Serv
   return problems.map((problem) => validationError(name, `x-davit.scale: ${problem}`));
 }
 
-/** Docker does not know that a container is frozen, so nothing may need it to run a command there. */
+/**
+ * With `sleep: light`, davit pauses the last task's processes with the cgroup freezer instead of stopping the task.
+ * Docker does not know that the container is frozen, so no setting may need Docker to run a command in it.
+ */
 function lightSleepProblems({ min }: ScaleSpec, { container, health, onLeaseLost }: TaskTemplate): readonly string[] {
   const problems: string[] = [];
   if (min !== 0) problems.push("freezes the last task, so it needs 'min: 0'");

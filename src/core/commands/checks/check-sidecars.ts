@@ -1,4 +1,5 @@
-// Validates sidecars (`network_mode: service:NAME`) and their main services. Pure.
+// Validates sidecars and their main services. A sidecar is a service that shares the network of another service, its
+// main service (`network_mode: service:NAME`). Pure.
 
 import { mainServiceOf, mountSharedWithSidecars } from "../../facts/sidecars.ts";
 import { DavitError } from "../../model/errors.ts";
@@ -77,7 +78,7 @@ function mainServiceProblem(main: ServiceSpec, sidecar: ServiceSpec): string | u
   return undefined;
 }
 
-/** Throws `conflict` for a sidecar, because its main service decides on its replicas. */
+/** Throws `conflict` for a sidecar, because a sidecar always has as many replicas as its main service. */
 export function checkHasOwnReplicas(action: string, { template }: ServiceSpec): void {
   const main = mainServiceOf(template);
   if (main !== undefined)
