@@ -83,8 +83,9 @@ export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: 
 }
 
 /**
- * Returns the sleeping services that a node's report wakes. Any traffic wakes a service that sleeps lightly, because its
- * task may have answered before it was frozen, or on a node whose agent is too old to freeze it.
+ * Returns the sleeping services that a node's report wakes. Any traffic wakes a service that has kept a task, because
+ * that task answers, so no connection waits. In a light sleep, the task may have answered before it was frozen, or on a
+ * node whose agent is too old to freeze it.
  */
 export function servicesToWake(
   state: State,
@@ -93,7 +94,7 @@ export function servicesToWake(
   return [...new Set([...waiting, ...active])].filter((id) => {
     const service = state.service.get(id);
     if (service?.idleReplicas === undefined) return false;
-    return waiting.includes(id) || currentVersion(state, service).spec.scale?.sleep === "light";
+    return waiting.includes(id) || service.idleReplicas > 0;
   });
 }
 

@@ -140,6 +140,20 @@ test("a service that sleeps lightly keeps one task, which the routes freeze, and
   expect(facts()).toEqual([1, undefined]);
 });
 
+test("traffic wakes an idle service that has kept a task, but a late report does not wake one without tasks", () => {
+  const replicasAfterTraffic = (min: number) => {
+    const shop = new Shop();
+    const spec = { ...serviceOf("shop", "web", { replicas: 3 }), scale: { min, idleMs: 10_000, ports: [80] } };
+    shop.run(deployStack(stackOf("shop", [spec])));
+    const { id } = shop.service;
+    shop.run((state) => scaleDownIdle(state, [id]));
+    expect(desiredReplicas(shop.service)).toBe(min);
+    shop.run((state) => wakeServices(state, servicesToWake(state, { waiting: [], active: [id] }), "n1"));
+    return desiredReplicas(shop.service);
+  };
+  expect([replicasAfterTraffic(1), replicasAfterTraffic(0)]).toEqual([3, 0]);
+});
+
 const { resources } = template();
 const LIMITED = { resources: { ...resources, limits: { ...resources.limits, cpus: 0.5 } } };
 
