@@ -86,6 +86,19 @@ describe("a rollout", () => {
     expect(await lastProgress(serving)).toMatchObject({ state: "converged", done: true, ok: true });
   });
 
+  test("a second rollback returns to the last stable version if neither of the two newer versions has worked", async () => {
+    const { client, backend } = await serveAt(web("web:v1"));
+    for (const image of ["web:v2", "web:v3"]) {
+      backend.model.missing.add(image);
+      await deploy(client, stackOf("shop", [web(image)]));
+    }
+    const rollBack = async () => {
+      backend.run(12_000);
+      return (await client("POST /v1/services/{ref}/rollback", { ref: "shop_web", body: {} })).version;
+    };
+    expect([await rollBack(), await rollBack()]).toEqual([2, 1]);
+  });
+
   test("a rollout can be paused, resumed and aborted, and each request appears in the audit log", async () => {
     const serving = await serveAt(web("web:v1"));
     const { client, backend } = serving;

@@ -31,12 +31,16 @@ export function specOf(state: State, service: Service): ServiceSpec {
 
 /**
  * Returns the target of a rollback, which is normally the previous version. If the previous version failed, the target
- * is the last stable version before it, if there is one.
+ * is the last stable version before it, if there is one. The same holds for a second rollback after one that did not
+ * help, which would otherwise alternate between two versions that never worked.
  */
-export function rollbackTarget(state: State, { id, previousVersion = 0 }: Service): ServiceVersion | undefined {
-  const previous = state.serviceVersion.get(versionKey(id, previousVersion));
-  if (previous === undefined || !wasReplacedAfterFailure(previous)) return previous;
-  return versionsOf(state, id).findLast(({ version, stable }) => stable && version < previous.version) ?? previous;
+export function rollbackTarget(state: State, service: Service): ServiceVersion | undefined {
+  const previous = state.serviceVersion.get(versionKey(service.id, service.previousVersion ?? 0));
+  if (previous === undefined) return undefined;
+  const isAlternating = service.isRollback && !previous.stable && !currentVersion(state, service).stable;
+  if (!isAlternating && !wasReplacedAfterFailure(previous)) return previous;
+  const versions = versionsOf(state, service.id);
+  return versions.findLast(({ version, stable }) => stable && version < previous.version) ?? previous;
 }
 
 /**
