@@ -2,8 +2,10 @@
 // stream that CLI commands wait on.
 
 import packageJson from "../../package.json" with { type: "json" };
+import { resolveService } from "../core/commands/resolve.ts";
 import { parseDurationMs } from "../core/model/duration.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { isId } from "../core/model/ids.ts";
 import type { AuditEntry, DavitEvent } from "../core/model/records.ts";
 import type { AuditView, EventView, ProgressView, VersionView } from "../contract/system.ts";
 import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
@@ -106,7 +108,10 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
       return eventStream(deps, actor, (sink) => sendEvents(deps, sink, selection));
     },
     "GET /v1/progress": ({ query, actor }) => {
-      const ids = [...new Set(typeof query.service === "string" ? [query.service] : query.service)];
+      const { state } = deps.backend.world();
+      // An unknown ID is accepted, because clients also follow the removal of a service.
+      const idOf = (ref: string): string => (isId(ref) ? ref : resolveService(state, ref).id);
+      const ids = [...new Set([query.service].flat().map(idOf))];
       return eventStream(deps, actor, (sink) => sendProgress(deps, sink, ids, query.waitMonitor ?? false));
     },
   };

@@ -132,7 +132,7 @@ export type ProgressView = Infer<typeof progressSchema>;
 /** A query parameter can be given once (a string) or several times (an array). */
 const serviceIdsParam = z
   .union([z.string(), z.array(z.string()).max(500)])
-  .openapi({ type: "array", items: { type: "string" }, description: "IDs of services" });
+  .openapi({ type: "array", items: { type: "string" }, description: "IDs or names of services" });
 
 const lastParam = optional(
   z.coerce.number().pipe(z.int().min(1).max(1_000)).openapi({

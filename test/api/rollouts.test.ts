@@ -86,6 +86,13 @@ describe("a rollout", () => {
     expect(await lastProgress(serving)).toMatchObject({ state: "converged", done: true, ok: true });
   });
 
+  test("the progress stream takes a service's name, and refuses a mistyped one instead of reporting it as removed", async () => {
+    const { client } = await serveAt(web("web:v1"));
+    const follow = (ref: string) => Array.fromAsync(client.watchProgress([ref]));
+    expect((await follow("shop_web")).at(-1)).toMatchObject([{ service: "shop_web", state: "converged" }]);
+    expect(await refusal(follow("shop_wet"))).toMatchObject({ code: "not_found" });
+  });
+
   test("a second rollback returns to the last stable version if neither of the two newer versions has worked", async () => {
     const { client, backend } = await serveAt(web("web:v1"));
     for (const image of ["web:v2", "web:v3"]) {
