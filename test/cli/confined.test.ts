@@ -120,3 +120,16 @@ test("`token create` warns about an unconfined deployer and about missing grants
   expect((await admin("grant rm shop bind=/srv")).stdout).toBe("shop has no grants\n");
   expect((await admin("grant add shop")).stderr).toContain("at least one grant");
 });
+
+test("one service can be deployed alone if the backup of its volume has a secret that only another service uses", async () => {
+  const { admin, cwd } = await setUp();
+  const file = {
+    name: "shop",
+    services: { web: { image: "web:v1", secrets: ["key"] }, db: { image: "web:v1", volumes: ["data:/data"] } },
+    volumes: { data: { "x-davit": { backup: { repository: "n1:/backups", password: "shop_key" } } } },
+    secrets: { key: { file: "key.txt" } },
+  };
+  writeFileSync(join(cwd, "compose.yaml"), JSON.stringify(file));
+  expect(await admin("deploy --detach")).toMatchObject({ code: 0 });
+  expect(await admin("deploy db --detach")).toMatchObject({ code: 0 });
+});

@@ -43,7 +43,8 @@ export function deployOneService(
     checkIdentity(state, request.spec, existing);
     checkStoredFolders(state, { name: stack, services: [request.spec] });
     for (const volume of request.volumes ?? []) checkVolume(state, request.spec, volume);
-    const [spec = withImage] = resolveSecrets(state, stack, [resolveConfigs(state, withImage, existing, context)], []);
+    const services = [resolveConfigs(state, withImage, existing, context)];
+    const [spec = withImage] = resolveSecrets(state, { name: stack, services, volumes: [] }, []);
     const others = [...state.service.values()].filter((one) => one !== existing).map((one) => specOf(state, one));
     const siblings = others.filter((other) => other.stack === spec.stack);
     const asStack = describeAsStack(state, stack, spec, newVolumes);

@@ -4,12 +4,13 @@
 import { closestMatch } from "../../model/closest-match.ts";
 import type { Secret, SecretValue } from "../../model/secret.ts";
 import { secretUses } from "../../model/secret.ts";
-import type { Labels, ServiceSpec } from "../../model/service-spec.ts";
+import type { Labels, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { matchesStack } from "../../model/stack-name.ts";
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 import { itemsMissingAfterRestore } from "../restore.ts";
 import { hasBackupsEncryptedWith, ownerOfSecret } from "../secret-users.ts";
+import { usedSecretNames } from "../stacks/select-services.ts";
 
 const SECRET_NAME_PATTERN = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/;
 const VARIABLE_NAME_PATTERN = /^[^=\p{Cc}]+$/u;
@@ -54,8 +55,7 @@ export function validateSecretUse({ name, template }: ServiceSpec): readonly Val
 /** Returns all errors in a stack's secrets, both those sent with it and those that its services refer to. */
 export function validateStackSecrets(
   state: State,
-  stack: string,
-  services: readonly ServiceSpec[],
+  { name: stack, services, volumes }: Omit<StackSpec, "networks">,
   incomingSecrets: readonly IncomingSecret[],
 ): readonly ValidationError[] {
   const errors: ValidationError[] = [];
@@ -63,12 +63,13 @@ export function validateStackSecrets(
   const usedNames = new Set(
     services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
   );
+  const neededNames = usedSecretNames({ services, volumes });
   const incomingNames = new Set<string>();
   for (const { name, value } of incomingSecrets) {
     const where = `secrets.${name}`;
     errors.push(...validateSecretName(name), ...validateSecretChange(state, storedSecrets.get(name), stack, value));
     if (incomingNames.has(name)) errors.push(validationError(where, "is listed twice"));
-    else if (!usedNames.has(name)) errors.push(validationError(where, "is used by no service of the stack"));
+    else if (!neededNames.has(name)) errors.push(validationError(where, "is used by no service of the stack"));
     incomingNames.add(name);
   }
   for (const name of [...usedNames].sort()) {

@@ -208,7 +208,7 @@ function resolveStack(
   const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
   context.authorizeStack?.({ ...spec, services }, secrets);
   if (context.isDryRun !== true) checkStoredFolders(state, spec);
-  return { ...spec, services: resolveSecrets(state, spec.name, services, secrets) };
+  return { ...spec, services: resolveSecrets(state, { ...spec, services }, secrets) };
 }
 
 /** Assigns ports and stores the configs. `allServices` are the stack's services after the deployment. */

@@ -27,7 +27,7 @@ export function selectServices(stack: StackSpec, fullServiceNames: readonly stri
 }
 
 /** Returns the names of the secrets that the stack's services and volume backups use. */
-export function usedSecretNames({ services, volumes }: StackSpec): ReadonlySet<string> {
+export function usedSecretNames({ services, volumes }: Pick<StackSpec, "services" | "volumes">): ReadonlySet<string> {
   return new Set([
     ...services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
     ...volumes.flatMap(({ backup }) =>

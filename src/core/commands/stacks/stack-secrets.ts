@@ -5,7 +5,7 @@ import type { DeployStepView } from "../../../contract/stacks.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { Volume } from "../../model/records.ts";
 import { type Secret, type SecretValue, secretUses } from "../../model/secret.ts";
-import type { ContainerSpec, ServiceSpec } from "../../model/service-spec.ts";
+import type { ContainerSpec, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { type IncomingSecret, validateStackSecrets, validateSecretVariables } from "../checks/check-secrets.ts";
 import type { CommandContext } from "../command.ts";
@@ -17,13 +17,13 @@ import { hasBackupsEncryptedWith, servicesUsingSecret, volumesUsingSecret } from
 /** Writes the IDs of the current secret values into the services. Throws if a secret is missing or used incorrectly. */
 export function resolveSecrets(
   state: State,
-  stack: string,
-  services: readonly ServiceSpec[],
+  spec: Omit<StackSpec, "networks">,
   incomingSecrets: readonly IncomingSecret[],
 ): readonly ServiceSpec[] {
+  const { name: stack, services } = spec;
   if (incomingSecrets.length === 0 && services.every(({ template }) => secretUses(template.container).length === 0))
     return services;
-  throwIfInvalid(`deploy ${stack}`, validateStackSecrets(state, stack, services, incomingSecrets));
+  throwIfInvalid(`deploy ${stack}`, validateStackSecrets(state, spec, incomingSecrets));
   const valueOf = secretValueLookup(state, incomingSecrets);
   throwIfInvalid(
     `deploy ${stack}`,
