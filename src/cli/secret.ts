@@ -10,7 +10,7 @@ import { variadicRefArgument, singleRefArgument, completeSecretNames } from "./r
 import { renderTable } from "./render/table.ts";
 import { WAIT_FLAGS, type WaitFlags, waitUnlessDetached } from "./wait.ts";
 
-type CreateFlags = WaitFlags & { readonly replace: boolean };
+type CreateFlags = WaitFlags & { readonly replace: boolean; readonly stack?: string };
 
 /**
  * davit secret create NAME [FILE]. The value cannot be an argument, because all users of the machine can read process
@@ -33,12 +33,22 @@ const secretCreate = buildCommand<CreateFlags, [string, string?], CliContext>({
     flags: {
       ...WAIT_FLAGS,
       replace: { kind: "boolean", brief: "change the value of an existing secret", default: false },
+      stack: {
+        kind: "parsed",
+        parse: String,
+        placeholder: "STACK",
+        optional: true,
+        brief: "make it a secret of this stack, as a token for one stack must",
+      },
     },
   },
-  async func({ replace, ...flags }, name, file) {
+  async func({ replace, stack, ...flags }, name, file) {
     const data = Buffer.from(await readValue(this, name, file)).toString("base64");
     const client = await this.client();
-    const secret = await client("PUT /v1/secrets/{name}", { name, body: { data, replace } });
+    const secret =
+      stack === undefined
+        ? await client("PUT /v1/secrets/{name}", { name, body: { data, replace } })
+        : await client("POST /v1/stacks/{name}/secrets", { name: stack, body: { name, data, replace } });
     const usingServices = (await client("GET /v1/services")).filter((service) =>
       secret.services.includes(service.name),
     );

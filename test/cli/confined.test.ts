@@ -133,3 +133,11 @@ test("one service can be deployed alone if the backup of its volume has a secret
   expect(await admin("deploy --detach")).toMatchObject({ code: 0 });
   expect(await admin("deploy db --detach")).toMatchObject({ code: 0 });
 });
+
+test("a confined token creates a secret of its own stack with --stack, and of no other stack", async () => {
+  const { ci } = await (await setUp()).confinedTo("shop");
+  expect((await ci("secret create shop_token key.txt")).stderr).toContain("davit secret create --stack");
+  expect(await ci("secret create --stack shop shop_token key.txt")).toMatchObject({ code: 0 });
+  expect((await ci("secret ls")).stdout).toMatch(/shop_token +shop/);
+  expect((await ci("secret create --stack blog blog_token key.txt")).stderr).toContain("but this is blog");
+});

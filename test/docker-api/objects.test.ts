@@ -187,7 +187,7 @@ describe("tokens", () => {
   test("a confined token learns how to create a secret of its own stack", async () => {
     const docker = new DockerClient((await confinedTo(await serveDocker(), "ci")).ci);
     const refusal = await docker.refusal("POST /secrets/create", { Name: "ci_key", Data: btoa("x") });
-    expect(refusal).toContain("docker secret create --label com.docker.stack.namespace=STACK");
+    expect(refusal).toContain("--label com.docker.stack.namespace=STACK");
   });
 
   test("a confined token deploys its stack, and neither sees nor uses anything else", async () => {

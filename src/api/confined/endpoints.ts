@@ -8,7 +8,7 @@ import type { Api } from "../../contract/api.ts";
 const ALLOWED = Symbol("allowed");
 const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
 const REFUSED_SHARED_SECRET =
-  "this command is for secrets that stacks share. To set one of the stack's own, declare it in the Compose file and deploy, or run: davit docker secret create --label com.docker.stack.namespace=STACK NAME FILE";
+  "this command is for secrets that stacks share. To set one of the stack's own, declare it in the Compose file and deploy, or run: davit secret create --stack STACK STACK_NAME FILE";
 export const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
 
 /** Either ALLOWED, or the end of the sentence that refuses the request. */
