@@ -255,7 +255,11 @@ const backupRule = fields<BackupSpec>({
 export function declaredNameRule(kind: NamedKind, name: string, scope: StackScope): readonly RequiredGrant[] {
   if (scope.owns(kind, name)) return [];
   const remedy = `give the ${kind} another name`;
-  if (scope.isTaken(kind, name)) return [{ what: "has a name that is taken outside the stack", remedy }];
+  if (scope.isTaken(kind, name)) {
+    const canBeShared = kind !== "service" && isGranted(scope.grants, grantOf(kind, name));
+    const what = "has a name that is taken outside the stack";
+    return [{ what, remedy: canBeShared ? `write 'external: true' to use that ${kind}, or ${remedy}` : remedy }];
+  }
   const what = name.startsWith(`${scope.stack}_`)
     ? "has a name that is reserved outside the stack"
     : `has a name that does not start with ${scope.stack}_`;

@@ -35,6 +35,14 @@ describe("what errors and warnings tell a confined token", () => {
     }
   });
 
+  test("a stack that has the grant for another stack's volume, but declares it as its own, is told to write external", async () => {
+    const serving = await setUp();
+    const spec = stack({ volumes: ["d:/d"] }, { volumes: { d: { name: "shop_data" } } });
+    expect(await forbidden(deploy(serving.ci, spec))).not.toContain("external");
+    await grant(serving, "ci", "volume=shop_data");
+    expect(await forbidden(deploy(serving.ci, spec))).toContain("write 'external: true' to use that volume");
+  });
+
   test("a confined token's own input appears unmasked in deploy plans and events, even if it matches a name in another stack", async () => {
     const { ci } = await setUp();
     await deploy(ci, stack());
