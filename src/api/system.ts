@@ -108,13 +108,15 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
       return eventStream(deps, actor, (sink) => sendEvents(deps, sink, selection));
     },
     "GET /v1/progress": ({ query, actor }) => {
-      const { state } = deps.backend.world();
-      // An unknown ID is accepted, because clients also follow the removal of a service.
-      const idOf = (ref: string): string => (isId(ref) ? ref : resolveService(state, ref).id);
-      const ids = [...new Set([query.service].flat().map(idOf))];
+      const ids = serviceIdsOf(deps, [query.service].flat());
       return eventStream(deps, actor, (sink) => sendProgress(deps, sink, ids, query.waitMonitor ?? false));
     },
   };
+}
+
+/** Throws `not_found` for an unknown name. An unknown ID is accepted, because clients also follow removed services. */
+function serviceIdsOf({ backend }: ApiDependencies, refs: readonly string[]): readonly string[] {
+  return [...new Set(refs.map((ref) => (isId(ref) ? ref : resolveService(backend.world().state, ref).id)))];
 }
 
 type StartQuery = { readonly since?: number; readonly last?: number };
