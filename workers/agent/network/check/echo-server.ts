@@ -3,6 +3,7 @@
 // peers and limits concurrent streams.
 
 import type { Socket } from "bun";
+import { listenOnUdp } from "../udp-server.ts";
 
 /** UDP and TCP port on each node's mesh address. */
 export const ECHO_PORT = 7_374;
@@ -26,14 +27,8 @@ export class EchoServer {
     this.#peers = peers;
     if (this.#address === address) return;
     this.close();
-    const udp = await Bun.udpSocket({
-      hostname: address,
-      port: ECHO_PORT,
-      socket: {
-        data: (socket, bytes, port, from) => {
-          if (this.#peers.has(from)) socket.send(bytes, port, from);
-        },
-      },
+    const udp = await listenOnUdp(address, ECHO_PORT, (bytes, from, reply) => {
+      if (this.#peers.has(from)) reply(bytes);
     });
     const tcp = this.#listenForStreams(address);
     this.#address = address;

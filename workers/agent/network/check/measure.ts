@@ -8,6 +8,7 @@ import { readFileSync } from "node:fs";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
 import { parseWireguard } from "../mesh/read-state.ts";
 import type { RunHostCommand } from "../run-command.ts";
+import { trySend } from "../udp-server.ts";
 import { ECHO_PORT } from "./echo-server.ts";
 
 const SMALL_PACKET_BYTES = 64;
@@ -103,14 +104,6 @@ async function measureRoundTrips(
     return { roundTripsMs };
   } finally {
     socket.close();
-  }
-}
-
-function trySend(send: () => unknown): void {
-  try {
-    send();
-  } catch {
-    // A failed send counts as a lost packet.
   }
 }
 

@@ -2,6 +2,7 @@
 // cluster's zone or forwards it to the host's resolvers.
 
 import type { Clock } from "../../../../src/ports/clock.ts";
+import { listenOnUdp } from "../udp-server.ts";
 import type { Forwarder } from "./forwarder.ts";
 import { withLengthPrefix, TcpMessageReader } from "./forwarder.ts";
 import { serverFailureFor, type Responder } from "./respond.ts";
@@ -35,17 +36,7 @@ export async function listen(
   clock: Clock,
 ): Promise<NameServer> {
   const handler = new QueryHandler(getState, forwarder, clock);
-  const udp = await Bun.udpSocket({
-    hostname: address,
-    port,
-    socket: {
-      data(socket, bytes, fromPort, from) {
-        handler.handle(bytes, from, "udp", (answer) => {
-          if (!socket.closed) socket.send(answer, fromPort, from);
-        });
-      },
-    },
-  });
+  const udp = await listenOnUdp(address, port, (bytes, from, reply) => handler.handle(bytes, from, "udp", reply));
   try {
     const tcp = listenOnTcp(address, port, handler);
     return {
