@@ -4,7 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import type { StackGrantsView } from "../contract/grants.ts";
 import { DavitError } from "../core/model/errors.ts";
-import { GRANT_KINDS, opensNode, renderGrants } from "../core/model/grants.ts";
+import { GRANT_KINDS, mayControlNode, renderGrants } from "../core/model/grants.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "./context.ts";
 import { variadicRefArgument, completeStackNames } from "./refs.ts";
 import { renderTable } from "./render/table.ts";
@@ -23,7 +23,7 @@ const grantAdd = buildCommand<Record<never, never>, string[], CliContext>({
   parameters: { positional: ARGUMENTS, flags: {} },
   async func(_flags, name = "", ...grants) {
     await changeGrants(this, name, { add: requireGrants(grants) });
-    const dangerous = grants.filter(opensNode);
+    const dangerous = grants.filter(mayControlNode);
     if (dangerous.length > 0)
       printInfo(this, `warning: with ${dangerous.join(", ")}, a container of ${name} may be able to control its node`);
   },

@@ -5,7 +5,7 @@ import { buildCommand } from "@stricli/core";
 import { NoAnswerError } from "../../client/response-errors.ts";
 import type { StandbyView } from "../../contract/standby.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { isUnavoidable } from "../../core/pair/status.ts";
+import { lacksNodesForWitness } from "../../core/pair/status.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printJson, printResult } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import { completeNodeNames, singleRefArgument } from "../refs.ts";
@@ -95,7 +95,7 @@ async function showWhenSettled(
   // A node that is gone cannot become the witness (the third node, which breaks ties), so waiting for it does not help.
   const nodeCount = nodes?.filter(({ presence }) => presence === "ready" || presence === "silent").length ?? Infinity;
   const isSettled = (view: StandbyView): boolean =>
-    hasExpectedRoles(view) && (view.state === "protected" || isUnavoidable(view.problem, nodeCount));
+    hasExpectedRoles(view) && (view.state === "protected" || lacksNodesForWitness(view.problem, nodeCount));
   const view = await waitForPair(context, operation, () => client("GET /v1/standby"), isSettled);
   if (view === undefined) return;
   printResult(context, renderStandby(view));

@@ -11,7 +11,7 @@ import type { HeartbeatReply, PairReplyBody, PairHeartbeat } from "../../core/pa
 import {
   recordForSolePrimary,
   hasVoteOnPrimary,
-  hasWorkedAloneUnseen,
+  wasSolePrimaryBeforeTakeover,
   isPaired,
   isSameData,
   PAIR_HEARTBEAT_MS,
@@ -245,7 +245,7 @@ export class Primary {
     if (reason !== undefined) this.#events.onStepDown(reason);
     else if (reply.epochs !== undefined) await this.#events.saveOtherMemberEpochs(reply.epochs);
     if (this.#isStopped) return false;
-    if (hasWorkedAloneUnseen(reply.head, this.#context.localData.head)) this.#events.onTakeoverLostChanges();
+    if (wasSolePrimaryBeforeTakeover(reply.head, this.#context.localData.head)) this.#events.onTakeoverLostChanges();
     this.lastHeartbeatReply = reply;
     this.#hasReceivedReply = true;
     return true;

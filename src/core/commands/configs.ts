@@ -20,7 +20,10 @@ import { findByNameOrId } from "./resolve.ts";
 import { updateServices } from "./update-services.ts";
 import { specOf } from "./versions.ts";
 
-/** The limits for each stack, and for the shared configs. Every change of a config rewrites the cluster's record. */
+/**
+ * The maximum number of configs of each stack, and of shared configs. The number is limited because every change of a
+ * config rewrites the cluster's record, which lists them all.
+ */
 const MAX_CONFIGS = 500;
 const MAX_LABEL_CHARS = 4_096;
 
@@ -40,7 +43,7 @@ export function putConfig(input: ConfigInput): Command<NamedConfig> {
     checkRecordVersion(`config ${name}`, existing, ifMatch);
     if (existing?.file === file && deepEqual(existing.labels, labels)) return unchanged(existing);
     const others = namedConfigsOf(state).filter((config) => config !== existing);
-    checkRoom(state, input, others);
+    checkConfigLimits(state, input, others);
     const config: NamedConfig = {
       id: existing?.id ?? context.newId<"config">(),
       index: (existing?.index ?? 0) + 1,
@@ -97,7 +100,8 @@ function checkInput(state: State, input: ConfigInput, id: string, context: Comma
     !VOLUME_NAME.test(name) && "a name has 1–255 characters of [a-zA-Z0-9_.-], and starts with a letter or digit",
     contents !== undefined && `its data ${contents}`,
     JSON.stringify(labels ?? {}).length > MAX_LABEL_CHARS && `its labels have more than ${MAX_LABEL_CHARS} characters`,
-    // Otherwise a confined token could take the names that other stacks need.
+    // Without this check, a confined token (one that is restricted to certain stacks) could take the names that other
+    // stacks need.
     context.isConfined === true &&
       (stack === undefined || !new StackScope(state, stack).owns("config", name)) &&
       `a confined token needs a name like ${stack}_NAME that is not taken or reserved outside the stack`,
@@ -108,7 +112,7 @@ function checkInput(state: State, input: ConfigInput, id: string, context: Comma
   ]);
 }
 
-function checkRoom(state: State, { name, stack, data }: ConfigInput, others: readonly NamedConfig[]): void {
+function checkConfigLimits(state: State, { name, stack, data }: ConfigInput, others: readonly NamedConfig[]): void {
   const ofStack = others.filter((config) => config.stack === stack);
   const chars = ofStack.reduce((sum, { file }) => sum + (state.configFile.get(file)?.data.length ?? 0), data.length);
   if (ofStack.length < MAX_CONFIGS && (chars * 3) / 4 <= MAX_STACK_CONFIG_BYTES) return;

@@ -26,8 +26,8 @@ import type { DeployContext } from "./stacks/deployment.ts";
 import { resolveSecrets } from "./stacks/stack-secrets.ts";
 import { specOf } from "./versions.ts";
 
-/** The checks need the name of a stack, also for a service without one. It appears in their messages. */
-const NO_STACK = "service";
+/** The stack name that validation uses for a service without a stack. This name appears in error messages. */
+const PLACEHOLDER_STACK_NAME = "service";
 
 /** Creates the service, or replaces the specification of `target`. Throws like `deployStack`. */
 export function deployOneService(
@@ -36,7 +36,7 @@ export function deployOneService(
 ): Command<DeployResult> {
   return (state, context) => {
     const existing = target && findServiceForUpdate(state, "update", target);
-    const stack = request.spec.stack ?? NO_STACK;
+    const stack = request.spec.stack ?? PLACEHOLDER_STACK_NAME;
     const newVolumes = (request.volumes ?? []).filter(({ name }) => findVolume(state, name) === undefined);
     const withImage = withStoredImage(state, `deploy ${request.spec.name}`, request.spec);
     context.authorizeStack?.({ name: stack, services: [withImage], volumes: newVolumes, networks: [] }, []);
@@ -113,8 +113,9 @@ function checkVolume(state: State, service: ServiceSpec, volume: VolumeSpec): vo
 }
 
 /**
- * Replaces the IDs of named configs by those of their contents. Other contents must be mounted already, so that nobody
- * can read the config of another stack by naming its hash.
+ * In the service's mounts, replaces the ID of each named config with the ID (the hash) of that config's contents. A
+ * mount may give such a hash directly only if the service already mounts those contents. So nobody can read the config
+ * of another stack by naming its hash.
  */
 function resolveConfigs(
   state: State,

@@ -1,7 +1,8 @@
 // Implements scale to zero. Finds idle services, scales them down, and decides when to check again. Scales a service up
 // again ("wakes" it) when a connection arrives. The state may change before a command runs, so each command checks its
 // services again and skips those that no longer qualify. While a service is scaled down, its `idleReplicas` field holds
-// the reduced number of replicas. Pure.
+// the reduced number of replicas. A service that is scaled down is said to sleep. With `sleep: light`, the service
+// keeps one task, whose container is frozen (paused) instead of removed. Pure.
 
 import { isLost } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
@@ -42,7 +43,7 @@ export function scaleDownIdle(state: State, ids: readonly ServiceId[]): CommandO
     const { scale, autoscale } = currentVersion(state, service).spec;
     const min = scale?.min ?? 0;
     const { scalingObstacle: _obstacle, ...rest } = service;
-    // An autoscaled service wakes with its lowest count.
+    // An autoscaled service is reset to its minimum number of replicas, so that it later wakes with that number.
     const mode: ServiceMode =
       autoscale === undefined ? service.mode : { kind: "replicated", replicas: clampToBounds(autoscale, 0) };
     if (autoscale !== undefined && min > 0) {
@@ -83,7 +84,8 @@ export function wakeServices(state: State, ids: readonly ServiceId[], nodeName: 
 }
 
 /**
- * Returns the sleeping services that a node's report wakes. Any traffic wakes a service that has kept a task, because
+ * Returns the sleeping services that a node's report wakes. `waiting` lists the services for which a connection is
+ * waiting, and `active` those that have received traffic. Any traffic wakes a service that has kept a task, because
  * that task answers, so no connection waits. In a light sleep, the task may have answered before it was frozen, or on a
  * node whose agent is too old to freeze it.
  */

@@ -172,7 +172,10 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   return spec;
 }
 
-/** Throws `invalid_input` unless each large folder was uploaded for this stack. So no stack can mount another's. */
+/**
+ * Throws `invalid_input` unless each large folder was uploaded for this stack. So no stack can mount a folder of
+ * another stack.
+ */
 export function checkStoredFolders(state: State, { name, services }: Pick<StackSpec, "name" | "services">): void {
   const isUploaded = (reference: string): boolean =>
     state.image.get(`${name}/${reference}`)?.platform === FOLDER_PLATFORM;

@@ -50,9 +50,13 @@ export function withinLimits<Result>(command: Command<Result>, pattern?: string)
   };
 }
 
-/** Refuses a specification that exceeds a limit by itself. This check only counts, so it runs before all others. */
+/**
+ * Refuses a specification that exceeds a limit by itself. This check only counts tasks and ports, so it is cheap and
+ * runs before all other checks.
+ */
 export function checkRequestedSize(state: State, { name, services }: StackSpec): void {
-  // A higher limit would not allow more replicas than MAX_REPLICAS, so that mistake gets its own error later.
+  // Skip services with more than MAX_REPLICAS. Raising the stack's limit would not help them, and a later check reports
+  // them with a more fitting error.
   const taskCounts = services.map((spec) => taskCountOf(spec, state)).filter((count) => count <= MAX_REPLICAS);
   checkGrowth(state, name, {
     tasks: taskCounts.reduce((sum, count) => sum + count, 0),
@@ -89,7 +93,10 @@ function describeScope(scope: string | undefined): string {
   return scope.endsWith("*") ? `the stacks ${scope} together` : `stack ${scope}`;
 }
 
-/** Configs and the values of secrets are written only together with a record that names their stack. */
+/**
+ * Returns the stacks whose size the change may increase. Changes to the contents of configs and the values of secrets
+ * are ignored, because they are always written together with a record that names their stack.
+ */
 function stacksThatMayGrow(change: Change): readonly (string | undefined)[] {
   if (change.op !== "put") return [];
   const { kind, record } = change;
@@ -100,7 +107,10 @@ function stacksThatMayGrow(change: Change): readonly (string | undefined)[] {
   return hasStack ? [record.stack] : [];
 }
 
-/** Copies only the measured records, because a large cluster has many more tasks. */
+/**
+ * Returns the state after the changes. Copies only the kinds of records that are measured, because copying all tasks of
+ * a large cluster would be slow.
+ */
 function measuredStateAfter(state: State, changes: readonly Change[]): MeasuredState {
   const copies = Object.fromEntries(MEASURED_KINDS.map((kind) => [kind, new Map<string, unknown>(state[kind])]));
   const next = { ...emptyState(), ...copies };

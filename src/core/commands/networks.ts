@@ -11,7 +11,10 @@ import type { Command } from "./command.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { specOf } from "./versions.ts";
 
-/** An external network has no owner, because stacks only refer to it. Creating it gives it one. */
+/**
+ * Creates a network. If a record with this name exists but is marked as external, stacks have only referred to that
+ * network. The record is then replaced, and the network belongs to the stack in the request, if there is one.
+ */
 export function createNetwork(request: NetworkRequest): Command<Network> {
   return (state, context) => {
     const { name, stack, internal = false, labels = {} } = request;

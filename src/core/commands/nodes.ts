@@ -51,7 +51,9 @@ export function updateNode(input: {
     const nextDeadlineMs = patch.availability === undefined ? drainUntilMs : patchedDeadlineMs;
     const generic = patchedGenericResources(node, patch);
     const isStillDead = confirmedDeadAtMs !== undefined && patch.availability !== "active";
-    // The mark must come in the same commit, or the planner would stop the tasks that need a manager.
+    // If the only manager is demoted and runs the coordinator, it becomes the default manager (see
+    // `chooseDefaultManager`). That must happen in this commit, or the planner would stop the tasks that need a
+    // manager.
     const staysManager = patch.role === "worker" && node.id === input.coordinatorNodeId && isOnlyManager(state, node);
     const next: Unindexed<"node"> = {
       ...withRole(rest, patch.role),
@@ -87,8 +89,10 @@ function withRole<Fields extends Pick<Node, "isManager" | "defaultManager">>(nod
 }
 
 /**
- * While no node is promoted, lets `node.role == manager` mean the coordinator's host. The choice is final once a service
- * asks for a manager: such a service often has data on that node, so it must not move after a takeover.
+ * Chooses the default manager: the node that meets the constraint `node.role == manager` while no node is promoted to
+ * manager. It is the node on the coordinator's host. The choice is final once a service asks for a manager. Such a
+ * service often has data on that node, so the service must not move when a standby coordinator on another host takes
+ * over.
  */
 export function chooseDefaultManager(state: State, coordinatorNodeId: string | undefined): CommandOutcome<void> {
   const nodes = [...state.node.values()];

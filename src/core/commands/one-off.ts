@@ -19,7 +19,7 @@ import { prepareOneOff } from "./stacks/deploy-stack.ts";
 import { currentVersion, versionRecord } from "./versions.ts";
 import { programOf } from "../model/program-name.ts";
 
-/** Leaves room for the suffix in a service name of 63 characters. */
+/** A service name has at most 63 characters. This length leaves room for the suffix "-run-<end of the ID>". */
 const MAX_BASE_NAME_CHARS = 52;
 const ID_SUFFIX_CHARS = 6;
 
@@ -121,7 +121,8 @@ function copyService(
 }
 
 /**
- * Leaves out everything that makes a service reachable, keeps it running, or ties it to the tasks of other services.
+ * Builds the one-off service's specification from that of its source. Leaves out the settings that make a service
+ * reachable, keep it running, or place it relative to the tasks of other services.
  */
 function oneOffSpec(
   name: string,

@@ -34,12 +34,15 @@ export function withMissingItemsResolved<Result>(
   return { ...outcome, changes: [...outcome.changes, { op: "put", kind: "cluster", record: { ...cluster, restore } }] };
 }
 
-/** Records that the coordinator on `nodeName` had been working alone. `davit takeover` replaced that coordinator. */
+/**
+ * Records that `davit takeover` replaced the coordinator on `nodeName` while that coordinator was running without its
+ * standby. The changes that it accepted in that time are lost, and users get a warning.
+ */
 export function recordReplacedCoordinator(state: State, nodeName: string): CommandOutcome<undefined> {
   const cluster = clusterOf(state);
   const changeSet = new ChangeSet();
   if (cluster.restore?.replacedCoordinator === nodeName) return changeSet.finish(undefined);
-  // The user may have dismissed the takeover's warnings before the other machine returned.
+  // The user may have dismissed the takeover's warnings before the replaced coordinator's machine came back.
   const earlier = cluster.restore ?? { isTakeover: true, missing: [], uncheckedServices: [], uncheckedNodes: [] };
   const restore = { ...earlier, replacedCoordinator: nodeName };
   changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, restore } });

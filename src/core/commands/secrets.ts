@@ -80,7 +80,8 @@ function updateUsersOfSecret(
   context: CommandContext,
   changeSet: ChangeSet,
 ): void {
-  // After a restore of the coordinator, a service may already have this value, and newer values of other secrets.
+  // After the coordinator was restored from a backup, a service may use newer secret values than the stored ones. Such
+  // a service must keep its values of the other secrets, and needs no update if it already has this new value.
   const isOutdated = (name: string): boolean =>
     name !== newSecret.name &&
     itemsMissingAfterRestore(state).some((item) => item.kind === "secret" && item.name === name);

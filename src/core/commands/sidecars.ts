@@ -1,5 +1,6 @@
-// Gives each sidecar (`network_mode: service:NAME`) the number of replicas that its main service has at the moment. So
-// scaling, sleep and `davit stop` need no rule for sidecars. Pure.
+// Gives each sidecar (`network_mode: service:NAME`) the number of replicas that its main service has at the moment. The
+// main service is the service NAME, whose network the sidecar uses. So the code for scaling, scale to zero and
+// `davit stop` needs no special case for sidecars. Pure.
 
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import { desiredReplicas } from "../model/scale.ts";

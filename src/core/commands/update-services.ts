@@ -10,12 +10,16 @@ import { specOf } from "./versions.ts";
 
 type SpecChange = {
   readonly reason: string;
+  /**
+   * True if the next version may belong to the same deployment, as `docker stack deploy` sends secrets and configs
+   * before the services.
+   */
   readonly isPartialDeployment: boolean;
   /** Returns the new specification of a service. */
   readonly changeSpec: (spec: ServiceSpec) => ServiceSpec;
 };
 
-/** Creates the versions, and restarts the services that depend on these with `restart: true`. */
+/** Creates a new version of each service, and restarts the services that depend on one of them with `restart: true`. */
 export function updateServices(
   state: State,
   changeSet: ChangeSet,

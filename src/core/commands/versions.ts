@@ -44,8 +44,10 @@ export function rollbackTarget(state: State, service: Service): ServiceVersion |
 }
 
 /**
- * Returns the version that a rollback of the next version returns to. That is the current one, unless it is a part of a
- * deployment and has not been rolled out: an old image with a new config may never have worked.
+ * Returns the rollback target for the version that is about to be created. Normally the target is the current version.
+ * But `docker stack deploy` sends configs and secrets before the services, which creates an intermediate version
+ * (`isPartialDeployment`). If that version has not been rolled out, it is skipped, because the old image with the new
+ * config may never have worked.
  */
 export function versionBeforeDeployment(state: State, service: Service): number {
   const { id, version, previousVersion = version, isPartialDeployment } = service;

@@ -7,7 +7,7 @@
 import type { Command, CommandContext } from "../commands/command.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { opensNode, renderGrants } from "../model/grants.ts";
+import { mayControlNode, renderGrants } from "../model/grants.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
@@ -252,7 +252,7 @@ function throwIfAny({ token }: Confinement, state: State, scope: StackScope, vio
 
 function refusalHint(state: State, scope: StackScope, violations: readonly Violation[]): string {
   // A token cannot replace a version that may control its node, so deploying without the setting is not enough.
-  const deployed = new Set(grantsFor(stackViolations(state, scope)).filter(opensNode));
+  const deployed = new Set(grantsFor(stackViolations(state, scope)).filter(mayControlNode));
   const needsRemoval = ({ grant = "", isInEarlierVersion }: Violation): boolean =>
     isInEarlierVersion === true || deployed.has(grant);
   const general = violations.some(needsRemoval)

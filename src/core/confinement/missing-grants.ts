@@ -6,7 +6,7 @@ import type { SecretSettings } from "../commands/command.ts";
 import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
 import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups.ts";
 import { hasTerminated } from "../facts/tasks.ts";
-import { grantOf, isGranted, opensNode } from "../model/grants.ts";
+import { grantOf, isGranted, mayControlNode } from "../model/grants.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import { matchesStack } from "../model/stack-name.ts";
@@ -150,7 +150,7 @@ function earlierVersionViolations(
   adjective: "deployed" | "earlier",
 ): readonly Violation[] {
   return versionViolations(scope, version)
-    .filter(({ grant }) => grant !== undefined && opensNode(grant))
+    .filter(({ grant }) => grant !== undefined && mayControlNode(grant))
     .map((one) => ({
       ...one,
       what: `${one.what} in its ${adjective} version ${version.version}`,

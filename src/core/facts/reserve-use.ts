@@ -7,10 +7,13 @@ import type { State } from "../model/world.ts";
 
 /** Enough to remove a stack with thousands of tasks. */
 export const RESERVE_BYTES = 16 * 1024 * 1024;
-/** The part of the reserve that only revocations may use, so that no deployer can use it up. */
+/**
+ * The part of the reserve that only revocations may use, so that tokens can still be revoked after removals have used
+ * up the rest.
+ */
 export const REVOCATION_RESERVE_BYTES = 2 * 1024 * 1024;
 
-/** Only a user's request has an audit entry. */
+/** A request to commit changes. It has `audit` entries only if it comes from a user. */
 type Request = { readonly changes: readonly Change[]; readonly audit?: readonly AuditDraft[] };
 
 /**
@@ -44,7 +47,10 @@ function removes({ op, kind }: Change): boolean {
   return op === "delete" && REMOVABLE_KINDS.has(kind);
 }
 
-/** A removed service's containers stop only after the planner's steps and the agents' reports have been saved. */
+/**
+ * Whether the change is part of a removal. This includes changes to the tasks and versions of a removed service,
+ * because its containers stop only after the planner's steps and the agents' reports have been saved.
+ */
 function continuesRemoval(state: State, change: Change): boolean {
   if (removes(change) || change.kind === "volumeDeletion") return true;
   const id = change.op === "put" ? change.record.id : change.id;

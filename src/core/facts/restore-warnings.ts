@@ -16,7 +16,8 @@ export function restoreTargetWarnings(placements: readonly ServiceExplainView[],
 
 /**
  * Warns if the volume's second copy (on another node) is newer than its backup. Also warns about each other volume of
- * the same services that stays on a different node.
+ * the same services that stays on a different node. In a volume's view, `tiedTo` (or else `nodes`) names the nodes
+ * whose data the volume's services use.
  */
 export function restoreDataWarnings(
   volume: VolumeView,

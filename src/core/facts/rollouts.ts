@@ -107,7 +107,8 @@ type VersionLookup = (version: number) => ServiceVersion | undefined;
  */
 export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
-  // After a rollback, the numbers between the two belong to versions that the user has rejected.
+  // After a rollback, the versions between `fromVersion` and `toVersion` are ones that the user has rejected. So the
+  // search starts at `fromVersion` at most.
   for (let version = Math.min(rollout.fromVersion, rollout.toVersion - 1); version > 0; version--) {
     const candidate = versionOf(version);
     if (candidate?.stable === true && candidate.lacksGrants !== true) return candidate;

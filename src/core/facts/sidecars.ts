@@ -1,5 +1,6 @@
-// Finds sidecars: services with `network_mode: service:NAME`. Each replica of a sidecar runs on the node, and in the
-// network, of the replica of its main service that has the same number. Pure.
+// Finds sidecars: services with `network_mode: service:NAME`. NAME is the sidecar's main service. Each replica of a
+// sidecar belongs to the main service's replica with the same number: it runs on that replica's node, and shares that
+// replica's network. Pure.
 
 import type { Service } from "../model/records.ts";
 import type { ContainerSpec, TaskTemplate } from "../model/service-spec.ts";
@@ -10,10 +11,12 @@ export function mainServiceOf({ container, placement }: TaskTemplate): string | 
   return container.networkMode === "service" ? placement.with : undefined;
 }
 
-/** Docker mounts these files of a main container into its sidecars, and always writable. */
+/** Docker mounts these files of a main container into its sidecars too, where they are always writable. */
 const SHARED_FILES: ReadonlySet<string> = new Set(["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"]);
 
-/** Returns the target of a mount that a sidecar could write to, even if it is read-only. */
+/**
+ * Returns the target of a mount of the main container that a sidecar could write to, even if the mount is read-only.
+ */
 export function mountSharedWithSidecars({ mounts }: ContainerSpec): string | undefined {
   // Docker resolves "." and ".." in a target.
   const normalize = (path: string): string =>

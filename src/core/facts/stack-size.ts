@@ -43,14 +43,16 @@ const knownSizes = new WeakMap<object, number>();
 export function measureStacks(state: MeasuredState, isSelected: StackSelector): StackSize {
   const selected = <Item extends { readonly stack?: string }>(items: ReadonlyMap<string, Item>): readonly Item[] =>
     [...items.values()].filter(({ stack }) => isSelected(stack));
-  // The containers of `davit run` end with their connection, and the number of connections has its own limit.
+  // The temporary jobs of `davit run` (`oneOffSourceId`) do not count. Each ends with its client's connection, and the
+  // number of connections has its own limit.
   const declared = selected(state.service).flatMap(({ id, version, mode, oneOffSourceId }) => {
     const current = state.serviceVersion.get(versionKey(id, version));
     return current === undefined || oneOffSourceId !== undefined
       ? []
       : [{ ...current, tasks: taskCountOf({ ...current.spec, mode }, state) }];
   });
-  // A sidecar gets the replicas of its main service later, when nothing checks the limits.
+  // A sidecar (`network_mode: service:NAME`) counts with the tasks of its main service NAME. The sidecar is scaled to
+  // that number later, and the limits are not checked then.
   const services = declared.map((service) => {
     const main = mainServiceOf(service.spec.template);
     return main === undefined
@@ -59,7 +61,7 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
   });
   // Data that an import or a restore has replaced does not count, so that no limit can prevent a recovery.
   const volumes = selected(state.volume).filter(({ originalName }) => originalName === undefined);
-  const copiesOf = volumeCopies(volumes, services);
+  const volumeCountOf = createVolumeCounter(volumes, services);
   const secrets = selected(state.secret);
   const images = selected(state.image);
   const namedConfigs = namedConfigsOf(state).filter(({ stack }) => isSelected(stack));
@@ -71,11 +73,11 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
     tasks: sum(services, ({ tasks }) => tasks),
     ports: sum(services, ({ spec }) => spec.template.ports.length),
     routes: sum(services, ({ spec }) => sum(spec.ingress ?? [], ({ users = [] }) => 1 + users.length)),
-    volumes: sum(volumes, copiesOf),
+    volumes: sum(volumes, volumeCountOf),
     // Each task is sent to its node with a copy of the template.
     specifications:
       sum(services, ({ spec, tasks }) => sizeOf(spec) + (tasks - 1) * sizeOf(spec.template)) +
-      sum(volumes, (volume) => copiesOf(volume) * sizeOf(volume)) +
+      sum(volumes, (volume) => volumeCountOf(volume) * sizeOf(volume)) +
       sum([...selected(state.network), ...secrets, ...namedConfigs], sizeOf) +
       sizeOfRecords(state.secretValue, ownValues) +
       sizeOfRecords(state.configFile, configIds),
@@ -89,8 +91,8 @@ export function measureStacks(state: MeasuredState, isSelected: StackSelector): 
 }
 
 /**
- * A service without replicas counts as one task, because the planner has work with it too. An autoscaled service counts
- * with its maximum, because nothing checks the limits when it grows.
+ * A service without replicas counts as one task, because it causes work for the planner too. An autoscaled service
+ * counts with its maximum, because nothing checks the limits when it grows.
  */
 export function taskCountOf({ mode, autoscale }: ServiceSpec, { node }: Pick<State, "node">): number {
   switch (mode.kind) {
@@ -108,7 +110,7 @@ export function taskCountOf({ mode, autoscale }: ServiceSpec, { node }: Pick<Sta
  * Returns a function that tells how many volumes a volume record counts as. The template of per-replica volumes counts
  * as itself plus the volumes that the planner has yet to create from it. Any other record counts as one.
  */
-function volumeCopies(
+function createVolumeCounter(
   volumes: readonly Volume[],
   services: readonly (ServiceVersion & { readonly tasks: number })[],
 ): (volume: Volume) => number {

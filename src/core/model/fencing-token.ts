@@ -4,7 +4,7 @@
 
 export const FENCING_TOKEN_VARIABLE = "DAVIT_FENCING_TOKEN";
 
-/** Leaves room for nine million epochs in a signed 64-bit integer. */
+/** The token's last digits hold the revision. With 12, a signed 64-bit integer has room for nine million epochs. */
 const REVISION_DIGITS = 12;
 
 /**

@@ -17,7 +17,7 @@ export type DirectoryOrLink =
   | { readonly kind: "link"; readonly path: string; readonly to: string };
 
 export const FOLDER_ROOT = ".";
-/** The maximum number of files in a folder. A larger one is a stored folder (stored-folder.ts). */
+/** The maximum number of files in this encoding. A larger folder is stored as an image (see stored-folder.ts). */
 export const MAX_FOLDER_FILES = 200;
 export const MAX_FOLDER_BYTES = 1_048_576;
 /** Limit for the total of files, links and directories, including the folder itself. */
@@ -41,7 +41,7 @@ export function decodeFolder(bytes: Uint8Array): readonly FolderEntry[] {
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Like `decodeFolder`, for any way to give a file's contents. */
+/** Like `decodeFolder`, but the caller defines the fields that hold a file's contents. `hasContents` validates them. */
 export function decodeEntries<Contents>(
   bytes: Uint8Array,
   maxEntries: number,

@@ -17,7 +17,7 @@ type GrantRule = {
   /** Whether a granted value includes a needed one. Default: they are equal. */
   readonly includes?: (granted: string, needed: string) => boolean;
   /** Set if a container with this grant may be able to control its node. */
-  readonly opensNode?: true;
+  readonly mayControlNode?: true;
 };
 
 const MAX_GRANT_CHARS = 1_024;
@@ -55,20 +55,20 @@ const GRANT_RULES = {
     example: "bind=/srv/shop or bind=/etc/localtime:ro",
     isValid: isPath,
     includes: (granted, needed) => needed === granted || needed === `${granted}:ro`,
-    opensNode: true,
+    mayControlNode: true,
   },
-  device: { example: "device=/dev/ttyUSB0", isValid: isWord, opensNode: true },
-  capability: { example: "capability=NET_ADMIN", isValid: matching(/^(?!CAP_)[A-Z_]+$/), opensNode: true },
+  device: { example: "device=/dev/ttyUSB0", isValid: isWord, mayControlNode: true },
+  capability: { example: "capability=NET_ADMIN", isValid: matching(/^(?!CAP_)[A-Z_]+$/), mayControlNode: true },
   namespace: {
     example: "namespace=network, or pid, ipc, uts, user or cgroup",
     isValid: matching(/^(network|pid|ipc|uts|user|cgroup)$/),
-    opensNode: true,
+    mayControlNode: true,
   },
-  "security-opt": { example: "security-opt=apparmor=unconfined", isValid: isWord, opensNode: true },
-  runtime: { example: "runtime=nvidia", isValid: isWord, opensNode: true },
-  "log-driver": { example: "log-driver=journald", isValid: isWord, opensNode: true },
-  "volume-driver": { example: "volume-driver=local", isValid: isWord, opensNode: true },
-  privileged: { example: "privileged", opensNode: true },
+  "security-opt": { example: "security-opt=apparmor=unconfined", isValid: isWord, mayControlNode: true },
+  runtime: { example: "runtime=nvidia", isValid: isWord, mayControlNode: true },
+  "log-driver": { example: "log-driver=journald", isValid: isWord, mayControlNode: true },
+  "volume-driver": { example: "volume-driver=local", isValid: isWord, mayControlNode: true },
+  privileged: { example: "privileged", mayControlNode: true },
 } as const satisfies Readonly<Record<string, GrantRule>>;
 
 export type GrantKind = keyof typeof GRANT_RULES;
@@ -115,8 +115,8 @@ export function isGranted(grants: readonly string[], needed: string): boolean {
 }
 
 /** Whether a container with this grant may be able to control its node. */
-export function opensNode(grant: string): boolean {
-  return splitGrant(grant).rule?.opensNode === true;
+export function mayControlNode(grant: string): boolean {
+  return splitGrant(grant).rule?.mayControlNode === true;
 }
 
 function splitGrant(text: string): { kind: string; value: string | undefined; rule: GrantRule | undefined } {
@@ -129,7 +129,10 @@ function coversPrefix(granted: string, needed: string): boolean {
   return granted.endsWith("*") && needed.startsWith(granted.slice(0, -1));
 }
 
-/** Docker Hub's names are compared without `docker.io/`. In the name of a stored image, `-` precedes a registry's port. */
+/**
+ * Whether the granted image name covers the needed one. Docker Hub's names are compared without `docker.io/`. Images
+ * that the cluster stores itself have `host-5000/` instead of `host:5000/` in their names, so that form matches too.
+ */
 function coversImage(granted: string, needed: string): boolean {
   const spellings = [granted.replace(/^docker\.io\/(?!\*)/, ""), granted.replace(/:(?=\d+\/)/, "-")];
   return spellings.some((name) => name === needed || coversPrefix(name, needed));

@@ -10,8 +10,7 @@ const MIB = 1024 ** 2;
 const GIB = 1024 ** 3;
 
 type Limit = {
-  /** The default value of the limit. */
-  readonly standard: number;
+  readonly defaultValue: number;
   readonly unit: "count" | "bytes";
   /** Names what is counted. Messages put this text after the amount. */
   readonly noun: string;
@@ -21,35 +20,35 @@ type Limit = {
 
 export const LIMITS: Readonly<Record<LimitName, Limit>> = {
   /** Ten nodes have addresses for about this many containers. */
-  tasks: { standard: 2_500, unit: "count", noun: "tasks", remedy: "use fewer replicas" },
+  tasks: { defaultValue: 2_500, unit: "count", noun: "tasks", remedy: "use fewer replicas" },
   /** Enough for five services that each have the maximum number of ports. */
   ports: {
-    standard: 5_000,
+    defaultValue: 5_000,
     unit: "count",
     noun: "published ports",
     remedy: "use network_mode: host for a service with large port ranges",
   },
   /** Before each reload, the proxy that all stacks share checks every route and computes every user's password hash. */
   routes: {
-    standard: 1_000,
+    defaultValue: 1_000,
     unit: "count",
     noun: "ingress routes and users of routes",
     remedy: "use fewer routes or users",
   },
-  /** As many as one request can declare. */
-  volumes: { standard: 1_000, unit: "count", noun: "volumes", remedy: "remove unused volumes (davit volume ls)" },
-  /** As much as one request can carry. */
+  /** The default is the number of volumes that one request can declare. */
+  volumes: { defaultValue: 1_000, unit: "count", noun: "volumes", remedy: "remove unused volumes (davit volume ls)" },
+  /** The default is the maximum size of one request. */
   specifications: {
-    standard: 16 * MIB,
+    defaultValue: 16 * MIB,
     unit: "bytes",
     noun: "of specifications",
     remedy: "move large values and files into an image or a volume",
   },
-  /** Ten versions of an image of 5 GiB that share no layer. */
-  images: { standard: 50 * GIB, unit: "bytes", noun: "of images", remedy: "remove images (davit image ls)" },
+  /** The default fits ten versions of an image of 5 GiB, even if they share no layer. */
+  images: { defaultValue: 50 * GIB, unit: "bytes", noun: "of images", remedy: "remove images (davit image ls)" },
   /** This limit applies to each token separately. A push needs room for all its new layers at once. */
   uploads: {
-    standard: 20 * GIB,
+    defaultValue: 20 * GIB,
     unit: "bytes",
     noun: "of uploaded layers that belong to no image",
     remedy: "push a smaller image, finish any interrupted pushes, or wait a day until their layers are deleted",
@@ -68,7 +67,7 @@ export function limitOf(settings: readonly LimitSetting[], name: LimitName, stac
     .filter(({ values }) => values[name] !== undefined)
     .filter((setting) => setting.stack === undefined || matchesStack(setting.stack, stack))
     .toSorted((a, b) => rankOf(b) - rankOf(a));
-  return closest?.values[name] ?? LIMITS[name].standard;
+  return closest?.values[name] ?? LIMITS[name].defaultValue;
 }
 
 /**
@@ -76,7 +75,7 @@ export function limitOf(settings: readonly LimitSetting[], name: LimitName, stac
  * limit allows. The result is never lower than the default.
  */
 export function historyLimitOf(settings: readonly LimitSetting[], stack: string | undefined): number {
-  return 12 * Math.max(limitOf(settings, "specifications", stack), LIMITS.specifications.standard);
+  return 12 * Math.max(limitOf(settings, "specifications", stack), LIMITS.specifications.defaultValue);
 }
 
 /** Formats an amount like "2500" or "16.1 MiB". Rounds up, so that an excess never looks equal to its limit. */

@@ -93,7 +93,7 @@ export type Cluster = {
   readonly dashboard?: DashboardSettings;
   /** What an admin allows confined tokens (tokens restricted to some stacks) to use in each stack. Sorted by stack. */
   readonly stackGrants?: readonly StackGrants[];
-  /** Sorted by name. Read it with `namedConfigsOf`. */
+  /** The configs that are stored under a name, sorted by name. Read this list with `namedConfigsOf`. */
   readonly namedConfigs?: readonly NamedConfig[];
 };
 
@@ -158,7 +158,10 @@ export type Service = {
    * change of the service clears it.
    */
   readonly idleReplicas?: number;
-  /** Set once autoscaling has been hindered for ten minutes. A new version clears it. */
+  /**
+   * Why an autoscaled service cannot get the number of tasks that its load needs. Set once that has lasted ten minutes.
+   * A new version clears the field.
+   */
   readonly scalingObstacle?: ScalingObstacle;
   /** Set if the stack is a preview (deployed with --expires): the time at which it is removed. */
   readonly expiresAtMs?: WallMs;
@@ -212,7 +215,7 @@ export type ServiceVersion = {
   readonly lacksGrants?: true;
 };
 
-/** What replaced a version before its rollout had ended. */
+/** The kind of change that replaced a version before its rollout had ended. */
 export type SupersedeCause = "rollback" | "update" | "update_after_failure";
 
 export const VERSION_HISTORY_LIMIT = 10;
@@ -396,8 +399,9 @@ export type Node = {
   /** Set if a user has promoted the node. The role only decides which `node.role` constraints the node meets. */
   readonly isManager?: true;
   /**
-   * Set on at most one node, and only while no node is promoted. That node meets the constraints of both roles. The
-   * mark is `provisional`, and moves with the coordinator, until a service asks for a manager.
+   * Set on at most one node, and only while no node is promoted to manager. That node meets the `node.role` constraints
+   * for both manager and worker. While the value is `provisional`, the field moves to whichever node runs the
+   * coordinator. The value becomes `fixed` once a service asks for a manager.
    */
   readonly defaultManager?: "provisional" | "fixed";
   readonly availability: Availability;

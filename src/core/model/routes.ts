@@ -107,7 +107,10 @@ export type ServiceRoutes = {
    * is never scaled down when idle.
    */
   readonly waking?: readonly number[];
-  /** Set while the service sleeps lightly: nodes freeze its tasks until a connection arrives. Older agents let them run. */
+  /**
+   * Set while a service with `sleep: light` is idle. Nodes then freeze (pause) its tasks until a connection arrives.
+   * Older agents let the tasks run.
+   */
   readonly isFrozen?: true;
   /** Restricts which services may call which ports. If absent, every member of its networks may call every port. */
   readonly policy?: readonly PolicyRule[];
@@ -135,7 +138,10 @@ export type IngressRoutes = {
   /** If true, all routes respond with status 503 and the maintenance page. */
   readonly maintenance: boolean;
   readonly routes: readonly IngressSpec[];
-  /** Set if the service's last task is frozen when it is idle. The proxy must then leave an unused task alone. */
+  /**
+   * Set for a service with `sleep: light`, whose last task is frozen (paused) while the service is idle. The proxy must
+   * then send no health checks to the tasks, and keep no idle connections to them.
+   */
   readonly sleepsLightly?: true;
 };
 

@@ -25,18 +25,24 @@ export function withoutIdleReplicas<Kind extends Pick<Service, "idleReplicas">>(
   return rest;
 }
 
-/** What keeps an autoscaled service from having the number of tasks that its load needs. */
+/**
+ * The reason why an autoscaled service does not have the number of tasks that its load needs. The `cause` is the
+ * configured maximum, full nodes ("room"), or missing measurements ("figures").
+ */
 export type ScalingObstacle = { readonly cause: "maximum" | "room" | "figures"; readonly reason: string };
 
-/** Returns the nearest count that an autoscaled service may have while it is awake. */
+/** Limits a number of replicas to the range that an autoscaled service may have while it is not scaled to zero. */
 export function clampToBounds({ min, max }: AutoscaleSpec, replicas: number): number {
   return Math.min(max, Math.max(1, min, replicas));
 }
 
-/** Returns the mode that a deployment gives a service. `present` is the service's mode, if it exists already. */
-export function deployedMode({ mode, autoscale }: ServiceSpec, present: ServiceMode = mode): ServiceMode {
-  if (autoscale === undefined || mode.kind !== "replicated" || present.kind !== "replicated") return mode;
-  return { kind: "replicated", replicas: clampToBounds(autoscale, present.replicas) };
+/**
+ * Returns the mode that a deployment gives a service. An autoscaled service keeps its current number of replicas,
+ * within the new bounds. `currentMode` is the service's mode before the deployment, if the service exists.
+ */
+export function deployedMode({ mode, autoscale }: ServiceSpec, currentMode: ServiceMode = mode): ServiceMode {
+  if (autoscale === undefined || mode.kind !== "replicated" || currentMode.kind !== "replicated") return mode;
+  return { kind: "replicated", replicas: clampToBounds(autoscale, currentMode.replicas) };
 }
 
 /** Docker's default for `cpu_period`. */

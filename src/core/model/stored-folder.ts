@@ -1,6 +1,7 @@
-// Defines how a folder that is too large for configs is stored: as an image of the cluster's own store. So uploads,
-// limits, cleanup and the standby treat it like a pushed image. The first layer is an index of the entries, and the
-// others hold the contents of files. Nodes unpack it themselves, without the container engine. Pure.
+// Defines how a folder that is too large for configs is stored: as an image of the cluster's own store. So the folder
+// is uploaded, limited, cleaned up and copied to the standby coordinator like a pushed image. The first layer is an
+// index of the entries, and the others hold the contents of files. Nodes unpack the folder themselves, without the
+// container engine. Pure.
 
 import { canonicalJson } from "./canonical.ts";
 import { DavitError } from "./errors.ts";
@@ -17,17 +18,23 @@ export const MAX_STORED_FOLDER_BYTES = 200 * MIB;
 /** The limit for a folder that a Compose file mounts. */
 export const MAX_MOUNTED_FOLDER_BYTES = 100 * MIB;
 export const MAX_STORED_FOLDER_ENTRIES = 20_000;
-/** A node reads the index into memory. This allows 800 bytes for each entry. */
+/** A node reads the index into memory. This limit allows 800 bytes for each entry. */
 export const MAX_INDEX_BYTES = 16 * MIB;
-/** A file of this size has a layer of its own. There are at most 200 of them, so that all layers fit MAX_LAYERS. */
+/**
+ * A file of at least this size gets its own layer. The folder's size limit allows at most 200 such files, so the number
+ * of layers stays within MAX_LAYERS.
+ */
 const OWN_LAYER_BYTES = MIB;
-/** Smaller files share this many layers. The path decides which, so a changed file changes one layer. */
+/**
+ * Smaller files share this many layers. The hash of a file's path selects its layer, so a changed file changes only one
+ * layer.
+ */
 const SHARED_LAYERS = 48;
 const MAX_NAME_CHARS = 100;
 
 /** A file on the user's machine. It is read only when needed, so that a folder is never in memory as a whole. */
 type LocalFile = FileEntry<{ readonly sizeBytes: number; readonly read: () => Uint8Array }>;
-/** `source` is the entry's absolute path, if someone needs it to notice changes. */
+/** `source` is the entry's absolute path. It is optional. `davit function dev` watches that path for changes. */
 export type LocalEntry = (LocalFile | DirectoryOrLink) & { readonly source?: string };
 
 /** `layer` is an index into the image's layers. */

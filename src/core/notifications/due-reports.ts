@@ -16,7 +16,7 @@ const DELAY_MS_BY_KIND: Partial<Record<ClusterProblem["kind"], number>> = {
   job_failed: 0,
   service_rolled_back: 0,
   volume_backup_failed: 0,
-  // These have lasted ten minutes when they appear.
+  // These problems are listed only after their cause has lasted ten minutes, so they need no further delay.
   service_at_maximum: 0,
   service_without_room: 0,
   service_load_unknown: 0,
@@ -30,7 +30,10 @@ const FLAPPING_RESOLVED_DELAY_MS = 10 * MINUTE_MS;
 const MIN_FLAPPING_OCCURRENCES = 3;
 /** A flapping problem that lasts this long without a break is reported as a lasting one. */
 const FLAPPING_BECOMES_LASTING_MS = 5 * MINUTE_MS;
-/** How long a flapping report stays due after an occurrence. This covers the wait for more reports to send with it. */
+/**
+ * How long a flapping report stays due after an occurrence. This is longer than the time for which a due report waits
+ * to share a message with later reports.
+ */
 const FLAPPING_REPORT_WINDOW_MS = 20_000;
 const MAX_REPORTS_PER_HOUR = 3;
 const REMINDER_INTERVAL_MS = 24 * HOUR_MS;

@@ -13,7 +13,7 @@ const MAX_PENDING_MS = 24 * HOUR_MS;
 /** The waits after consecutive failures. The last one repeats. */
 const RETRY_DELAYS_MS = [5_000, 15_000, 30_000, MINUTE_MS, 2 * MINUTE_MS, 5 * MINUTE_MS];
 const MAX_RETRY_AFTER_MS = HOUR_MS;
-/** The wait between two messages to a channel. It fits ntfy.sh, which has the strictest rate limit. */
+/** The wait between two messages to a channel. The value suits ntfy.sh, which has the strictest rate limit. */
 const MESSAGE_INTERVAL_MS = 5_000;
 const PING_INTERVAL_MS = MINUTE_MS;
 /** A channel counts as failing after this many failures in a row. Earlier failures are retried within seconds. */

@@ -19,9 +19,12 @@ export type TrackedProblem = {
   /** The problem as it was last seen. */
   readonly problem: ClusterProblem;
   readonly isPresent: boolean;
-  /** When the problem last appeared or ended, moved forward by the time during which a node caused the problem. */
+  /**
+   * When the problem last appeared or ended. Time during which a node's failure caused the problem is added to this
+   * value, so that it does not count towards the problem's own duration.
+   */
   readonly sinceMs: number;
-  /** Since when a node's failure causes this problem. */
+  /** The time since which a node's failure has been causing this problem. */
   readonly causedSinceMs?: number | undefined;
   /** The wall-clock time at which the problem began, for the text of messages. */
   readonly startedAt: string;

@@ -19,7 +19,7 @@ export type DiskState = "untested" | "ok" | "full" | "failed" | "hung";
 export type PairHeartbeat = {
   readonly type: "heartbeat";
   readonly head: DatabaseHead;
-  /** The primary's boot clock. With it, the standby continues the stored timers after a takeover. */
+  /** A reading of the primary's boot clock. The standby needs it to continue the stored timers after a takeover. */
   readonly clock: { readonly bootId: string; readonly bootMs: number };
   /** Asks the standby to connect to all nodes now, because the primary is looking for a witness. */
   readonly needsWitness: boolean;
@@ -43,7 +43,10 @@ export type PairRequestBody =
   | DataPart
   /** Asks what the standby has on its disk. */
   | { readonly type: "head" }
-  /** The sender has stepped down as primary. `given` lists the sender's stored votes for the standby. */
+  /**
+   * The sender has stepped down as primary. `given` lists the IDs of the tie-breaking votes that the sender stores
+   * itself and has granted to the standby.
+   */
   | { readonly type: "handOver"; readonly given: readonly string[] };
 
 /** `to` is the member that the sender means to reach. */
@@ -57,6 +60,7 @@ export type HeartbeatReply = {
   readonly disk: DiskState;
   /** The newest schema that this member's davit can open. */
   readonly newestSchema: number;
+  /** The nodes that the standby can and cannot reach. */
   readonly reach: NodeReachability;
   /** The epochs (start numbers) of a member that `davit takeover` has replaced. Nodes may have accepted them. */
   readonly epochs?: EpochHistory;

@@ -17,11 +17,14 @@ export type PairRecord = {
   readonly term: number;
   readonly primary: NodeId;
   readonly standby: NodeId;
-  /** With no vote, the primary is alone. With one, the members are paired. With two, the second replaces the first. */
+  /**
+   * With no vote, the primary works without its standby. With one vote, the members are paired. There are two votes
+   * only while the first is being replaced by the second.
+   */
   readonly votes: readonly Vote[];
   /** The witness that the user chose. While it is unreachable, another node acts as the witness. */
   readonly preferredWitness?: NodeId;
-  /** The newest term that began with `davit takeover`. */
+  /** The newest term that a user forced with `davit takeover`. */
   readonly forcedTerm?: number;
 };
 
@@ -36,7 +39,7 @@ export type DatabaseHead = {
   readonly schema: number;
 };
 
-/** The content of MEMBER_FILE, which is not replicated: which of the two members this machine is. */
+/** The content of MEMBER_FILE, which says which of the two members this machine is. The file is not replicated. */
 export type MemberIdentity = { readonly pair: string; readonly node: NodeId };
 export const MEMBER_FILE = "member.json";
 
@@ -57,7 +60,7 @@ export const WRITE_STALL_TIMEOUT_MS = 5_000;
  * that recovers within the rest of the lease causes no takeover.
  */
 export const DISK_STALL_TIMEOUT_MS = 2_500;
-/** A starting primary waits this long for the other member's term. */
+/** A starting primary waits this long for the other member to report its term. */
 export const START_WAIT_MS = 3_000;
 /** A witness that a member has not reached for this long is replaced. */
 export const WITNESS_TIMEOUT_MS = 6_000;
@@ -99,12 +102,12 @@ export function isSameData(a: DatabaseHead, b: DatabaseHead): boolean {
   );
 }
 
-/** Whether both have the same term and primary. Only then does a standby grant the primary's lease. */
+/** Whether both databases have the same term and primary. Only then does a standby grant the primary's lease. */
 export function isSameTerm({ row: a }: DatabaseHead, { row: b }: DatabaseHead): boolean {
   return a !== undefined && a.term === b?.term && a.primary === b.primary;
 }
 
-/** Whether a member with `localData` may store a primary's data, which ends at `sent`. */
+/** Whether a member with `localData` may store a primary's data, whose newest write is `sent`. */
 export function acceptsData(localData: DatabaseHead, sent: DatabaseHead): boolean {
   if ((sent.row?.term ?? 0) > (localData.row?.term ?? 0)) return true;
   return isSameTerm(localData, sent) && sent.position >= localData.position;
@@ -129,6 +132,6 @@ export function isSupersededByTakeover(localData: DatabaseHead, winner: Database
 }
 
 /** Whether the member whose data is `loser` was the primary without a standby until `davit takeover` replaced it. */
-export function hasWorkedAloneUnseen(loser: DatabaseHead, winner: DatabaseHead): boolean {
+export function wasSolePrimaryBeforeTakeover(loser: DatabaseHead, winner: DatabaseHead): boolean {
   return isSupersededByTakeover(loser, winner) && !isPaired(loser.row) && loser.row?.primary === winner.row?.standby;
 }

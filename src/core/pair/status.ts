@@ -124,7 +124,7 @@ const PROBLEMS: Readonly<Record<PairProblemKind, (names: NodeNames) => readonly 
 const MIN_NODES_FOR_WITNESS = 3;
 
 /** Whether the problem is a missing witness in a cluster that is too small to have one. Nothing can be fixed then. */
-export function isUnavoidable(problem: { readonly kind: string } | undefined, nodeCount: number): boolean {
+export function lacksNodesForWitness(problem: { readonly kind: string } | undefined, nodeCount: number): boolean {
   return problem?.kind === "no_witness" && nodeCount < MIN_NODES_FOR_WITNESS;
 }
 

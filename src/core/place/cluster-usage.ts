@@ -321,8 +321,8 @@ export class ClusterUsage {
   }
 
   /**
-   * Returns the nodes that have the data for a task that is not global. Empty if the volume has no data yet. If the
-   * volume's services have data on several nodes, each task returns to the node of its slot's previous task.
+   * Returns the nodes that have the data for a task of a non-global service. Empty if the volume has no data yet. If
+   * the volume's services have data on several nodes, each task returns to the node of its slot's previous task.
    */
   dataNodesFor(
     pin: PinnedVolume,

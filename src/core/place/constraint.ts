@@ -20,7 +20,8 @@ const PREDICATE_CACHE = new WeakMap<Constraint, Predicate>();
 
 /**
  * Whether a node meets a constraint. If the node lacks the attribute, no value matches: `!=` and `notin` are true, and
- * numeric comparisons are false.
+ * numeric comparisons are false. A node with `defaultManager` stands in for a manager while none is promoted, so it
+ * meets constraints for both roles.
  */
 export function meetsConstraint(constraint: Constraint, node: Node, status: NodeStatus | undefined): boolean {
   const predicate = predicateOf(constraint);
@@ -222,7 +223,10 @@ export function constraintProblem(constraint: Constraint): string | undefined {
   }
 }
 
-/** Rejects a mistyped role after `==`. Earlier releases accepted one after the other operators, so these still do. */
+/**
+ * Rejects a mistyped role after `==`. With the other operators, earlier releases accepted a mistyped role, so it is
+ * still accepted there.
+ */
 function roleProblem(constraint: Constraint): string | undefined {
   const { attribute, operator, value } = constraint;
   if (attribute !== "node.role" || operator !== "==" || NODE_ROLES.some(predicateOf(constraint))) return undefined;

@@ -170,7 +170,10 @@ function checkSidecars({ cluster, request }: SchedulingContext, usage: NodeUsage
   return sidecarFailure(cluster, request, usage);
 }
 
-/** A sidecar can run only on the node of its main task, so its volumes and constraints also apply to that task. */
+/**
+ * Returns the reason why a node cannot run the service's sidecars (services that share its network). A sidecar can run
+ * only on the node of its main task, so the sidecar's volumes and constraints also apply to the main task.
+ */
 export function sidecarFailure(
   cluster: ClusterUsage,
   { serviceId, slot }: Pick<PlacementRequest, "serviceId" | "slot">,
@@ -178,13 +181,13 @@ export function sidecarFailure(
 ): FilterFailure | undefined {
   for (const { service, template } of cluster.sidecarsOf(serviceId)) {
     const { constraints, platforms } = template.placement;
-    const distantPin = cluster.pinnedVolumesOf(volumeNames(template, slot)).find((pin) => {
+    const pinOnOtherNodes = cluster.pinnedVolumesOf(volumeNames(template, slot)).find((pin) => {
       const nodeIds = cluster.dataNodesFor(pin, { serviceId: service.id, ...(slot === undefined ? {} : { slot }) });
       return nodeIds.length > 0 && !nodeIds.includes(node.id);
     });
     const unmetConstraint = constraints.find((constraint) => !meetsConstraint(constraint, node, status));
     const need =
-      (distantPin && `volume ${distantPin.volume.name}`) ??
+      (pinOnOtherNodes && `volume ${pinOnOtherNodes.volume.name}`) ??
       (unmetConstraint && renderConstraint(unmetConstraint)) ??
       (supportsAnyPlatform(platforms, status) ? undefined : platforms.join(" or ")) ??
       (findUnsupportedFeature(status?.protocol ?? 1, template) && "a newer agent: run davit upgrade");

@@ -193,7 +193,8 @@ export function colocatedTask(world: World, cluster: ClusterUsage, partner: stri
         !isOnLostNode(world, task),
     )
     .sort((a, b) => a.createdAtMs - b.createdAtMs || (a.id < b.id ? -1 : 1));
-  // A main task that replaces another may need its sidecars to become healthy, so they go to the newer task.
+  // Sidecars (services that share the partner's network) follow the partner's newest task instead of its oldest. A new
+  // task may be unable to become healthy without its sidecars.
   if (cluster.sidecarsOf(id).length > 0)
     candidates.sort(
       (a, b) => Number(a.isPrepareOnly ?? 0) - Number(b.isPrepareOnly ?? 0) || b.createdAtMs - a.createdAtMs,

@@ -202,7 +202,7 @@ export class ClusterView {
     return this.#leasedTasks.find((task) => blocksPlacement(state, usage, task, request) && this.mayStillRun(task));
   }
 
-  /** The fencing token for tasks that this plan places. */
+  /** The fencing token for tasks that this plan places: a rising number with which storage can refuse an older task. */
   get fencingToken(): string {
     return fencingToken(this.#world.epoch, this.nextRoutesGeneration);
   }
@@ -459,7 +459,10 @@ export class ClusterView {
       ?.reason;
   }
 
-  /** Returns the reason why a task must move to a node on which its sidecars can run, if there is such a node. */
+  /**
+   * Returns the reason why a task must move to a node on which its sidecars can run, if there is such a node. Sidecars
+   * are services that share the task's network.
+   */
   sidecarMoveReason(task: EvaluatedTask): string | undefined {
     const { serviceId, specVersion, slot, nodeId } = task.record;
     const { state } = this.#world;
@@ -479,7 +482,10 @@ export class ClusterView {
     return colocatedTask(this.#world, this.usage, partner, slot);
   }
 
-  /** Whether both this task and another one of its slot, on that node, are healthy. One of them is about to stop. */
+  /**
+   * Whether `task` is healthy, and its slot also has a healthy task on the node `nodeId`. One of the two tasks is then
+   * about to be stopped.
+   */
   hasHealthyDuplicateOn(task: Task, nodeId: NodeId): boolean {
     const others = this.usage.tasksInSlot(task.serviceId, task.slot).filter((other) => other.nodeId === nodeId);
     return isHealthy(this.#world, task) && others.some((other) => isHealthy(this.#world, other));

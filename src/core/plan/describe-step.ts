@@ -77,7 +77,7 @@ function describeProgress({ id, progress }: Rollout, state: State): string {
   return `rollout of ${state.service.get(id)?.name ?? id}: ${done} of ${total} slots are done`;
 }
 
-/** For nouns such as "address". */
+/** Formats a count with its noun. Works only for nouns whose plural ends in "es", such as "address". */
 function pluralize(number: number, noun: string): string {
   return number === 1 ? `1 ${noun}` : `${number} ${noun}es`;
 }

@@ -189,7 +189,8 @@ export function reasonToMove(view: ClusterView, task: EvaluatedTask): string | u
   if (lockReason !== undefined) return lockReason;
   const { with: partner } = template.placement;
   const partnerTask = partner === undefined ? undefined : view.colocatedTaskOrReason(partner, record.slot);
-  // After a lost node has returned, a sidecar waits to see which of the two main tasks stays.
+  // A sidecar shares the network of its partner task. After a lost node has returned, the partner's slot can have two
+  // healthy tasks. The sidecar does not move until one of them has been stopped.
   const isSidecar = template.container.networkMode === "service";
   if (
     typeof partnerTask === "object" &&

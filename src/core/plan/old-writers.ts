@@ -15,12 +15,13 @@ export function blocksPlacement(state: State, usage: ClusterUsage, old: Task, re
 }
 
 /**
- * Whether both tasks use a volume whose current data is not on the old task's node. This can happen after a standby
- * copy becomes the current data, a backup is restored, or the data is abandoned.
+ * Whether both tasks use a volume whose current data is not on the old task's node. This can happen after the volume's
+ * second copy (on another node) becomes the current data, a backup is restored, or the data is abandoned.
  */
 function usesStaleVolumeData(usage: ClusterUsage, old: Task, { template, slot, mode }: PlacementRequest): boolean {
   const shared = volumeNames(template, slot).filter((name) => old.volumes.includes(name));
-  // A task of a global service has its own node's data.
+  // A task of a global service uses the data on its own node, so every node with data counts (`nodeIds`). Other
+  // services use only the data on `tiedNodeIds`.
   const isGlobal = old.boundNodeId !== undefined || isGlobalService({ mode });
   return usage
     .pinnedVolumesOf(shared)

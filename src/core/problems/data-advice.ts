@@ -53,7 +53,10 @@ export function firstCopyAdvice(volume: string, node: string): string {
   return `If a part of the first copy has arrived on ${node}, davit then keeps it as ${volume}.replaced-ID-unfinished`;
 }
 
-/** Returns a warning if the backups may be stored on the same node as the volume's unavailable data. */
+/**
+ * Returns a warning if the backups may be stored on the same node as the volume's unavailable data. `tiedTo` names the
+ * nodes whose data the volume's services use.
+ */
 function repositoryCaveat({ backup, nodes, removedNodes = [], tiedTo = nodes }: VolumeView): string {
   const repository = backup?.repository ?? "";
   if (repository.startsWith("/")) return `, if ${repository} is a share that NODE has too`;

@@ -19,7 +19,7 @@ export function applyProblemEvents(before: OpenProblems, events: readonly EventD
 
 export function problemEvents(open: OpenProblems, problems: readonly ClusterProblem[]): readonly EventDraft[] {
   const currentIds = new Set(problems.map(({ id }) => id));
-  // The other problems of a node that is down are unknown, so they have not ended.
+  // While a node is down, davit cannot observe the node's other problems, so they do not count as ended.
   const downNodeIds = problems.flatMap(({ kind, subject }) => (kind === "node_down" ? [subject.id] : []));
   const ended = [...open.values()].filter(
     ({ subject, data }) => !currentIds.has(subject.id) && !downNodeIds.includes(String(data?.["subjectId"])),

@@ -1,5 +1,6 @@
-// Finds the problems that remain after the coordinator was restored from an older state: what is known to be missing,
-// grouped by the command that brings it back, and what davit cannot know. `davit restore` prints the same texts. Pure.
+// Finds the problems that remain after the coordinator was restored from an older state: the items that are known to be
+// missing, grouped by the command that brings them back, and a warning about the changes that davit cannot detect.
+// `davit restore` prints the same texts. Pure.
 
 import type { ClusterProblem } from "../../contract/status.ts";
 import { functionStackName } from "../model/function.ts";

@@ -36,7 +36,7 @@ export type ServiceRecords = {
 
 /**
  * Returns warnings for a service that was rolled back automatically, was reconstructed from the nodes after a restore,
- * is in maintenance mode, or cannot follow its load.
+ * is in maintenance mode, or cannot be scaled to match its load.
  */
 export function serviceWarnings(
   { service, version, failedTaskId, previousImage }: ServiceRecords,

@@ -3,7 +3,7 @@
 
 import type { StandbyView } from "../../contract/standby.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
-import { isUnavoidable } from "../pair/status.ts";
+import { lacksNodesForWitness } from "../pair/status.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 export function standbyProblems(view: StandbyView, hostName: string, nodeCount: number): readonly ClusterProblem[] {
@@ -24,7 +24,7 @@ function reasonAndRemedyOf(
   { problem, standby, unreachedByStandby }: StandbyView,
   nodeCount: number,
 ): Pick<ClusterProblem, "reason" | "remedy"> | undefined {
-  if (problem !== undefined && !isUnavoidable(problem, nodeCount)) {
+  if (problem !== undefined && !lacksNodesForWitness(problem, nodeCount)) {
     return {
       reason: problem.message,
       remedy: "Run davit standby ls. It names the command that helps, if there is one.",

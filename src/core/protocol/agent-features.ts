@@ -38,7 +38,10 @@ export const FIRST_PROTOCOL_WITH_ONE_OFFS = 5;
 /** The first protocol version whose agents install the watchdog, which kills a task when the task's lease expires. */
 const FIRST_PROTOCOL_WITH_WATCHDOG = 6;
 
-/** The first protocol version whose function runtime knows `max_body` and the settings of a Wrangler file. */
+/**
+ * The first protocol version whose function runtime knows `max_body` and the settings of a Wrangler file (the
+ * configuration of Cloudflare Workers).
+ */
 const FIRST_PROTOCOL_WITH_FUNCTION_SETTINGS = 7;
 
 /** The first protocol version whose agents prove that they have accepted another coordinator. */

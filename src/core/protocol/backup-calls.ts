@@ -55,7 +55,9 @@ export type SnapshotResult = {
   /** The number of regular files, and how many of them are unchanged. Agents of davit 0.2.0 do not count them. */
   readonly files?: number;
   readonly unchangedFiles?: number;
-  /** The most recent earlier snapshots, as the node recorded them with the data. Absent if it cannot record them. */
+  /**
+   * The most recent earlier snapshots, as the node recorded them with the data. Absent if the node cannot record them.
+   */
   readonly earlierSnapshots?: readonly string[];
   /** Names the files that are missing from the snapshot, if there are any. */
   readonly readFailure?: string;

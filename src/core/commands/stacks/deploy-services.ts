@@ -42,7 +42,10 @@ export function deployService(deploy: DeployContext, spec: ServiceSpec, stackSer
   }
 }
 
-/** If the main service's number of replicas changes by itself, a deployment leaves that of its sidecar as it is. */
+/**
+ * A sidecar (`network_mode: service:NAME`) has as many replicas as its main service NAME. If the main service scales
+ * automatically, this function keeps the sidecar's current number of replicas instead of the number in `spec`.
+ */
 function withSidecarMode(spec: ServiceSpec, { mode }: Service, stackServices: readonly ServiceSpec[]): ServiceSpec {
   const main = stackServices.find(({ name }) => name === mainServiceOf(spec.template));
   return main?.scale !== undefined && mode.kind === spec.mode.kind ? { ...spec, mode } : spec;
