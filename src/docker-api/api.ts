@@ -28,6 +28,7 @@ const HANDLERS: Handlers = {
 
 /** The largest valid body is a config in base64. */
 const MAX_BODY_BYTES = 2 * 1_048_576;
+/** Only clients of API 1.46 or later get the newer fields of a service, such as `OomScoreAdj` and `Subpath`. */
 const FIRST_MINOR_VERSION_WITH_NEW_FIELDS = 46;
 /** A message lists at most this many problems of a specification. */
 const MAX_DETAILS = 20;
@@ -36,7 +37,7 @@ const CONTAINER_HINT = "use davit ps, davit exec, davit run, davit logs or davit
 const IMAGE_HINT =
   "build with your own Docker. Then push to a registry, or use davit image push or davit deploy --build";
 
-/** What to do instead, by the first part of the path. */
+/** Hints for the routes that davit does not serve, by the first segment of the request's path. */
 const HINTS: ReadonlyMap<string, string> = new Map([
   ["containers", CONTAINER_HINT],
   ["exec", CONTAINER_HINT],
@@ -118,7 +119,7 @@ function decodeRef(encoded: string): string {
 async function readBody({ body }: Request): Promise<unknown> {
   const chunks: Uint8Array[] = [];
   let sizeBytes = 0;
-  // The rest of a large body is read too, because the client takes the answer only after it has sent all.
+  // The rest of a large body is read too, because the client reads the response only after it has sent the whole body.
   for await (const chunk of body ?? []) {
     sizeBytes += chunk.length;
     if (sizeBytes <= MAX_BODY_BYTES) chunks.push(chunk);
@@ -128,8 +129,9 @@ async function readBody({ body }: Request): Promise<unknown> {
 }
 
 /**
- * For 404 the docker CLI prints a text of its own, or starts to pull an image. But `docker inspect NAME` tries each kind
- * of object in turn, and continues only after a 404.
+ * Builds the response for a route that davit does not serve. The status is 400, because after a 404 the docker CLI
+ * hides the message or starts to pull an image. Only lookups of one object get 404: `docker inspect NAME` tries each
+ * kind of object in turn, and continues only after a 404.
  */
 function refusal(method: string, path: string, noun: string): Response {
   const hint = HINTS.get(noun) ?? "davit help docker-cli lists what works";

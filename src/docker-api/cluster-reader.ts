@@ -1,5 +1,6 @@
-// Reads the cluster for all clients of one socket. A waiting docker command asks 13 times a second, so requests share
-// their reads. No answer is stale: a request waits for a read that starts after it has arrived.
+// Reads the cluster's state from the coordinator for all clients of one Docker API socket. A docker command that waits
+// for an update sends 13 requests a second, so concurrent requests share one read. No response is stale, because each
+// request waits for a read that starts after the request has arrived.
 
 import type { DavitClient } from "../client/types.ts";
 import type { ServiceDetailView } from "../contract/services.ts";
@@ -12,9 +13,12 @@ export type Timers = {
   readonly setTimer: (delayMs: number, run: () => void) => () => void;
 };
 
-/** The least time between two reads of a list. It is too short for a person to notice. */
+/** The minimum interval between two reads of a list. The delay is too short for a person to notice. */
 const READ_GAP_MS = 50;
-/** The same for the tasks that waiting commands follow. It sets the pace of their whole loop. */
+/**
+ * The minimum interval between two reads of the tasks for docker commands that show an update's progress. Those
+ * commands poll in a loop, so this delay slows their other requests too.
+ */
 const PROGRESS_GAP_MS = 1_000;
 const MAX_PARALLEL_READS = 8;
 /** The cache is emptied above this number of services, because it does not learn of removed ones. */
@@ -75,7 +79,8 @@ export class ClusterReader {
       }
     };
     await Promise.all(Array.from({ length: MAX_PARALLEL_READS }, readAll));
-    // An object exists before a service uses it, so the later read has all that the specifications name.
+    // A network, secret or config exists before a service uses it. These objects are read after the services, so the
+    // result has every object that the specifications name.
     const references = await this.references();
     for (const { id, index, spec, versions } of details) {
       const specs = { index, spec, versions, references };
@@ -95,6 +100,7 @@ export async function unlessMissing<Value>(request: Promise<Value>): Promise<Val
   }
 }
 
+/** Wraps `read` so that it starts at most once in `gapMs`. Calls that arrive in between share the next read. */
 function sharedRead<Value>({ nowMs, setTimer }: Timers, gapMs: number, read: () => Promise<Value>) {
   let lastStartMs = -Infinity;
   let next: Promise<Value> | undefined;

@@ -1,5 +1,5 @@
-// Defines what both directions of the translation share: units, the labels by which Docker finds a stack's objects, and
-// the objects that services refer to. Pure.
+// Defines what both directions of the translation between Swarm's and davit's specifications share: units, the labels
+// by which Docker finds a stack's objects, and the objects that services refer to. Pure.
 
 import type { ConfigView } from "../contract/configs.ts";
 import type { Labels } from "../core/model/service-spec.ts";
@@ -11,8 +11,8 @@ export const STACK_LABEL = "com.docker.stack.namespace";
 /** `docker stack deploy` compares this label with the file's image. */
 export const IMAGE_LABEL = "com.docker.stack.image";
 /**
- * `--constraint-rm` and Ansible compare constraints as text, but davit stores them parsed. So this label of the service
- * keeps those that were written in another way than davit writes them, one on each line.
+ * `--constraint-rm` and Ansible compare constraints as text, but davit stores them parsed. So this service label keeps
+ * the original text of each constraint that davit would format differently, one on each line.
  */
 export const SPELLING_LABEL = "com.docker.swarm.constraints";
 /** The name and the ID of the network that stands for `network_mode: host`. */
@@ -20,8 +20,9 @@ export const HOST_NETWORK = "host";
 export const SECRETS_FOLDER = "/run/secrets/";
 
 /**
- * The docker CLI asks for the digest of a tag if the user wants its newest image, and appends the answer to the image.
- * It gets this digest, which comes back as the request to pull. The nodes then resolve the tag, as for any deployment.
+ * A placeholder digest that means "pull the newest image". If the user wants the newest image of a tag, the docker CLI
+ * asks for the tag's digest and appends it to the image name. davit answers with this placeholder, and recognizes it in
+ * the specification that the CLI sends next. The nodes then resolve the tag, as for any deployment.
  */
 export const PULL_DIGEST = `sha256:${"0".repeat(64)}`;
 

@@ -1,5 +1,5 @@
-// Handles `docker events`. davit's events about services, nodes, networks, secrets and configs become Swarm's three
-// actions, and keep their own text in the attribute `message`.
+// Handles `docker events`. davit's events about services, nodes, networks, secrets and configs are mapped to Swarm's
+// actions create, update and remove. davit's text for the event is in the attribute `message`.
 
 import type { EventView } from "../contract/system.ts";
 import { NANOSECONDS_PER_MS } from "./conventions.ts";
@@ -52,7 +52,7 @@ export const EVENT_HANDLERS: Handlers = {
   },
 };
 
-/** A longer timer would fire at once. */
+/** The longest delay that `setTimeout` supports. A timer with a longer delay would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 function actionOf({ type, subject }: EventView): string {

@@ -29,7 +29,10 @@ export function parseJson(text: string, path: string): unknown {
   }
 }
 
-/** An item must match one value of each filter that has a rule. Of labels, it must have all. */
+/**
+ * An item must match one value of each filter that has a rule. A label filter is stricter: the item must match all of
+ * its values.
+ */
 export function applyFilters<Item>(items: readonly Item[], filters: Filters, rules: FilterRules<Item>): Item[] {
   return items.filter((item) =>
     [...filters].every(([name, values]) => {

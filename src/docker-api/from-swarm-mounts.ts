@@ -31,7 +31,10 @@ export function fromSwarmMounts(container: SwarmContainerSpec, service: string, 
   return mounts;
 }
 
-/** In a stack, `docker stack deploy` labels the volumes that the file owns. The others are external. */
+/**
+ * Returns the volumes that the container mounts. `docker stack deploy` puts the stack's label on the volumes that the
+ * Compose file declares. So in a stack, a named volume without that label is external.
+ */
 export function volumesOf(container: SwarmContainerSpec, service: string, stack: string | undefined): VolumeSpec[] {
   const volumes = (container.Mounts ?? [])
     .filter(({ Type }) => Type === "volume")

@@ -1,5 +1,5 @@
-// Translates Swarm's specification of a service to davit's. Absent settings get the defaults of a Compose file, and
-// lists get its order, so that both ways of deploying give the same specification. Pure.
+// Translates Swarm's specification of a service to davit's. Absent settings get the same defaults, and lists the same
+// order, as in davit's Compose loader. So `docker stack deploy` and `davit deploy` give the same specification. Pure.
 
 import { DEFAULT_RESTART } from "../compose/spec/deploy.ts";
 import { HEALTHCHECK_DEFAULTS, MIN_HEALTH_DURATION_MS } from "../compose/spec/health.ts";
@@ -109,7 +109,8 @@ function fromContainer(
   const labels = Object.entries(container.Labels ?? {}).filter(
     ([key, value]) => key !== STACK_LABEL || value !== stack,
   );
-  // Other text in braces belongs to the application.
+  // Only Swarm's placeholders, such as {{.Service.Labels}}, are refused if davit cannot fill them in. Other text in
+  // braces belongs to the application.
   const placeholder = [...(container.Env ?? []), container.Hostname ?? ""]
     .flatMap(unknownPlaceholders)
     .find((text) => /\.(Service|Node|Task)\b/.test(text));
@@ -266,7 +267,10 @@ function fromPort(port: Swarm.SwarmPort): PortSpec {
   };
 }
 
-/** The short name needs no alias, because davit's DNS answers for it anyway. */
+/**
+ * Drops the alias that equals the service's short name (`web` for `shop_web`), because davit's DNS resolves that name
+ * anyway.
+ */
 function fromAttachment(
   { Target = "", Aliases = [] }: Swarm.SwarmAttachment,
   shortName: string | undefined,

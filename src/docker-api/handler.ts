@@ -18,7 +18,9 @@ export type DockerRequest = DockerApiOptions & {
   readonly ref: string;
   readonly query: URLSearchParams;
   readonly headers: Headers;
-  /** Whether the client speaks API version 1.46 or later. */
+  /**
+   * Whether the client uses API version 1.46 or later, and so knows a service's newer fields, such as `OomScoreAdj`.
+   */
   readonly knowsNewFields: boolean;
   readonly readBody: () => Promise<unknown>;
 };
@@ -34,7 +36,7 @@ export function empty(status: 200 | 204): Response {
   return new Response(null, { status });
 }
 
-/** Like Docker, takes every value except a few as true. */
+/** Reads a boolean query parameter. As in Docker, every value is true except the listed ones. */
 export function isSet(query: URLSearchParams, name: string): boolean {
   return !["", "0", "no", "false", "none"].includes((query.get(name) ?? "").toLowerCase());
 }
@@ -46,7 +48,7 @@ export function versionOf(query: URLSearchParams): number {
   return Number(version);
 }
 
-/** Finds an object by name, ID or the start of its ID. Scripts know the wording of the error from Swarm. */
+/** Finds an object by name, ID or the start of its ID. The error has Swarm's wording, because scripts match it. */
 export function findObject<Item extends { readonly id: string; readonly name: string }>(
   noun: string,
   items: readonly Item[],

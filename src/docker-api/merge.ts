@@ -1,6 +1,7 @@
 // Applies a Swarm specification to a deployed service, and keeps what Swarm cannot express. It is a three-way merge:
-// the current specification is translated to Swarm's and back, and only the differences between that and the request
-// are applied. So no list of davit's own settings is needed, and later settings are kept too. Pure.
+// the current specification is translated to Swarm's and back, which gives the merge base. Only the differences between
+// the base and the request are applied. So this file needs no list of the settings that only davit has, and also keeps
+// those that future releases add. Pure.
 
 import { deepEqual } from "../core/model/canonical.ts";
 import { isClusterImage, normalizeImageName } from "../core/model/image.ts";
@@ -9,7 +10,7 @@ import type { NetworkAttachment, PortSpec, ServiceSpec } from "../core/model/ser
 import { fromSwarmSpec, withSortedLists } from "./from-swarm.ts";
 import { isRecord } from "./shapes.ts";
 import type { SwarmServiceSpec } from "./swarm-types.ts";
-import { type Reader, toSwarmSpec } from "./to-swarm.ts";
+import { type TranslationContext, toSwarmSpec } from "./to-swarm.ts";
 
 type KeyOf = (item: never) => string;
 
@@ -26,14 +27,21 @@ const KEY_OF_ITEM: ReadonlyMap<string, KeyOf> = new Map<string, KeyOf>([
 /** The optional fields that are absent when they are empty. */
 const OMITTED_IF_EMPTY: ReadonlySet<string> = new Set([".reach", ".template.container.runtime.securityOpt"]);
 
-export function mergeSwarmSpec(current: ServiceSpec, request: SwarmServiceSpec, reader: Reader): ServiceSpec {
-  const base = fromSwarmSpec(toSwarmSpec(current, reader), reader);
-  const next = withImageSpelling(fromSwarmSpec(request, reader), base.template.container.image);
+export function mergeSwarmSpec(
+  current: ServiceSpec,
+  request: SwarmServiceSpec,
+  context: TranslationContext,
+): ServiceSpec {
+  const base = fromSwarmSpec(toSwarmSpec(current, context), context);
+  const next = withImageSpelling(fromSwarmSpec(request, context), base.template.container.image);
   const merged = merge(current, base, next, "") as ServiceSpec;
   return deepEqual(merged.template, current.template) ? merged : withSortedLists(merged);
 }
 
-/** The docker CLI shortens `docker.io/library/nginx` to `nginx` whenever it sends a specification. */
+/**
+ * The docker CLI shortens `docker.io/library/nginx` to `nginx` whenever it sends a specification. If `spec` names the
+ * same image as `image`, this function restores the spelling of `image`, so that the tasks are not replaced.
+ */
 function withImageSpelling(spec: ServiceSpec, image: string): ServiceSpec {
   const { template } = spec;
   const isSame = !isClusterImage(image) && normalizeImageName(image) === normalizeImageName(template.container.image);
@@ -46,7 +54,8 @@ function merge(current: unknown, base: unknown, next: unknown, path: string): un
   if (keyOf !== undefined) return omitIfEmpty(mergeLists([current ?? [], base ?? [], next ?? []], keyOf, path), path);
   const [ours, before, after] = [current, base, next].map((value) => value ?? (OMITTED_IF_EMPTY.has(path) && {}));
   if (!isRecord(ours) || !isRecord(before) || !isRecord(after)) return next;
-  // The fields of another kind of mount or probe do not apply. In a map of labels, `kind` is a key like any other.
+  // If a mount, probe or mode changes its `kind`, its old fields no longer apply, so it is replaced as a whole. The
+  // path is checked because a user's label can be named `kind` too.
   if (/(mounts\[\]|probe|mode)$/.test(path) && ours["kind"] !== after["kind"]) return next;
   const entries = [...new Set([ours, before, after].flatMap((record) => Object.keys(record)))].map((key) => {
     const valueIn = (record: Readonly<Record<string, unknown>>): unknown =>

@@ -30,7 +30,8 @@ export const NODE_HANDLERS: Handlers = {
     const { Labels = {}, Role, Availability } = readNodeSpec(await request.readBody());
     const node = await findNode(request);
     const removed = Object.fromEntries(Object.keys(node.labels).map((key) => [key, null]));
-    // An availability that is sent again must not end a drain's deadline, or activate a node that is confirmed dead.
+    // The docker CLI always sends the whole specification. An unchanged availability is not passed on, because it must
+    // not end a drain's deadline, or activate a node that is confirmed dead.
     const body = defined({
       labels: unlessEmpty({ ...removed, ...Labels }),
       role: Role === (node.role ?? "worker") ? undefined : (Role as NodeView["role"]),

@@ -70,7 +70,7 @@ async function storeSecret(request: DockerRequest, existing: Stored | undefined)
 async function readChange({ query, readBody }: DockerRequest, existing: Stored | undefined) {
   const { Name, Labels, Data: data = existing?.data } = readDataSpec(await readBody());
   const name = Name || existing?.name;
-  // The name becomes a part of a path, in which dots have a meaning.
+  // The name becomes a segment of a URL path, so it cannot be "." or "..".
   if (name === undefined || /^\.+$/.test(name)) throw invalidField("Name", "is missing");
   if (existing !== undefined && name !== existing.name) throw invalidField("Name", "cannot change");
   if (existing !== undefined && versionOf(query) !== existing.index)

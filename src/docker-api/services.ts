@@ -98,14 +98,15 @@ async function updateService(request: DockerRequest): Promise<Response> {
     Response.json({ Warnings: warnings.flatMap((list) => list ?? []) });
   if (rollback === "previous")
     return answer((await client("POST /v1/services/{ref}/rollback", { ref, body: {} }, options)).warnings);
-  const reader = { ...(await cluster.references()), knowsNewFields };
-  const spec = mergeSwarmSpec(current, { ...swarm, Name: swarm.Name || current.name }, reader);
+  const context = { ...(await cluster.references()), knowsNewFields };
+  const spec = mergeSwarmSpec(current, { ...swarm, Name: swarm.Name || current.name }, context);
   const loginWarnings = await checkRegistryLogin(request, spec);
-  // Clients read ForceUpdate as 0, and change it to get new tasks.
+  // davit always reports ForceUpdate as 0. So any other value means that the client asks for new tasks.
   const force = Boolean(swarm.TaskTemplate?.ForceUpdate) || changesCompletions(current, spec);
   const pull = wantsPull(swarm);
   const isScaling = current.mode.kind === "replicated" && (stopped === true || !deepEqual(current.mode, spec.mode));
-  // Scaling must keep the secret values of the current version, which are earlier ones after a rollback.
+  // If only the replica count changes, use the scale route. A full update would switch to the newest values of the
+  // secrets, but after a rollback the service must keep its earlier values.
   if (
     isScaling &&
     spec.mode.kind === "replicated" &&
@@ -137,14 +138,17 @@ function bodyOf(spec: ServiceSpec, swarm: SwarmServiceSpec) {
   return { spec, volumes: volumesOf(swarm.TaskTemplate?.ContainerSpec ?? {}, spec.name, spec.stack) };
 }
 
-/** `--with-registry-auth` sends the user's login. Nodes use the cluster's login instead, so that must exist. */
+/**
+ * `--with-registry-auth` sends the user's login. Nodes use the cluster's login instead, so this function throws if the
+ * cluster has none for the registry.
+ */
 async function checkRegistryLogin({ client, headers }: DockerRequest, spec: ServiceSpec): Promise<readonly string[]> {
   const encoded = headers.get("x-registry-auth");
   const login = encoded ? parseJson(Buffer.from(encoded, "base64url").toString(), "X-Registry-Auth") : undefined;
   if (!isRecord(login) || !["password", "auth", "identitytoken", "registrytoken"].some((key) => Boolean(login[key])))
     return [];
   const registry = registryOf(spec.template.container.image);
-  // A confined token cannot list the logins.
+  // A confined token (one that sees only its own stacks) cannot list the logins.
   const logins = await client("GET /v1/registries").catch((error: unknown) => {
     if (error instanceof DavitError && error.code === "forbidden") return undefined;
     throw error;

@@ -1,6 +1,7 @@
-// Checks a request body against a shape, and names the first field that does not fit. It follows Docker's JSON decoder:
-// the case of field names does not matter, and null is the same as absent. Unknown fields are refused. The command line
-// loads no schema library, because that takes longer than most commands. Pure.
+// Checks a request body against a shape (a function that validates one JSON value), and names the first field that does
+// not fit. It follows Docker's JSON decoder: the case of field names does not matter, and null is the same as absent.
+// Unknown fields are refused. No schema library is used, because this code runs in the CLI, and loading one takes
+// longer than most commands do. Pure.
 
 import { DavitError } from "../core/model/errors.ts";
 
@@ -99,7 +100,10 @@ export function fields(shapes: Readonly<Record<string, Shape>>): Shape {
   };
 }
 
-/** A field that davit cannot honour. Clients send such fields unasked, so zero values and `defaults` pass. */
+/**
+ * The shape of a field that davit does not support. Clients send such fields even if the user did not set them, so zero
+ * values and `defaults` are accepted.
+ */
 export function refused(hint: string, ...defaults: readonly unknown[]): Shape {
   const isZero = (value: unknown): boolean => value === null || value === false || value === "" || value === 0;
   return (value, path) => {

@@ -36,7 +36,8 @@ export const SYSTEM_HANDLERS: Handlers = {
       MemTotal: sum("memoryBytes"),
       SystemTime: new Date(nowMs()).toISOString(),
       Swarm: {
-        // The socket is on no node. `self` means the first manager, as it does for most users of Swarm.
+        // `docker node inspect self` uses this ID. This server runs in davit's CLI and is not a node, so it reports the
+        // first manager: most users of Swarm run docker on a manager.
         NodeID: self?.ID ?? "",
         NodeAddr: self?.Status.Addr ?? "",
         LocalNodeState: "active",

@@ -8,7 +8,10 @@ import { applyFilters, type FilterRules, hasLabel, parseFilters } from "./filter
 import type { DockerRequest, Handlers } from "./handler.ts";
 import { desiredStateOf, toSwarmTaskObject } from "./views.ts";
 
-/** The filter with which a waiting docker command asks for the tasks that have the service's current settings. */
+/**
+ * The filter with which a docker command that waits for an update asks for the tasks that have the service's current
+ * settings.
+ */
 const UP_TO_DATE = "_up-to-date";
 
 const VIEW_FILTERS: FilterRules<TaskView> = {
@@ -45,7 +48,7 @@ export const TASK_HANDLERS: Handlers = {
   },
 };
 
-/** Of a job, keeps only the tasks of the newest run. */
+/** Drops the tasks of each job's earlier runs. Tasks of other services are kept. */
 function ofLastRuns(tasks: readonly TaskView[]): readonly TaskView[] {
   const lastRuns = new Map<string, number>();
   for (const { serviceId, run = 0 } of tasks) lastRuns.set(serviceId, Math.max(run, lastRuns.get(serviceId) ?? 0));

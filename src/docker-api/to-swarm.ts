@@ -1,5 +1,5 @@
 // Translates davit's specification of a service to Swarm's. Settings that Swarm cannot express are left out, and
-// merge.ts keeps them when the specification comes back. Pure.
+// merge.ts keeps them when a client sends the specification back in an update. Pure.
 
 import { deepEqual } from "../core/model/canonical.ts";
 import { isClusterImage, splitDigest, withTag } from "../core/model/image.ts";
@@ -32,22 +32,24 @@ import {
 import type * as Swarm from "./swarm-types.ts";
 
 /**
- * A client drops the fields that it does not know when it sends a specification back. So clients that are older than
- * API version 1.46 do not get the newer fields, and those settings count as not expressible.
+ * The input of a translation besides the service itself: the objects that services refer to, and whether the client
+ * knows the newer API fields. A client drops the fields that it does not know when it sends a specification back. So
+ * clients that are older than API version 1.46 do not get the newer fields, and merge.ts keeps those settings as it
+ * keeps the ones that Swarm lacks.
  */
-export type Reader = References & { readonly knowsNewFields: boolean };
+export type TranslationContext = References & { readonly knowsNewFields: boolean };
 
 const nanoseconds = (durationMs: number): number => Math.round(durationMs * NANOSECONDS_PER_MS);
 const nanoCpus = (cpus: number): number | undefined => Math.round(cpus * NANO_CPUS_PER_CORE) || undefined;
 
-export function toSwarmSpec(spec: ServiceSpec, reader: Reader): Swarm.SwarmServiceSpec {
+export function toSwarmSpec(spec: ServiceSpec, context: TranslationContext): Swarm.SwarmServiceSpec {
   const { name, stack, template } = spec;
   const { [SPELLING_LABEL]: _spellings, ...labels } = spec.labels;
   const imageLabel = stack === undefined ? {} : { [IMAGE_LABEL]: template.container.image };
   return {
     Name: name,
     Labels: withStackLabel({ ...labels, ...imageLabel }, stack),
-    TaskTemplate: toSwarmTask(spec, reader),
+    TaskTemplate: toSwarmTask(spec, context),
     Mode: toMode(spec.mode),
     UpdateConfig: toUpdateConfig(spec.update),
     RollbackConfig: toUpdateConfig(spec.rollback),
@@ -58,7 +60,7 @@ export function toSwarmSpec(spec: ServiceSpec, reader: Reader): Swarm.SwarmServi
   };
 }
 
-export function toSwarmTask(spec: ServiceSpec, reader: Reader): Swarm.SwarmTaskSpec {
+export function toSwarmTask(spec: ServiceSpec, context: TranslationContext): Swarm.SwarmTaskSpec {
   const { container, resources, restart, placement } = spec.template;
   const { limits, reservations } = resources;
   const generic = Object.entries(reservations.generic).map(([Kind, Value]) => ({
@@ -70,7 +72,7 @@ export function toSwarmTask(spec: ServiceSpec, reader: Reader): Swarm.SwarmTaskS
   });
   const { logging } = container;
   return {
-    ContainerSpec: toContainer(spec, reader),
+    ContainerSpec: toContainer(spec, context),
     Resources: {
       Limits: defined({
         NanoCPUs: nanoCpus(limits.cpus),
@@ -96,7 +98,7 @@ export function toSwarmTask(spec: ServiceSpec, reader: Reader): Swarm.SwarmTaskS
       Platforms: unlessEmpty(platforms),
     }),
     ...defined({
-      Networks: unlessEmpty(toAttachments(spec, reader)),
+      Networks: unlessEmpty(toAttachments(spec, context)),
       LogDriver: logging && defined({ Name: logging.driver, Options: unlessEmpty(logging.options) }),
     }),
     ForceUpdate: 0,
@@ -109,11 +111,11 @@ function spellConstraint(constraint: Constraint, { labels }: ServiceSpec): strin
   return spellings.find((text) => deepEqual(parseConstraint(text), { constraint })) ?? renderConstraint(constraint);
 }
 
-function toContainer(spec: ServiceSpec, reader: Reader): Swarm.SwarmContainerSpec {
+function toContainer(spec: ServiceSpec, context: TranslationContext): Swarm.SwarmContainerSpec {
   const { container } = spec.template;
   const { image, runtime, mounts } = container;
-  const secrets = mounts.flatMap((mount) => (mount.kind === "secret" ? toSecret(mount, reader) : []));
-  const configs = mounts.flatMap((mount) => (mount.kind === "config" ? toConfig(mount, spec.name, reader) : []));
+  const secrets = mounts.flatMap((mount) => (mount.kind === "secret" ? toSecret(mount, context) : []));
+  const configs = mounts.flatMap((mount) => (mount.kind === "config" ? toConfig(mount, spec.name, context) : []));
   return defined({
     Image: isClusterImage(image) || splitDigest(image).digest !== undefined ? image : withTag(image),
     Labels: unlessEmpty(withStackLabel(container.labels, spec.stack)),
@@ -124,15 +126,15 @@ function toContainer(spec: ServiceSpec, reader: Reader): Swarm.SwarmContainerSpe
     Dir: container.workingDir,
     User: container.user,
     Groups: container.groups,
-    Privileges: reader.knowsNewFields ? toPrivileges(container) : undefined,
+    Privileges: context.knowsNewFields ? toPrivileges(container) : undefined,
     Init: container.init,
     StopSignal: container.stopSignal,
     TTY: container.tty,
     OpenStdin: container.openStdin,
     ReadOnly: container.readOnly,
-    Mounts: unlessEmpty(mounts.flatMap((mount) => toMount(mount, reader) ?? [])),
+    Mounts: unlessEmpty(mounts.flatMap((mount) => toMount(mount, context) ?? [])),
     StopGracePeriod: nanoseconds(container.stopGraceMs),
-    Healthcheck: toHealthcheck(spec, reader),
+    Healthcheck: toHealthcheck(spec, context),
     Hosts: runtime.extraHosts?.map((host) => host.replace(/^([^:]*):(.*)$/, "$2 $1")),
     DNSConfig: defined({ Nameservers: runtime.dns, Search: runtime.dnsSearch, Options: runtime.dnsOptions }),
     Secrets: unlessEmpty(secrets),
@@ -142,7 +144,7 @@ function toContainer(spec: ServiceSpec, reader: Reader): Swarm.SwarmContainerSpe
     CapabilityAdd: runtime.capAdd,
     CapabilityDrop: runtime.capDrop,
     Ulimits: runtime.ulimits?.map(({ name, soft, hard }) => ({ Name: name, Soft: soft, Hard: hard })),
-    OomScoreAdj: reader.knowsNewFields ? runtime.oomScoreAdj : undefined,
+    OomScoreAdj: context.knowsNewFields ? runtime.oomScoreAdj : undefined,
   });
 }
 
@@ -156,7 +158,7 @@ function toPrivileges({ runtime: { securityOpt = [] } }: ContainerSpec): Swarm.S
   );
 }
 
-function toMount(mount: Mount, { knowsNewFields }: Reader): Swarm.SwarmMount | undefined {
+function toMount(mount: Mount, { knowsNewFields }: TranslationContext): Swarm.SwarmMount | undefined {
   const ifKnown = <Value>(value: Value): Value | undefined => (knowsNewFields ? value : undefined);
   if (mount.kind === "tmpfs") {
     const Options = ifKnown(mount.options?.map((option) => option.split(/=(.*)/, 2)));
@@ -177,7 +179,7 @@ function toFile({ mode, uid = 0, gid = 0 }: SecretMount | ConfigMount, Name: str
   return { Name, UID: String(uid), GID: String(gid), Mode: mode };
 }
 
-function toSecret(mount: SecretMount, { secrets }: Reader): Swarm.SwarmSecretReference {
+function toSecret(mount: SecretMount, { secrets }: TranslationContext): Swarm.SwarmSecretReference {
   const { secret, target } = mount;
   return {
     File: toFile(mount, target.startsWith(SECRETS_FOLDER) ? target.slice(SECRETS_FOLDER.length) : target),
@@ -187,13 +189,16 @@ function toSecret(mount: SecretMount, { secrets }: Reader): Swarm.SwarmSecretRef
 }
 
 /** The config of a Compose file has no ID of its own, so the hash of its contents takes that place. */
-function toConfig(mount: ConfigMount, service: string, { configs }: Reader): Swarm.SwarmConfigReference {
+function toConfig(mount: ConfigMount, service: string, { configs }: TranslationContext): Swarm.SwarmConfigReference {
   const named = configs.find(({ name, services }) => name === mount.name && services.includes(service));
   const file = toFile(mount, mount.target === `/${mount.name}` ? mount.name : mount.target);
   return { File: file, ConfigID: named?.id ?? mount.config, ConfigName: mount.name };
 }
 
-function toHealthcheck({ template, imageCheck = [] }: ServiceSpec, reader: Reader): Swarm.SwarmHealthcheck | undefined {
+function toHealthcheck(
+  { template, imageCheck = [] }: ServiceSpec,
+  context: TranslationContext,
+): Swarm.SwarmHealthcheck | undefined {
   const { health } = template;
   const { probe } = health;
   if (probe.kind === "none") return { Test: ["NONE"] };
@@ -213,16 +218,19 @@ function toHealthcheck({ template, imageCheck = [] }: ServiceSpec, reader: Reade
       Timeout: duration("timeoutMs"),
       Retries: shown.includes("retries") ? health.retries : undefined,
       StartPeriod: duration("startPeriodMs"),
-      StartInterval: reader.knowsNewFields ? duration("startIntervalMs") : undefined,
+      StartInterval: context.knowsNewFields ? duration("startIntervalMs") : undefined,
     }),
   );
 }
 
-function toAttachments({ name, stack, template }: ServiceSpec, reader: Reader): readonly Swarm.SwarmAttachment[] {
+function toAttachments(
+  { name, stack, template }: ServiceSpec,
+  context: TranslationContext,
+): readonly Swarm.SwarmAttachment[] {
   if (template.container.networkMode === "host") return [{ Target: HOST_NETWORK }];
   return template.networks.map(({ network, aliases }) =>
     defined({
-      Target: reader.networks.find((each) => each.name === network)?.id ?? network,
+      Target: context.networks.find((each) => each.name === network)?.id ?? network,
       Aliases: unlessEmpty([...new Set([...aliases, shortNameOf(name, stack) ?? []].flat())]),
     }),
   );
@@ -254,7 +262,9 @@ function toUpdateConfig(policy: UpdatePolicy): Swarm.SwarmUpdateConfig {
   };
 }
 
-/** Swarm has no ranges. A port without a number is one that the cluster chooses. */
+/**
+ * Swarm has no port ranges. A range is shown without `PublishedPort`, which means that the cluster chooses the port.
+ */
 function toPort({ target, published, protocol, mode, names }: PortSpec): Swarm.SwarmPort {
   return defined({
     Name: names?.[0],

@@ -12,8 +12,8 @@ import type { SwarmNode, SwarmPort, SwarmService, SwarmTask } from "./swarm-type
 import { toSwarmSpec, toSwarmTask } from "./to-swarm.ts";
 
 export function toSwarmService(view: ServiceView, specs: ServiceSpecs, knowsNewFields: boolean): SwarmService {
-  const reader = { ...specs.references, knowsNewFields };
-  const Spec = toSwarmSpec(specs.spec, reader);
+  const context = { ...specs.references, knowsNewFields };
+  const Spec = toSwarmSpec(specs.spec, context);
   const previous = specs.versions.find(({ version }) => version === view.previousVersion)?.spec;
   const ports = [
     ...(view.publishedPorts ?? []).map((port) => toPort(port, "ingress")),
@@ -27,15 +27,19 @@ export function toSwarmService(view: ServiceView, specs: ServiceSpecs, knowsNewF
     Spec,
     Endpoint: defined({ Spec: Spec.EndpointSpec, Ports: unlessEmpty(ports) }),
     ...defined({
-      PreviousSpec: previous && toSwarmSpec(previous, reader),
+      PreviousSpec: previous && toSwarmSpec(previous, context),
       UpdateStatus: toUpdateStatus(view),
-      // All runs count as one iteration, because a run gets its number only after the change that causes it.
+      // The docker CLI reads `JobIteration` right after an update, but davit numbers the job's new run only later. So
+      // all runs are reported as iteration 0.
       JobStatus: isJobMode(view.mode) ? { JobIteration: {}, LastExecution: view.updatedAt } : undefined,
     }),
   };
 }
 
-/** The docker CLI stops waiting when it sees an ended update, so one from before the last change is left out. */
+/**
+ * The docker CLI stops waiting when it sees an ended update, so an update that ended before the service's last change
+ * is left out.
+ */
 function toUpdateStatus({ updateStatus: status, updatedAt }: ServiceView): SwarmService["UpdateStatus"] {
   if (status === undefined || status.isOutdated === true) return undefined;
   const hasEnded = status.state === "completed" || status.state === "rollback_completed";
@@ -53,7 +57,10 @@ export function toServiceStatus(view: ServiceView, job: JobView | undefined): Sw
   };
 }
 
-/** For a replicated job, Swarm shows how many tasks may run at once. For a global one, how many are left. */
+/**
+ * For a replicated job, Swarm shows how many tasks may run at once. For a global job, it shows how many tasks have not
+ * completed yet.
+ */
 function desiredTasksOf({ mode, desired }: ServiceView, job: JobView | undefined): number {
   if (mode.kind === "replicated-job") return mode.concurrency || mode.completions;
   const { wanted = 0, completed = 0 } = job?.lastRun ?? {};
@@ -62,7 +69,8 @@ function desiredTasksOf({ mode, desired }: ServiceView, job: JobView | undefined
 
 export function desiredStateOf(task: TaskView): string {
   if (task.run !== undefined && (task.desired === "running" || task.state === "complete")) return "complete";
-  // davit keeps the task of a lost node in case the node returns. Scripts would count it beside its replacement.
+  // davit keeps the task of a lost node in case the node returns. Such a task is reported as "shutdown", or scripts
+  // would count both the task and its replacement.
   const isLost = task.unseenSince !== undefined && task.nodeSilent !== true;
   const isEnding = isLost || task.isDeregistering === true || task.isExhausted === true;
   return isEnding && task.desired === "running" ? "shutdown" : task.desired;

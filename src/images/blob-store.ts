@@ -15,7 +15,10 @@ const PARTIAL_SUFFIX = ".part";
 export const UPLOAD_RETENTION_MS = 24 * 3_600_000;
 /** The reserve: disk space that is kept free for the database, which is on the same disk. */
 const RESERVED_BYTES = 512 * 1024 * 1024;
-/** An upload checks the free space again after this many bytes. So 64 uploads together use at most half the reserve. */
+/**
+ * An upload checks the free space again after this many bytes. Between two checks, even 64 parallel uploads then use at
+ * most half of the reserve.
+ */
 const SPACE_CHECK_BYTES = 4 * 1024 * 1024;
 
 /** `offset` is the number of bytes that are already uploaded. */

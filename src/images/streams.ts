@@ -102,8 +102,11 @@ export async function readAsText(bytes: ByteStream): Promise<string> {
   return Buffer.concat(await Array.fromAsync(bytes)).toString();
 }
 
-/** Runs `action` for the items, `count` at a time. After a failure it starts no more, and rejects when all have ended. */
-export async function forEachAtOnce<Item>(
+/**
+ * Runs `action` for the items, `count` at a time. After a failure, it starts no further action, waits for the running
+ * ones, and rejects with the first error.
+ */
+export async function forEachConcurrently<Item>(
   items: readonly Item[],
   count: number,
   action: (item: Item) => Promise<void>,

@@ -5,7 +5,10 @@ import type { ServiceContext } from "./context.ts";
 import type { Manifest } from "./manifest.ts";
 import { cpuQuantity } from "./quantities.ts";
 
-/** Returns no manifest without a target for CPU, which is the only one that Kubernetes measures by itself. */
+/**
+ * Returns a manifest only if the service scales by CPU usage, because Kubernetes cannot count requests. `addNote` warns
+ * the user about a setting that is not converted exactly.
+ */
 export function autoscalersOf(
   { spec, name, labels, addNote }: ServiceContext,
   workload: Manifest,

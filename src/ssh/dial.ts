@@ -93,7 +93,8 @@ export function execStream(
       channel.on("exit", (code: number | null) => {
         if (code !== 0) channel.emit("error", new Error(`${name} ended with code ${code}: ${stderrTail.trim()}`));
       });
-      // A program that fails at once can end before the promise's callbacks run.
+      // `onOpen` lets the caller attach listeners synchronously, because a program that fails at once can end before
+      // the promise's callbacks run.
       onOpen?.(channel);
       return resolve(channel);
     });

@@ -1,8 +1,8 @@
 // Computes the backoff between attempts to reconnect to a node.
 
 /**
- * The number of attempts with a short delay. They fit into a node's lease (6 s), so that a brief outage does not make
- * the lease expire.
+ * The number of attempts with a short delay. They fit into a node's lease (the 6 s for which a node may be silent), so
+ * that a brief outage does not make the lease expire.
  */
 const QUICK_ATTEMPTS = 8;
 const QUICK_MAX_MS = 1_000;

@@ -5,7 +5,7 @@ import { unknownPlaceholders } from "../core/assignments/templates.ts";
 import { SECURITY_OPTIONS } from "../docker-api/conventions.ts";
 import type { SwarmContainerSpec, SwarmHealthcheck, SwarmPrivileges } from "../docker-api/swarm-types.ts";
 import { userLabels } from "./swarm.ts";
-import { type AddDifference, type Fields, formatDuration, ifSet, reportUnread, withoutEmpty } from "./values.ts";
+import { type AddDifference, type Fields, formatDuration, ifSet, reportUnsupported, withoutEmpty } from "./values.ts";
 
 const DEFAULT_STOP_GRACE_NS = 10e9;
 
@@ -14,18 +14,13 @@ export function containerKeys(
   addDifference: AddDifference,
 ): Fields {
   const { Image = "", Command, Args, Env = [], Labels, Hostname, Dir, User, Groups, Init, TTY, ...others } = spec;
-  const { OpenStdin, ReadOnly, StopSignal, StopGracePeriod, Healthcheck, Hosts = [], DNSConfig, ...limits } = others;
-  const {
-    Privileges,
-    Sysctls,
-    CapabilityAdd,
-    CapabilityDrop,
-    Ulimits = [],
-    OomScoreAdj,
-    Isolation,
-    ...unread
-  } = limits;
-  reportUnread(addDifference, "ContainerSpec", { ...unread, Isolation: Isolation === "default" ? "" : Isolation });
+  const { OpenStdin, ReadOnly, StopSignal, StopGracePeriod, Healthcheck, Hosts = [], DNSConfig, ...rest } = others;
+  const { Privileges, Sysctls, CapabilityAdd, CapabilityDrop, Ulimits = [], OomScoreAdj, ...remaining } = rest;
+  const { Isolation, ...unsupported } = remaining;
+  reportUnsupported(addDifference, "ContainerSpec", {
+    ...unsupported,
+    Isolation: Isolation === "default" ? "" : Isolation,
+  });
   if (!Image.includes("@"))
     addDifference(`the Swarm has no digest for ${Image}. If no registry has this image, send it with davit image push`);
   for (const placeholder of new Set([...Env, Hostname ?? ""].flatMap(unknownPlaceholders)))
@@ -76,8 +71,8 @@ function environmentOf(entries: readonly string[], addDifference: AddDifference)
 }
 
 function healthcheckOf(check: SwarmHealthcheck, addDifference: AddDifference): Fields {
-  const { Test, Interval, Timeout, Retries, StartPeriod, StartInterval, ...unread } = check;
-  reportUnread(addDifference, "Healthcheck", unread);
+  const { Test, Interval, Timeout, Retries, StartPeriod, StartInterval, ...unsupported } = check;
+  reportUnsupported(addDifference, "Healthcheck", unsupported);
   if (Test?.[0] === "NONE") return { disable: true };
   return withoutEmpty({
     test: Test,
@@ -90,8 +85,8 @@ function healthcheckOf(check: SwarmHealthcheck, addDifference: AddDifference): F
 }
 
 function securityOptionsOf(privileges: SwarmPrivileges, addDifference: AddDifference): readonly string[] {
-  const { NoNewPrivileges, Seccomp, AppArmor, SELinuxContext, ...unread } = privileges;
-  reportUnread(addDifference, "Privileges", { ...unread, "Seccomp.Profile": Seccomp?.Profile });
+  const { NoNewPrivileges, Seccomp, AppArmor, SELinuxContext, ...unsupported } = privileges;
+  reportUnsupported(addDifference, "Privileges", { ...unsupported, "Seccomp.Profile": Seccomp?.Profile });
   const { Disable, ...context } = SELinuxContext ?? {};
   return [
     ...(NoNewPrivileges === true ? [SECURITY_OPTIONS.noNewPrivileges] : []),

@@ -10,7 +10,7 @@ export type DataCopy = {
   readonly node: SwarmNode;
   /** The name of the Docker volume, or the path, on that node. */
   readonly source: string;
-  /** Whether a task runs on this copy. Otherwise only an earlier task has used it. */
+  /** Whether a running task uses the data on this node. Otherwise only an earlier task has used it. */
   readonly isInUse: boolean;
 };
 
@@ -33,8 +33,8 @@ export function hostData(swarm: Swarm): readonly HostData[] {
     const tasks = startedTasks(swarm, service);
     return mounts.flatMap((mount) =>
       (tasks.length === 0 ? [undefined] : tasks).flatMap((started) => {
-        const place = placeOf(mount, started?.task.Slot);
-        return place === undefined ? [] : [{ ...place, service, started }];
+        const hostSource = hostSourceOf(mount, started?.task.Slot);
+        return hostSource === undefined ? [] : [{ ...hostSource, service, started }];
       }),
     );
   });
@@ -53,8 +53,11 @@ export function hostData(swarm: Swarm): readonly HostData[] {
   });
 }
 
-/** Returns undefined if the mount has no data on the host, as a volume on a file server. */
-function placeOf(mount: SwarmMount, slot = 1): { readonly name: string; readonly source: string } | undefined {
+/**
+ * Returns the name of the mount's data in davit, and its source on the host. Returns undefined if the mount has no data
+ * on the host, for example a volume on a file server.
+ */
+function hostSourceOf(mount: SwarmMount, slot = 1): { readonly name: string; readonly source: string } | undefined {
   const { Type = "bind", Source = "", VolumeOptions } = mount;
   const pathOf = (path: string) => (SYSTEM_PATH.test(path) ? undefined : { name: path, source: path });
   if (Type === "bind") return pathOf(Source);
@@ -69,9 +72,9 @@ function placeOf(mount: SwarmMount, slot = 1): { readonly name: string; readonly
 
 export type UsedSecret = {
   readonly name: string;
-  /** The file for its value, from the folder of the import. */
+  /** The path of the file for the secret's value, relative to the import's output folder. */
   readonly path: string;
-  /** A running container that has the value, and the file in it. */
+  /** A running container that has the value, and the path of the secret's file in that container. */
   readonly readableIn: { readonly node: SwarmNode; readonly container: string; readonly file: string } | undefined;
 };
 

@@ -20,7 +20,7 @@ import {
   formatDuration,
   formatSize,
   ifSet,
-  reportUnread,
+  reportUnsupported,
   withoutEmpty,
 } from "./values.ts";
 
@@ -71,8 +71,8 @@ function portOf(port: SwarmPort, addDifference: AddDifference): readonly unknown
 }
 
 function placementOf(placement: SwarmPlacement, nodes: readonly SwarmNode[], addDifference: AddDifference): Fields {
-  const { Constraints = [], Preferences = [], MaxReplicas, Platforms = [], ...unread } = placement;
-  reportUnread(addDifference, "Placement", unread);
+  const { Constraints = [], Preferences = [], MaxReplicas, Platforms = [], ...unsupported } = placement;
+  reportUnsupported(addDifference, "Placement", unsupported);
   const constraints = Constraints.map((text) => withNodeName(text, nodes, addDifference));
   for (const constraint of constraints.filter((text) => /^\s*node\.(hostname|ip)\b/.test(text)))
     addDifference(`'${constraint}' names a host of the Swarm. Change it if you move to new hosts`);
@@ -105,14 +105,14 @@ function architectureConstraints(platforms: readonly SwarmPlatform[], nodes: rea
 }
 
 function resourcesOf(resources: NonNullable<SwarmTaskSpec["Resources"]>, addDifference: AddDifference): Fields {
-  const { Limits = {}, Reservations = {}, ...unread } = resources;
-  reportUnread(addDifference, "Resources", unread);
+  const { Limits = {}, Reservations = {}, ...unsupported } = resources;
+  reportUnsupported(addDifference, "Resources", unsupported);
   const amountsOf = ({ NanoCPUs, MemoryBytes }: SwarmResources): Fields => ({
     cpus: NanoCPUs ? NanoCPUs / 1e9 : undefined,
     memory: formatSize(MemoryBytes),
   });
   const generic = (Reservations.GenericResources ?? []).flatMap(({ DiscreteResourceSpec: amount, ...others }) => {
-    reportUnread(addDifference, "GenericResources", others);
+    reportUnsupported(addDifference, "GenericResources", others);
     if (amount === undefined) return [];
     addDifference(`it reserves ${amount.Kind}, which nodes need: davit node update NODE --generic ${amount.Kind}=N`);
     return [{ discrete_resource_spec: { kind: amount.Kind, value: amount.Value } }];

@@ -1,4 +1,5 @@
-// Renders the files of an import, and checks them as `davit deploy` will. Pure.
+// Renders the Compose and config files that an import from Docker Swarm writes, and checks them as `davit deploy` will.
+// Pure.
 
 import { type LoadInput, loadStack } from "../compose/load.ts";
 import { renderComposeValue } from "../compose/render.ts";
@@ -10,7 +11,7 @@ import { idSourceFrom } from "../core/model/ids.ts";
 import type { Translation } from "./translate.ts";
 import type { Fields } from "./values.ts";
 
-/** Contents by their path from the folder of the import. */
+/** The files' contents by path. Paths are relative to the import's output folder. */
 export type Files = ReadonlyMap<string, Uint8Array>;
 
 const STOPPED_COMMENT =

@@ -15,8 +15,8 @@ import {
   type Fields,
   formatSize,
   ifSet,
-  Keys,
-  reportUnread,
+  KeyAllocator,
+  reportUnsupported,
   shortName,
   withoutEmpty,
 } from "./values.ts";
@@ -36,7 +36,10 @@ export type Owners = {
 /** `name` is the stack's name in davit. `swarmName` is undefined for the services that belong to no stack. */
 export type StackNames = { readonly name: string; readonly swarmName: string | undefined };
 
-/** Returns the name in davit. A volume with `{{.Task.Slot}}` in its name becomes one with a volume for each replica. */
+/**
+ * Returns the name in davit. A volume with `{{.Task.Slot}}` in its name becomes a per-replica volume: each replica gets
+ * its own.
+ */
 export function volumeName(source: string): { readonly name: string; readonly isPerReplica: boolean } {
   return {
     name: source.replace(SLOT_PLACEHOLDER, "").replace(/^[_.-]+/, ""),
@@ -44,14 +47,14 @@ export function volumeName(source: string): { readonly name: string; readonly is
   };
 }
 
-/** Returns the path of the file with a secret's value, from the folder of the import. */
+/** Returns the path of the file with a secret's value, relative to the import's output folder. */
 export function secretPath(name: string): string {
   return `secrets/${encodeURIComponent(name)}`;
 }
 
 /** Holds one top-level section of a Compose file. */
 class Section {
-  readonly #keys = new Keys();
+  readonly #keys = new KeyAllocator();
   readonly #declarations = new Map<string, Fields>();
   readonly #stack: StackNames;
 
@@ -106,15 +109,18 @@ export class StackObjects {
     return withoutEmpty(Object.fromEntries(Object.entries(this.#sections).map(([key, { fields }]) => [key, fields])));
   }
 
-  /** Returns the key `networks` or `network_mode`. `oldNames` are names of the service that davit would not answer. */
+  /**
+   * Returns the key `networks` or `network_mode`. `oldNames` are the names that a renamed service had in the Swarm.
+   * They become aliases, so that they still resolve.
+   */
   networkKeys(
     attachments: readonly SwarmAttachment[],
     service: { readonly key: string; readonly oldNames: readonly string[] },
     addDifference: AddDifference,
   ): Fields {
     const entries: (readonly [string, Fields])[] = [];
-    for (const { Target = "", Aliases = [], ...unread } of attachments) {
-      reportUnread(addDifference, "Networks", unread);
+    for (const { Target = "", Aliases = [], ...unsupported } of attachments) {
+      reportUnsupported(addDifference, "Networks", unsupported);
       const network = findNetwork(this.#swarm, Target);
       if (network?.Driver === "host") return { network_mode: "host" };
       if (network?.Driver !== "overlay") {
@@ -175,10 +181,10 @@ export class StackObjects {
   }
 
   #volumeMount({ Source, Target = "", ReadOnly, VolumeOptions }: SwarmMount, addDifference: AddDifference): unknown {
-    const { NoCopy, Subpath, Labels, DriverConfig, ...unread } = VolumeOptions ?? {};
-    reportUnread(addDifference, "VolumeOptions", unread);
+    const { NoCopy, Subpath, Labels, DriverConfig, ...unsupported } = VolumeOptions ?? {};
+    reportUnsupported(addDifference, "VolumeOptions", unsupported);
     if (!Source) {
-      reportUnread(addDifference, "VolumeOptions", { DriverConfig });
+      reportUnsupported(addDifference, "VolumeOptions", { DriverConfig });
       addDifference(`the volume at ${Target} has no name. It starts empty, and davit then keeps its data`);
       return withoutEmpty({ type: "volume", target: Target, read_only: ifSet(ReadOnly) });
     }
@@ -210,8 +216,8 @@ export function declaresVolume(stack: StackNames, { VolumeOptions }: SwarmMount)
 }
 
 function bindMount({ Source = "", Target, ReadOnly, BindOptions }: SwarmMount, addDifference: AddDifference): Fields {
-  const { Propagation, CreateMountpoint = false, ...unread } = BindOptions ?? {};
-  reportUnread(addDifference, "BindOptions", unread);
+  const { Propagation, CreateMountpoint = false, ...unsupported } = BindOptions ?? {};
+  reportUnsupported(addDifference, "BindOptions", unsupported);
   if (Source.endsWith("/docker.sock"))
     addDifference(`it mounts ${Source}. That Docker is in no Swarm, so it lists no services, tasks or nodes`);
   const bind = withoutEmpty({ create_host_path: CreateMountpoint, propagation: ifSet(Propagation) });

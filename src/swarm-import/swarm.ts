@@ -47,7 +47,7 @@ export function nodeName({ ID, Description }: SwarmNode): string {
   return Description?.Hostname ?? ID;
 }
 
-/** Swarm reports 0.0.0.0 as the address of some managers. Their other address is always real. */
+/** Prefers `ManagerStatus.Addr`, because Swarm reports 0.0.0.0 in `Status.Addr` for some managers. */
 export function nodeAddress({ Status, ManagerStatus }: SwarmNode): string {
   return ManagerStatus?.Addr?.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1") ?? Status.Addr ?? "";
 }

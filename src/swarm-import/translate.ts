@@ -1,12 +1,12 @@
-// Translates a Swarm into one Compose file for each stack, and lists what differs in davit. Each field of a service
-// either reaches the file or is listed. Pure.
+// Translates a Swarm into one Compose file for each stack, and lists what differs in davit. Each field of a service is
+// either written to the file or listed as a difference. Pure.
 
 import type { SwarmService } from "../docker-api/swarm-types.ts";
 import { containerKeys } from "./container.ts";
 import { deployKeys } from "./deploy.ts";
 import { declaresVolume, findNetwork, type Owners, type StackNames, StackObjects } from "./stack-objects.ts";
 import { attachmentsOf, isReplicated, stackOf, type Swarm, userLabels } from "./swarm.ts";
-import { type AddDifference, type Fields, Keys, reportUnread, shortName, withoutEmpty } from "./values.ts";
+import { type AddDifference, type Fields, KeyAllocator, reportUnsupported, shortName, withoutEmpty } from "./values.ts";
 
 /** The stack for the services of `docker service create`. */
 const STANDALONE_STACK = "standalone";
@@ -37,15 +37,15 @@ type Stack = StackNames & { readonly services: readonly SwarmService[] };
 
 export function translateSwarm(swarm: Swarm): Translation {
   const differences: Difference[] = [];
-  const differenceOf = (subject: string) => (text: string) => void differences.push({ subject, text });
+  const differenceAdderFor = (subject: string) => (text: string) => void differences.push({ subject, text });
   const stacks = inDeploymentOrder(swarm, groupByStack(swarm.services));
   const owners = ownersOf(swarm, stacks);
-  const imported = stacks.map((stack) => translateStack(swarm, owners, stack, differenceOf));
-  reportUnusedObjects(swarm, differenceOf);
+  const imported = stacks.map((stack) => translateStack(swarm, owners, stack, differenceAdderFor));
+  reportUnusedObjects(swarm, differenceAdderFor);
   for (const network of swarm.networks) {
     const [owner, creator] = [stacks.find(({ name }) => name === owners.ofNetwork(network)), stackOf(network.Labels)];
     if (owner !== undefined && creator !== undefined && owner.swarmName !== creator)
-      differenceOf(`network ${network.Name}`)(
+      differenceAdderFor(`network ${network.Name}`)(
         `the stack ${owner.name} now declares it instead of ${creator}, because ${owner.name} is deployed first`,
       );
   }
@@ -57,8 +57,9 @@ export function translateSwarm(swarm: Swarm): Translation {
 function groupByStack(services: readonly SwarmService[]): readonly Stack[] {
   const sorted = services.toSorted((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
   const groups = [...Map.groupBy(sorted, ({ Spec }) => stackOf(Spec.Labels))];
-  const keys = new Keys();
-  // The real stacks come first, so that they keep their names. The folder "secrets" is taken.
+  const keys = new KeyAllocator();
+  // Each stack gets a folder with its name, so reserve "secrets", the folder for the values of secrets. The Swarm's
+  // stacks are named before the stack for standalone services, so that they keep their names.
   keys.keyOf("/", "secrets");
   return groups
     .toSorted(([a], [b]) => Number(a === undefined) - Number(b === undefined))
@@ -69,8 +70,8 @@ function groupByStack(services: readonly SwarmService[]): readonly Stack[] {
 }
 
 /**
- * Stacks with a stopped.yaml are deployed before all others. Within each group, those that declare all their volumes
- * come first, then those that use no network of another stack.
+ * Stacks in which a replicated service has a volume (those that get a stopped.yaml) are deployed before all others.
+ * Within each group, those that declare all their volumes come first, then those that use no network of another stack.
  */
 function inDeploymentOrder(swarm: Swarm, stacks: readonly Stack[]): readonly Stack[] {
   const rankOf = (stack: Stack): number => {
@@ -104,7 +105,8 @@ function ownersOf(swarm: Swarm, stacks: readonly Stack[]): Owners {
       const [first] = usersOf((service) =>
         attachmentsOf(service).some(({ Target = "" }) => findNetwork(swarm, Target) === network),
       );
-      // Only a declaration can carry labels and `internal`, so such a network gets one in any case.
+      // An external network cannot have labels or `internal`. So a network with those settings is always declared by
+      // the first stack that uses it.
       const hasSettings = network.Internal === true || Object.keys(userLabels(network.Labels)).length > 0;
       return hasSettings || first?.swarmName === stackOf(network.Labels) ? first?.name : undefined;
     },
@@ -120,17 +122,17 @@ function translateStack(
   swarm: Swarm,
   owners: Owners,
   stack: Stack,
-  differenceOf: (subject: string) => AddDifference,
+  differenceAdderFor: (subject: string) => AddDifference,
 ): ImportedStack {
   const objects = new StackObjects(swarm, owners, stack);
-  const keys = new Keys();
+  const keys = new KeyAllocator();
   const keyOf = (service: SwarmService): string =>
     keys.keyOf(service.ID, shortName(nameOf(service), stack.swarmName).toLowerCase());
   const mapServices = (translate: (service: SwarmService) => Fields): Fields =>
     Object.fromEntries(stack.services.map((service) => [keyOf(service), translate(service)]));
   const services = mapServices((service) => {
     const [key, oldName] = [keyOf(service), nameOf(service)];
-    const addDifference = differenceOf(oldName);
+    const addDifference = differenceAdderFor(oldName);
     const isRenamed = oldName !== `${stack.name}_${key}`;
     if (isRenamed) addDifference(`it is now called ${stack.name}_${key}. Other services still find it by its old name`);
     const oldNames = isRenamed ? [oldName.toLowerCase()] : [];
@@ -157,8 +159,16 @@ function translateService(
   const { TaskTemplate = {}, ...spec } = service.Spec;
   const { ContainerSpec = {}, LogDriver, Runtime = "container", ...template } = TaskTemplate;
   const { Mounts = [], Secrets = [], Configs = [], ...container } = ContainerSpec;
-  reportUnread(addDifference, "Spec", omit(spec, "Name Labels Mode UpdateConfig RollbackConfig Networks EndpointSpec"));
-  reportUnread(addDifference, "TaskTemplate", omit(template, "Resources RestartPolicy Placement Networks ForceUpdate"));
+  reportUnsupported(
+    addDifference,
+    "Spec",
+    omit(spec, "Name Labels Mode UpdateConfig RollbackConfig Networks EndpointSpec"),
+  );
+  reportUnsupported(
+    addDifference,
+    "TaskTemplate",
+    omit(template, "Resources RestartPolicy Placement Networks ForceUpdate"),
+  );
   if (Runtime !== "container") addDifference(`its runtime is '${Runtime}', but davit runs only containers`);
   if (/^(rollback_)?(updating|paused|started)$/.test(service.UpdateStatus?.State ?? ""))
     addDifference("its last update has not completed. The file has the version that this update was to bring");
@@ -175,17 +185,17 @@ function translateService(
   });
 }
 
-function reportUnusedObjects(swarm: Swarm, differenceOf: (subject: string) => AddDifference): void {
+function reportUnusedObjects(swarm: Swarm, differenceAdderFor: (subject: string) => AddDifference): void {
   const { services, networks, secrets, configs } = swarm;
   const usedNetworks = services.flatMap(attachmentsOf).map(({ Target = "" }) => findNetwork(swarm, Target));
   const usedConfigs = services.flatMap(({ Spec }) => Spec.TaskTemplate?.ContainerSpec?.Configs ?? []);
   const usedSecrets = services.flatMap(secretNamesOf);
   const leaveOut = (kind: string, name = ""): void =>
-    differenceOf(`${kind} ${name}`)("no service uses it, so it is left out");
+    differenceAdderFor(`${kind} ${name}`)("no service uses it, so it is left out");
   for (const network of networks.filter(({ Driver, Ingress }) => Driver === "overlay" && Ingress !== true)) {
     if (!usedNetworks.includes(network)) leaveOut("network", network.Name);
     else if (network.Attachable === true)
-      differenceOf(`network ${network.Name}`)("containers of docker run cannot join it any more: use davit run");
+      differenceAdderFor(`network ${network.Name}`)("containers of docker run cannot join it any more: use davit run");
   }
   for (const { Spec } of secrets) if (!usedSecrets.includes(Spec.Name ?? "")) leaveOut("secret", Spec.Name);
   for (const { Spec } of configs)

@@ -1,4 +1,5 @@
-// Converts Swarm's values and names to those of a Compose file, and reports the fields that nothing has read. Pure.
+// Converts Swarm's values and names to those of a Compose file, and reports the fields that the import does not
+// support. Pure.
 
 import { shortNameOf } from "../docker-api/conventions.ts";
 
@@ -15,7 +16,7 @@ export function withoutEmpty(fields: Fields): Fields {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => !isEmpty(value)));
 }
 
-/** Swarm does not tell a missing field from one that is 0, false or "". */
+/** Returns undefined for 0, false and "", because Swarm treats those values like a missing field. */
 export function ifSet<Value>(value: Value | undefined): Value | undefined {
   return value || undefined;
 }
@@ -31,8 +32,8 @@ export function formatSize(bytes: number | undefined): string | number | undefin
   return bytes % 1_048_576 === 0 ? `${bytes / 1_048_576}M` : bytes;
 }
 
-/** Reports each field that is set. Callers pass the fields that remain after they have read the ones they know. */
-export function reportUnread(addDifference: AddDifference, path: string, fields: object): void {
+/** Reports each of these fields that is set as left out. Callers pass the fields that they do not translate. */
+export function reportUnsupported(addDifference: AddDifference, path: string, fields: object): void {
   for (const [name, value] of Object.entries(fields))
     if (isSet(value)) addDifference(`${path}.${name} is left out: the Compose file has no key for it`);
 }
@@ -42,7 +43,7 @@ function isSet(value: unknown): boolean {
 }
 
 /** Gives each name a key that is unique within one section of a Compose file, and that is safe as a file name. */
-export class Keys {
+export class KeyAllocator {
   readonly #keysByName = new Map<string, string>();
 
   /** `preferred` is used if it is valid and free. */

@@ -23,7 +23,7 @@ export function readSmallFile(dataDir: string, name: string): string | undefined
 
 /**
  * Writes a JSON file atomically. On a full disk, it overwrites the file's one sector in place, so that the primary can
- * still give its vote to the standby. A vote is the permission to continue without the other coordinator.
+ * still record its vote for the standby. A vote allows one coordinator to continue without the other.
  */
 export function writeSmallFile(dataDir: string, name: string, json: string): void {
   const path = join(dataDir, name);

@@ -12,7 +12,7 @@ import { versionKey, type World } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_BLOBS } from "../../core/protocol/image-calls.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { hasAllBlobs } from "../../images/config.ts";
-import { type ByteStream, forEachAtOnce, gzipped } from "../../images/streams.ts";
+import { type ByteStream, forEachConcurrently, gzipped } from "../../images/streams.ts";
 import type { AgentClient } from "../agent-client/client.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
@@ -66,7 +66,7 @@ export class BlobDeliveryController extends Controller {
         const blob = blobs?.find((candidate) => candidate.digest === digest);
         return blob === undefined ? [] : [{ blob, offset }];
       });
-      await forEachAtOnce(parts, BLOBS_AT_ONCE, ({ blob, offset }) => this.#send(requirement, blob, offset));
+      await forEachConcurrently(parts, BLOBS_AT_ONCE, ({ blob, offset }) => this.#send(requirement, blob, offset));
       if (parts.length > 0) {
         const bytes = parts.reduce((sum, { blob, offset }) => sum + blob.sizeBytes - offset, 0);
         log.info("files sent", { node: node.name, folder, blobs: parts.length, bytes });

@@ -12,11 +12,15 @@ export type CheckImageRequest = { readonly reference: string; readonly layers?: 
 /** `knownLayers` is the number of layers, counted from the base, that the engine already has. */
 export type CheckImageResponse = { readonly hasImage: boolean; readonly knownLayers: number };
 
-/** The lowest PROTOCOL_VERSION whose agents take blobs, and whose functions can have files and data. */
+/**
+ * The lowest PROTOCOL_VERSION whose agents accept blobs (layers of stored folders, and config files), and support files
+ * and data for serverless functions.
+ */
 export const FIRST_PROTOCOL_WITH_BLOBS = 7;
 
 /**
- * Offers the layers of the stored folder with the reference `folder`, or without it, configs. `blobs` is absent if the
+ * Asks a node which of these blobs it lacks. If `folder` is set, the blobs are the layers of that stored folder (a
+ * mounted folder that the cluster stores like an image). Otherwise they are config files. `blobs` is absent if the
  * coordinator does not have the folder.
  */
 export type OfferBlobsRequest = { readonly folder?: string; readonly blobs?: readonly ImageBlob[] };

@@ -1,6 +1,6 @@
 // Carries many connections over one stream between an agent and the coordinator. Anybody on the internet can open
 // connections to the dashboard, and the agent has only a few streams. So the connections must share one stream. The
-// frames have the format of exec frames, and each payload starts with the number of its connection.
+// frames have the same format as those of `davit exec`, and each payload starts with the number of its connection.
 
 import { encodeExecFrame, type ExecFrame, ExecFrameDecoder } from "./exec-frames.ts";
 

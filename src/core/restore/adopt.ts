@@ -76,8 +76,9 @@ function tasksEndedSinceBackup(
 }
 
 /**
- * Lets the next report replace the status of each task on a node that has not answered. The node may have forgotten the
- * task since the backup. The node then counts from attempt 1 again, and its reports would be dropped as outdated.
+ * Lets the next report replace the status of each task on a node that has not answered. An attempt is one run of a
+ * task's container. If the node has lost its record of the task since the backup, it counts from attempt 1 again.
+ * Without this reset, its reports would be dropped as outdated.
  */
 function resetAttempts(draft: AdoptionBuilder, reports: NodeReports): void {
   for (const { id, nodeId } of draft.state.task.values()) {

@@ -1,6 +1,7 @@
 // Finds the images that were pushed after the backup was made. In the backup, such an image's name still refers to an
-// older image. This module untags the older image, so that the next deployment does not bring old code back. A node's
-// report can thus block a deployment until the next push. The report cannot choose the image of another service. Pure.
+// older image. This module untags the older image, so that the next deployment does not bring old code back. The
+// evidence comes from the nodes' reports. A false report can at worst block a deployment until the next push; it cannot
+// make a service run another image. Pure.
 
 import { imageReferencesToKeep } from "../commands/images.ts";
 import { currentVersion } from "../commands/versions.ts";

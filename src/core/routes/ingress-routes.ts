@@ -26,7 +26,8 @@ export function certificateSectionKey(name: string): string {
 
 /**
  * Returns a service's ingress section, or undefined if it has no ingress routes. A removed service has none, because
- * another service may take over its host names immediately.
+ * another service may take over its host names immediately. `sleepsLightly` means that the last task of an idle service
+ * is paused instead of stopped (`sleep: light`).
  */
 export function buildIngressSection(state: State, serviceId: ServiceId): IngressRoutes | undefined {
   const service = state.service.get(serviceId);

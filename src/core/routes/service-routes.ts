@@ -26,7 +26,8 @@ export function serviceSectionKey(serviceId: string): string {
 /**
  * Returns a service's section, or undefined if the service does not exist or does not use the nodes' bridge networks.
  * `tasks` are all tasks of the service. In the result, `waking` lists the ports that wake an idle service: a connection
- * to one of them scales it up from zero. An endpoint's `standing` says whether its task gets new connections.
+ * to one of them scales it up from zero. `isFrozen` means that the idle service's tasks are paused instead of stopped
+ * (`sleep: light`). An endpoint's `standing` says whether its task gets new connections.
  */
 export function buildServiceSection(
   state: State,

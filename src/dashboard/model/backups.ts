@@ -16,7 +16,10 @@ export type OperationSummary = {
 const OPERATION_NOUNS = { backup: "backup", verify: "test restore", restore: "restore" } as const;
 const RUNNING_LABELS = { backup: "backing up", verify: "testing a restore", restore: "restoring" } as const;
 
-/** The events that end an operation. A restore has succeeded only when its data is in place, not when it has arrived. */
+/**
+ * The events that end an operation. A restore has succeeded only when the volume uses the restored data, not when the
+ * download has ended.
+ */
 const RESULT_BY_EVENT_TYPE: Readonly<Record<string, Status>> = {
   "volume.backed_up": ["good", "The backup is complete"],
   "volume.backup_failed": ["bad", "The backup failed"],
@@ -41,7 +44,10 @@ export function backupStatus({ backup, transfer }: VolumeView): Status {
   return warnings === undefined ? ["good", "backed up"] : ["warn", "backed up with a warning"];
 }
 
-/** Describes the operation that is running. A restore first downloads the backup (`run`), then swaps it in. */
+/**
+ * Describes the operation that is running. A restore first downloads the backup (`run`), then replaces the volume's
+ * data with it (`transfer`). `isHeld` means that the volume's services are stopped for the transfer.
+ */
 export function progressOf({ backup, transfer }: VolumeView): OperationSummary | undefined {
   const running = (title: string, detail: string, message: string | undefined): OperationSummary => ({
     tone: message === undefined ? "busy" : "warn",

@@ -28,7 +28,10 @@ export function Link({ page, name }: { readonly page: string; readonly name: str
   return name === undefined ? null : <a href={href(page, name)}>{titleOf(page, name)}</a>;
 }
 
-/** Returns the name under which a page shows its subject. Only for a serverless function is it not `name`. */
+/**
+ * Returns the name under which a page shows its subject. The result is `name`, except that a serverless function is
+ * shown without its stack's prefix.
+ */
 export function titleOf(page: string, name: string): string {
   const mayBeFunction = ["services", "jobs", "logs"].includes(page) && name.startsWith(functionStackName(""));
   const services = mayBeFunction ? [...(clusterStore.value?.services.values() ?? [])] : [];

@@ -43,7 +43,7 @@ export function DialogActionButton({
 }
 
 export function Dialogs(): VNode {
-  const change = useStore(openActionStore);
+  const action = useStore(openActionStore);
   const toast = useStore(toastStore);
   useEffect(() => {
     const timer = setTimeout(() => toastStore.set(""), TOAST_MS);
@@ -51,7 +51,7 @@ export function Dialogs(): VNode {
   }, [toast]);
   return (
     <>
-      {change && <Dialog key={change} change={change} />}
+      {action && <Dialog key={action} action={action} />}
       <div role="status">{toast && <p class="toast">{toast}</p>}</div>
     </>
   );
@@ -77,7 +77,7 @@ export function useSubmission(): Submission {
   return { isBusy, failure, submit };
 }
 
-function Dialog({ change }: { readonly change: DialogAction }): VNode {
+function Dialog({ action }: { readonly action: DialogAction }): VNode {
   const {
     buttonLabel,
     confirmLabel = buttonLabel,
@@ -87,7 +87,7 @@ function Dialog({ change }: { readonly change: DialogAction }): VNode {
     isDestructive,
     successMessage,
     run,
-  } = change;
+  } = action;
   const dialog = useRef<HTMLDialogElement>(null);
   const { isBusy, failure, submit } = useSubmission();
   useLayoutEffect(() => dialog.current?.showModal(), []);
@@ -104,7 +104,7 @@ function Dialog({ change }: { readonly change: DialogAction }): VNode {
     <dialog
       ref={dialog}
       aria-labelledby="change"
-      onClose={() => openActionStore.value === change && openActionStore.set(undefined)}
+      onClose={() => openActionStore.value === action && openActionStore.set(undefined)}
     >
       <form
         onSubmit={(event) => {

@@ -120,7 +120,7 @@ export function useQuery<R extends RequestRoute>(
  */
 export function useAsyncValue<Value>(load: () => Promise<Value>, dependencies: readonly unknown[]): QueryState<Value> {
   const request = useMemo(() => ({ load }), [...dependencies, useStore(versionStore)]);
-  // `completedRequest` produced the current value or failure.
+  // The field `answered` holds the request that produced the current value or failure.
   const [{ answered: completedRequest = request, ...state }, setState] = useState<
     QueryState<Value> & { answered?: object }
   >({});

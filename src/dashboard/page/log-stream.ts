@@ -1,5 +1,5 @@
-// Reads logs for the page: the newest lines and those that follow, earlier lines, and whole logs for a download. The
-// nodes do all searching and filtering.
+// Reads logs for the page: the newest lines, live output, earlier lines, and whole logs for a download. The nodes do
+// all searching and filtering.
 
 import { useEffect, useState } from "preact/hooks";
 import type { LogLine, LogNote, LogQuery } from "../../contract/tasks.ts";

@@ -14,7 +14,7 @@ import { DownloadButton } from "./log-download.tsx";
 import { useLogFilter } from "./log-filter.tsx";
 import { type LogRequest, type LogState, PAGE_LINES, readEarlier, useLogs } from "./log-stream.ts";
 
-/** Beyond this number, loading earlier lines removes the newest ones from the page. */
+/** The maximum number of lines in a paused view. If earlier lines exceed it, the newest lines are dropped. */
 const MAX_PAUSED_LINES = 5_000;
 const MAX_LINE_CHARS = 4_000;
 /** The log stops auto-scrolling when the user scrolls more than this many pixels up from the end. */

@@ -4,12 +4,12 @@
 import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, AGENT_UNIT_NAME, SSH_USER } from "../paths.ts";
 
 /**
- * The agent's systemd unit. `/run/davit` is kept when the agent restarts, because it stores the remaining lease time.
- * Containers belong to Docker, so they outlive the unit. systemd restarts a hung agent, with no limit on restarts.
- * The OOM killer kills containers before it kills the agent. Only the main process receives SIGTERM, because the agent
- * still needs child processes to detect a host shutdown and to move tasks away. The `Environment` settings turn off
- * Bun's optimising JIT and make memory purges less frequent. The agent is mostly idle, so the JIT and the purges would
- * cost more than they save.
+ * The agent's systemd unit. `/run/davit` is kept when the agent restarts, because it stores the remaining lease time
+ * (how long tasks may run without contact to the coordinator). Containers belong to Docker, so they outlive the unit.
+ * systemd restarts a hung agent, with no limit on restarts. The OOM killer kills containers before it kills the agent.
+ * Only the main process receives SIGTERM, because the agent still needs child processes to detect a host shutdown and
+ * to move tasks away. The `Environment` settings turn off Bun's optimising JIT and make memory purges less frequent.
+ * The agent is mostly idle, so the JIT and the purges would cost more than they save.
  */
 export const AGENT_UNIT = `[Unit]
 Description=davit agent

@@ -8,7 +8,7 @@ import { FOLDER_ROOT } from "../../../src/core/model/folder-contents.ts";
 import type { ImageBlob } from "../../../src/core/model/image.ts";
 import { decodeIndex, MAX_INDEX_BYTES } from "../../../src/core/model/stored-folder.ts";
 import type { BlobStore } from "../../../src/images/blob-store.ts";
-import { forEachAtOnce } from "../../../src/images/streams.ts";
+import { forEachConcurrently } from "../../../src/images/streams.ts";
 import { syncDirectory } from "../state/write-folder.ts";
 
 /** The disk commits the syncs of this many files together. */
@@ -29,7 +29,7 @@ export async function unpackFolder(root: string, layers: readonly ImageBlob[], s
     await chmod(path, DIRECTORY_MODE);
   }
   const files = entries.filter((entry) => entry.kind === "file");
-  await forEachAtOnce(files, FILES_AT_ONCE, async ({ path, mode, layer, offset, sizeBytes }) => {
+  await forEachConcurrently(files, FILES_AT_ONCE, async ({ path, mode, layer, offset, sizeBytes }) => {
     await using file = await open(join(root, path), "wx");
     for await (const chunk of store.readPart(layers[layer] ?? index, offset, offset + sizeBytes))
       await file.appendFile(chunk);
@@ -37,5 +37,5 @@ export async function unpackFolder(root: string, layers: readonly ImageBlob[], s
     await file.sync();
   });
   for (const entry of entries) if (entry.kind === "link") await symlink(entry.to, join(root, entry.path));
-  await forEachAtOnce(directories, FILES_AT_ONCE, syncDirectory);
+  await forEachConcurrently(directories, FILES_AT_ONCE, syncDirectory);
 }
