@@ -62,7 +62,7 @@ async function interruptionMs(cluster: Cluster): Promise<number> {
     openConnection.destroy();
   }
   answersMs.push(performance.now());
-  await coordinator.must(["volume", "prune", "--yes"]);
+  await coordinator.must(["volume", "prune", "--force", "--yes"]);
   return Math.max(...answersMs.map((atMs, index) => atMs - (answersMs[index - 1] ?? atMs)));
 }
 

@@ -65,7 +65,7 @@ async function measureOnce(cluster: Cluster, run: number): Promise<Run> {
   const byHandMs = await measureMs(() => copyWithTar(lab, { from, to }));
   await clear(to);
   const moveMs = await measureMs(() => volume("move", VOLUME, to));
-  await volume("prune", "--yes");
+  await volume("prune", "--force", "--yes");
   return { byHandMs, moveMs, backupMs, resticMs, secondMb };
 }
 

@@ -42,6 +42,13 @@ const volumeSchema = z
     /** Names of the nodes that have stale (unused) data of the volume. Absent if there are none. */
     oldOn: optional(z.array(text)),
     /**
+     * The nodes in `oldOn` whose data a move has left, so that the current data began with all of its writes. Other
+     * stale data may have writes that exist nowhere else.
+     */
+    movedFrom: optional(z.array(text)),
+    /** The nodes whose stale data or second copy has no files. */
+    emptyOn: optional(z.array(text)),
+    /**
      * For each node with stale data, when a task last used that data. If several nodes have conflicting data, the
      * volume's current node is listed too. `isInUse` means that a task still runs with that data.
      */
@@ -135,6 +142,8 @@ const volumeSizeSchema = z
     bytes: optional(z.int()),
     /** Set if the node answers, but does not have the volume. */
     isMissing: optional(z.literal(true)),
+    /** Set if the node could not be asked, or could not look at its volumes. */
+    isUnreachable: optional(z.literal(true)),
     message: optional(text),
   })
   .openapi("VolumeSize");

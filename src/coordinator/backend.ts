@@ -30,6 +30,7 @@ import type { Coordinator } from "./coordinator.ts";
 import type { NodeJoiner } from "./nodes/join.ts";
 import type { VolumeBackupController } from "./volumes/volume-backup-controller.ts";
 import type { VolumeClient } from "./volumes/volume-client.ts";
+import { findMissingVolumes, type VolumeStoreClient } from "./volumes/volume-store-client.ts";
 import type { VolumeTransferController } from "./volumes/volume-transfer-controller.ts";
 import type { AuditLogController } from "./audit-log-controller.ts";
 import { type AccessLinks, removeKeyFromUnusedJumpHosts, verifyHostKey } from "./nodes/node-access.ts";
@@ -53,10 +54,8 @@ export type BackendInput = {
   readonly joins: Pick<NodeJoiner, "join" | "joiningHosts">;
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
-  readonly volumes: Pick<
-    VolumeClient,
-    "sizes" | "findMissingVolumes" | "exportArchive" | "importArchive" | "discardStaging"
-  >;
+  readonly volumes: Pick<VolumeClient, "sizes" | "exportArchive" | "importArchive" | "discardStaging">;
+  readonly volumeStore: Pick<VolumeStoreClient, "list">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
   /** Returns the reason why the host of a removed node has not been cleaned up yet. */
@@ -217,7 +216,7 @@ type VolumeCalls = Pick<
 function volumeCalls(input: BackendInput): VolumeCalls {
   return {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
-    missingVolumes: (id, names) => input.volumes.findMissingVolumes(nodeOf(input, id), names),
+    missingVolumes: (id, names) => findMissingVolumes(input.volumeStore, nodeOf(input, id), names),
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),
     readVolume: (id, volume) => input.volumes.exportArchive(nodeOf(input, id), volume),

@@ -79,6 +79,7 @@ type HostOperations = Pick<
   | "upgrades"
   | "calls"
   | "volumes"
+  | "volumeStore"
   | "transfers"
   | "backups"
   | "cleanupMessageOf"
@@ -100,6 +101,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const addressChanges = new AddressChangeController(context, { shell: agentShell, links });
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
+  const volumeStore = createVolumeStoreClient(agents, () => input.queue.state);
   const {
     transfers,
     backups,
@@ -109,7 +111,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     {
       volumes,
       replicas: createVolumeReplicaClient(transports),
-      store: createVolumeStoreClient(agents, () => input.queue.state),
+      store: volumeStore,
       restic: createResticClient(createRepositoryClient(transports, createLegacyRestic(transports))),
       deleteOnNode: volumeDeleter(input, agentShell),
     },
@@ -126,6 +128,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     upgrades: new AgentUpgrades({ ...input, agentShell }),
     calls: createAgentCalls(agents),
     volumes,
+    volumeStore,
     transfers,
     backups,
     cleanupMessageOf: (id) => hostCleanup.lastErrorOf(id),

@@ -9,6 +9,7 @@ import {
   nextTransferAction,
 } from "../../src/core/commands/volumes/volume-transfers.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
+import { nextLineage } from "../../src/core/model/data-history.ts";
 import { DavitError } from "../../src/core/model/errors.ts";
 import { asId, type VolumeId } from "../../src/core/model/ids.ts";
 import { recoveryAdvice } from "../../src/core/problems/data-advice.ts";
@@ -265,7 +266,7 @@ test("when a volume has no current data, `volume prune` deletes the volume's out
   expect(cli.stderr).toContain("it has no current data, so the old data may be all that is left");
   expect(await client("GET /v1/volume-deletions")).toEqual([]);
   await cli.run("volume", "prune", "--force");
-  expect(cli.stdout.match(/may have writes that no other node has/g)).toHaveLength(1);
+  expect(cli.stdout.match(/the node is down/g)).toHaveLength(1);
 });
 
 test("`volume prune` warns if a volume's outdated copy is much larger than the current data, and keeps the copy if the current data is gone", async () => {
@@ -308,7 +309,7 @@ test("`volume prune` deletes nothing if the volume's current data became outdate
     state.task.clear();
     return state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] }).size;
   });
-  expect(await cli.run("volume", "prune", "--detach")).not.toBe(0);
+  expect(await cli.run("volume", "prune", "shop_data", "--detach")).not.toBe(0);
   expect(cli.stderr).toContain("the volumes have changed since they were listed");
   expect(state.volumeDeletion.size).toBe(0);
 });
@@ -328,14 +329,17 @@ test("`node rm --volumes` lists the unused volume data that it would delete, and
   expect(backend.model.state.node.size).toBe(2);
 });
 
-test("without a terminal, `node rm --volumes` needs --yes only if the node has the only data of a volume", async () => {
-  const { backend, client } = await serveShop();
+test("without a terminal, `node rm --volumes` needs --yes for current data and old copies, except those that a move has left", async () => {
+  const { backend, client, id } = await serveShop();
   const cli = new Harness({ client });
   expect(await cli.run("node", "rm", "n1", "--volumes")).not.toBe(0);
   expect([backend.model.state.node.size, cli.stderr]).toEqual([
     2,
     expect.stringContaining("the only data of shop_data"),
   ]);
+  expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
+  const [lineage, movedFrom] = [nextLineage("move"), { generation: "move", nodeIds: [N2] }];
+  backend.model.state.volumePin.set(id, { id, nodeIds: [N1], staleNodeIds: [N2], lineage, movedFrom });
   expect(await cli.run("node", "rm", "n2", "--volumes"), cli.stderr).toBe(0);
   expect(await cli.run("node", "rm", "n1", "--volumes", "--yes"), cli.stderr).toBe(0);
 });
@@ -523,13 +527,13 @@ test("`volume prune` keeps the old copies of all volumes of a service if one of 
   const other = { ...data, name: "blog_data", services: ["blog_db"] };
   const selection = selectForPrune(
     { volumes: [data, logs, other], sizes: [], nodes, nowMs: 0 },
-    { all: false, force: true },
+    { all: false, force: true, names: [] },
   );
   expect(selection.withStaleData).toEqual([other]);
   expect(selection.notes.join()).toContain("shop_data: shop_store needs it to use the old copy of shop_logs");
 });
 
-test("the recovery advice for a lost volume lists the newest outdated copy first, and says if the backups are also on the lost node", async () => {
+test("the recovery advice for a lost volume lists the newest data first, and says if the backups are also on the lost node", async () => {
   const { client } = await serveShop();
   const [early, late] = ["2030-01-01T00:00:00.000Z", "2030-01-02T00:00:00.000Z"];
   const lastUsed = [
@@ -539,7 +543,7 @@ test("the recovery advice for a lost volume lists the newest outdated copy first
   const volume = { ...(await client("GET /v1/volumes/{ref}", { ref: "shop_data" })), oldOn: ["n2", "n3"], lastUsed };
   const adviceFor = (repository: string) =>
     recoveryAdvice({ ...volume, backup: { repository, lastAt: early } }, () => 0);
-  expect(adviceFor("n2:/srv")).toMatch(/old\), or .*--node n3 .*--node n2 /);
+  expect(adviceFor("n2:/srv")).toMatch(/--node n3 .*newer than the backup.* volume restore .*--node n2 /);
   expect(adviceFor("n1:/srv")).toContain("but it is on n1 too");
   expect(adviceFor("/srv")).toContain("if /srv is a share that NODE has too");
 });
@@ -594,3 +598,46 @@ test.each([
     expect((await client("POST /v1/volumes/{ref}/move", { ref: id, body: {} })).transfer?.to).toBe(target);
   },
 );
+
+test("`volume promote` warns if the second copy is empty, and the advice names it after an older backup", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], staleNodeIds: [N2], emptyNodeIds: [N2] });
+  state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
+  state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup: { atMs: nowMs - 9_000, snapshot: "a", bytes: 1 } });
+  backend.model.lose(N1);
+  const cli = new Harness({ client, answers: ["n"] });
+  await cli.run("volume", "promote", "shop_data");
+  expect(cli.stderr).toContain("warning: that copy is EMPTY");
+  const volume = await client("GET /v1/volumes/{ref}", { ref: id });
+  expect(recoveryAdvice(volume, () => 0)).toMatch(/^run davit volume restore .*volume promote .*but it is empty/);
+});
+
+test("`volume restore` warns if an old copy is newer than the last backup", async () => {
+  const { backend, client, id } = await serveShop();
+  backend.model.lose(N1);
+  for (const ageHours of [1, 3]) {
+    const lastBackup = { atMs: backend.model.nowMs - ageHours * 3_600_000, snapshot: "a", bytes: 1 };
+    backend.model.state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("volume", "restore", "shop_data", "--node", "n2");
+    expect(cli.stderr.includes("the old copy on n2 is newer than the last backup")).toBe(ageHours === 3);
+  }
+});
+
+test("while a volume is on hold, `volume ls` lists the copy that was used last first, and calls none old", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  state.task.clear();
+  state.volumePin.set(id, {
+    id,
+    nodeIds: [N1],
+    staleNodeIds: [N2],
+    staleUsedAtMs: { n1: nowMs - 600_000, n2: nowMs - 180_000 },
+    conflict: { kind: "diverged", nodes: ["n1", "n2"], lineages: [] },
+  });
+  backend.sizeOf = (node) => (node === "n1" ? 4_096 : 8_192);
+  const cli = new Harness({ client, nowMs });
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toMatch(/n2 \(used 3 min ago\), n1 \(used 10 min ago\) +8.0 KiB, 4.0 KiB/);
+});

@@ -190,6 +190,7 @@ class FakeCluster {
     | "joins"
     | "upgrades"
     | "calls"
+    | "volumeStore"
     | "volumes"
     | "transfers"
     | "backups"
@@ -245,8 +246,13 @@ class FakeCluster {
         dashboardTunnel: async () => new PassThrough(),
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
+      volumeStore: {
+        list: async () => {
+          const existing = [...this.model.state.volume.values()].filter(({ name }) => !this.goneVolumes.includes(name));
+          return new Map(existing.map(({ name }) => [name, { name, labels: {} }]));
+        },
+      },
       volumes: {
-        findMissingVolumes: async (_node, names) => names.filter((name) => this.goneVolumes.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
         exportArchive: async function* (this: void, node, { name }) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);

@@ -112,6 +112,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     upgrades: nowhere,
     calls: nowhere,
     volumes: nowhere,
+    volumeStore: nowhere,
     transfers: nowhere,
     backups: nowhere,
     cleanupMessageOf: () => "",

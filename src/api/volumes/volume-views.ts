@@ -5,7 +5,7 @@ import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/vol
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
-import { volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
+import { movedFromNodesOf, volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
 import { transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -76,7 +76,11 @@ export function volumeView(state: State, volume: Volume): VolumeView {
 function dataStateFields(
   state: State,
   volume: Volume,
-): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "missingOn" | "isForgotten" | "noCopyReason"> {
+): Pick<
+  VolumeView,
+  "lastUsed" | "hold" | "isMissing" | "missingOn" | "isForgotten" | "noCopyReason" | "movedFrom" | "emptyOn"
+> {
+  const pin = state.volumePin.get(volume.id);
   const {
     staleUsedAtMs = {},
     isMissing,
@@ -85,8 +89,12 @@ function dataStateFields(
     noReplicaReason,
     nodeIds = [],
     staleNodeIds = [],
+    emptyNodeIds = [],
     conflict,
-  } = state.volumePin.get(volume.id) ?? {};
+  } = pin ?? {};
+  const movedFromIds = pin === undefined ? [] : movedFromNodesOf(pin);
+  const movedFrom = staleDataNodesOf(state, volume).filter((id) => movedFromIds.includes(id));
+  const emptyOn = emptyNodeIds.filter((id) => staleNodeIds.includes(id));
   const nodeIdsInUse = conflict === undefined ? [] : nodesUsingVolume(state, volume);
   const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...staleNodeIds].flatMap((nodeId) => {
     const atMs = staleUsedAtMs[nodeId];
@@ -96,6 +104,8 @@ function dataStateFields(
   });
   return {
     ...(lastUsed.length === 0 ? {} : { lastUsed }),
+    ...(movedFrom.length === 0 ? {} : { movedFrom: movedFrom.map((id) => nodeName(state, id)) }),
+    ...(emptyOn.length === 0 ? {} : { emptyOn: emptyOn.map((id) => nodeName(state, id)) }),
     ...optionalField("hold", volumeBlockReason(state, volume)),
     ...optionalField("isMissing", isMissing),
     ...(missingOnNodeIds.length === 0 ? {} : { missingOn: missingOnNodeIds.map((id) => nodeName(state, id)) }),
@@ -163,7 +173,7 @@ export async function volumeSizes(
         };
       });
     } catch (error) {
-      return names.map((volume) => ({ volume, node, message: reasonOf(error) }));
+      return names.map((volume) => ({ volume, node, isUnreachable: true, message: reasonOf(error) }));
     }
   });
   const compare = (a: VolumeSizeView, b: VolumeSizeView): number =>

@@ -4,6 +4,10 @@ import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
 import { nonTemplateVolumes } from "../../core/facts/per-replica-volumes.ts";
 import { removeStaleData, removeVolume } from "../../core/commands/volumes/volumes.ts";
+import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
+import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import type { Volume } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type * as contract from "../../contract/volumes.ts";
 import { type Handlers, mutate, requireStackAccess } from "../bind.ts";
@@ -24,6 +28,29 @@ export function volumeViews(state: State): readonly contract.VolumeView[] {
     .sort(byName);
 }
 
+/**
+ * Throws `conflict` unless the nodes confirm that they have the volume's current data. A node that has just failed still
+ * counts as ready for some seconds, so the coordinator's records do not prove that.
+ */
+async function checkCurrentDataExists({ backend }: ApiDependencies, { id, name }: Volume): Promise<void> {
+  const { state } = backend.world();
+  const pin = state.volumePin.get(id);
+  for (const nodeId of dataNodesOf(pin).filter((other) => pin?.createdOnNodeIds?.includes(other))) {
+    const problem = await backend.missingVolumes(nodeId, [name]).then(
+      (missing) => (missing.length === 0 ? undefined : "no longer has the current data"),
+      (error: unknown) => `has the current data, but does not answer (${reasonOf(error)})`,
+    );
+    if (problem !== undefined)
+      throw new DavitError(
+        "conflict",
+        `cannot delete the old copies of ${name}: ${nodeName(state, nodeId)} ${problem}`,
+        {
+          hint: "the old copies may be all that is left: see davit status",
+        },
+      );
+  }
+}
+
 export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
 
@@ -42,8 +69,10 @@ export function volumeHandlers(deps: ApiDependencies): Handlers<typeof contract>
       return undefined;
     },
     "DELETE /v1/volumes/{ref}/old-copies": async ({ params, actor, ifMatch }) => {
-      const { id, name, stack } = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      const volume = findByNameOrId("volume", backend.world().state.volume.values(), params.ref);
+      const { id, name, stack } = volume;
       requireStackAccess(deps, actor, "volume.remove_old_copies", stack);
+      await checkCurrentDataExists(deps, volume);
       const command = ifUnchanged(`volume ${name}`, ifMatch, (state) => state.volume.get(id), removeStaleData(id));
       await mutate(deps, actor, "volume.remove_old_copies", command);
       return undefined;

@@ -9,7 +9,8 @@ import { DavitError } from "../../core/model/errors.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
 import { completeNodeNames, singleRefArgument } from "../refs.ts";
-import { unavailableDataReason } from "../volume/prune-selection.ts";
+import { readPruneInput } from "../volume/prune-input.ts";
+import { nodesWithOwnWrites, unavailableDataReason } from "../volume/prune-selection.ts";
 import { findBoundVolumes, formatBoundVolumes, namesOf, printAffectedData } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
@@ -70,17 +71,16 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
 
 /**
  * Throws `conflict` if the node has a copy of a volume whose current data is not available. The copy may be the synced
- * second copy (`copy`) or outdated data (`oldOn`).
+ * second copy (`copy`), outdated data (`oldOn`) or replaced data.
  */
 async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): Promise<void> {
-  const client = await context.client();
-  const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
-  for (const volume of volumes) {
+  const input = await readPruneInput(context);
+  for (const volume of input.volumes) {
     const hasCopy =
-      volume.oldOn?.includes(name) === true || (volume.copy?.node === name && volume.copy.at !== undefined);
-    const reason = hasCopy
-      ? unavailableDataReason({ volumes, nodes, sizes: [], nowMs: context.nowMs() }, volume)
-      : undefined;
+      volume.oldOn?.includes(name) === true ||
+      (volume.copy?.node === name && volume.copy.at !== undefined) ||
+      input.volumes.some(({ nodes, replaced }) => replaced?.volume === volume.name && nodes.includes(name));
+    const reason = hasCopy ? unavailableDataReason(input, volume) : undefined;
     if (reason !== undefined)
       throw new DavitError(
         "conflict",
@@ -103,11 +103,9 @@ async function throwIfDataExistsOnlyOnNode(context: CliContext, { name }: NodeVi
   const isReachable = (repository: BackupRepository | undefined): boolean =>
     repository?.kind === "node" ? isOtherReadyNode(repository.node) : repository?.kind !== "directory";
   const volumes = (await client("GET /v1/volumes")).filter((volume) => {
-    const { nodes, external, isMissing, isForgotten, oldOn = [], copy, backup } = volume;
-    // `isForgotten` means that the volume started empty after `davit volume forget`. Its earlier data is then only in
-    // the outdated copies on the nodes in `oldOn`.
-    if (isForgotten === true && oldOn.includes(name)) return true;
-    const hasCopy = copy?.at !== undefined && isOtherReadyNode(copy.node);
+    const { nodes, external, isMissing, isForgotten, emptyOn = [], copy, backup } = volume;
+    if (!external && nodesWithOwnWrites(volume).includes(name)) return true;
+    const hasCopy = copy?.at !== undefined && isOtherReadyNode(copy.node) && !emptyOn.includes(copy.node);
     const hasBackup =
       backup?.lastAt !== undefined && isForgotten !== true && isReachable(parseRepository(backup.repository ?? ""));
     // A global service has separate data on each node, and the last backup may be that of another node.
@@ -117,7 +115,7 @@ async function throwIfDataExistsOnlyOnNode(context: CliContext, { name }: NodeVi
   if (volumes.length > 0)
     throw new DavitError(
       "conflict",
-      `cannot delete the volumes of ${name} without a confirmation: it has the only data of ${namesOf(volumes)}`,
+      `cannot delete the volumes of ${name} without a confirmation: it may have the only data of ${namesOf(volumes)}`,
       { hint: "to delete that data, run the command again with --yes. To leave it on the host, leave out --volumes" },
     );
 }
@@ -137,10 +135,13 @@ async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: 
   if (withVolumes) {
     const client = await context.client();
     const listedIds = new Set(boundVolumes.map(({ volume }) => volume.id));
-    for (const { id, name, nodes, oldOn, external } of await client("GET /v1/volumes")) {
+    for (const { id, name, nodes, oldOn, movedFrom, external } of await client("GET /v1/volumes")) {
       if (external || listedIds.has(id)) continue;
       if (nodes.includes(node.name)) printInfo(context, `the data of volume ${name} on ${node.name} is deleted`);
-      else if (oldOn?.includes(node.name)) printInfo(context, `the old copy of ${name} on ${node.name} is deleted`);
+      else if (oldOn?.includes(node.name)) {
+        const warning = movedFrom?.includes(node.name) ? "" : ", and it may have writes that exist nowhere else";
+        printInfo(context, `the old copy of ${name} on ${node.name} is deleted${warning}`);
+      }
     }
   }
   return await askYesNo(context, `Remove ${node.name} (${node.address}) from the cluster?`);

@@ -4,6 +4,7 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
+import { newerOldCopyWarnings } from "../../core/facts/restore-warnings.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import {
   ALWAYS_JSON_FLAG,
@@ -30,6 +31,7 @@ import {
   selectForPrune,
   sizeWarning,
 } from "./prune-selection.ts";
+import { readPruneInput } from "./prune-input.ts";
 import { volumeUse } from "./use.ts";
 import { DEFAULT_TIMEOUT_MS, WAIT_FLAGS } from "../wait.ts";
 
@@ -69,48 +71,56 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
  * from before an import or restore. `isMissing` means that the data was deleted outside davit.
  */
 function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSizeView[], nowMs: number): string {
-  const rows = volumes.map(
-    ({
+  const rows = volumes.map((volume) => {
+    const { name, driver, services = [], backup, replaced, transfer } = volume;
+    const copies = describeCopies(volume, nowMs);
+    const locations = [...copies.map(({ label }) => label), ...(transfer ? [renderTransferTarget(transfer)] : [])];
+    return [
       name,
       driver,
-      nodes,
-      removedNodes = [],
-      copy,
-      oldOn: staleDataNodes = [],
-      services = [],
-      backup,
-      replaced,
-      transfer,
-      lastUsed,
-      isMissing,
-      tiedTo,
-    }) => {
-      const replicaNodes = copy === undefined ? [] : [copy.node];
-      const locations = [
-        ...nodes.map((node) =>
-          withNotes(
-            node,
-            isMissing === true ? "gone" : renderLastUse(lastUsed, node, nowMs),
-            tiedTo?.includes(node) === true ? "tied" : undefined,
-          ),
-        ),
-        ...removedNodes.map((node) => `${node} (removed)`),
-        ...replicaNodes.map((node) => `${node} (${renderReplicaAge(copy, nowMs)})`),
-        ...staleDataNodes.map((node) => withNotes(node, "old copy", renderLastUse(lastUsed, node, nowMs))),
-        ...(transfer === undefined ? [] : [renderTransferTarget(transfer)]),
-      ];
-      const sizeCells = [...nodes, ...replicaNodes, ...staleDataNodes].map((node) => renderSize(sizes, name, node));
-      return [
-        name,
-        driver,
-        locations.join(", ") || "-",
-        sizeCells.join(", ") || "-",
-        services.join(", ") || (replaced === undefined ? "-" : `- (replaced ${formatAge(replaced.at, nowMs)} ago)`),
-        backup === undefined ? "" : renderBackup(backup, nowMs),
-      ];
-    },
-  );
+      locations.join(", ") || "-",
+      copies.map(({ node }) => renderSize(sizes, name, node)).join(", ") || "-",
+      services.join(", ") || (replaced === undefined ? "-" : `- (replaced ${formatAge(replaced.at, nowMs)} ago)`),
+      backup === undefined ? "" : renderBackup(backup, nowMs),
+    ];
+  });
   return renderTable(["NAME", "DRIVER", "DATA ON", "SIZE", "SERVICES", "LAST BACKUP"], rows);
+}
+
+type CopyLabel = { readonly node: string; readonly label: string };
+
+/**
+ * Lists the current data, the second copy, and the old copies, newest first. While the volume is on hold, davit does not
+ * know which data is current. No copy is called old then, and the one that was used last comes first.
+ */
+function describeCopies(volume: VolumeView, nowMs: number): readonly CopyLabel[] {
+  const { nodes, removedNodes = [], copy, oldOn = [], lastUsed, isMissing, tiedTo, emptyOn, hold } = volume;
+  const describe = (node: string, ...notes: readonly (string | undefined)[]): CopyLabel => ({
+    node,
+    label: withNotes(node, ...notes, emptyOn?.includes(node) === true ? "empty" : undefined),
+  });
+  const describeData = (node: string): CopyLabel => {
+    const lastUse = renderLastUse(lastUsed, node, nowMs);
+    if (!nodes.includes(node)) return describe(node, hold === undefined ? "old copy" : undefined, lastUse);
+    return describe(node, isMissing === true ? "gone" : lastUse, tiedTo?.includes(node) === true ? "tied" : undefined);
+  };
+  const [first, last] =
+    hold === undefined ? [nodes, lastUsedFirst(oldOn, lastUsed)] : [lastUsedFirst([...nodes, ...oldOn], lastUsed), []];
+  return [
+    ...first.map(describeData),
+    ...removedNodes.map((node) => describe(node, "removed")),
+    ...(copy === undefined ? [] : [describe(copy.node, renderReplicaAge(copy, nowMs))]),
+    ...last.map(describeData),
+  ];
+}
+
+function lastUsedFirst(nodes: readonly string[], lastUsed: VolumeView["lastUsed"] = []): readonly string[] {
+  const timeOf = (node: string): number => {
+    const { at, isInUse } = lastUsed.find((entry) => entry.node === node) ?? {};
+    if (isInUse === true) return Number.MAX_SAFE_INTEGER;
+    return at === undefined ? 0 : Date.parse(at);
+  };
+  return nodes.toSorted((a, b) => timeOf(b) - timeOf(a));
 }
 
 function withNotes(label: string, ...notes: readonly (string | undefined)[]): string {
@@ -205,20 +215,24 @@ const volumeRm = buildCommand<RmFlags, string[], CliContext>({
 
 type PruneFlags = Omit<RmFlags, "keepData"> & { readonly all: boolean; readonly force: boolean; readonly yes: boolean };
 
-/** davit volume prune */
-const volumePrune = buildCommand<PruneFlags, [], CliContext>({
+/** davit volume prune [VOLUME…] */
+const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
   docs: {
     brief: "delete old copies of data; with --all also volumes that no service uses",
     fullDescription:
-      "Deletes old copies that davit volume move and davit volume forget have left on nodes, and the data that davit volume import and davit volume restore have replaced. The command lists what it will delete, and asks.",
+      "Without a name, it deletes only the old copies that davit volume move has left. Other old data may have writes that the current data lacks, as after a promotion, an import or a restore. To delete that, name its volume. The command lists what it will delete, and asks.",
   },
   parameters: {
+    positional: {
+      ...variadicRefArgument("VOLUME", "delete the old data of these volumes only", completeVolumeNames),
+      minimum: 0,
+    },
     flags: {
       all: { kind: "boolean", brief: "also delete volumes that no service uses", default: false },
       force: {
         kind: "boolean",
         brief:
-          "also delete old data of volumes that were emptied, forgotten or have shrunk to less than half, which may be its last copy",
+          "also delete old data that may be the last copy, as of volumes that were emptied, forgotten or have shrunk to half",
         default: false,
       },
       yes: { kind: "boolean", brief: "do not ask", default: false },
@@ -227,10 +241,12 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
     },
     aliases: { a: "all", y: "yes" },
   },
-  async func({ all, force, yes, detach, timeout }) {
+  async func({ all, force, yes, detach, timeout }, ...refs) {
     const client = await this.client();
+    const named = await Promise.all(refs.map((ref) => client("GET /v1/volumes/{ref}", { ref })));
+    const options = { all, force, names: named.flatMap(({ name, replicas = [] }) => [name, ...replicas]) };
     const pruneInput = await readPruneInput(this);
-    const selection = selectForPrune(pruneInput, { all, force });
+    const selection = selectForPrune(pruneInput, options);
     const { unused, withStaleData, notes } = selection;
     for (const note of notes) printInfo(this, note);
     if (unused.length + withStaleData.length === 0) return printResult(this, "there is nothing to delete");
@@ -241,7 +257,7 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
     )
       return printInfo(this, "nothing was changed");
     // While the question was open, a node may have failed, or a promotion may have left another outdated copy.
-    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneInput(this), { all, force })))
+    if (!yes && !isSameSelection(selection, selectForPrune(await readPruneInput(this), options)))
       throw new DavitError("conflict", "nothing was deleted, because the volumes have changed since they were listed", {
         hint: "run the command again",
       });
@@ -252,12 +268,7 @@ const volumePrune = buildCommand<PruneFlags, [], CliContext>({
   },
 });
 
-async function readPruneInput(context: CliContext): Promise<PruneInput> {
-  const client = await context.client();
-  const sizes = await listIfSupported(client("GET /v1/volume-sizes"));
-  const [volumes, nodes] = [await client("GET /v1/volumes"), await client("GET /v1/nodes")];
-  return { volumes, sizes, nodes, nowMs: context.nowMs() };
-}
+const OWN_WRITES_WARNING = "\n  warning: it may have writes that exist nowhere else";
 
 function printPruneList(
   context: CliContext,
@@ -265,19 +276,16 @@ function printPruneList(
   { unused, withStaleData }: Omit<PruneSelection, "notes">,
 ): void {
   const { sizes, nowMs } = pruneInput;
-  for (const { name, oldOn = [], lastUsed } of withStaleData)
+  for (const { name, oldOn = [], movedFrom, lastUsed } of withStaleData)
     for (const node of oldOn) {
-      const note = isNodeReady(pruneInput, node)
-        ? ""
-        : " (the node is down; the copy may have writes that no other node has)";
+      const note = isNodeReady(pruneInput, node) ? "" : " (the node is down)";
+      const warning = movedFrom?.includes(node) === true ? "" : OWN_WRITES_WARNING;
       const size = withNotes(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
       printResult(
         context,
-        `old copy of ${name} on ${node}: ${size}${note}${sizeWarning(pruneInput, name, name, node)}`,
+        `old copy of ${name} on ${node}: ${size}${note}${warning}${sizeWarning(pruneInput, name, name, node)}`,
       );
     }
-  if (withStaleData.some(({ oldOn }) => oldOn !== undefined))
-    printInfo(context, "an old copy can have writes that the current data lacks, unless a move has left it");
   for (const { name, nodes, removedNodes = [], copy, oldOn = [], replaced } of unused) {
     const locations = [...nodes, ...removedNodes, ...(copy?.at === undefined ? [] : [copy.node]), ...oldOn].map(
       (node) => `${renderSize(sizes, name, node)} on ${node}`,
@@ -286,7 +294,8 @@ function printPruneList(
       locations.join(", ") || "no data",
       replaced && `replaced ${formatAge(replaced.at, nowMs)} ago`,
     );
-    const warning = replaced === undefined ? "" : sizeWarning(pruneInput, replaced.volume, name, nodes[0]);
+    const warning =
+      replaced === undefined ? "" : OWN_WRITES_WARNING + sizeWarning(pruneInput, replaced.volume, name, nodes[0]);
     printResult(context, `volume ${name}: ${size}${warning}`);
   }
 }
@@ -445,16 +454,8 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
   },
   async func({ yes }, ref) {
     const client = await this.client();
-    const {
-      id,
-      name,
-      copy: replica,
-      nodes,
-      removedNodes = [],
-      isMissing,
-      backup,
-      transfer,
-    } = await client("GET /v1/volumes/{ref}", { ref });
+    const before = await client("GET /v1/volumes/{ref}", { ref });
+    const { id, name, copy: replica, nodes, removedNodes = [], isMissing, backup, transfer, emptyOn } = before;
     if (replica?.at !== undefined) {
       const age = formatAge(replica.at, this.nowMs());
       const source = [...nodes, ...removedNodes].join() || "the node that had the data";
@@ -462,6 +463,10 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         this,
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
+      if (emptyOn?.includes(replica.node) === true)
+        printInfo(this, `warning: that copy is EMPTY, because ${name} had no files when it was made`);
+      for (const warning of newerOldCopyWarnings(before, replica.at, "the second copy"))
+        printInfo(this, `warning: ${warning}`);
       if (backup?.lastAt !== undefined && backup.lastAt > replica.at)
         printInfo(
           this,
@@ -481,7 +486,7 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
     const promoted = await client("POST /v1/volumes/{ref}/promote", { ref: id });
     // If a service mounts several volumes, they are all promoted together.
     const promotedTogether = (await client("GET /v1/volumes")).filter((other) =>
-      otherReplicatedVolumes.some((before) => before.id === other.id && before.nodes.join() !== other.nodes.join()),
+      otherReplicatedVolumes.some((earlier) => earlier.id === other.id && earlier.nodes.join() !== other.nodes.join()),
     );
     for (const volume of [promoted, ...promotedTogether])
       printResult(this, `${volume.name} is used on ${volume.nodes.join()} from now on`);

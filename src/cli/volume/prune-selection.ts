@@ -1,5 +1,7 @@
-// Selects the data that `davit volume prune` deletes. Old data that may be the last copy of a volume's contents stays.
-// Old data means outdated copies (`oldOn`), and volumes that hold another volume's previous data (`replaced`).
+// Selects the data that `davit volume prune` deletes. Old data means outdated copies (`oldOn`), and volumes that hold
+// another volume's previous data (`replaced`). Old data stays unless davit knows that the current data has all of its
+// writes, or the user names it. Signs that the current data has lost its contents also need `--force`. Nothing is
+// deleted while the current data is unavailable.
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
@@ -22,36 +24,78 @@ export type PruneSelection = {
   readonly notes: readonly string[];
 };
 
-type PruneOptions = { readonly all: boolean; readonly force: boolean };
+type PruneOptions = {
+  readonly all: boolean;
+  readonly force: boolean;
+  /** The volumes that the user has named. If there are none, all volumes are considered. */
+  readonly names: readonly string[];
+};
 
-export function selectForPrune(input: PruneInput, { all, force }: PruneOptions): PruneSelection {
-  const candidates = input.volumes.filter(
-    ({ services = [], external, replaced, hold }) =>
-      (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
-  );
-  const withOldData = input.volumes.filter(
-    (volume) =>
-      !candidates.includes(volume) &&
-      (volume.oldOn !== undefined || candidates.some(({ replaced }) => replaced?.volume === volume.name)),
-  );
-  const keepReasons = new Map<string, string>();
-  for (const volume of withOldData) {
-    const reason = unavailableDataReason(input, volume) ?? (force ? undefined : emptiedDataReason(input, volume));
-    if (reason !== undefined) keepReasons.set(volume.name, reason);
-  }
-  const keptVolumes = withOldData.filter(({ name }) => keepReasons.has(name));
-  for (const volume of withOldData) {
-    const reason = keepReasons.get(volume.name) ?? neededByServiceReason(volume, keptVolumes);
-    if (reason !== undefined) keepReasons.set(volume.name, reason);
-  }
-  return {
-    unused: candidates.filter(({ replaced }) => !keepReasons.has(replaced?.volume ?? "")),
-    // `isForgotten` is set by `davit volume forget`. Pruning clears the flag, even if there is no outdated copy.
-    withStaleData: withOldData.filter(
-      ({ name, oldOn, isForgotten }) => (oldOn ?? isForgotten) && !keepReasons.has(name),
-    ),
-    notes: [...keepReasons].map(([name, reason]) => `keeping the old data of ${name}: ${reason}`),
+export function selectForPrune(input: PruneInput, { all, force, names }: PruneOptions): PruneSelection {
+  const isNamed = ({ name, replaced }: VolumeView): boolean =>
+    names.includes(name) || (replaced !== undefined && names.includes(replaced.volume));
+  const isConsidered = (volume: VolumeView): boolean => names.length === 0 || isNamed(volume);
+  const candidates = input.volumes
+    .filter(isConsidered)
+    .filter(
+      ({ services = [], external, replaced, hold }) =>
+        (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
+    );
+  const remaining = input.volumes.filter((volume) => !candidates.includes(volume));
+  const lastCopyReason = (volume: VolumeView): string | undefined =>
+    unavailableDataReason(input, volume) ?? (force ? undefined : emptiedDataReason(input, volume));
+  const needsName = names.length === 0 && !force;
+  const notes = new Set<string>();
+  const isKept = (name: string, reason: string | undefined): boolean => {
+    if (reason !== undefined) notes.add(`keeping the old data of ${name}: ${reason}`);
+    return reason !== undefined;
   };
+
+  const withOldCopies = remaining.filter((volume) => volume.oldOn !== undefined);
+  const keptCopies = withOldCopies.filter((volume) => {
+    const reason = lastCopyReason(volume) ?? (needsName ? unprovenCopyReason(input, volume) : undefined);
+    return isConsidered(volume) ? isKept(volume.name, reason) : reason !== undefined;
+  });
+  const withStaleData = withOldCopies.filter(
+    (volume) =>
+      isConsidered(volume) &&
+      !keptCopies.includes(volume) &&
+      !isKept(volume.name, neededByServiceReason(volume, keptCopies)),
+  );
+  const unused = candidates.filter(({ name, replaced }) => {
+    if (replaced === undefined) return true;
+    const original = remaining.find((volume) => volume.name === replaced.volume);
+    // `--all` asks for the deletion of data that no service uses, so it includes the replaced data of such volumes.
+    if (original === undefined && all) return true;
+    const nameReason = needsName ? ownWritesReason(name, name) : undefined;
+    return !isKept(replaced.volume, (original && lastCopyReason(original)) ?? nameReason);
+  });
+  // `isForgotten` is set by `davit volume forget`. Pruning the last old data clears the flag, even if that is no old copy.
+  const withFlagOnly = remaining.filter(({ name, oldOn, isForgotten }) => {
+    const replacedData = input.volumes.filter(({ replaced }) => replaced?.volume === name);
+    const losesAll = replacedData.length > 0 && replacedData.every((volume) => unused.includes(volume));
+    return isForgotten === true && oldOn === undefined && losesAll;
+  });
+  return { unused, withStaleData: [...withStaleData, ...withFlagOnly], notes: [...notes] };
+}
+
+/** Returns the nodes whose old copy may have writes that the current data lacks. */
+export function nodesWithOwnWrites({ oldOn = [], movedFrom = [] }: VolumeView): readonly string[] {
+  return oldOn.filter((node) => !movedFrom.includes(node));
+}
+
+/** Returns a reason unless the current data began with all writes of the old copies, and all sizes could be compared. */
+function unprovenCopyReason(input: PruneInput, volume: VolumeView): string | undefined {
+  const { name, nodes, tiedTo = nodes, oldOn = [] } = volume;
+  const withOwnWrites = nodesWithOwnWrites(volume);
+  if (withOwnWrites.length > 0) return ownWritesReason(`the copy on ${withOwnWrites.join(", ")}`, name);
+  const unmeasured = [...tiedTo, ...oldOn].filter((node) => sizeOf(input, name, node)?.bytes === undefined);
+  if (unmeasured.length === 0) return undefined;
+  return `its size on ${unmeasured.join(", ")} is unknown, so davit cannot compare the copies\n  to delete it: davit volume prune ${name}`;
+}
+
+function ownWritesReason(data: string, name: string): string {
+  return `${data} may have writes that the current data lacks\n  to delete it: davit volume prune ${name}`;
 }
 
 /** A service can go back to an old copy only if all its volumes have one on that node. */
@@ -73,13 +117,14 @@ export function isSameSelection(listed: PruneSelection, selection: PruneSelectio
 
 /** Returns a reason if the volume's current data is in doubt, in transfer, missing or unreachable. */
 export function unavailableDataReason(input: PruneInput, volume: VolumeView): string | undefined {
-  const { name, nodes, removedNodes = [], hold } = volume;
+  const { name, nodes, tiedTo = nodes, removedNodes = [], hold } = volume;
   if (hold !== undefined) return `${hold.reason}\n  ${hold.hint}`;
   if (volume.transfer !== undefined) return "a transfer of its data is in progress";
-  const location = [...nodes, ...removedNodes].join(", ");
-  // The sizes were measured just now, so they show a deletion that the coordinator has not noticed yet.
-  const isMissing = volume.isMissing ?? nodes.some((node) => sizeOf(input, name, node)?.isMissing);
-  if (!isMissing && (location === "" || nodes.some((node) => isNodeReady(input, node)))) return undefined;
+  const location = [...tiedTo, ...removedNodes].join(", ");
+  // The sizes were measured just now, so they show a deletion or a failure that the coordinator has not noticed yet.
+  const isMissing = volume.isMissing ?? tiedTo.some((node) => sizeOf(input, name, node)?.isMissing);
+  const answers = (node: string): boolean => isNodeReady(input, node) && !sizeOf(input, name, node)?.isUnreachable;
+  if (!isMissing && removedNodes.length === 0 && tiedTo.every(answers)) return undefined;
   const cause = isMissing ? `is gone from ${location}` : `is on ${location}, which does not answer`;
   return `its current data ${cause}, so the old data may be all that is left\n  to use an old copy: davit volume use ${name} --node NODE`;
 }
@@ -106,7 +151,8 @@ function emptiedDataReason(input: PruneInput, volume: VolumeView): string | unde
   ];
   const cause = causes.find((text) => text !== false);
   return (
-    cause && `${cause}, so the old data may be all that is left\n  to delete it anyway: davit volume prune --force`
+    cause &&
+    `${cause}, so the old data may be all that is left\n  to delete it anyway: davit volume prune ${volume.name} --force`
   );
 }
 
@@ -120,7 +166,7 @@ export function sizeWarning(input: PruneInput, volume: string, oldDataName: stri
 function describeShrinkage(input: PruneInput, volume: string, oldBytes = 0): string | undefined {
   const { nodes = [], tiedTo = nodes } = input.volumes.find((other) => other.name === volume) ?? {};
   const currentBytes = sizeOf(input, volume, tiedTo[0])?.bytes;
-  if (currentBytes === undefined || currentBytes >= oldBytes / 2) return undefined;
+  if (currentBytes === undefined || oldBytes === 0 || currentBytes > oldBytes / 2) return undefined;
   return `the current data of ${volume} has only ${formatBytes(currentBytes)} instead of ${formatBytes(oldBytes)}`;
 }
 

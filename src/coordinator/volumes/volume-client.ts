@@ -19,8 +19,6 @@ export type VolumeClient = {
    * a few seconds.
    */
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
-  /** Returns the names of the given volumes that do not exist on the node. */
-  readonly findMissingVolumes: (node: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume as a tar archive. */
   readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
@@ -84,10 +82,6 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     void (await removeStaging(node, volumeAndStagingNames(volume).staging).catch(() => undefined));
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
-    findMissingVolumes: async (node, names) => {
-      const existing = await listVolumes(shell(node));
-      return names.filter((name) => !existing.has(name));
-    },
     exportArchive: (node, { name }) =>
       withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
     importArchive: async (node, volume, archive, deletePrevious) => {

@@ -2,6 +2,7 @@
 // The history is stored with the data and shows whether that data is current.
 
 import type { DataHistory } from "../../core/model/data-history.ts";
+import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "../../core/commands/volumes/volume-deletions.ts";
@@ -29,6 +30,19 @@ export type VolumeStoreClient = {
   /** Swaps the data of a staging volume into the volume. The replaced data is kept. */
   readonly swapInStagedData: (node: Node, request: ActivateRequest) => Promise<ActivateResponse>;
 };
+
+/** Returns the given volumes whose data the node does not have. That includes a second copy whose files were deleted. */
+export async function findMissingVolumes(
+  store: Pick<VolumeStoreClient, "list">,
+  node: Node,
+  names: readonly string[],
+): Promise<readonly string[]> {
+  const inventory = await store.list(node);
+  if (inventory !== undefined) return names.filter((name) => !inventory.has(name));
+  throw new DavitError("not_supported", `the agent of ${node.name} is too old to list volumes`, {
+    hint: "run davit upgrade, then try again",
+  });
+}
 
 export function createVolumeStoreClient(agents: AgentClient, getState: () => State): VolumeStoreClient {
   return {

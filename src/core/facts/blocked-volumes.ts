@@ -49,7 +49,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if ((awaitedNodes === undefined && conflict === undefined && unknownHosts.length === 0) || !tracksDataHistory(volume))
     return undefined;
   const chooseCommand = `davit volume use ${volume.name} --node NODE`;
-  const noCopyAdvice = `If no copy is left, run davit volume forget ${volume.name} --node NODE, and then restore a backup if there is one`;
+  const noCopyAdvice = `If no copy is left, run davit volume adopt ${volume.name} --node NODE, and then restore a backup if there is one`;
   if (awaitedNodes !== undefined)
     return {
       reason: `the coordinator was restored, and ${awaitedNodes.join(", ")} may have newer data`,
@@ -58,7 +58,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   if (unknownHosts.length > 0)
     return {
       reason: `its data may be on ${unknownHosts.join(", ")}, which joined after the backup that the coordinator was restored from`,
-      hint: `add that host again with davit node add. If it is gone for good, run davit node confirm-dead ${unknownHosts.length === 1 ? unknownHosts.join() : "NODE"}. If the volume is new, run davit volume forget ${volume.name} --node NODE`,
+      hint: `add that host again with davit node add. If it is gone for good, run davit node confirm-dead ${unknownHosts.length === 1 ? unknownHosts.join() : "NODE"}. If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
     };
   if (conflict?.kind === "missing")
     return {

@@ -15,9 +15,9 @@ export function restoreTargetWarnings(placements: readonly ServiceExplainView[],
 }
 
 /**
- * Warns if the volume's second copy (on another node) is newer than its backup. Also warns about each other volume of
- * the same services that stays on a different node. In a volume's view, `tiedTo` (or else `nodes`) names the nodes
- * whose data the volume's services use.
+ * Warns if the volume's second copy (on another node) or an old copy is newer than its backup. Also warns about each
+ * other volume of the same services that stays on a different node. In a volume's view, `tiedTo` (or else `nodes`) names
+ * the nodes whose data the volume's services use.
  */
 export function restoreDataWarnings(
   volume: VolumeView,
@@ -25,7 +25,8 @@ export function restoreDataWarnings(
   node: string,
 ): readonly string[] {
   const { name, copy, backup, services = [], replica } = volume;
-  if ((volume.tiedTo ?? volume.nodes).includes(node)) return [];
+  const oldCopyWarnings = newerOldCopyWarnings(volume, backup?.lastAt, "the last backup");
+  if ((volume.tiedTo ?? volume.nodes).includes(node)) return volume.isMissing === true ? oldCopyWarnings : [];
   const warnings = volumes.flatMap((other) => {
     const service = other.services?.find((user) => services.includes(user));
     const isOfOtherReplica = replica !== undefined && other.replica !== undefined && other.replica !== replica;
@@ -35,9 +36,25 @@ export function restoreDataWarnings(
     const copyNote = other.copy?.at === undefined ? "" : `. Its second copy on ${other.copy.node} becomes an old copy`;
     return `${service} also mounts ${other.name}, which stays on ${nodes.join(", ")}. The service cannot start until that volume is on ${node} too${copyNote}`;
   });
-  if (copy?.at === undefined || copy.at <= (backup?.lastAt ?? "")) return warnings;
+  if (copy?.at === undefined || copy.at <= (backup?.lastAt ?? "") || volume.emptyOn?.includes(copy.node) === true)
+    return [...oldCopyWarnings, ...warnings];
   return [
     `the second copy on ${copy.node} is newer than the last backup, and becomes an old copy. To use it instead, with the other volumes of its services: davit volume promote ${name}`,
+    ...oldCopyWarnings,
     ...warnings,
   ];
+}
+
+/** Warns of each old copy that a task has used after `time`, which is the time of the data called `source`. */
+export function newerOldCopyWarnings(
+  { name, oldOn = [], lastUsed = [], emptyOn = [] }: VolumeView,
+  time: string | undefined,
+  source: string,
+): readonly string[] {
+  return lastUsed
+    .filter(({ node, at }) => oldOn.includes(node) && !emptyOn.includes(node) && time !== undefined && at > time)
+    .map(
+      ({ node }) =>
+        `the old copy on ${node} is newer than ${source}. To use it instead: davit volume use ${name} --node ${node}`,
+    );
 }

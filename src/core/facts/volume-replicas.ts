@@ -4,6 +4,7 @@
 import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node, Volume } from "../model/records.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 
@@ -24,6 +25,12 @@ export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): read
   const { staleNodeIds = [] } = state.volumePin.get(id) ?? {};
   const replica = volumeReplicaOf(state, id);
   return replica === undefined ? staleNodeIds : staleNodeIds.filter((nodeId) => nodeId !== replica.nodeId);
+}
+
+/** Returns the nodes whose stale data has no write that the current data did not get. Any other stale data may have some. */
+export function movedFromNodesOf({ movedFrom, lineage, staleNodeIds = [] }: VolumePin): readonly NodeId[] {
+  if (movedFrom === undefined || movedFrom.generation !== lineage?.generation) return [];
+  return movedFrom.nodeIds.filter((nodeId) => staleNodeIds.includes(nodeId));
 }
 
 /** Whether the node's data of this volume is stale data or the volume replica. */

@@ -45,6 +45,8 @@ export type DataHistory = {
    * data has a lower count, the primary's disk has gone back to an earlier state.
    */
   readonly copyCount?: number;
+  /** Set on a copy that had files when it was made. No task uses a copy, so if it is empty later, it has been lost. */
+  readonly hadFiles?: true;
   /** For stale data: the generation that took its place, and the name of that generation's node. */
   readonly supersededBy?: { readonly lineage: Lineage; readonly node?: string };
   /**

@@ -26,6 +26,13 @@ export type VolumePin = {
   /** Nodes with stale data that a user has abandoned. No task starts on that data unless the user requests it. */
   readonly staleNodeIds?: readonly NodeId[];
   /**
+   * The nodes whose stale data was left by moves, so that the current data began with all of its writes. Valid only
+   * while `generation` is the current one: any other change of the data starts a new generation.
+   */
+  readonly movedFrom?: { readonly generation: string; readonly nodeIds: readonly NodeId[] };
+  /** The nodes in `staleNodeIds` whose copy had no files when they last reported it. */
+  readonly emptyNodeIds?: readonly NodeId[];
+  /**
    * Set if the volume's earlier data was abandoned or moved. Ended tasks are then ignored when `createdOnNodeIds` is
    * updated, because they may have used the earlier data.
    */

@@ -1,6 +1,6 @@
-// Builds the advice for a volume whose current data is unavailable. The best options are the volume's second copy (a
-// regularly synced copy on another node) and its last backup, the newer one first. Next comes an old copy (outdated
-// data that remains on a node), and last an empty volume. Pure.
+// Builds the advice for a volume whose current data is unavailable. The options are the volume's second copy (a regularly
+// synced copy on another node), its last backup, and its old copies (outdated data that remains on a node). The newest
+// comes first. Copies without files follow, and an empty volume comes last. Pure.
 
 import type { VolumeView } from "../../contract/volumes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
@@ -8,43 +8,50 @@ import { formatRoundedDuration } from "../facts/rollouts.ts";
 /** Returns the milliseconds since an ISO 8601 time. */
 export type AgeMsOf = (time: string) => number;
 
+/** A command that brings data back. `at` is the time of that data, if it is known. */
+type RecoveryOption = { readonly text: string; readonly at: string | undefined; readonly isEmpty: boolean };
+
 /**
  * Returns the advice as a phrase that begins with the word "run". `node` is the value of `--node` in the suggested
- * `davit volume restore` and `davit volume forget` commands. If `node` is absent, the user chooses the node.
+ * `davit volume restore` and `davit volume adopt` commands. If `node` is absent, the user chooses the node.
  */
 export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: string): string {
-  const { name, copy, backup, oldOn = [], lastUsed = [] } = volume;
+  const { name, copy, backup, oldOn = [], lastUsed = [], emptyOn = [] } = volume;
   const formatAge = (time: string): string =>
     formatRoundedDuration(Math.max(0, Math.round(ageMsOf(time) / 1_000)) * 1_000);
-  const lastUseOf = (oldNode: string): string | undefined => lastUsed.find((entry) => entry.node === oldNode)?.at;
-  const newestFirst = oldOn.toSorted((a, b) => (lastUseOf(b) ?? "").localeCompare(lastUseOf(a) ?? ""));
-  const oldCopies = newestFirst.map((oldNode) => {
-    const at = lastUseOf(oldNode);
-    return `davit volume use ${name} --node ${oldNode} (an old copy${at === undefined ? "" : `, last used ${formatAge(at)} ago`})`;
-  });
-  const copyAndBackup = [
-    ...(copy?.at === undefined
-      ? []
-      : [`davit volume promote ${name} (the second copy on ${copy.node}, ${formatAge(copy.at)} old)`]),
-    ...(backup?.lastAt === undefined
-      ? []
-      : [
-          `davit volume restore ${name} --node ${node ?? "NODE"} (the last backup, ${formatAge(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""})`,
-        ]),
-  ];
-  // These options are better than an empty volume.
-  const recoveryOptions = [
-    ...((backup?.lastAt ?? "") > (copy?.at ?? "") ? copyAndBackup.toReversed() : copyAndBackup),
-    ...(backup?.repository === undefined || backup.lastAt !== undefined
-      ? []
-      : [`davit volume restore ${name} --node ${node ?? "NODE"} (if ${backup.repository} has a backup)`]),
-    ...oldCopies,
-  ];
-  const forgetCommand = `davit volume forget ${name}${node === undefined ? "" : ` --node ${node}`}`;
+  const copyOption = (command: string, copyNode: string, at: string | undefined, note: string): RecoveryOption => {
+    const isEmpty = emptyOn.includes(copyNode);
+    return { text: `${command} (${note}${isEmpty ? ", but it is empty" : ""})`, at, isEmpty };
+  };
+  const options: RecoveryOption[] = [];
+  if (copy?.at !== undefined) {
+    const note = `the second copy on ${copy.node}, ${formatAge(copy.at)} old`;
+    options.push(copyOption(`davit volume promote ${name}`, copy.node, copy.at, note));
+  }
+  if (backup?.lastAt !== undefined || backup?.repository !== undefined) {
+    const note =
+      backup.lastAt === undefined
+        ? `if ${backup.repository} has a backup`
+        : `the last backup, ${formatAge(backup.lastAt)} old${node === undefined ? repositoryCaveat(volume) : ""}`;
+    const text = `davit volume restore ${name} --node ${node ?? "NODE"} (${note})`;
+    options.push({ text, at: backup.lastAt, isEmpty: false });
+  }
+  for (const oldNode of oldOn) {
+    const at = lastUsed.find((entry) => entry.node === oldNode)?.at;
+    const lastUse = at === undefined ? "" : `, last used ${formatAge(at)} ago`;
+    const comparison = at !== undefined && at > (backup?.lastAt ?? at) ? ", newer than the backup" : "";
+    options.push(
+      copyOption(`davit volume use ${name} --node ${oldNode}`, oldNode, at, `an old copy${lastUse}${comparison}`),
+    );
+  }
+  const recoveryOptions = options
+    .toSorted((a, b) => Number(a.isEmpty) - Number(b.isEmpty) || (b.at ?? "").localeCompare(a.at ?? ""))
+    .map(({ text }) => text);
+  const emptyCommand = node === undefined ? `davit volume forget ${name}` : `davit volume adopt ${name} --node ${node}`;
   const advice =
     recoveryOptions.length === 0
-      ? `run ${forgetCommand} (an empty volume: davit knows of no other copy and no backup)`
-      : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${forgetCommand} (an empty volume)`;
+      ? `run ${emptyCommand} (an empty volume: davit knows of no other copy and no backup)`
+      : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${emptyCommand} (an empty volume)`;
   return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${firstCopyAdvice(name, copy.node)}`;
 }
 

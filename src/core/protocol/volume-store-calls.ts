@@ -17,6 +17,8 @@ export type StoredVolume = {
    * history. This field does not say whether a container uses the volume.
    */
   readonly isMounted?: true;
+  /** Set if the volume has no files. */
+  readonly isEmpty?: true;
   /** Set if the volume has no label of davit and no history file, not even an invalid one. */
   readonly unmarked?: { readonly isEmpty: boolean };
 };

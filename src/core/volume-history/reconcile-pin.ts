@@ -104,7 +104,7 @@ function hasPassedOverData({ nodeIds, staleNodeIds = [], lineage }: VolumePin, c
 }
 
 /**
- * `volume forget --node` accepts any data on that node, or none. Once the node reports data of the new generation, the
+ * `volume adopt` accepts any data on that node, or none. Once the node reports data of the new generation, the
  * volume must exist there, even if no task has run yet. Otherwise its deletion would let a task start on an empty volume.
  */
 function withChosenDataConfirmed(pin: VolumePin, copies: readonly DataCopy[]): VolumePin {
@@ -304,7 +304,13 @@ function relocateReplica(
 function withReportedCopies(
   { state, inventories }: PinReconcileContext,
   { name }: Volume,
-  { isMissing: wasMissing, missingOnNodeIds: _missingOn, staleUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
+  {
+    isMissing: wasMissing,
+    missingOnNodeIds: _missingOn,
+    staleUsedAtMs: previousTimes = {},
+    emptyNodeIds: previousEmpty = [],
+    ...pin
+  }: VolumePin,
   copies: readonly DataCopy[],
 ): VolumePin {
   const others = copies.filter(({ nodeId }) => !pin.nodeIds.includes(nodeId));
@@ -323,6 +329,9 @@ function withReportedCopies(
     const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
     return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
   });
+  const emptyNodeIds = allStaleNodeIds.filter((id) =>
+    inventories.has(id) ? inventories.get(id)?.get(name)?.isEmpty === true : previousEmpty.includes(id),
+  );
   const [nodeId] = pin.createdOnNodeIds ?? [];
   const isMissing =
     nodeId !== undefined &&
@@ -331,6 +340,7 @@ function withReportedCopies(
     ...withHistoryNodes(pin, copies),
     staleNodeIds: allStaleNodeIds,
     ...(lastUsedTimes.length === 0 ? {} : { staleUsedAtMs: Object.fromEntries(lastUsedTimes) }),
+    ...(emptyNodeIds.length === 0 ? {} : { emptyNodeIds }),
     ...(isMissing ? { isMissing } : {}),
   };
 }

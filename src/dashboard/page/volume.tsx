@@ -217,7 +217,9 @@ function StaleDataTable({ cluster, volume }: VolumeProps): VNode | null {
   return (
     <>
       <h2>Stale data</h2>
-      <p class="tools dim">Earlier data of this volume. It takes disk space until you run davit volume prune.</p>
+      <p class="tools dim">
+        Earlier data of this volume. It takes disk space until you run davit volume prune with the name of the volume.
+      </p>
       <Table
         pluralNoun="stale data"
         rows={rows}

@@ -89,7 +89,7 @@ test("after a coordinator restore, a volume waits even for a node that the backu
   await expect(cluster.write("lost")).rejects.toThrow("the coordinator was restored, and n2 may have newer data");
   await cluster.run(confirmDead({ ref: "n2", isConnected: false }));
   expect(cluster.view().hold?.reason).toBe("newer data may be on n2");
-  expect(problemsOf(cluster).join()).toContain("If no copy is left, run davit volume forget data --node NODE");
+  expect(problemsOf(cluster).join()).toContain("If no copy is left, run davit volume adopt data --node NODE");
 });
 
 test("a node refuses to run a task on data left behind by a volume move, whatever the coordinator says", async () => {
@@ -449,6 +449,25 @@ test("when a volume's data was deleted from its node, the reported problem sugge
   expect(await cluster.write("b")).toEqual(["a", "b"]);
 });
 
+test("a second copy whose files were deleted by hand is neither recommended nor promoted", async () => {
+  const cluster = await started(COPY);
+  cluster.disk("n1").entries.delete("data");
+  cluster.disk("n2").writesOf("data")?.splice(0);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(problemsOf(cluster).join()).not.toContain("volume promote");
+  await expect(promote(cluster)).rejects.toThrow("there is no complete copy");
+});
+
+test("the second copy of a volume without files is listed as empty until a renewal brings files", async () => {
+  const cluster = await started(COPY);
+  cluster.disk("n1").writesOf("data")?.splice(0);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view()).toMatchObject({ emptyOn: ["n2"], copy: { at: expect.any(String) } });
+  await cluster.write("b");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view().emptyOn).toBeUndefined();
+});
+
 test("after a volume's data was deleted from its node, `volume forget` starts an empty volume and keeps the volume replica as outdated data", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");
@@ -779,7 +798,7 @@ test("the advice for two conflicting copies of a volume leads out of the conflic
   cluster.shop.world.state.volumePin.set(id, { id, nodeIds: [asId("n1"), asId("n2")], conflict });
   cluster.disk("n1").entries.delete("data");
   await cluster.wait(RENEWAL_TURN_MS);
-  expect(cluster.view().hold?.hint).toContain("If no copy is left, run davit volume forget data --node NODE");
+  expect(cluster.view().hold?.hint).toContain("If no copy is left, run davit volume adopt data --node NODE");
   await cluster.run(abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true }));
   await cluster.run(scaleService({ ref: "shop_db", replicas: 1 }));
   expect(await cluster.write("new")).toEqual(["new"]);

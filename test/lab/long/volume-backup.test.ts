@@ -67,7 +67,7 @@ test("a scheduled backup saves a volume without restarting its container, later 
   expect(Number(/up: ([\d.]+) MiB of 28\.6 MiB were new/.exec(said)?.[1])).toBeLessThan(18);
   expect(await lab.on(home, `cat ${DATA}/log; ls ${DATA}`)).toMatch(/^(after\n)+large\nlog$/);
   expect(await coordinator.must(["volume", "backup", "safe_data", "--verify"])).toContain("can be restored: 3 files");
-  await cluster.coordinator.must(["volume", "prune", "--yes"]);
+  await cluster.coordinator.must(["volume", "prune", "safe_data", "--yes"]);
   expect(await lab.on(home, "docker volume ls -q")).toBe("safe_data");
 }, 900_000);
 
@@ -238,7 +238,7 @@ test("backups and volume moves go through the coordinator when the nodes cannot 
     async () => (await lab.on(other, "pgrep -fc '[d]avit-direct' || true")) === "0",
   );
   await coordinator.must(["volume", "move", "safe_data", home]);
-  await coordinator.must(["volume", "prune", "--yes"]);
+  await coordinator.must(["volume", "prune", "safe_data", "--yes"]);
 }, 400_000);
 
 test("a volume that was lost with its node is restored intact on another node", async () => {

@@ -198,7 +198,7 @@ test("a volume moves without data loss while its service writes to it, and the m
   expect(count.findIndex((number, at) => number !== at + 1)).toBe(-1);
   expect(count.length).toBeGreaterThan(50);
   await waitUntil("no staging volume is left", 30_000, async () => (await incoming()) === "");
-  await coordinator.must(["volume", "prune", "--yes"]);
+  await coordinator.must(["volume", "prune", "moved_data", "moved_logs", "--yes"]);
   for (const node of cluster.nodes) {
     const has = (await lab.on(node, "docker volume ls -q")).includes("moved_data");
     expect([node, has]).toEqual([node, node === home]);

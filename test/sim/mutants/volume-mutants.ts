@@ -148,8 +148,8 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "the advice for a deleted volume does not name its second copy",
     in: "recoveryAdvice",
-    find: "copy?.at === undefined",
-    replace: "true",
+    find: "copy?.at !== undefined",
+    replace: "false",
     actions: ["delete outside davit", "backup"],
   },
   {

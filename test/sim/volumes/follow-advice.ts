@@ -12,7 +12,7 @@ import type { Host } from "../world/host.ts";
 import type { DataOperator } from "./data-operator.ts";
 
 const COMMAND =
-  /davit (?:volume (promote|restore|use|forget|move) ([\w.-]*\w)(?:(?: --node)? (n\d|NODE))?|node confirm-dead (\w+))/g;
+  /davit (?:volume (promote|restore|use|forget|adopt|move) ([\w.-]*\w)(?:(?: --node)? (n\d|NODE))?|node confirm-dead (\w+))/g;
 /** A command that davit has accepted this often has not helped, so the user goes on to the next one. */
 const MAX_REPEATS = 2;
 
@@ -77,7 +77,7 @@ export class AdviceFollower {
     if (verb === "promote") return await operator.promote(volume);
     if (verb === "move") return await operator.move(volume, host);
     if (verb === "restore") return await operator.restore(volume, host);
-    if (verb === "forget") return await operator.forget(volume, host);
+    if (verb === "forget" || verb === "adopt") return await operator.forget(volume, host);
     return host !== undefined && (await operator.use(volume, host));
   }
 }

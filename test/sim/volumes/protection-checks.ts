@@ -88,7 +88,7 @@ export class ProtectionChecks extends BaseObserver {
     if (state.volumePin.get(volume.id)?.isMissing !== true) return;
     const view = volumeView(state, volume);
     const remedy = volumeProblems(view, () => 0).find(({ kind }) => kind === "volume_data_missing")?.remedy;
-    if (remedy !== undefined && view.copy?.at !== undefined && !/volume promote.*volume forget/.test(remedy))
+    if (remedy !== undefined && view.copy?.at !== undefined && !/volume promote.*volume adopt/.test(remedy))
       this.#findings.report("D8", `the advice for ${volume.name} lacks its second copy: ${remedy}`);
   }
 }

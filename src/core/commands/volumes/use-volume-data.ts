@@ -115,7 +115,7 @@ function useOldCopy(
 ): CommandOutcome<Volume> {
   if (isMountedOnlyGlobally(state, volume))
     throw new DavitError("conflict", `${prefix}: a global service has separate data on each node`, {
-      hint: "to delete its old copies, run davit volume prune",
+      hint: `to delete its old copies, run davit volume prune ${volume.name}`,
     });
   if (volumes.length === 0 && state.volumePin.get(volume.id)?.isMissing === true)
     throw new DavitError("conflict", `${prefix}: its data was deleted there, and the volume was created again`, {

@@ -6,7 +6,7 @@
 import { sidecarsByMainId } from "../../facts/sidecars.ts";
 import { dataNodesOf, isGlobalService } from "../../facts/tied-nodes.ts";
 import { checkNotBlocked } from "../../facts/blocked-volumes.ts";
-import { OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import { movedFromNodesOf, OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } from "../../facts/volume-replicas.ts";
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import {
   checkNoRestore,
@@ -604,6 +604,7 @@ function putPinAfterMove(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfe
   return putPin({
     ...repin({ ...pin, createdOnNodeIds: [from] }, to, id),
     createdOnNodeIds: [to],
+    movedFrom: { generation: id, nodeIds: [...movedFromNodesOf(pin).filter((nodeId) => nodeId !== to), from] },
     ...(wasResetToEmpty && { wasResetToEmpty }),
   });
 }

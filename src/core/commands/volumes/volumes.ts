@@ -232,7 +232,7 @@ export function abandonVolumeData(input: AbandonDataInput): Command<Volume> {
       throw new DavitError(
         "conflict",
         `${prefix}: a global service keeps it in use, so the services could get it again`,
-        { hint: `name their new node: davit volume forget ${volume.name} --node NODE` },
+        { hint: `name their new node: davit volume adopt ${volume.name} --node NODE` },
       );
     const cancellations =
       node === undefined

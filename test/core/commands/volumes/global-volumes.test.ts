@@ -309,7 +309,7 @@ test.each([
     volume.recreate(node);
     await volume.report();
     await expect(volume.recordHistories()).rejects.toThrow("Docker has created another volume");
-    expect(remedies()).toEqual([expect.stringContaining(`davit volume forget logs --node ${node}`)]);
+    expect(remedies()).toEqual([expect.stringContaining(`davit volume adopt logs --node ${node}`)]);
     volume.shop.run(abandonVolumeData({ ref: "logs", node, isConnected: () => true }));
     await volume.recordHistories();
     await volume.report();

@@ -16,7 +16,7 @@ import {
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/protocol/volume-store-calls.ts";
 import type { VolumeData } from "./history-files.ts";
-import type { DataComparison } from "./volume-disk.ts";
+import type { DataComparison, DataFolder } from "./volume-disk.ts";
 
 /** davit keeps the previous replica when a volume shrinks. Without a limit, a queue's volume would fill the disk. */
 const MAX_KEPT_REPLICAS = 5;
@@ -64,7 +64,7 @@ function primaryHistory(
   // mount it, and its history does not change.
   if (history.volume !== volume) return history;
   if (!mayUseData(history, assignedLineage)) throw supersededError(volume, history);
-  const { supersededBy, isDeleted = false, ...rest } = history;
+  const { supersededBy, isDeleted = false, hadFiles: _hadFiles, ...rest } = history;
   if (!isNewGeneration(history, assignedLineage)) {
     if (isDeleted) throw deletedError(volume);
     return history;
@@ -109,8 +109,17 @@ function supersededError(volume: string, { role, supersededBy }: DataHistory): D
   });
 }
 
-/** Returns the history that staged data has once it is active. */
-export function activatedHistory({ volume, content, operationId }: ActivateRequest, nowMs: number): DataHistory {
+/** Whether the data was deleted although its Docker volume still exists: by `--delete-previous`, or from a copy by hand. */
+export function isDataGone({ folder, history }: VolumeData): boolean {
+  return history?.isDeleted === true || (history?.role === "replica" && history.hadFiles === true && folder.isEmpty);
+}
+
+/** Returns the history that the new data in `folder` has once it is active. */
+export function activatedHistory(
+  { volume, content, operationId }: ActivateRequest,
+  folder: DataFolder,
+  nowMs: number,
+): DataHistory {
   if (content.kind === "new")
     return { volume, dataId: operationId, lineage: content.lineage, role: "primary", usedAtMs: nowMs };
   if (content.kind === "unfinished")
@@ -121,6 +130,7 @@ export function activatedHistory({ volume, content, operationId }: ActivateReque
     dataId,
     lineage,
     ...(copyCount === undefined ? {} : { copyCount }),
+    ...(folder.isEmpty ? {} : { hadFiles: true }),
     role: "replica",
     usedAtMs: content.copiedAtMs,
   };

@@ -21,6 +21,7 @@ import {
   checkReplaceable,
   hasSourceGoneBack,
   historyWithRole,
+  isDataGone,
   mayDeleteExistingData,
   mustKeepReplica,
   noDataFolderError,
@@ -66,11 +67,17 @@ export class VolumeStore {
         continue;
       }
       const data = await this.#withLock(name, () => this.#files.read(volume));
-      if (data === undefined || data.history?.isDeleted === true) continue;
+      if (data === undefined || isDataGone(data)) continue;
       const { folder, history } = data;
       const isUnmarked = history === undefined && (await this.#files.isUnmarked(volume));
       const marks = { ...(history && { history }), ...(isUnmarked && { unmarked: { isEmpty: folder.isEmpty } }) };
-      result.push({ name, labels, modifiedAtMs: folder.modifiedAtMs, ...marks });
+      result.push({
+        name,
+        labels,
+        modifiedAtMs: folder.modifiedAtMs,
+        ...(folder.isEmpty && { isEmpty: true }),
+        ...marks,
+      });
       if (
         history !== undefined &&
         this.#shouldSaveLastUsed(history) &&
@@ -196,13 +203,14 @@ export class VolumeStore {
     if (containerNames.length > 0)
       throw new DavitError("conflict", `container ${containerNames.join(", ")} uses volume ${name}`);
     if (existing !== undefined) checkReplaceable(existing, request);
-    const history = activatedHistory(request, clock.nowMs());
     if (staged === undefined) {
       if (existing === undefined || request.mayBeUnchanged !== true)
         throw new DavitError("conflict", STAGED_DATA_MISSING_MESSAGE);
+      const history = activatedHistory(request, existing.folder, clock.nowMs());
       await this.#files.write(existing.volume, { folder: existing.folder, history, operationId });
       return existing.volume;
     }
+    const history = activatedHistory(request, staged.folder, clock.nowMs());
     const target = await volumes.create(name, { ...request.labels, "davit.cluster": clusterId });
     if (!isInDockerFolder(target))
       throw new DavitError(

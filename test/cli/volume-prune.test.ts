@@ -1,0 +1,102 @@
+// Tests which old data `davit volume prune` deletes by itself, and which data the user must name.
+
+import { expect, test } from "vitest";
+import { completeTransfer, importVolume } from "../../src/core/commands/volumes/volume-transfers.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
+import { deploy, serve } from "../api/serving.ts";
+import { serviceOf, stackOf } from "../fakes/stacks.ts";
+import { Harness } from "./harness.ts";
+
+/** The volume was created on n1 and has moved to n2. */
+async function serveMovedVolume() {
+  const { backend, client } = await serve();
+  const { model } = backend;
+  for (const name of ["n1", "n2", "n3"]) model.node(name);
+  for (const [id, status] of model.state.nodeStatus)
+    model.state.nodeStatus.set(id, { ...status, protocol: PROTOCOL_VERSION });
+  await deploy(client, stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]));
+  backend.run(10_000);
+  const { id } = await client("GET /v1/volumes/{ref}", { ref: "shop_data" });
+  const cli = new Harness({ client });
+  const complete = async (keptAs?: string): Promise<void> => {
+    // A transfer completes only after the volume's tasks have stopped.
+    model.state.task.clear();
+    for (const transfer of model.state.volumeTransfer.keys())
+      await backend.mutate(completeTransfer(asId(transfer), new Map(keptAs === undefined ? [] : [[id, keptAs]])));
+    backend.run(60_000);
+  };
+  const move = async (node: string): Promise<void> => {
+    await client("POST /v1/volumes/{ref}/move", { ref: id, body: { node } });
+    await complete();
+  };
+  const importData = async (keptAs: string): Promise<void> => {
+    await backend.mutate(importVolume({ ref: id, worldOf: () => backend.world() }));
+    await complete(keptAs);
+  };
+  /** Returns the data that is being deleted, such as "shop_data on n1". */
+  const prune = async (...args: string[]): Promise<readonly string[]> => {
+    expect(await cli.run("volume", "prune", "--yes", "--detach", ...args), cli.stderr).toBe(0);
+    const deletions = await client("GET /v1/volume-deletions");
+    return deletions.flatMap(({ volume, nodes }) => nodes.map(({ node }) => `${volume} on ${node}`));
+  };
+  await move("n2");
+  return { backend, client, cli, id: asId<"volume">(id), move, importData, prune };
+}
+
+test("`volume prune` without a name deletes the old copies that moves have left", async () => {
+  const { cli, move, prune } = await serveMovedVolume();
+  await move("n3");
+  expect(await prune()).toEqual(["shop_data on n1", "shop_data on n2"]);
+  expect(cli.stdout).not.toContain("warning");
+});
+
+test("after a promotion, `volume prune` deletes the data of the returned node only if the volume is named", async () => {
+  const { backend, client, cli, id, prune } = await serveMovedVolume();
+  const { model } = backend;
+  model.state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: asId("n1"), snapshotAtMs: model.nowMs });
+  model.lose(asId("n2"));
+  await client("POST /v1/volumes/{ref}/promote", { ref: id });
+  model.reconnect(asId("n2"));
+  backend.run(60_000);
+  expect(await prune()).toEqual([]);
+  expect(cli.stderr).toContain("the copy on n2 may have writes that the current data lacks");
+  expect(await prune("shop_data")).toEqual(["shop_data on n2"]);
+  expect(cli.stdout).toContain("warning: it may have writes that exist nowhere else");
+});
+
+test("after an import, `volume prune` deletes the replaced data and the copy of an earlier move only if they are named", async () => {
+  const { importData, prune } = await serveMovedVolume();
+  for (const name of ["shop_data.replaced-1", "shop_data.replaced-2"]) await importData(name);
+  expect([await prune(), await prune("--all")]).toEqual([[], []]);
+  expect(await prune("shop_data.replaced-1")).toEqual(["shop_data.replaced-1 on n2"]);
+  expect(await prune("shop_data")).toEqual([
+    "shop_data on n1",
+    "shop_data.replaced-1 on n2",
+    "shop_data.replaced-2 on n2",
+  ]);
+});
+
+test("no command deletes an old copy if the node with the current data has failed but still counts as ready", async () => {
+  const { backend, cli, prune } = await serveMovedVolume();
+  backend.sizeOf = (node) => (node === "n2" ? expect.fail("connection closed") : 4_096);
+  expect(await prune("shop_data", "--force")).toEqual([]);
+  expect(cli.stderr).toContain("its current data is on n2, which does not answer");
+  expect(await cli.run("node", "rm", "n1", "--volumes", "--yes")).not.toBe(0);
+});
+
+test("the API refuses to delete old copies if the volume's node no longer has the current data", async () => {
+  const { backend, client, id } = await serveMovedVolume();
+  backend.goneVolumes = ["shop_data"];
+  await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: id })).rejects.toThrow("n2 no longer has");
+});
+
+test("`volume prune` needs the volume's name if a size is unknown, and --force if the current data is only an empty folder", async () => {
+  const { backend, cli, prune } = await serveMovedVolume();
+  backend.volumeSizes = async () => new Map();
+  expect(await prune()).toEqual([]);
+  expect(cli.stderr).toContain("its size on n2, n1 is unknown");
+  backend.volumeSizes = async (node) => new Map([["shop_data", node === "n2" ? 4_096 : 8_192]]);
+  expect(await prune("shop_data")).toEqual([]);
+  expect(await prune("shop_data", "--force")).toEqual(["shop_data on n1"]);
+});
