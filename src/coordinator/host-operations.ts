@@ -174,7 +174,7 @@ function volumeDeleter(
   };
 }
 
-function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "restic"> {
+function backupInputOf(input: HostOperationsInput): Omit<VolumeBackupControllerInput, "restic" | "onRestoreEnded"> {
   const { defaultBackupPassword, decrypt, encryptSecret } = input;
   return {
     commandContext: commandContextFactory(input),

@@ -24,10 +24,11 @@ export type StagingCleanupControllerInput = {
 
 export class StagingCleanupController extends Controller {
   readonly #input: StagingCleanupControllerInput;
-  /** For each connected node: its boot ID and the names of the staging volumes in use, at its last check. */
+  /** For each connected node: its boot ID, its count of requested checks and the names of the staging volumes in use, at its last check. */
   readonly #lastCheckFingerprints = new Map<NodeId, string>();
   /** The staging volumes that operations have used on each node, until they are deleted or recorded as leftovers. */
   readonly #trackedNames = new Map<NodeId, readonly string[]>();
+  readonly #requestedCheckCounts = new Map<NodeId, number>();
 
   constructor(context: ControllerContext, input: StagingCleanupControllerInput) {
     // Also run whenever an operation changes. The periodic checks alone would miss an operation that starts and fails
@@ -39,6 +40,11 @@ export class StagingCleanupController extends Controller {
     this.#input = input;
   }
 
+  /** Checks the node once more. An operation can outlive its record, and write its staging volume after the last check. */
+  checkAgain(nodeId: NodeId): void {
+    this.#requestedCheckCounts.set(nodeId, (this.#requestedCheckCounts.get(nodeId) ?? 0) + 1);
+  }
+
   protected override reconcile(): NextRunMs {
     const { queue, worldOf } = this.context;
     const { state, presence } = worldOf(queue.state);
@@ -47,7 +53,11 @@ export class StagingCleanupController extends Controller {
     for (const node of state.node.values()) {
       if (!this.#input.supportsVolumeOperations(node)) continue;
       const orphanedNames = this.#trackAndFindOrphans(state, node.id);
-      const fingerprint = [state.nodeStatus.get(node.id)?.bootId, ...ownedStagingNames(state, node.id)].join();
+      const fingerprint = [
+        state.nodeStatus.get(node.id)?.bootId,
+        this.#requestedCheckCounts.get(node.id),
+        ...ownedStagingNames(state, node.id),
+      ].join();
       if (presence.get(node.id) !== "ready") {
         if (orphanedNames.length > 0)
           this.jobs.run(`record ${node.id}`, () => this.#addLeftovers(node.id, orphanedNames));

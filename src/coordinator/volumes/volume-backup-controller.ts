@@ -94,6 +94,8 @@ export type VolumeBackupControllerInput = {
   readonly decrypt: (encrypted: string) => string;
   /** Returns the default password, encrypted, as a secret with this name. */
   readonly newPassword: (name: string) => SecretValue;
+  /** Called when a node has stopped writing a backup to a staging volume, even if the restore was cancelled meanwhile. */
+  readonly onRestoreEnded: (nodeId: NodeId) => void;
 };
 
 export class VolumeBackupController extends Controller {
@@ -234,7 +236,9 @@ export class VolumeBackupController extends Controller {
       await queue.commit(recordVerification({ id, runId: run.id, nowMs: clock.nowMs(), ...verified }));
       return;
     }
-    const snapshot = await restic.restore(target, name, run.snapshot ?? "latest", run.mayDeletePrevious);
+    const snapshot = await restic
+      .restore(target, name, run.snapshot ?? "latest", run.mayDeletePrevious)
+      .finally(() => this.#input.onRestoreEnded(readiness.node.id));
     const repository = target.sourceVolumeName === name ? target.repositoryAsWritten : undefined;
     const staged = { id, runId: run.id, nowMs: clock.nowMs(), snapshot, repository };
     const isConnected = (nodeId: NodeId): boolean => worldOf(queue.state).presence.get(nodeId) === "ready";

@@ -31,18 +31,23 @@ export type VolumeControllers = {
 export function createVolumeControllers(
   context: ControllerContext,
   { volumes, replicas, store, restic, deleteOnNode }: VolumeClients,
-  backupInput: Omit<VolumeBackupControllerInput, "restic">,
+  backupInput: Omit<VolumeBackupControllerInput, "restic" | "onRestoreEnded">,
 ): VolumeControllers {
   const transfers = new VolumeTransferController(context, { client: volumes, store });
-  const backups = new VolumeBackupController(context, { ...backupInput, restic });
   const supportsVolumeOperations = ({ id }: Node): boolean => hasVolumeOperations(context.queue.state, id);
+  const stagingCleanup = new StagingCleanupController(context, { client: volumes, supportsVolumeOperations });
+  const backups = new VolumeBackupController(context, {
+    ...backupInput,
+    restic,
+    onRestoreEnded: (nodeId) => stagingCleanup.checkAgain(nodeId),
+  });
   const all = [
     new VolumeDeletionController(context, { deleteOnNode }),
     transfers,
     backups,
     new VolumeReplicaController(context, { client: replicas, store }),
     new VolumeInventoryController(context, { store, createIdGenerator: () => backupInput.commandContext().newId }),
-    new StagingCleanupController(context, { client: volumes, supportsVolumeOperations }),
+    stagingCleanup,
   ];
   return { transfers, backups, all };
 }

@@ -77,3 +77,19 @@ test("the staging volume of a restore that fails within a second is deleted", as
   expect([...names]).toEqual([]);
   controller.stop();
 });
+
+test("a staging volume that a cancelled restore writes after the node's last check is deleted when the restore ends", async () => {
+  const [shop, clock] = [new Shop(), new FakeClock()];
+  const names = new Set<string>();
+  const controller = new StagingCleanupController(controllerContext(clock, shop.world), {
+    supportsVolumeOperations: () => true,
+    client: { listStaging: async () => [...names], removeStaging: async (_node, name) => names.delete(name) },
+  });
+  controller.start();
+  await clock.advance(10_000);
+  names.add(stagingName("incoming", shop.pin?.id ?? expect.fail("no volume")));
+  controller.checkAgain(shop.other);
+  await clock.advance(10_000);
+  expect([...names]).toEqual([]);
+  controller.stop();
+});

@@ -72,6 +72,7 @@ class Scenario {
     const part = new VolumeBackupController(this.context, {
       commandContext: () => commandContext(this.clock.nowMs()),
       decrypt: (encrypted) => decrypt(KEY, encrypted),
+      onRestoreEnded: () => undefined,
       newPassword: (name) => createSecretEncrypter(KEY)(name, new Uint8Array(randomBytes(8))),
       restic: {
         requireInstalled: () => Promise.reject(new Error("restic is not installed")),
