@@ -39,6 +39,22 @@ export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: re
       volume ?? createVolumeRecord(draft, service, assignment, service.mode.kind === "replicated" ? slot : 0);
     if (isNodeLocalVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
   }
+  for (const { node, assignment } of tasks)
+    for (const { name, hadHistory } of assignment.volumes)
+      if (hadHistory === true) recordHistoryOn(draft, name, node.id);
+}
+
+/**
+ * Records that the volume's data has had a history on the node, which the backup may not know. Otherwise the task's next
+ * assignment would let it start on a volume that was deleted and that Docker has created again.
+ */
+function recordHistoryOn(draft: AdoptionBuilder, name: string, nodeId: NodeId): void {
+  const pin = draft.state.volumePin.get(volumeNamed(draft, name)?.id ?? "");
+  if (pin === undefined) return;
+  const withNode = (ids: readonly NodeId[] = []): readonly NodeId[] => [...new Set([...ids, nodeId])];
+  draft.apply(
+    putPin({ ...pin, createdOnNodeIds: withNode(pin.createdOnNodeIds), historyNodeIds: withNode(pin.historyNodeIds) }),
+  );
 }
 
 function volumeNamed(draft: AdoptionBuilder, name: string): Volume | undefined {

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { removeService, scaleService } from "../../../src/core/commands/services.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { completeTransfer, importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
@@ -447,6 +447,17 @@ test("when a volume's data was deleted from its node, the reported problem sugge
   );
   await promote(cluster);
   expect(await cluster.write("b")).toEqual(["a", "b"]);
+});
+
+test("a task refuses a volume that Docker has created again right after a move, before the node has listed its volumes", async () => {
+  const cluster = await started();
+  const { shop } = cluster;
+  shop.run(moveVolume({ ref: "data", node: "n2", worldOf: cluster.worldOf }));
+  for (const { id } of shop.world.state.volumeTransfer.values()) shop.run(completeTransfer(id));
+  shop.world.state.task.clear();
+  shop.settle();
+  cluster.disk("n2").put("data", []);
+  await expect(cluster.write("b")).rejects.toThrow("Docker has created another volume");
 });
 
 test("a second copy whose files were deleted by hand is neither recommended nor promoted", async () => {

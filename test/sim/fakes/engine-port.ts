@@ -161,7 +161,7 @@ export class EnginePort implements ContainerEngine {
 
   createVolume(volume: VolumeAssignment): Promise<string> {
     return this.#query("create volume", () => {
-      this.#machine.volumes.add(volume.name);
+      this.#machine.volumes.add(volume.name, true);
       return `/var/lib/docker/volumes/${volume.name}/_data`;
     });
   }

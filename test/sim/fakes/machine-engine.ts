@@ -91,7 +91,7 @@ export class MachineEngine {
   readonly programOf: (image: string) => Program;
   readonly containers = new Map<string, SimContainer>();
   readonly images = new Set<string>();
-  volumes: { has(name: string): boolean; add(name: string): unknown } = new Set<string>();
+  volumes: { has(name: string): boolean; add(name: string, hasLabels: boolean): unknown } = new Set<string>();
   readonly networks = new Map<string, EngineNetwork>();
   readonly #subscribers = new Set<EventSubscriber>();
   readonly #prefix: string;
@@ -148,8 +148,8 @@ export class MachineEngine {
         throw new EngineError("name_taken", `the name ${request.name} is already in use`);
     if (!this.images.has(image)) throw new EngineError("image_not_found", `no such image: ${image}`);
     if (!this.networks.has(request.network)) throw new EngineError("not_found", `network ${request.network} not found`);
-    // Like the real engine, silently create a missing volume as an empty one.
-    for (const mount of mounts) if (mount.kind === "volume") this.volumes.add(mount.volume);
+    // Like the real engine, silently create a missing volume as an empty one, without labels.
+    for (const mount of mounts) if (mount.kind === "volume") this.volumes.add(mount.volume, false);
     const container = this.put(request.name, request.labels, request);
     this.observer.created(container);
     this.emit({ kind: "container", action: "create", containerId: container.id });

@@ -44,7 +44,8 @@ export class VolumeModel extends BaseObserver {
       this.#disks.set(host, disk);
       host.engine.volumes = {
         has: (name) => disk.entries.has(name),
-        add: (name) => disk.entries.has(name) || disk.put(name, [], { "davit.cluster": CLUSTER_ID }),
+        add: (name, hasLabels) =>
+          disk.entries.has(name) || disk.put(name, [], hasLabels ? { "davit.cluster": CLUSTER_ID } : {}),
       };
       host.admitTask = (volumes) => this.storeOf(host).admitTask(volumes);
       host.releaseTask = (volumes) => this.storeOf(host).releaseTask(volumes);

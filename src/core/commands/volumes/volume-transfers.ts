@@ -590,6 +590,7 @@ function putPinAfterImport(
     ...(replacesWithEmptyVolume && wasResetToEmpty && { wasResetToEmpty }),
     nodeIds: [...new Set([...nodeIds, to])],
     createdOnNodeIds: [...new Set([...createdOnNodeIds, to])],
+    historyNodeIds: [...new Set([...(pin.historyNodeIds ?? []), to])],
     staleNodeIds: staleNodeIds.filter((nodeId) => nodeId !== to),
     lineage: nextLineage(id, pin.lineage),
   });
@@ -604,6 +605,8 @@ function putPinAfterMove(pin: VolumePin, from: NodeId, { id, to }: VolumeTransfe
   return putPin({
     ...repin({ ...pin, createdOnNodeIds: [from] }, to, id),
     createdOnNodeIds: [to],
+    // The activation has written a history, so a task must refuse a volume without one even before the next inventory.
+    historyNodeIds: [to],
     movedFrom: { generation: id, nodeIds: [...movedFromNodesOf(pin).filter((nodeId) => nodeId !== to), from] },
     ...(wasResetToEmpty && { wasResetToEmpty }),
   });
