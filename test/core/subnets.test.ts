@@ -2,14 +2,13 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { parseCidr, renderCidr } from "../../src/core/model/ip-address.ts";
 import {
   parseAddressPool,
   meshAddress,
   nextServiceAddress,
   nextSubnet,
   nodeNumber,
-  parseCidr,
-  renderCidr,
   servicePool,
 } from "../../src/core/model/subnets.ts";
 

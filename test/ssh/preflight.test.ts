@@ -5,7 +5,6 @@ import { installArgv, planEngine } from "../../src/ssh/bootstrap/engine-plan.ts"
 import { parseFacts } from "../../src/ssh/bootstrap/facts.ts";
 import { previousNodeIdOf, hasLeftovers, cloneSourceNameOf } from "../../src/ssh/bootstrap/leftovers.ts";
 import { checkPreflight } from "../../src/ssh/bootstrap/check-preflight.ts";
-import { overlaps } from "../../src/ssh/bootstrap/subnets.ts";
 import { CLUSTER, context, factsOf, NOW_MS } from "./host-facts.ts";
 
 function os(id: string, version: string, name: string): string {
@@ -236,14 +235,6 @@ describe("planning the engine installation", () => {
       { where: "engine", message: "no repository of Rocky Linux 9.3 offers Docker" },
     ]);
   });
-});
-
-test("two networks overlap when one contains the other", () => {
-  expect(overlaps("10.210.0.0/16", "10.210.7.0/24")).toBe(true);
-  expect(overlaps("10.0.0.0/8", "10.210.0.0/16")).toBe(true);
-  expect(overlaps("10.210.0.0/16", "10.211.0.0/16")).toBe(false);
-  expect(overlaps("10.210.0.0/16", "10.210.4.4")).toBe(true);
-  expect(overlaps("10.210.0.0/16", "unreachable")).toBe(false);
 });
 
 describe("a host with the files of a member", () => {

@@ -7,7 +7,7 @@ import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.
 import { DavitError } from "../model/errors.ts";
 import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../model/published-port.ts";
 import { DEFAULT_MESH_PORT, type Listener } from "../model/records.ts";
-import { type Cidr, contains, parseCidr } from "../model/subnets.ts";
+import { type Cidr, contains, parseCidr } from "../model/ip-address.ts";
 import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import type { State } from "../model/world.ts";
 import { bindingOf } from "../place/node-usage.ts";

@@ -4,7 +4,8 @@ import { DavitError } from "../model/errors.ts";
 import { invariant } from "../model/invariant.ts";
 import type { Service } from "../model/records.ts";
 import { isJobMode, type ServiceSpec } from "../model/service-spec.ts";
-import { nextServiceAddress, parseCidr } from "../model/subnets.ts";
+import { parseCidr } from "../model/ip-address.ts";
+import { nextServiceAddress } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
 import type { ChangeSet } from "./change-set.ts";
 

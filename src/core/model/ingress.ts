@@ -1,6 +1,7 @@
 // Validates and inspects ingress routes, which map a host and path to a port of a service's containers. Routes are not
 // part of the task template, so a changed route replaces no task. Absent options have their default value. Pure.
 
+import { isAddressOrNetwork } from "./ip-address.ts";
 import type { IngressOptions, IngressSpec } from "../../contract/ingress-spec.ts";
 
 export type { IngressOptions, IngressSpec, IngressTls } from "../../contract/ingress-spec.ts";
@@ -65,8 +66,6 @@ export function pathProblem(path: string): string | undefined {
     : `'${truncated}' is not a valid path: use letters, digits and -._~!$&()+,;=:@ without a query`;
 }
 
-/** HAProxy rejects an address with leading zeros. */
-const IPV4_OR_CIDR = /^((0|[1-9]\d{0,2})\.){3}(0|[1-9]\d{0,2})(\/\d{1,2})?$/;
 const HEADER_NAME = /^[A-Za-z0-9_-]{1,128}$/;
 /** Headers that the proxy depends on, so users may not set them. */
 const RESERVED_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;
@@ -141,10 +140,7 @@ function addressProblems(key: string, addresses: readonly string[] | undefined):
   if (addresses !== undefined && (addresses.length === 0 || addresses.length > 200))
     return [`${key}: needs 1 to 200 addresses`];
   return (addresses ?? [])
-    .filter(
-      (text) =>
-        !IPV4_OR_CIDR.test(text) || text.split(/[./]/).some((part, index) => Number(part) > (index === 4 ? 32 : 255)),
-    )
+    .filter((text) => !isAddressOrNetwork(text) || text.includes(":"))
     .map((text) => `${key}: '${text.slice(0, 60)}' is not an IPv4 address or network: write 10.0.0.7 or 10.0.0.0/8`);
 }
 

@@ -1,6 +1,7 @@
 // Parses the address at which other nodes reach a node for the mesh (the network between nodes), such as "203.0.113.7"
 // or "n2.example.com:51821". Pure.
 
+import { isIpv4 } from "./ip-address.ts";
 import { DavitError } from "./errors.ts";
 
 export type MeshEndpoint = { readonly host: string; readonly port?: number };
@@ -26,9 +27,4 @@ export function meshEndpointProblem({ host, port }: MeshEndpoint): string | unde
   if (port !== undefined && !(Number.isSafeInteger(port) && port >= 1 && port <= 65_535))
     return `port ${port} is not from 1 to 65535`;
   return undefined;
-}
-
-function isIpv4(text: string): boolean {
-  const parts = text.split(".");
-  return parts.length === 4 && parts.every((part) => /^\d{1,3}$/.test(part) && Number(part) <= 255);
 }

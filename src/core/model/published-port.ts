@@ -1,6 +1,7 @@
 // Defines the published ports of services, matches them to port specifications and validates their host addresses.
 // Pure.
 
+import { isIpv4 } from "./ip-address.ts";
 import type { PortProtocol, PortSpec } from "./service-spec.ts";
 
 /** A port on which every node accepts connections for a service. */
@@ -52,11 +53,9 @@ export function isAnyAddress(ip: string | undefined): boolean {
   return ip === undefined || ip === "" || ip === "0.0.0.0" || ip === "::";
 }
 
-const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/;
-
 /** Returns an error message if a port's host address is invalid. The address becomes part of firewall rules. */
 export function hostIpProblem(ip: string | undefined): string | undefined {
-  if (ip === undefined || isAnyAddress(ip) || IPV4.test(ip)) return undefined;
+  if (ip === undefined || isAnyAddress(ip) || isIpv4(ip)) return undefined;
   const truncated = ip.length > 60 ? `${ip.slice(0, 60)}…` : ip;
   return ip.includes(":")
     ? `host address '${truncated}' is IPv6, and ports are published on IPv4 only: write 127.0.0.1 for the host itself, or leave the address out`

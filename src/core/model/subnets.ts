@@ -1,42 +1,7 @@
 // Divides the cluster's IPv4 address pool into a /24 subnet for each node and a range for service addresses. Pure.
 
+import { type Cidr, parseCidr, renderAddress, renderCidr } from "./ip-address.ts";
 import { DavitError } from "./errors.ts";
-
-export type Cidr = { readonly base: number; readonly prefixLength: number };
-
-/** Parses "10.210.0.0/16". Throws `invalid_input`. */
-export function parseCidr(text: string): Cidr {
-  const match = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})\/(\d{1,2})$/.exec(text);
-  const numbers = (match ?? []).slice(1).map(Number);
-  const [a = 256, b = 256, c = 256, d = 256, prefixLength = 33] = numbers;
-  if ([a, b, c, d].some((part) => part > 255) || prefixLength > 32) {
-    throw new DavitError("invalid_input", `'${text}' is not an IPv4 network`, {
-      hint: "write it like 10.210.0.0/16",
-    });
-  }
-  const address = ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;
-  return { base: networkAddress(address, prefixLength), prefixLength };
-}
-
-function networkAddress(address: number, bits: number): number {
-  return bits === 0 ? 0 : (address & (0xffffffff << (32 - bits))) >>> 0;
-}
-
-/** Whether the address is inside the network. Returns false if it is not an IPv4 address. */
-export function contains(cidr: Cidr, address: string): boolean {
-  if (!/^\d+\.\d+\.\d+\.\d+$/.test(address)) return false;
-  return networkAddress(parseCidr(`${address}/32`).base, cidr.prefixLength) === cidr.base;
-}
-
-/** Formats a network, such as "10.210.3.0/24". */
-export function renderCidr(cidr: Cidr): string {
-  return `${renderAddress(cidr.base)}/${cidr.prefixLength}`;
-}
-
-/** Formats a 32-bit number as an address, such as "10.210.3.10". */
-export function renderAddress(address: number): string {
-  return [24, 16, 8, 0].map((shift) => (address >>> shift) & 0xff).join(".");
-}
 
 /**
  * Prefix length of a node's subnet. Its 254 addresses are more than the containers that one host is expected to run.

@@ -8,7 +8,7 @@ import { assertNever } from "../model/invariant.ts";
 import { closestMatch } from "../model/closest-match.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
 import { type Constraint, CONSTRAINT_OPERATORS, type ConstraintOperator } from "../model/service-spec.ts";
-import { parseCidr } from "../model/subnets.ts";
+import { isNetwork, overlaps } from "../model/ip-address.ts";
 
 type Predicate = (value: string | undefined) => boolean;
 
@@ -297,7 +297,7 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
   if (attribute === "node.role" && !isPattern(pattern) && closestMatch(pattern.toLowerCase(), NODE_ROLES) === undefined)
     return describeUnknownRole(pattern);
   if (attribute !== "node.ip" || !pattern.includes("/")) return undefined;
-  return tryParseCidr(pattern) === undefined ? `'${pattern}' is not an IPv4 network: write 10.0.0.0/8` : undefined;
+  return isNetwork(pattern) ? undefined : `'${pattern}' is not an IP network: write 10.0.0.0/8 or 2001:db8::/32`;
 }
 
 /**
@@ -305,10 +305,7 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
  * architectures.
  */
 export function matcherOf(attribute: string, pattern: string): (value: string) => boolean {
-  const network = attribute === "node.ip" && pattern.includes("/") ? tryParseCidr(pattern) : undefined;
-  if (network !== undefined) {
-    return (value) => tryParseCidr(`${value}/${network.prefixLength}`)?.base === network.base;
-  }
+  if (attribute === "node.ip" && isNetwork(pattern)) return (value) => overlaps(pattern, value);
   const normalize = attribute === "node.platform.arch" ? normalizeArchitecture : (text: string): string => text;
   const expected = normalize(pattern.toLowerCase());
   if (!isPattern(pattern)) return (value) => normalize(value.toLowerCase()) === expected;
@@ -328,14 +325,6 @@ const ARCHITECTURE_NAMES: Readonly<Record<string, string>> = {
   i386: "386",
   i686: "386",
 };
-
-function tryParseCidr(text: string): { readonly base: number; readonly prefixLength: number } | undefined {
-  try {
-    return parseCidr(text);
-  } catch {
-    return undefined;
-  }
-}
 
 function isPattern(text: string): boolean {
   return /[*?\\]/.test(text);

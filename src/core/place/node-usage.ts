@@ -6,7 +6,7 @@ import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
 import type { PortSpec, ResourceAmounts } from "../model/service-spec.ts";
-import { parseCidr, renderAddress } from "../model/subnets.ts";
+import { parseCidr, renderAddress } from "../model/ip-address.ts";
 import type { State, World } from "../model/world.ts";
 
 /**

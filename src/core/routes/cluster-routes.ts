@@ -3,7 +3,8 @@
 
 import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
 import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";
-import { type Cidr, meshAddress, nodeNumber, parseCidr, renderCidr, servicePool } from "../model/subnets.ts";
+import { type Cidr, parseCidr, renderCidr } from "../model/ip-address.ts";
+import { meshAddress, nodeNumber, servicePool } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
 
 export const MESH_SECTION_KEY = "mesh";

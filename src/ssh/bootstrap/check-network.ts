@@ -6,7 +6,7 @@ import type { HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
 import { DAVIT_INTERFACES } from "./leftovers.ts";
 import { planFirewall, planToolInstallation } from "./network-plan.ts";
-import { overlaps } from "./subnets.ts";
+import { overlaps } from "../../core/model/ip-address.ts";
 
 /** Returns the findings of all network checks, in no particular order. */
 export function checkNetwork(facts: HostFacts, context: PreflightContext): readonly Finding[] {

@@ -2,7 +2,8 @@
 
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Change } from "../../../src/core/model/records.ts";
-import { meshAddress, nextSubnet, parseCidr } from "../../../src/core/model/subnets.ts";
+import { parseCidr } from "../../../src/core/model/ip-address.ts";
+import { meshAddress, nextSubnet } from "../../../src/core/model/subnets.ts";
 import { applyChanges, type State } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../../src/core/protocol/agent-features.ts";

@@ -2,7 +2,7 @@
 // connection, so the function's server would otherwise see an http: URL and the address of a node.
 
 import { isIP, isIPv4 } from "node:net";
-import { parseCidr } from "../../../src/core/model/subnets.ts";
+import { contains, parseCidr, parseIpv4 } from "../../../src/core/model/ip-address.ts";
 
 /** Maps each rebuilt request to the original one, because Bun's server methods accept only the original. */
 const originalRequests = new WeakMap<Request, Request>();
@@ -46,8 +46,8 @@ export function clientAddressOf(
 
 /** Node addresses are those in the pool's first /24, and the first address (.1) of every other /24. */
 function isNodeAddress(address: string, addressPool: string | undefined): boolean {
-  if (!addressPool || !isIPv4(address)) return false;
-  const pool = parseCidr(addressPool);
-  const offset = address.split(".").reduce((sum, byte) => sum * 256 + Number(byte), 0) - pool.base;
-  return offset >= 0 && offset < 2 ** (32 - pool.prefixLength) && (offset < 256 || offset % 256 === 1);
+  const pool = addressPool ? parseCidr(addressPool) : undefined;
+  if (pool === undefined || !contains(pool, address)) return false;
+  const offset = (parseIpv4(address) ?? 0) - pool.base;
+  return offset < 256 || offset % 256 === 1;
 }

@@ -1,6 +1,8 @@
 // Manages the memory that a serverless function's thread shares with its watchdog thread: a heartbeat counter, and the
 // clients that wait for a response. Messages would not work, because a thread in an endless loop cannot send any.
 
+import { parseIpv4 } from "../../../src/core/model/ip-address.ts";
+
 /** `loadTimeoutMs` is the time limit for the function's top-level code. */
 export type WatchdogLimits = { readonly port: number; readonly timeoutMs: number; readonly loadTimeoutMs: number };
 export type WatchdogInput = WatchdogLimits & { readonly memory: SharedArrayBuffer };
@@ -82,5 +84,6 @@ export class WatchdogSharedState {
 }
 
 function ipv4ToNumber(address: string): number {
-  return address.split(".").reduce((sum, part) => (sum << 8) | Number(part), 0);
+  // The cells hold signed 32-bit numbers.
+  return (parseIpv4(address) ?? 0) | 0;
 }

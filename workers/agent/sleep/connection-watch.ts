@@ -4,6 +4,7 @@
 
 import { dlopen, ptr } from "bun:ffi";
 import { close } from "node:fs";
+import { parseCidr } from "../../../src/core/model/ip-address.ts";
 import { PROBE_PORT } from "../peers/tcp-links.ts";
 
 const AF_PACKET = 17;
@@ -23,7 +24,7 @@ function filterFor(address: string): readonly Instruction[] {
     [0x20, 0xfffff000], // load the packet's protocol
     [0x15, 0x0800, false], // IPv4?
     [0x20, 16], // load the destination, because a bridge sends some packets to all its ports
-    [0x15, Buffer.from(address.split(".").map(Number)).readUInt32BE(), false], // this container?
+    [0x15, parseCidr(`${address}/32`).base, false], // this container?
     [0x30, 9], // load the protocol inside
     [0x15, 6, false], // TCP?
     [0xb1, 0], // find the end of the IP header

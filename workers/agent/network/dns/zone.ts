@@ -3,7 +3,7 @@
 // `standing` field is `in` if the task is ready, and `out` if it is draining. Has no side effects.
 
 import type { Endpoint, MeshRoutes, ServiceRoutes } from "../../../../src/core/model/routes.ts";
-import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
+import { type Cidr, contains, parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 
 /**
@@ -46,7 +46,7 @@ export class Zone {
   readonly #entries = new Map<string, NameEntry[]>();
   readonly #clients = new Map<string, DnsClient>();
   readonly #reverseRecords = new Map<string, { readonly service: ServiceRoutes; readonly name: string }>();
-  readonly #pool: { readonly base: number; readonly size: number };
+  readonly #pool: Cidr;
   /** Reorders the addresses of an answer, differently on each call. */
   readonly #shuffle: <Item>(items: readonly Item[]) => readonly Item[];
 
@@ -54,8 +54,7 @@ export class Zone {
     view: Pick<NetworkView, "mesh" | "services" | "node">,
     shuffle: <Item>(items: readonly Item[]) => readonly Item[],
   ) {
-    const { base, prefixLength } = parseCidr(view.mesh.addressPool);
-    this.#pool = { base, size: 2 ** (32 - prefixLength) };
+    this.#pool = parseCidr(view.mesh.addressPool);
     this.#shuffle = shuffle;
     for (const service of view.services) this.#addService(service, view.node.nodeId);
     for (const address of hostAddresses(view.mesh)) this.#clients.set(address, { kind: "host", cacheScope: "host " });
@@ -90,7 +89,7 @@ export class Zone {
 
   /** Identifies the client by the source address of its query. */
   identifyClient(address: string): DnsClient {
-    return this.#clients.get(address) ?? { kind: this.#isInPool(address) ? "unknownInPool" : "outsidePool" };
+    return this.#clients.get(address) ?? { kind: contains(this.#pool, address) ? "unknownInPool" : "outsidePool" };
   }
 
   /** Resolves a name. `name` is in lower case without a trailing dot. `type` is a record type such as "A" or "SRV". */
@@ -183,18 +182,11 @@ export class Zone {
 
   #answerReverse(client: DnsClient, name: string, type: string): ZoneAnswer {
     const address = name.slice(0, -REVERSE_SUFFIX.length).split(".").toReversed().join(".");
-    if (!this.#isInPool(address)) return { kind: "forward" };
+    if (!contains(this.#pool, address)) return { kind: "forward" };
     const entry = this.#reverseRecords.get(address);
     if (entry === undefined || !canResolve(client, { service: entry.service })) return NXDOMAIN;
     const matchesType = type === "PTR" || type === "ANY";
     return { kind: "found", records: matchesType ? [{ type: "PTR", name, target: entry.name }] : [], additional: [] };
-  }
-
-  #isInPool(address: string): boolean {
-    const parts = address.split(".").map(Number);
-    if (parts.length !== 4 || parts.some((part) => !(part >= 0 && part <= 255))) return false;
-    const numericAddress = parts.reduce((sum, part) => sum * 256 + part, 0);
-    return numericAddress >= this.#pool.base && numericAddress < this.#pool.base + this.#pool.size;
   }
 }
 

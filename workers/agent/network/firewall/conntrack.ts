@@ -7,6 +7,7 @@
 // taken over the entry in between, that connection is reset. So the agent lets the entries of closed connections
 // expire, and drops the SYN-ACK of a connection attempt while it deletes the attempt's entry.
 
+import { contains, parseCidr } from "../../../../src/core/model/ip-address.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
@@ -90,23 +91,12 @@ export function staleEndpoints(connections: readonly Connection[], view: Network
     ...view.services.flatMap((service) => activeEndpoints(service.endpoints).map(({ address }) => address)),
     ...[...(view.wakeListeners?.values() ?? [])].map(({ address }) => address),
   ]);
-  const inPool = poolMatcher(view.mesh.addressPool);
+  const pool = parseCidr(view.mesh.addressPool);
   const staleAddresses = connections
     .filter(({ to, replySource }) => to !== replySource)
     .map(({ replySource }) => replySource)
-    .filter((address) => inPool(address) && !activeAddresses.has(address));
+    .filter((address) => contains(pool, address) && !activeAddresses.has(address));
   return [...new Set(staleAddresses)].toSorted();
-}
-
-function poolMatcher(pool: string): (address: string) => boolean {
-  const [base = "", bits = "32"] = pool.split("/");
-  const mask = bits === "0" ? 0 : (0xffffffff << (32 - Number(bits))) >>> 0;
-  const network = (addressToNumber(base) & mask) >>> 0;
-  return (address) => (addressToNumber(address) & mask) >>> 0 === network;
-}
-
-function addressToNumber(address: string): number {
-  return address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);
 }
 
 export class Conntrack implements ConnectionCounter {

@@ -2,6 +2,8 @@
 // for each interface besides `net.ipv4.ip_forward`. The agent only reports it: with forwarding, the host may route
 // between its networks, and the administrator may have switched it off to prevent that. Pure.
 
+import { parseIpv4 } from "../../../../src/core/model/ip-address.ts";
+
 type Route = { readonly link: string; readonly destination: number; readonly mask: number; readonly metric: number };
 
 /**
@@ -10,7 +12,7 @@ type Route = { readonly link: string; readonly destination: number; readonly mas
  */
 export function findTrafficLinks(routeTable: string, nodeAddress: string | undefined): readonly string[] {
   const routes = parseRouteTable(routeTable).toSorted((a, b) => b.mask - a.mask || a.metric - b.metric);
-  const address = nodeAddress?.split(".").reduce((sum, byte) => sum * 256 + Number(byte), 0);
+  const address = parseIpv4(nodeAddress ?? "");
   const found = [
     routes.find(({ mask }) => mask === 0),
     routes.find(({ destination, mask }) => address !== undefined && (address & mask) >>> 0 === destination),

@@ -2,7 +2,7 @@
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
-import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
+import { parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";

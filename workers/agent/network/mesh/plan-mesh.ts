@@ -4,7 +4,7 @@
 // encryption off, all traffic uses the tunnel directly on the hosts' network. Pure.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
-import { parseCidr, renderAddress } from "../../../../src/core/model/subnets.ts";
+import { parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
 import {
   FIRST_RULE_PRIORITY,
   FIRST_ROUTING_TABLE,
