@@ -98,7 +98,10 @@ const secretLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
     const secrets = await client("GET /v1/secrets");
     if (json) return printJson(this, secrets);
     if (secrets.length === 0)
-      return printResult(this, "there are no secrets yet; create one with davit secret create NAME");
+      return printResult(
+        this,
+        "there are no secrets yet; declare one in a Compose file, or see davit secret create --help",
+      );
     const rows = secrets.map(({ name, stack, updatedAt, services }) => [
       name,
       stack ?? "-",

@@ -139,5 +139,17 @@ test("a confined token creates a secret of its own stack with --stack, and of no
   expect((await ci("secret create shop_token key.txt")).stderr).toContain("davit secret create --stack");
   expect(await ci("secret create --stack shop shop_token key.txt")).toMatchObject({ code: 0 });
   expect((await ci("secret ls")).stdout).toMatch(/shop_token +shop/);
+  expect((await ci("secret create --stack shop shop_token key.txt")).stderr).toMatch(
+    /--stack shop --replace shop_token$/m,
+  );
   expect((await ci("secret create --stack blog blog_token key.txt")).stderr).toContain("but this is blog");
+});
+
+test("a stack's secret that a command has created survives a deployment that does not use it, and is removed with the stack", async () => {
+  const { admin } = await setUp();
+  await admin("secret create --stack shop shop_token key.txt");
+  expect(await admin("deploy --detach")).toMatchObject({ code: 0 });
+  expect((await admin("secret ls")).stdout).toContain("shop_token");
+  await admin("stack rm shop");
+  expect((await admin("secret ls")).stdout).not.toContain("shop_token");
 });

@@ -43,7 +43,7 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: s
       });
     if (existing !== undefined && !replace)
       throw new DavitError("already_exists", `cannot create secret ${name}: it exists`, {
-        hint: `to change its value and update the services that use it: davit secret create --replace ${name}`,
+        hint: `to change its value and update the services that use it: davit secret create ${stack === undefined ? "" : `--stack ${stack} `}--replace ${name}`,
       });
     const encryptedVolumes = [...state.volume.values()].filter((volume) =>
       hasBackupsEncryptedWith(state, volume, name),
@@ -56,7 +56,8 @@ export function putSecret(newSecret: IncomingSecret, replace: boolean, stack?: s
       );
     const changeSet = new ChangeSet();
     const labels = newSecret.labels ?? existing?.labels ?? {};
-    const plannedChange = storeSecret(state, { ...newSecret, labels }, stack, context, changeSet);
+    const origin = stack === undefined ? {} : ({ isCreatedByCommand: true } as const);
+    const plannedChange = storeSecret(state, { ...newSecret, labels, ...origin }, stack, context, changeSet);
     const isThisSecret = (item: MissingItem): boolean => item.kind === "secret" && item.name === name;
     if (
       plannedChange.kind === "unchanged" &&

@@ -26,7 +26,8 @@ const OTHER_OBJECT =
  */
 const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume restore \S+) --from \S+(?=\. )/;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
-const ADMIN_COMMAND = /davit (standby add|node (add|update)|secret create|certificate add|upgrade)|--from PLACE/;
+const ADMIN_COMMAND =
+  /davit (standby add|node (add|update)|secret create(?! --stack)|certificate add|upgrade)|--from PLACE/;
 
 /** Returns the filter that hides what the token must not see. */
 export function textFilter(state: State, pattern: string): TextFilter {

@@ -12,8 +12,10 @@ export type Secret = {
   readonly index: number;
   /** Unique in the cluster. */
   readonly name: string;
-  /** The stack whose Compose file declares the secret. Absent if stacks share it. */
+  /** The stack that the secret belongs to. Absent if stacks share it. */
   readonly stack?: string;
+  /** Set if a command created this secret of a stack. Its value is in no Compose file, so no deployment removes it. */
+  readonly isCreatedByCommand?: true;
   readonly labels?: Labels;
   /** The id of the current `SecretValue`. */
   readonly value: string;

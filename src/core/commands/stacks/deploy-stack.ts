@@ -28,7 +28,7 @@ import { assignPublishedPorts } from "../published-ports.ts";
 import { swappedVolumeWarnings } from "../checks/check-swapped-volumes.ts";
 import { globalVolumeWarnings } from "../checks/check-global-volumes.ts";
 import type { IncomingSecret } from "../checks/check-secrets.ts";
-import { deploySecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
+import { deploySecrets, removeSecrets, resolveSecrets, storeSecret } from "./stack-secrets.ts";
 import type { DeployContext } from "./deployment.ts";
 import {
   deployService,
@@ -268,8 +268,7 @@ export function removeStack(input: {
           : input.volumes,
       );
     const keptNames = volumes.filter((volume) => !removedVolumes.includes(volume)).map(({ name }) => name);
-    // With no services and no new secrets, this only removes the stack's secrets that nothing else needs.
-    deploySecrets(deploy, [], [], removedVolumes);
+    removeSecrets(deploy, removedVolumes);
     removeNamedConfigs(deploy);
     const stackExists = deploy.steps.length > 0 || (input.volumes !== false && volumes.length > 0);
     if (!stackExists) {

@@ -61,25 +61,31 @@ export function withSecretValues(
   return { ...service, template: { ...template, container: next } };
 }
 
-/**
- * Stores the stack's own secrets. Removes secrets that the stack no longer uses, unless another service or a backup
- * needs them. If a stack configured the backups of a volume that it does not own, `configuredByStack` names that stack.
- */
+/** Stores the secrets of the stack's Compose file, and removes those that the file no longer has. */
 export function deploySecrets(
   deploy: DeployContext,
   services: readonly ServiceSpec[],
   incomingSecrets: readonly IncomingSecret[],
-  removedVolumes: readonly Volume[] = [],
 ): void {
-  const { state, stack, context, changeSet, steps, warnings } = deploy;
+  const { state, stack, context, changeSet, steps } = deploy;
   const usedNames = new Set([
     ...incomingSecrets.map(({ name }) => name),
     ...services.flatMap(({ template }) => secretUses(template.container).map(({ secret }) => secret)),
   ]);
   steps.push(...incomingSecrets.map((secret) => storeSecret(state, secret, stack, context, changeSet)));
-  const unusedSecrets = [...state.secret.values()].filter(
-    (secret) => secret.stack === stack && !usedNames.has(secret.name),
-  );
+  removeSecrets(deploy, [], ({ name, isCreatedByCommand }) => usedNames.has(name) || isCreatedByCommand === true);
+}
+
+/**
+ * Removes the stack's secrets, except those that `isKept` accepts, and those that another stack's service or a backup
+ * needs. If a stack configured the backups of a volume that it does not own, `configuredByStack` names that stack.
+ */
+export function removeSecrets(
+  { state, stack, changeSet, steps, warnings }: DeployContext,
+  removedVolumes: readonly Volume[],
+  isKept: (secret: Secret) => boolean = () => false,
+): void {
+  const unusedSecrets = [...state.secret.values()].filter((secret) => secret.stack === stack && !isKept(secret));
   for (const secret of unusedSecrets.sort(byName)) {
     const users = [
       ...servicesUsingSecret(state, secret.name).filter((service) => service.stack !== stack),
@@ -101,7 +107,7 @@ export function deploySecrets(
 /** Creates or updates a secret. `stack` is undefined for a shared secret. */
 export function storeSecret(
   state: State,
-  { name, labels, value }: IncomingSecret,
+  { name, labels, value, isCreatedByCommand }: IncomingSecret & Pick<Secret, "isCreatedByCommand">,
   stack: string | undefined,
   { nowMs, newId }: CommandContext,
   changeSet: ChangeSet,
@@ -117,6 +123,7 @@ export function storeSecret(
     name,
     ...(stack === undefined ? {} : { stack }),
     ...labelFields,
+    ...(isCreatedByCommand === undefined ? {} : { isCreatedByCommand }),
     value: value.id,
     createdAtMs: existing?.createdAtMs ?? nowMs,
     updatedAtMs: existing?.value === value.id ? existing.updatedAtMs : nowMs,
