@@ -73,6 +73,10 @@ const tokenCreate = buildCommand<CreateFlags, [string], CliContext>({
     );
     printResult(this, createdToken.token);
     warnOfUnconfinedDeployer(this, createdToken);
+    if (stack?.endsWith("*") === true) {
+      const names = (await client("GET /v1/stacks")).map((one) => one.name).filter((one) => matchesStack(stack, one));
+      if (names.length > 0) printInfo(this, `warning: ${stack} also covers the existing stacks ${names.join(", ")}`);
+    }
     if (role === "deployer" && confined) {
       const views = await client("GET /v1/grants");
       warnOfMissingGrants(

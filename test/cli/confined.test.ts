@@ -153,3 +153,9 @@ test("a stack's secret that a command has created survives a deployment that doe
   await admin("stack rm shop");
   expect((await admin("secret ls")).stdout).not.toContain("shop_token");
 });
+
+test("`token create` names the existing stacks that a pattern covers", async () => {
+  const { admin, confinedTo } = await setUp();
+  await admin("deploy --detach --name shop-prod");
+  expect((await confinedTo("shop-pr*")).stderr).toContain("also covers the existing stacks shop-prod");
+});

@@ -9,7 +9,8 @@ const ALLOWED = Symbol("allowed");
 const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
 const REFUSED_SHARED_SECRET =
   "this command is for secrets that stacks share. To set one of the stack's own, declare it in the Compose file and deploy, or run: davit secret create --stack STACK STACK_NAME FILE";
-export const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
+export const REFUSED_OTHER_BACKUPS =
+  "this request can read the backups of any stack. Without --from, it uses the volume's own repository";
 
 /** Either ALLOWED, or the end of the sentence that refuses the request. */
 const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
@@ -19,7 +20,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
   "GET /v1/certificates": ALLOWED,
   "PUT /v1/certificates/{name}": REFUSED_WHOLE_CLUSTER,
   "DELETE /v1/certificates/{name}": REFUSED_WHOLE_CLUSTER,
-  "POST /v1/certificates/{name}/renew": REFUSED_WHOLE_CLUSTER,
+  "POST /v1/certificates/{name}/renew": "only admins renew certificates before their time",
   "GET /v1/configs": ALLOWED,
   "GET /v1/configs/{name}": ALLOWED,
   "PUT /v1/configs/{name}": ALLOWED,

@@ -31,7 +31,10 @@ export function own(kind: NamedKind): Rule<string> {
     if (scope.owns(kind, name)) return [];
     // In a grant, the `*` would be a pattern that covers the objects of other stacks.
     if (name.includes("*")) return refused(`uses the ${kind} ${name}, but a name cannot contain '*'`);
-    return requireGrant(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
+    const required = requireGrant(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
+    // A short name of a service is usually a mistyped service of the same file.
+    const isShortName = kind === "service" && !name.includes("_");
+    return isShortName ? required.map((one) => ({ ...one, remedy: "name a service of this Compose file" })) : required;
   };
 }
 

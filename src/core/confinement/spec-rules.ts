@@ -2,6 +2,7 @@
 // restricted to their own stacks. A rule says whether the setting is allowed, is refused, or needs a grant (a
 // permission from an admin). The rules for container settings are in container-rules.ts. Pure.
 
+import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
 import { grantOf, isGranted } from "../model/grants.ts";
 import type { IngressSpec } from "../model/ingress.ts";
@@ -228,7 +229,12 @@ export function repositoryRule(repository: string): readonly RequiredGrant[] {
 
 /** Backup settings name a secret by its full name, unlike services. */
 function backupSecretRule(name: string, scope: StackScope): readonly RequiredGrant[] {
-  const remedy = `write the full name of a secret that a service of the stack uses, such as ${scope.stack}_${name}`;
+  // The hint must not suggest a grant, because this secret opens the repositories of all stacks.
+  if (name === PASSWORD_SECRET && !isGranted(scope.grants, grantOf("secret", name)))
+    return [
+      { what: `names the cluster's secret ${name}`, remedy: "leave out that setting: the password is the default" },
+    ];
+  const remedy = `write the full name of a secret of the stack, which starts with ${scope.stack}_`;
   return own("secret")(name, scope).map((one) => ({ ...one, remedy }));
 }
 

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { deploy, refusal, type Serving } from "../serving.ts";
-import { forbidden, grant, route, setUp, stack, WITH_DATA } from "./set-up.ts";
+import { backup, forbidden, grant, MOUNTS_D, route, setUp, stack, WITH_DATA } from "./set-up.ts";
 
 describe("what errors and warnings tell a confined token", () => {
   const secret = (name: string): StackSpec => stack({ secrets: ["s"] }, { secrets: { s: { external: true, name } } });
@@ -41,6 +41,16 @@ describe("what errors and warnings tell a confined token", () => {
     expect(await forbidden(deploy(serving.ci, spec))).not.toContain("external");
     await grant(serving, "ci", "volume=shop_data");
     expect(await forbidden(deploy(serving.ci, spec))).toContain("write 'external: true' to use that volume");
+  });
+
+  test("a hint names the simple way out of a mistyped service or a needless backup password", async () => {
+    const serving = await setUp();
+    await grant(serving, "ci", "backup=/b");
+    expect(await forbidden(deploy(serving.ci, stack({ "x-davit": { affinity: ["dbb"] } })))).toContain(
+      "name a service of this Compose file",
+    );
+    const spec = stack(MOUNTS_D, backup({ repository: "/b", password: "volume_backup_password" }));
+    expect(await forbidden(deploy(serving.ci, spec))).toMatch(/leave out that setting: the password is the default$/);
   });
 
   test("a confined token's own input appears unmasked in deploy plans and events, even if it matches a name in another stack", async () => {

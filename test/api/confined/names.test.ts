@@ -121,7 +121,7 @@ describe("names", () => {
     const { ci, backend } = serving;
     await grant(serving, "ci", "backup=/b");
     const withPassword = stack(MOUNTS_D, backup({ repository: "/b", password: "key" }));
-    expect(await forbidden(deploy(ci, withPassword))).toContain("such as ci_key");
+    expect(await forbidden(deploy(ci, withPassword))).toContain("which starts with ci_");
     const volume = { ...unclaimedVolume("ci_data", asId("restored"), 0), index: 1 };
     backend.model.state.volume.set(volume.id, volume);
     expect((await refusal(deploy(ci, WITH_DATA))).hint).toBe("ask an admin to deploy the stack once");
