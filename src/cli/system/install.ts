@@ -9,6 +9,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import { describeRecoveryKey } from "../../core/model/state-backup.ts";
 import { MEMBER_FILE } from "../../core/pair/pair-record.ts";
 import { readFileOrEmpty } from "../../ssh/local-file.ts";
+import { INSTALLED_DATA_DIR } from "../../ssh/paths.ts";
 import { connectTo } from "../connect.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { installBinary, removeInstalledBinaries } from "./install-binary.ts";
@@ -110,7 +111,8 @@ async function installUnit(this: CliContext, installFlags: InstallFlags): Promis
   if (binary === DEBIAN_BINARY_PATH) removeInstalledBinaries(this, previousUnit);
   printResult(this, "the coordinator is running and starts at boot; its log: journalctl -u davit");
   printResult(this, `its socket in ${dataDir} belongs to root, so use sudo: sudo davit node add user@host`);
-  printResult(this, `from another machine, set DAVIT_HOST=ssh://root@HOST${socket}`);
+  const socketPath = dataDir === INSTALLED_DATA_DIR ? "" : socket;
+  printResult(this, `from another machine, set DAVIT_HOST=ssh://root@HOST${socketPath}`);
   if (!isNewCluster) return;
   const client = await connectTo({ kind: "socket", path: socket }, this.env);
   printResult(this, describeRecoveryKey((await client("GET /v1/recovery")).key));
