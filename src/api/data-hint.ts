@@ -21,7 +21,7 @@ export function taskUnavailableVolumeHint(world: World, nowMs: number, task: Tas
   return service && template && unavailableVolumeHint(world, nowMs, service, volumeNames(template, task.slot));
 }
 
-/** Returns the hint for the first of these volumes whose data is unavailable. */
+/** Returns the hints for all of these volumes whose data is unavailable, because each has its own copies and backups. */
 export function unavailableVolumeHint(
   world: World,
   nowMs: number,
@@ -31,10 +31,9 @@ export function unavailableVolumeHint(
   // A global service has a separate volume on each node.
   if (mode.kind === "global" || mode.kind === "global-job") return undefined;
   const volumes = [...world.state.volume.values()].filter(({ name }) => names.includes(name));
-  for (const volume of volumes) {
-    const hint = hintForVolume(world, nowMs, volume);
-    if (hint !== undefined) return hint;
-  }
+  const volumeByHint = new Map(volumes.map((volume) => [hintForVolume(world, nowMs, volume), volume.name]));
+  const hints = [...volumeByHint].flatMap(([hint, name]) => (hint === undefined ? [] : [{ hint, name }]));
+  if (hints.length > 0) return hints.map(({ hint, name }, at) => (at === 0 ? hint : `For ${name}: ${hint}`)).join(". ");
   return hintForSplitVolumes(world, volumes) ?? hintForOldCopies(world, nowMs, volumes);
 }
 

@@ -319,3 +319,18 @@ test("when the node with a service's data is confirmed dead, the hint suggests t
     "run davit volume promote data (the second copy on n2, 3 min old). As a last resort, run davit volume forget data",
   );
 });
+
+test("when a dead node has two volumes of a service, the hint names the way out for each of them", () => {
+  const model = new WorldModel();
+  model.node("n1");
+  const mounts = ["data", "dumps"].flatMap((volume) => {
+    model.volume(volume);
+    return template({ volume }).container.mounts.map((mount) => ({ ...mount, target: `/${volume}` }));
+  });
+  model.deploy("db", one, { ...template(), container: { ...template().container, mounts } });
+  model.run(12_000);
+  const node = model.state.node.get("n1") ?? expect.fail("no node");
+  model.state.node.set(node.id, { ...node, confirmedDeadAtMs: model.nowMs });
+  model.run(12_000);
+  expect(problemIn(model)?.hint).toMatch(/davit volume forget data .*\. For dumps: .*davit volume forget dumps/);
+});
