@@ -163,7 +163,7 @@ function liveTaskProblem(
     return {
       cause,
       reason,
-      hint: isUpdateHalted ? `${hint}. Or roll back to the previous version` : hint,
+      hint: isUpdateHalted ? `${hint}. Or roll back: davit service rollback ${service.name}` : hint,
       taskId: task.id,
       ...optionalField("missingLabel", cause === "placement" ? missingLabel(world, template) : undefined),
     };
@@ -181,7 +181,7 @@ function liveTaskProblem(
     ? {
         cause: "update_paused",
         reason: state.rollout.get(service.id)?.message ?? "",
-        hint: "resume the update, or roll back",
+        hint: `deploy a corrected version, or roll back: davit service rollback ${service.name}. If the cause is gone, run davit rollout resume ${service.name}`,
       }
     : undefined;
 }

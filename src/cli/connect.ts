@@ -180,7 +180,7 @@ function sshDialer(target: string, connect: () => Promise<SshLink>): () => Promi
 export function withSshHint(error: unknown, target: string): unknown {
   if (!(error instanceof DavitError) || error.kind !== "host_key_unknown") return error;
   return new DavitError(error.code, error.message, {
-    hint: `run \`ssh ${target}\` once: it shows the key, asks you, and adds it to ~/.ssh/known_hosts`,
+    hint: `run \`ssh ${target}\` once: it shows the key, asks you, and adds it to ~/.ssh/known_hosts. Without a terminal, add the output of ssh-keyscan to that file`,
     cause: error,
   });
 }

@@ -159,7 +159,7 @@ function loginError(
     `cannot connect to ${formatTarget(target)}: the server accepted none of the ${offers.length} keys: ${offeredKeys} (${agentNote})`,
     {
       kind: "ssh_keys_refused",
-      hint: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key with --identity FILE`,
+      hint: `add one of these public keys to ~/.ssh/authorized_keys of ${target.user} on the host (ssh-copy-id), or name another key: with IdentityFile in ~/.ssh/config, or --identity FILE if the command has that flag`,
     },
   );
 }

@@ -47,6 +47,12 @@ async function waitThrough(steps: readonly (readonly ProgressView[])[], flags: {
   return { error, stderr: cli.stderr };
 }
 
+test("the CLI does not print the last output of a crashing task of another version", async () => {
+  const { stderr } = await waitThrough(crashes(["exit code 1"], { isOutdated: true }).map((web) => [web]));
+  expect(stderr).toContain("failed: exit code 1");
+  expect(stderr).not.toContain("no config");
+});
+
 test("the CLI prints a crashing task's failure and last output once, and stops waiting after the third identical failure", async () => {
   const { error, stderr } = await waitThrough(crashes(EQUAL).map((web) => [web]));
   expect(error).toMatchObject({

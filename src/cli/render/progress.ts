@@ -82,6 +82,8 @@ export class ProgressPrinter {
   #printLastOutput(task: TaskView): void {
     const output = task.lastOutput?.trim() ?? "";
     const key = `${task.serviceId}/${task.specVersion}`;
+    // The output of another version would read as if the version that is being deployed had failed.
+    if (task.isOutdated === true) return;
     if (output === "" || !hasAttemptFailed(task) || this.#printedOutputs.has(key)) return;
     this.#printedOutputs.add(key);
     this.printLine([`last output of ${task.name}:`, ...output.split("\n").map(sanitize)].join("\n  "));

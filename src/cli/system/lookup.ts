@@ -3,7 +3,7 @@
 import { buildCommand } from "@stricli/core";
 import type { EndpointsView } from "../../contract/services.ts";
 import { type CliContext, JSON_FLAG, printResult, printJson } from "../context.ts";
-import { singleRefArgument, completeServiceNames } from "../refs.ts";
+import { singleServiceArgument } from "../project/short-names.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 
@@ -14,7 +14,7 @@ export const lookup = buildCommand<{ readonly json: boolean }, [string], CliCont
       "Shows the address of a service, and which of its tasks get new connections. The column TRAFFIC says yes if the task gets new connections, waiting if it is not ready or its node is lost, and no if it is stopping. If no task is ready, connections go to the tasks that were ready when their node was lost.",
   },
   parameters: {
-    positional: singleRefArgument("SERVICE", "name, ID or start of the ID", completeServiceNames),
+    positional: singleServiceArgument("SERVICE", "name, ID or start of the ID"),
     flags: { json: JSON_FLAG },
   },
   async func({ json }, ref) {

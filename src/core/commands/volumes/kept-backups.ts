@@ -58,5 +58,5 @@ export function backupsToKeep(
 }
 
 export function keptBackupsNote(volume: string, { snapshot }: KeptBackups): string {
-  return `backup ${snapshot} and older ones may have data that the volume lacks, so keep does not remove them. If you do not need them: davit volume backup ${volume} --force`;
+  return `backup ${snapshot} and older ones may have data that the volume lacks, so the setting 'keep' does not delete them. To let it delete them, force one more backup: davit volume backup ${volume} --force`;
 }
