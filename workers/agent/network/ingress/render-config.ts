@@ -2,7 +2,7 @@
 // the current servers, so the proxy can be restarted without the agent's help. Pure.
 
 import type { GlobalSettings, BackendPool } from "./backend-pool.ts";
-import { DASHBOARD_BACKEND_SECTION } from "./dashboard-backend.ts";
+import { DASHBOARD_BACKEND, DASHBOARD_BACKEND_SECTION } from "./dashboard-backend.ts";
 import {
   backendInput,
   DEFAULT_BACKEND_INPUT,
@@ -40,6 +40,8 @@ export const HTTPS_BACKEND = "davit-https";
  * source address (PROXY protocol). The socket is therefore a file with permissions, not an abstract socket.
  */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
+/** The name of the backend that passes requests such as POST to `renderWritesHop`. */
+export const WRITES_BACKEND = "davit-writes";
 /** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */
 const INTERNAL_HOP_TIMEOUT = "24d";
 /**
@@ -117,8 +119,40 @@ ${hasTcp ? `  http-request return status 404 content-type text/plain string "thi
   http-request set-header X-Forwarded-Proto https if { ssl_fc }
   http-request set-header X-Forwarded-Proto http unless { ssl_fc }
   http-request disable-l7-retry unless { method GET HEAD OPTIONS }
+  acl is_write method POST PUT PATCH DELETE
+  acl is_direct http_first_req
+  acl is_direct ${ROUTE_HAS_FLAG} +2
+  acl is_direct var(txn.route) -m beg ${DASHBOARD_BACKEND}|
+${isLogged ? "  http-request set-log-level silent if is_write !is_direct\n" : ""}  use_backend ${WRITES_BACKEND} if is_write !is_direct
   use_backend %[var(txn.route),field(1,|)]
-${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket)}` : ""}`;
+
+${renderWritesHop(routesMapPath, `unix@${runtimeDirectory}/writes.sock`, isLogged)}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket)}` : ""}`;
+}
+
+/**
+ * Renders a second pass through the proxy, which keeps clients from repeating a request that a task may have carried
+ * out. If a task closes its connection without an answer, HAProxy answers 502 only to the first request of an HTTP/1
+ * connection. Otherwise it closes the connection or sends REFUSED_STREAM, and clients repeat even a POST. No setting
+ * changes that, so each such request becomes the first one of an internal connection. Routes with HTTP/2 to their
+ * tasks are left out, because HTTP/1 cannot carry gRPC.
+ */
+function renderWritesHop(routesMapPath: string, socket: string, isLogged: boolean): string {
+  return `backend ${WRITES_BACKEND}
+  option http-server-close
+  http-reuse never
+  retry-on conn-failure
+  timeout server ${INTERNAL_HOP_TIMEOUT}
+  server writes ${socket} send-proxy-v2
+
+frontend ${WRITES_BACKEND}-in
+  bind ${socket} mode 600 user haproxy accept-proxy
+  option http-server-close
+  timeout client ${INTERNAL_HOP_TIMEOUT}
+${isLogged ? LOG_FORMAT : "  no log"}
+${renderRouteLookup(routesMapPath, isLogged)}
+${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l }\n` : ""}  http-request disable-l7-retry
+  use_backend %[var(txn.route),field(1,|)]
+`;
 }
 
 /**
