@@ -10,6 +10,8 @@ import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
 
 /** The progress message mentions the wait for routes only after this time. Route propagation is usually faster. */
 const REPORT_ROUTE_WAIT_AFTER_MS = 1_000;
+/** A proxy reloads at most once a minute, and a reload may take 15 s. */
+const RELOAD_TIMEOUT_MS = 90_000;
 
 /**
  * The state at one point in time. `revision` is the number of the last commit in `world`. `nowMs` can come from any
@@ -50,12 +52,24 @@ export class RoutePropagation {
     const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
     this.#firstDone.set(view.serviceId, firstDone);
     const laggingNodes = nodesWithOutdatedRoutes(world, firstDone.revision).map(({ name }) => name);
+    const waitedMs = nowMs - firstDone.nowMs;
+    const reloadingNodes = nodesAwaitingReload(world, view.serviceId).join(", ");
+    if (reloadingNodes !== "") {
+      if (waitedMs >= RELOAD_TIMEOUT_MS)
+        return {
+          ...view,
+          ok: false,
+          message: `the ingress of ${reloadingNodes} does not serve its routes: davit node ls says why`,
+        };
+      this.#isWaiting = true;
+      const message = `${view.message}; waiting up to a minute for the ingress of ${reloadingNodes} to reload`;
+      return { ...view, done: false, message };
+    }
     if (laggingNodes.length === 0) {
       this.#propagated.add(view.serviceId);
       return view;
     }
     const names = laggingNodes.join(", ");
-    const waitedMs = nowMs - firstDone.nowMs;
     if (waitedMs >= DEREGISTRATION_TIMEOUT_MS)
       return {
         ...view,
@@ -65,4 +79,15 @@ export class RoutePropagation {
     const waitSuffix = waitedMs < REPORT_ROUTE_WAIT_AFTER_MS ? "" : `; waiting for ${names} to apply the new routes`;
     return { ...view, done: false, message: `${view.message}${waitSuffix}` };
   }
+}
+
+/** Returns the sorted names of the connected nodes that answer 404 for a route of the service until their proxy reloads. */
+function nodesAwaitingReload({ state, presence, appliedGenerations }: World, serviceId: string): readonly string[] {
+  return [...state.node.values()]
+    .filter(
+      ({ id }) =>
+        presence.get(id) === "ready" && appliedGenerations.get(id)?.servicesAwaitingReload?.includes(serviceId),
+    )
+    .map(({ name }) => name)
+    .sort();
 }

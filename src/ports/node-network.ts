@@ -47,6 +47,8 @@ export interface NetworkController {
   readonly reportedProblem?: string | undefined;
   /** Set if the problem is so serious that the controller does not work at all, even though `apply` resolved. */
   readonly fatalError?: string | undefined;
+  /** The services with a route that is not served until the ingress proxy reloads, although `apply` resolved. */
+  readonly servicesAwaitingReload?: readonly ServiceId[];
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
   readonly servesOnlyExternalClients?: true;
   /**

@@ -161,6 +161,28 @@ test("when a task is about to be replaced because Docker does not respond, its s
   expect(progressView(world.world(), "web", false)).toMatchObject({ done: false, ok: true });
 });
 
+test("a deployment waits while a node's ingress has no backend for its route, and fails if the reload never comes", () => {
+  const model = running();
+  const viewAt = (propagation: RoutePropagation, nowMs: number, servicesAwaitingReload: readonly string[]) => {
+    const applied = { assignmentsApplied: 0, routesApplied: 9 };
+    const appliedGenerations = new Map([
+      [asId<"node">("n1"), applied],
+      [asId<"node">("n2"), { ...applied, servicesAwaitingReload }],
+    ]);
+    const world = { ...model.world(), appliedGenerations };
+    return propagation.apply({ world, revision: 9, nowMs }, [progressView(world, "web", false)])[0];
+  };
+  const [reloaded, stuck] = [new RoutePropagation(), new RoutePropagation()];
+  for (const propagation of [reloaded, stuck])
+    for (const nowMs of [0, 59_000])
+      expect(viewAt(propagation, nowMs, ["web"])).toMatchObject({
+        done: false,
+        message: "every task is healthy; waiting up to a minute for the ingress of n2 to reload",
+      });
+  expect(viewAt(reloaded, 61_000, ["other"])).toMatchObject({ done: true, ok: true });
+  expect(viewAt(stuck, 90_000, ["web"])).toMatchObject({ done: true, ok: false });
+});
+
 test("once a service's routes have reached all nodes, its progress shows no warning if nodes are later slow to apply another service's change", () => {
   const model = running();
   const propagation = new RoutePropagation();

@@ -132,6 +132,7 @@ export class AgentCore implements SharedSessionState {
     this.#appliedVersions = new AppliedVersions({
       ...loaded,
       appliedRoutes: () => this.#network.appliedVersion,
+      servicesAwaitingReload: () => ports.networkControllers.flatMap((each) => each.servicesAwaitingReload ?? []),
       sendFrame: (frame) => this.sendFrame(frame),
       onTaskRemoved: (id) => this.#session?.reportTaskChanges([], [id]),
     });

@@ -2,7 +2,7 @@
 // and reports those versions. The coordinator relies on the reports. For example, it stops a task only after all nodes
 // have removed the task from their routes.
 
-import type { TaskId } from "../../src/core/model/ids.ts";
+import type { ServiceId, TaskId } from "../../src/core/model/ids.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../src/core/model/assignments.ts";
 import type { AppliedFrame } from "../../src/core/protocol/frames.ts";
 import type { RoutesStore } from "./state/routes-store.ts";
@@ -15,6 +15,7 @@ type AppliedVersionsInput = {
   readonly runs: RunStore;
   /** Returns the newest routes version that has been applied. */
   readonly appliedRoutes: () => DocumentVersion | undefined;
+  readonly servicesAwaitingReload: () => readonly ServiceId[];
   readonly sendFrame: (frame: AppliedFrame) => void;
   /** Called when a task has been removed as requested and has no status left to report. */
   readonly onTaskRemoved: (taskId: TaskId) => void;
@@ -61,6 +62,7 @@ export class AppliedVersions {
     const { assignments, routes, appliedRoutes, sendFrame } = this.#input;
     if (assignments.version === undefined) return;
     const applied = appliedRoutes();
+    const servicesAwaitingReload = this.#input.servicesAwaitingReload();
     const routesField =
       routes.version === undefined
         ? {}
@@ -70,6 +72,7 @@ export class AppliedVersions {
       received: assignments.version,
       applied: this.#appliedVersion ?? { epoch: 0, generation: 0 },
       ...routesField,
+      ...(servicesAwaitingReload.length === 0 ? {} : { servicesAwaitingReload }),
     });
   }
 }

@@ -224,7 +224,10 @@ export class NodeSession {
       case "shuttingDown":
         return events.onShuttingDown(id, true);
       case "applied":
-        events.onProgress(id, { assignmentsApplied: frame.applied.generation });
+        events.onProgress(id, {
+          assignmentsApplied: frame.applied.generation,
+          servicesAwaitingReload: frame.servicesAwaitingReload ?? [],
+        });
         this.#assignments?.handleConfirmation(frame.received);
         return frame.routes === undefined ? undefined : this.#routes?.recordProgress(frame.routes);
       case "moreRoutes":

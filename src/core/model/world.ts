@@ -37,6 +37,8 @@ export type AppliedGenerations = {
   readonly routesApplied: number;
   /** The generation of assignments that the node has applied. */
   readonly assignmentsApplied: number;
+  /** The services with a route that the node serves only after the next reload of its ingress proxy. */
+  readonly servicesAwaitingReload?: readonly string[];
 };
 
 export type World = {

@@ -202,6 +202,8 @@ export type AppliedFrame = {
   readonly received: DocumentVersion;
   readonly applied: DocumentVersion;
   readonly routes?: { readonly received: DocumentVersion; readonly applied?: DocumentVersion };
+  /** The services with a route that the node serves only after the next reload of its ingress proxy. */
+  readonly servicesAwaitingReload?: readonly ServiceId[];
 };
 /**
  * Requests a full resend, because a delta's base differs from the agent's stored version. `document` names the document

@@ -208,6 +208,21 @@ describe("ingress changes that need a reload", () => {
     expect(part.reportedProblem).toBeUndefined();
   });
 
+  test("a service whose new route waits for a reload is reported until the proxy serves that route", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2")];
+    const web = { routes: [route("a.test", { sticky: true })], endpoints };
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    await part.apply(view({ web }));
+    expect(part.servicesAwaitingReload).toEqual([]);
+    const both = view({ web, slow: { routes: [route("b.test", { responseTimeoutMs: 90_000 })], endpoints } });
+    await part.apply(both);
+    expect(part.servicesAwaitingReload).toEqual(["slow"]);
+    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    await part.apply(both);
+    expect([part.servicesAwaitingReload, proxy.serversOf("b.test/")]).toEqual([[], ["10.210.1.2:8080"]]);
+  });
+
   test("a deregistered endpoint is also removed from an old proxy worker that is still finishing its sessions", async () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2"), endpoint("10.210.1.3")];

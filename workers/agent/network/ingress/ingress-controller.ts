@@ -32,9 +32,15 @@ import {
   ROUTES_MAP,
 } from "./render-config.ts";
 import { TrafficCounters } from "./traffic-counters.ts";
-import type { BackendSample } from "./parse-runtime.ts";
+import type { BackendSample, Workers } from "./parse-runtime.ts";
 import { ProxyConfigValidator } from "./config-validator.ts";
-import { type AvailableCertificate, RunningProxy, type ServableConfig, type SyncTarget } from "./running-proxy.ts";
+import {
+  type AvailableCertificate,
+  RunningProxy,
+  type ServableConfig,
+  type SyncResult,
+  type SyncTarget,
+} from "./running-proxy.ts";
 import { type ProxyConfig, type ProxyCertificate, proxyConfig } from "./proxy-config.ts";
 
 /**
@@ -79,6 +85,7 @@ export class IngressController implements NetworkController {
   readonly #configValidator: ProxyConfigValidator;
   #problems: readonly string[] = [];
   #startError: string | undefined;
+  #servicesAwaitingReload: readonly ServiceId[] = [];
   #pool: BackendPool | undefined;
   #reloadedAtMs: number | undefined;
   #portsOpenedAtMs = Number.NEGATIVE_INFINITY;
@@ -113,6 +120,10 @@ export class IngressController implements NetworkController {
   /** The reason why the last call to `apply` could not start the proxy. */
   get fatalError(): string | undefined {
     return this.#startError;
+  }
+
+  get servicesAwaitingReload(): readonly ServiceId[] {
+    return this.#servicesAwaitingReload;
   }
 
   apply(view: NetworkView): Promise<void> {
@@ -249,14 +260,21 @@ export class IngressController implements NetworkController {
     });
     const workers = await this.#proxy.workers();
     if (workers === undefined) {
+      this.#servicesAwaitingReload = [];
       if (target.certificateFiles !== undefined) return await this.#start();
       this.#startError = `the configuration of the ingress proxy cannot be written: ${this.reportedProblem}`;
       return;
     }
-    const { routesNeedingReload, hasOutdatedSettings, errors } = await this.#proxy.sync(workers, target);
-    for (const problem of errors) this.#addProblem(problem);
+    const { routesNeedingReload, hasOutdatedSettings } = await this.#sync(workers, target);
     if (target.certificateFiles !== undefined && (routesNeedingReload.length > 0 || hasOutdatedSettings))
       await this.#reloadWhenDue(target, routesNeedingReload);
+  }
+
+  async #sync(workers: Workers, target: SyncTarget): Promise<SyncResult> {
+    const result = await this.#proxy.sync(workers, target);
+    for (const problem of result.errors) this.#addProblem(problem);
+    this.#servicesAwaitingReload = result.servicesWithoutBackend;
+    return result;
   }
 
   /**
@@ -406,6 +424,7 @@ export class IngressController implements NetworkController {
 
   async #stop(): Promise<void> {
     this.#reloadTimer?.cancel();
+    this.#servicesAwaitingReload = [];
     this.#idleConnections.stop();
     this.#sampleTimer?.cancel();
     this.#appliedView = undefined;
@@ -449,7 +468,7 @@ export class IngressController implements NetworkController {
     for (;;) {
       const workers = await this.#proxy.workers();
       if (workers?.currentPid !== undefined && workers.currentPid !== previousWorkerPid) {
-        for (const problem of (await this.#proxy.sync(workers, target)).errors) this.#addProblem(problem);
+        await this.#sync(workers, target);
         return;
       }
       if (clock.bootMs() > deadlineMs) {

@@ -3,6 +3,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { BackendPool } from "./backend-pool.ts";
 import { backendNamesByRoute } from "./dashboard-backend.ts";
 import { backendOfMapValue, challengesMap, type ProxyMap, routesMap } from "./maps.ts";
@@ -50,6 +51,8 @@ export type SyncTarget = {
 export type SyncResult = {
   /** Keys of the routes that need a reload. */
   readonly routesNeedingReload: readonly string[];
+  /** The services that have a route which answers 404 until that reload. */
+  readonly servicesWithoutBackend: readonly ServiceId[];
   /** Whether the running proxy's global settings differ from the target's. */
   readonly hasOutdatedSettings: boolean;
   /** Messages for the commands that HAProxy rejected. Everything else was applied. */
@@ -103,10 +106,13 @@ export class RunningProxy {
     if (currentPid === undefined) throw new DavitError("internal", "cannot query the ingress proxy: it has no worker");
     const info = await this.#socket.send(currentPid, "show info");
     const errors = await this.#syncCertificates(currentPid, target);
-    const routesNeedingReload = await this.#syncCurrentWorker(currentPid, target, errors);
+    const backends = await this.#syncCurrentWorker(currentPid, target, errors);
     for (const worker of oldPids) await this.#syncOldWorker(worker, target, errors);
+    const { routes } = target.config;
+    const plannedBackends = backendNamesByRoute(target.pool, routes);
     return {
-      routesNeedingReload,
+      routesNeedingReload: routes.map(({ key }) => key).filter((key) => backends.get(key) !== plannedBackends.get(key)),
+      servicesWithoutBackend: routes.filter(({ key }) => !backends.has(key)).map(({ serviceId }) => serviceId),
       hasOutdatedSettings: infoField(info, "description") !== target.settingsSignature,
       errors,
     };
@@ -134,10 +140,14 @@ export class RunningProxy {
   }
 
   /**
-   * Updates the servers and maps of the worker that accepts new connections. Returns the keys of the routes that do not
-   * have their planned backend in this worker.
+   * Updates the servers and maps of the worker that accepts new connections. Returns the backend that each route has
+   * in this worker.
    */
-  async #syncCurrentWorker(worker: string, { config, pool }: SyncTarget, errors: string[]): Promise<readonly string[]> {
+  async #syncCurrentWorker(
+    worker: string,
+    { config, pool }: SyncTarget,
+    errors: string[],
+  ): Promise<ReadonlyMap<string, string>> {
     const runningServers = parseServers(await this.#socket.send(worker, "show servers state"));
     const loadedMap = parseMap(await this.#socket.send(worker, `show map ${this.#pathOf(ROUTES_MAP)}`));
     const backends = chooseBackends(config.routes, pool, runningServers, loadedMap);
@@ -158,8 +168,7 @@ export class RunningProxy {
       this.#replaceMap(worker, CHALLENGES_MAP, loadedChallenges, challengesMap(config)),
     );
     await this.#runAllOrThrow(worker, after.disable);
-    const plannedBackends = backendNamesByRoute(pool, config.routes);
-    return config.routes.map(({ key }) => key).filter((key) => backends.get(key) !== plannedBackends.get(key));
+    return backends;
   }
 
   /**
