@@ -28,11 +28,12 @@ const INPUT_FILES = [
 ];
 
 /** A Bun executable loads these files of the current folder by default. They belong to the user's project, not to davit. */
-const NO_AUTOLOAD = {
+const AUTOLOAD = {
   autoloadDotenv: false,
   autoloadBunfig: false,
   autoloadTsconfig: false,
-  autoloadPackageJson: false,
+  // Without this, a function could not import the packages that come along as files.
+  autoloadPackageJson: true,
 };
 
 /** Leaves out the native modules of ssh2, which are not built. ssh2 catches the import error and works without them. */
@@ -127,7 +128,7 @@ async function compile(target: Target, unfinished: string, licenses: string): Pr
     // With splitting, each role loads only its own chunks. Bytecode is generated only for this machine's platform.
     splitting: true,
     bytecode: isOwnKind,
-    compile: { target: target.bunTarget, outfile: unfinished, ...NO_AUTOLOAD },
+    compile: { target: target.bunTarget, outfile: unfinished, ...AUTOLOAD },
     // Otherwise packages that use these variables would embed the build path, and the build would not be reproducible.
     define: { __dirname: '"/davit"', __filename: '"/davit/davit.js"' },
     plugins: [withoutNativeParts, withPage(page.assets)],

@@ -4,10 +4,10 @@
 import { DEFAULT_RESTART } from "../compose/spec/deploy.ts";
 import { HEALTHCHECK_DEFAULTS, MIN_HEALTH_DURATION_MS } from "../compose/spec/health.ts";
 import { comparePorts, DYNAMIC_PORTS } from "../compose/spec/ports.ts";
-import { DEFAULT_STOP_GRACE_MS } from "../compose/spec/service.ts";
 import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "../compose/x-davit/job.ts";
 import { unknownPlaceholders } from "../core/assignments/templates.ts";
 import {
+  DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
   DEFAULT_SETTLE_MS,
   HEALTH_TIMING_FIELDS,

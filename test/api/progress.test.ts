@@ -164,7 +164,7 @@ test("when a task is about to be replaced because Docker does not respond, its s
 test("a deployment waits while a node's ingress has no backend for its route, and fails if the reload never comes", () => {
   const model = running();
   const viewAt = (propagation: RoutePropagation, nowMs: number, servicesAwaitingReload: readonly string[]) => {
-    const applied = { assignmentsApplied: 0, routesApplied: 9 };
+    const applied = { assignmentsApplied: 0, routesApplied: 9, servicesAwaitingReload: ["other"] as readonly string[] };
     const appliedGenerations = new Map([
       [asId<"node">("n1"), applied],
       [asId<"node">("n2"), { ...applied, servicesAwaitingReload }],

@@ -122,8 +122,9 @@ test("with files each module knows its own folder, and without files the bundle 
   });
   const bundle = await bundleWithFiles(join(root, "a.ts"), root);
   expect(bundle.files).toEqual((await bundleFunction(join(root, "a.ts"), root)).files);
+  bundle.project?.collect({ findsFiles: true, paths: [], hasData: false });
   const folder = project({
-    "function.mjs": Bun.zstdDecompressSync(bundle.project?.code.get("function.mjs.zst") ?? ""),
+    "function.mjs": Bun.zstdDecompressSync(bundle.project?.collectedCode().get("function.mjs.zst") ?? ""),
   });
   const printed = Bun.spawnSync([process.execPath, "--print", 'require("./function.mjs").default.join()'], {
     cwd: folder,

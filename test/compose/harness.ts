@@ -58,7 +58,8 @@ export function load(texts: string | readonly string[], options: Options = {}): 
 /** The project of a function in a folder named `site`. Its only file lists what the loader has asked for. */
 const SITE: FunctionProject = {
   root: "/site",
-  code: new Map(),
+  collectedCode: () => new Map(),
+  writes: { places: [], areOutsideData: false },
   assets: undefined,
   isEarlierForm: false,
   collectedEntries: () => [],

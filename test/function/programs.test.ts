@@ -177,6 +177,16 @@ test("an imported HTML file is its text, but as a route it is a page with its st
   expect(await running.ask(/href="\.?([^"]+)"/.exec(page)?.[1])).toContain("color: red");
 });
 
+test("a page at a nested route finds its script", async () => {
+  const running = await start({
+    "pages/index.html": '<script type="module" src="./app.ts"></script>',
+    "pages/app.ts": 'document.title = "orders";',
+    "index.ts": `import page from './pages/index.html'; Bun.serve({ port: 0, routes: { "/shop/*": page } });`,
+  });
+  const script = /src="([^"]+)"/.exec(await running.ask("/shop/orders/7"))?.[1] ?? "";
+  expect(await running.ask(new URL(script, "http://shop/shop/orders/7").pathname)).toContain('title = "orders"');
+});
+
 test("a Worker gets the vars of its Wrangler file with their types, its imports, a cache and the client's address", async () => {
   const running = await start(
     {

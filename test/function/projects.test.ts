@@ -83,6 +83,10 @@ test.each<[string, Files | string, RegExp]>([
     /index.ts:1:.*DurableObject does not exist/,
   ],
   ["Cloudflare's sockets", 'export { connect } from "cloudflare:sockets";', /cloudflare:sockets does not exist/],
+  ["node:cluster", `import cluster from "node:cluster";\ncluster.fork();\n${HELLO}`, /index.ts:1:.*add --replicas/],
+  ["an SQLite file", `const FILE = "shop.db";\nnew Database(FILE);\n${HELLO}`, /index.ts:2:1.*Add --data/],
+  ["uploads", `multer({ dest: "uploads/" });\n${HELLO}`, /writes to a file of its folder/],
+  ["a JSON file", `writeFileSync(path.join(__dirname, "a.json"), "");\n${HELLO}`, /writes to a file of its folder/],
   ["WebSocketPair", "export default () => new WebSocketPair();", /call env.upgrade/],
   ["Netlify's variables", 'export default () => Netlify.env.get("A");', /use process.env/],
   ["a service worker", "addEventListener('fetch', () => {});", /write export default/],
@@ -96,8 +100,9 @@ test.each<[string, Files | string, RegExp]>([
 
 test.each([
   ["Deno.openKv()", "Deno.openKv does not exist"],
+  ['require("node:child_process").exec("ls")', "has no shell"],
   ["globalThis.request.cf", "request.cf is undefined"],
-  ['pino({ transport: { target: "pino-pretty" } })', "a transport of pino cannot start"],
+  ['Bun.write("a.json", "")', "writes to a file of its folder"],
 ])("a file with a default export that uses %s is deployed with a warning", async (code, warning) => {
   const { said } = await load({ "a.ts": `export default { fetch: () => ${code} };` }, "a.ts");
   expect(said).toMatch(new RegExp(`^warning: a.ts:1:.*${warning}`));

@@ -5,6 +5,7 @@ import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { connect } from "node:http2";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
@@ -166,6 +167,17 @@ test.each([
     expect(await logsOf("faulty")).toMatch(line);
   },
 );
+
+test("a POST over HTTP/2 whose task ends gets 502, and not the reset that tells clients to repeat it", async () => {
+  await deploy("ending", handlerSource(`request.method === "POST" ? process.exit(1) : "fine"`));
+  const session = connect(`https://${lab.ip("n1")}`, { ca, servername: "ending.test" });
+  onTestFinished(() => session.destroy());
+  const [headers] = await once(
+    session.request({ ":method": "POST", ":authority": "ending.test" }).end("a"),
+    "response",
+  );
+  expect(headers).toMatchObject({ ":status": 502 });
+});
 
 test("a function's scheduled handler runs once per scheduled time, even if the function has three replicas and is scaled to zero", async () => {
   const source = `export default {

@@ -3,6 +3,8 @@
 // metrics.
 
 import { reasonOf } from "../../src/core/model/errors.ts";
+import type { TaskAssignment } from "../../src/core/model/assignments.ts";
+import { isServerlessFunction } from "../../src/core/model/function.ts";
 import type { TaskStatus } from "../../src/core/model/records.ts";
 import { STATE_BACKUPS_FOLDER } from "../../src/core/model/state-backup.ts";
 import type { Welcome } from "../../src/core/protocol/frames.ts";
@@ -19,6 +21,7 @@ import { RoutesStore } from "./state/routes-store.ts";
 import { AssignmentStore } from "./state/assignment-store.ts";
 import { SecretStore } from "./state/secret-store.ts";
 import { RunStore } from "./state/run-store.ts";
+import type { RunningFunction } from "./network/activator/service-activity.ts";
 import { type NetworkInput, NetworkStages } from "./network/network-driver.ts";
 import { endpointsOf, networkView, withEndpointStates } from "./network/network-view.ts";
 import { type PeerDeps, Peers } from "./peers/peers.ts";
@@ -32,7 +35,7 @@ import { type IssuerKeys, CoordinatorClock } from "./session/issuer.ts";
 import { LeaseStore } from "./session/lease-store.ts";
 import type { AgentStream, OpenSession, SharedSessionState } from "./session/shared.ts";
 import { createVoteStore } from "./session/witness.ts";
-import { type Freezer, LightSleep } from "./sleep/light-sleep.ts";
+import { type Freezer, LightSleep, type RunningContainer } from "./sleep/light-sleep.ts";
 import { EngineOutageMonitor } from "./tasks/engine-outage.ts";
 import { EngineView } from "./tasks/engine-view.ts";
 import { EngineWatch, type EngineListener } from "./tasks/engine-watch.ts";
@@ -178,14 +181,23 @@ export class AgentCore implements SharedSessionState {
       clock: this.clock,
       log: this.log,
       tasks: () => this.assignments.tasks.values(),
-      readyContainerOf: ({ taskId, address }) => {
-        const status = this.runs.all.get(taskId)?.status;
-        const container = status?.healthy === true ? this.engineView.container(status.containerId ?? "") : undefined;
-        return container?.state === "running" && container.pid !== undefined
-          ? { id: container.id, pid: container.pid, address }
-          : undefined;
-      },
+      readyContainerOf: (task) => this.#readyContainerOf(task),
       reportWoken: (waiting) => this.sendFrame({ type: "activity", waiting, active: [] }),
+    });
+  }
+
+  #readyContainerOf({ taskId, address }: TaskAssignment): RunningContainer | undefined {
+    const status = this.runs.all.get(taskId)?.status;
+    const container = status?.healthy === true ? this.engineView.container(status.containerId ?? "") : undefined;
+    return container?.state === "running" && container.pid !== undefined
+      ? { id: container.id, pid: container.pid, address }
+      : undefined;
+  }
+
+  #runningFunctions(): readonly RunningFunction[] {
+    return [...this.assignments.tasks.values()].flatMap((task) => {
+      const container = isServerlessFunction(task.container) ? this.#readyContainerOf(task) : undefined;
+      return container === undefined ? [] : [{ serviceId: task.serviceId, pid: container.pid }];
     });
   }
 
@@ -286,6 +298,7 @@ export class AgentCore implements SharedSessionState {
     this.#ports.activity?.start(
       (waiting, active) => this.sendFrame({ type: "activity", waiting, active }),
       () => this.#network.wake(),
+      () => this.#runningFunctions(),
     );
     this.lightSleep?.start(this.routes.sections);
     // Apply the stored network configuration before the first request to Docker.

@@ -2,10 +2,10 @@
 // agent. `davit agent keygen` generates the node's key, `davit agent dial control|http` connects standard input and
 // output to one of the agent's sockets, and `davit agent network-remove` removes davit's network from the host.
 
-import { chmodSync, mkdirSync, readFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { createVerifier } from "../../src/auth/verifier.ts";
-import { runtimeVersion } from "../../src/core/model/function.ts";
+import { BACKGROUND_WORK_FILE, runtimeVersion } from "../../src/core/model/function.ts";
 import { DavitError, reasonOf } from "../../src/core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../src/core/protocol/frames.ts";
 import type { Verifier } from "../../src/ports/signer.ts";
@@ -335,6 +335,7 @@ function createServiceActivity(
     clock,
     log,
     trafficSources: [(services) => conntrack.activeServices(services), (services) => ingress.activeServices(services)],
+    hasBackgroundWork: (pid) => existsSync(`/proc/${pid}/root${BACKGROUND_WORK_FILE}`),
   });
 }
 

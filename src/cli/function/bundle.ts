@@ -14,7 +14,8 @@ import {
   RUNTIME_GLOBAL,
 } from "../../core/model/function.ts";
 import { readDiskFile } from "../compose-disk.ts";
-import { buildWithImports, VIRTUAL_NAMESPACE } from "./imports.ts";
+import { buildWithImports, type ImportOptions, VIRTUAL_NAMESPACE } from "./imports.ts";
+import { isInPackage, withLenientImports } from "./packages-rules.ts";
 import { makePortable, type SourceMap } from "./portable.ts";
 import { isFolder, readProject, SOURCE_FILE_PATTERN } from "./project.ts";
 import { findUnsupported, mayServe, messageAt, type SourceText } from "./unsupported.ts";
@@ -24,7 +25,24 @@ export type BundleResult = Bundle & {
   readonly sources: readonly string[];
   /** davit 0.2.0 could deploy it too. */
   readonly isEarlierForm?: boolean;
+  /** Absent if there are problems. */
+  readonly analysis?: BundleAnalysis;
 };
+
+/** What the bundler has learned about the program. All paths are absolute. */
+export type BundleAnalysis = {
+  /** The files that the server imports, without the scripts of its pages. */
+  readonly inputs: readonly string[];
+  /** Those of them that have code in the bundle. */
+  readonly usedInputs: readonly string[];
+  readonly usesPathAliases: boolean;
+  /** Whether `import.meta.main` is true for the entry. */
+  readonly isMain: boolean;
+  /** Why this bundle cannot be deployed. One without the packages may be. */
+  readonly obstacle: string | undefined;
+};
+
+export type BundleOptions = Pick<ImportOptions, "importersOfFiles"> & { readonly paths?: ModulePaths | undefined };
 
 /** Makes `__dirname` and `import.meta` name each module's own folder (files-bundle.ts). */
 export type ModulePaths = {
@@ -47,12 +65,12 @@ const NO_HANDLER =
  * `path` is an absolute path of a file or of a project's folder. Messages name files relative to `cwd`. Errors in the
  * source files are returned as problems, never thrown.
  */
-export async function bundleFunction(path: string, cwd: string, paths?: ModulePaths): Promise<BundleResult> {
+export async function bundleFunction(path: string, cwd: string, options: BundleOptions = {}): Promise<BundleResult> {
   const { entry, wrangler, problems, warnings, sources } = readProject(path, cwd);
   const bundle =
     entry === undefined
       ? failure(path, cwd, NO_ENTRY)
-      : await bundleEntry(entry, cwd, { isWorker: wrangler !== undefined, isFolder: isFolder(path), paths });
+      : await bundleEntry(entry, cwd, { ...options, isWorker: wrangler !== undefined, isFolder: isFolder(path) });
   const allProblems = entry === undefined && problems.length > 0 ? problems : [...problems, ...bundle.problems];
   return {
     ...bundle,
@@ -69,15 +87,13 @@ function failure(path: string, cwd: string, problem: string, sources = [path]): 
   return { files: new Map(), problems: [{ message }], warnings: [], sources };
 }
 
-type EntryOptions = { readonly isWorker: boolean; readonly isFolder: boolean; readonly paths: ModulePaths | undefined };
+type EntryOptions = BundleOptions & ImportOptions & { readonly isFolder: boolean };
 
 async function bundleEntry(path: string, cwd: string, options: EntryOptions): Promise<BundleResult> {
   const problem = validateSourceFile(path);
   if (problem !== undefined) return failure(path, cwd, problem);
   const entry = realpathSync(path);
-  const { output, importProblems } = await buildWithImports(options.isWorker, (plugin) =>
-    build(entry, plugin, options.paths),
-  );
+  const { output, importProblems } = await buildWithImports(options, (plugin) => build(entry, plugin, options.paths));
   const { success, logs, metafile } = output;
   const messagesOfLevel = (level: string): readonly BundleMessage[] =>
     logs.filter((log) => log.level === level).map((log) => toBundleMessage(log, cwd));
@@ -94,19 +110,10 @@ async function bundleEntry(path: string, cwd: string, options: EntryOptions): Pr
       ...messagesOfLevel("error"),
       ...importProblems.map(({ file, text, message }) => messageAt(readSource(file, cwd), text, message)),
     ]);
-  const nativeAddon = inputs.find((name) => name.endsWith(".node"));
-  if (nativeAddon !== undefined) {
-    const remedy = "use a package without one, or deploy a container image instead";
-    return failure(path, cwd, `needs the native addon ${basename(nativeAddon)}: ${remedy}`, sources);
-  }
   const exportNames = Object.values(metafile?.outputs ?? {})[0]?.exports ?? [];
   // In a program that exports its handler, `import.meta.main` guards code for the command line.
-  const { code, files, sourceMapJson } = await collectOutputFiles(
-    output,
-    entry,
-    !exportNames.includes("default"),
-    options.paths,
-  );
+  const isMain = !exportNames.includes("default");
+  const { code, files, sourceMapJson } = await collectOutputFiles(output, entry, isMain, options);
   const ownSources = [...new Set(sources)]
     .filter((file) => SOURCE_FILE_PATTERN.test(file) && !file.includes("/node_modules/"))
     .map((file) => readSource(file, cwd));
@@ -114,20 +121,55 @@ async function bundleEntry(path: string, cwd: string, options: EntryOptions): Pr
   // davit 0.2.0 deployed any file with a default export, so for such a file these are only warnings.
   const onlyWarns = !options.isFolder && exportNames.includes("default");
   if (!onlyWarns && unsupported.problems.length > 0) return refused(unsupported.problems);
-  if (!mayServe(exportNames, code)) return failure(path, cwd, NO_HANDLER, sources);
-  const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
-  if (bytes > MAX_BUNDLE_BYTES) {
-    const sizes = `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}`;
-    return failure(path, cwd, `${sizes}: import less, or deploy a container image instead`, sources);
-  }
+  // The call that starts the server may be in a package that is left out.
+  if (options.importersOfFiles === undefined && !mayServe(exportNames, code))
+    return failure(path, cwd, NO_HANDLER, sources);
+  const obstacle = findObstacle(relative(cwd, path), inputs, files);
   const compressedFiles = [...files, [`${BUNDLE_MAIN}.map`, sourceMapJson] as const].map(
     ([name, content]) => [`${name}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(content)] as const,
   );
   const warnings = [...messagesOfLevel("warning"), ...unsupported.problems, ...unsupported.warnings];
-  return { files: new Map(compressedFiles), problems: [], warnings, sources, isEarlierForm: onlyWarns };
+  const analysis = { ...analyzeImports(entry, metafile), isMain, obstacle };
+  const isEarlierForm = onlyWarns && obstacle === undefined;
+  return { files: new Map(compressedFiles), problems: [], warnings, sources, isEarlierForm, analysis };
 }
 
-function readSource(path: string, cwd: string): SourceText {
+function findObstacle(
+  name: string,
+  inputs: readonly string[],
+  files: ReadonlyMap<string, Uint8Array>,
+): string | undefined {
+  const nativeAddon = inputs.find((input) => input.endsWith(".node"));
+  if (nativeAddon !== undefined)
+    return `${name} needs the native addon ${basename(nativeAddon)}, which works only in a package that comes along as files`;
+  const bytes = [...files.values()].reduce((sum, { length }) => sum + length, 0);
+  if (bytes <= MAX_BUNDLE_BYTES) return undefined;
+  const sizes = `has ${formatMib(bytes)} including its imports, and the maximum is ${formatMib(MAX_BUNDLE_BYTES)}`;
+  return `${name} ${sizes}: import less, or deploy a container image instead`;
+}
+
+function analyzeImports(
+  entry: string,
+  metafile: Bun.BuildOutput["metafile"],
+): Pick<BundleAnalysis, "inputs" | "usedInputs" | "usesPathAliases"> {
+  const importsOf = new Map(
+    Object.entries(metafile?.inputs ?? {}).map(([name, { imports }]) => [resolve(name), imports]),
+  );
+  const inputs = new Set([entry]);
+  let usesPathAliases = false;
+  for (const input of inputs)
+    for (const { path, original = "." } of input.endsWith(".html") ? [] : (importsOf.get(input) ?? [])) {
+      const imported = resolve(path);
+      if (!importsOf.has(imported) || path.startsWith(`${VIRTUAL_NAMESPACE}:`)) continue;
+      inputs.add(imported);
+      usesPathAliases ||= !isInPackage(imported) && !/^[.#]/.test(original);
+    }
+  const bundled = Object.entries(Object.values(metafile?.outputs ?? {})[0]?.inputs ?? {});
+  const usedInputs = bundled.filter(([, { bytesInOutput }]) => bytesInOutput > 0).map(([name]) => resolve(name));
+  return { inputs: [...inputs], usedInputs: usedInputs.filter((path) => inputs.has(path)), usesPathAliases };
+}
+
+export function readSource(path: string, cwd: string): SourceText {
   return { file: relative(cwd, path), text: readFileSync(path, "utf8") };
 }
 
@@ -170,11 +212,12 @@ async function collectOutputFiles(
   { outputs, metafile }: Bun.BuildOutput,
   entry: string,
   isMain: boolean,
-  paths: ModulePaths | undefined,
+  { paths, importersOfFiles }: BundleOptions,
 ): Promise<{ readonly code: string; readonly files: ReadonlyMap<string, Uint8Array>; readonly sourceMapJson: string }> {
   const main = outputs.find(({ kind }) => kind === "entry-point");
   const sourceMap = (await outputs.find(({ path }) => path === `${main?.path}.map`)?.json()) as SourceMap;
-  const bundled = (await main?.text()) ?? "";
+  const built = (await main?.text()) ?? "";
+  const bundled = importersOfFiles === undefined ? built : withLenientImports(built);
   const text = paths?.rewrite(bundled, Object.keys(metafile?.inputs ?? {})) ?? bundled;
   const { code, map: sourceMapJson } = await makePortable(
     // The bundler has replaced it in all other files. The length stays, so that the source map still fits.
@@ -184,10 +227,21 @@ async function collectOutputFiles(
     dirname(entry),
   );
   const files = new Map<string, Uint8Array>([[BUNDLE_MAIN, Buffer.from(code)]]);
-  for (const output of outputs)
-    if (output !== main && output.kind !== "sourcemap")
-      files.set(basename(output.path), new Uint8Array(await output.arrayBuffer()));
+  const others = outputs.filter((output) => output !== main && output.kind !== "sourcemap");
+  const names = new Set(others.map(({ path }) => basename(path)));
+  for (const output of others) {
+    const isOfPage = output.kind !== "asset" && /\.(?:html|js)$/.test(output.path);
+    const bytes = isOfPage
+      ? Buffer.from(withRootUrls(await output.text(), names))
+      : new Uint8Array(await output.arrayBuffer());
+    files.set(basename(output.path), bytes);
+  }
   return { code, files, sourceMapJson };
+}
+
+/** Bun serves the scripts, styles and pictures of a page at the root, and the page at any route, such as `/shop/*`. */
+function withRootUrls(text: string, names: ReadonlySet<string>): string {
+  return text.replaceAll(/"(?:\.\.?\/)+([^"/]+)"/g, (url, name: string) => (names.has(name) ? `"/${name}"` : url));
 }
 
 function toBundleMessage({ message: text, position }: BuildMessage | ResolveMessage, cwd: string): BundleMessage {

@@ -2,7 +2,7 @@
 // as the cluster. The function restarts when one of its files changes. While the sources have an error, the last good
 // version keeps running.
 
-import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { DavitError } from "../../core/model/errors.ts";
@@ -178,6 +178,10 @@ class LocalFunction {
     const cancelKill = this.#context.setTimer(STOP_TIMEOUT_MS, () => child?.kill("SIGKILL"));
     await child?.exited;
     cancelKill();
+    // The runtime may have made its working directory read-only, and then it could not be deleted.
+    const folder = join(this.#tempDir, "bundle");
+    for (const entry of child === undefined ? [] : readdirSync(folder, { withFileTypes: true }))
+      if (entry.isDirectory()) chmodSync(join(folder, entry.name), 0o700);
     this.#child = undefined;
     this.#runningVersion = undefined;
   }

@@ -1,15 +1,20 @@
 // Joins a function's code and its files. A folder with index.html and no code gets a bundle that only serves it. Code
-// that asks for its own path gets a second bundle for the case that files come along: the first one stays byte for byte
-// what earlier releases made, so that an unchanged function keeps its tasks.
+// that asks for its own path, or whose packages come along as files, gets a second bundle: the first one stays byte for
+// byte what earlier releases made, so that an unchanged function keeps its tasks.
 
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
-import type { CollectedFiles, FunctionProject } from "../../compose/x-davit/function-files.ts";
-import { BUNDLE_MAIN, COMPRESSED_SUFFIX } from "../../core/model/function.ts";
-import { bundleFunction, type BundleResult, type ModulePaths } from "./bundle.ts";
+import type { CollectedFiles, FileRequest, FunctionProject } from "../../compose/x-davit/function-files.ts";
+import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "../../core/model/function.ts";
+import { type BundleAnalysis, bundleFunction, type BundleResult, type ModulePaths, readSource } from "./bundle.ts";
 import { PATH_PLACEHOLDERS, usesOwnPath, withModulePaths } from "./files-rules.ts";
 import { collectFiles, ownSourcesOf, type Project, projectRootOf } from "./files.ts";
+import { isInPackage } from "./packages-rules.ts";
 import { isFolder, readProject } from "./project.ts";
+import { findUnbundled } from "./unbundled.ts";
+import { findProjectWrites, writesOutsideData } from "./writes.ts";
+
+type Collection = { readonly files: CollectedFiles; readonly code: BundleResult["files"] };
 
 const SITE_CODE = "export default { fetch: (request, env) => env.ASSETS.fetch(request) };\n";
 /** Matches the index.html of a project for a tool such as Vite. No browser could run its scripts. */
@@ -23,13 +28,58 @@ export async function bundleWithFiles(path: string, cwd: string): Promise<Bundle
   if (entry === undefined && problems.length === 0 && (assets !== undefined || existsSync(join(path, "index.html"))))
     return { ...siteBundle(realpathSync(path), assets), warnings, sources };
   const bundle = await bundleFunction(path, cwd);
-  if (bundle.problems.length > 0 || entry === undefined) return bundle;
+  const { analysis } = bundle;
+  if (analysis === undefined || bundle.problems.length > 0 || entry === undefined) return bundle;
   const root = isFolder(path) ? realpathSync(path) : projectRootOf(realpathSync(entry));
-  const project = { root, sources: bundle.sources };
+  const project = { root, sources: bundle.sources, unbundled: findUnbundled(root, analysis) };
+  const withFiles = await bundleForFiles({ path, cwd, entry: realpathSync(entry) }, project, bundle, analysis);
+  if (withFiles.problems.length > 0) return { ...bundle, problems: withFiles.problems };
+  const texts = ownSourcesOf({ root, sources: [...analysis.inputs, ...(project.unbundled?.sources ?? [])] }).map(
+    (source) => readSource(source, cwd),
+  );
+  const writes = { places: texts.flatMap(findProjectWrites), areOutsideData: writesOutsideData(texts) };
+  const settings = { assets, writes, isEarlierForm: bundle.isEarlierForm === true };
+  // Without the packages, only the first bundle can run.
+  const collect = (request: FileRequest): Collection => {
+    const files = collectFiles(project, request);
+    if (request.findsFiles || project.unbundled === undefined) return { files, code: withFiles.files };
+    const obstacles =
+      analysis.obstacle === undefined ? [] : [`${analysis.obstacle}. Remove --files none, or files: false`];
+    return { files: { ...files, problems: [...files.problems, ...obstacles] }, code: bundle.files };
+  };
+  return { ...bundle, project: functionProject(root, settings, collect) };
+}
+
+/** Returns the bundle for the case that files come along. */
+async function bundleForFiles(
+  { path, cwd, entry }: { readonly path: string; readonly cwd: string; readonly entry: string },
+  project: Project,
+  first: BundleResult,
+  { inputs, isMain }: BundleAnalysis,
+): Promise<Pick<BundleResult, "files" | "problems">> {
+  const { root, unbundled } = project;
+  if (unbundled?.runsFromSources === true)
+    return { files: bundleOf(loaderCode(relative(root, entry), isMain)), problems: [] };
   const needsPaths = ownSourcesOf(project).some((source) => usesOwnPath(readFileSync(source, "utf8")));
-  const withPaths = needsPaths ? await bundleFunction(path, cwd, modulePathsOf(project)) : bundle;
-  const settings = { code: withPaths.files, assets, isEarlierForm: bundle.isEarlierForm === true };
-  return { ...bundle, problems: withPaths.problems, project: functionProject(project, settings) };
+  const options = {
+    paths: needsPaths ? modulePathsOf(project) : undefined,
+    importersOfFiles: unbundled && new Set(inputs.filter((input) => !isInPackage(input))),
+  };
+  const bundle = needsPaths || unbundled !== undefined ? await bundleFunction(path, cwd, options) : first;
+  const message = bundle.analysis?.obstacle;
+  return message === undefined ? bundle : { files: new Map(), problems: [{ message }] };
+}
+
+/** Returns a program that runs the entry from its file. */
+function loaderCode(entry: string, isMain: boolean): string {
+  return `const path = require("node:fs").realpathSync(${JSON.stringify(entry)});
+${isMain ? "Bun.main = process.argv[1] = path;" : ""}
+export const ${LOADED_EXPORTS} = await import(path);
+`;
+}
+
+function bundleOf(code: string): BundleResult["files"] {
+  return new Map([[`${BUNDLE_MAIN}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(code)]]);
 }
 
 function siteBundle(
@@ -40,21 +90,28 @@ function siteBundle(
     const message = "its index.html is not built yet: build the site, and deploy the result, such as the folder dist";
     return { files: new Map(), problems: [{ message }] };
   }
-  const code = new Map([[`${BUNDLE_MAIN}${COMPRESSED_SUFFIX}`, Bun.zstdCompressSync(SITE_CODE)]]);
-  const settings = { code, assets: ownAssets ?? { folder: root }, isEarlierForm: false };
-  return { files: code, problems: [], project: functionProject({ root, sources: [] }, settings) };
+  const code = bundleOf(SITE_CODE);
+  const settings = {
+    assets: ownAssets ?? { folder: root },
+    writes: { places: [], areOutsideData: false },
+    isEarlierForm: false,
+  };
+  const collect = (request: FileRequest): Collection => ({ files: collectFiles({ root, sources: [] }, request), code });
+  return { files: code, problems: [], project: functionProject(root, settings, collect) };
 }
 
 function functionProject(
-  project: Project,
-  settings: Pick<FunctionProject, "code" | "assets" | "isEarlierForm">,
+  root: string,
+  settings: Pick<FunctionProject, "assets" | "writes" | "isEarlierForm">,
+  collect: (request: FileRequest) => Collection,
 ): FunctionProject {
-  let collected: CollectedFiles | undefined;
+  let last: Collection | undefined;
   return {
     ...settings,
-    root: project.root,
-    collect: (request) => (collected = collectFiles(project, request)),
-    collectedEntries: () => collected?.entries ?? [],
+    root,
+    collect: (request) => (last = collect(request)).files,
+    collectedEntries: () => last?.files.entries ?? [],
+    collectedCode: () => last?.code ?? new Map(),
   };
 }
 

@@ -5,7 +5,7 @@ import { chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { FunctionProject } from "../../compose/x-davit/function-files.ts";
 import type { Bundle } from "../../compose/x-davit/function.ts";
-import { DATA_FOLDER, DATA_LINK, FILE_VARIABLES } from "../../core/model/function-files.ts";
+import { DATA_FOLDER, DATA_LINK, FILE_VARIABLES, PACKAGES_FOLDER } from "../../core/model/function-files.ts";
 import type { ContainerSpec } from "../../core/model/service-spec.ts";
 import type { LocalEntry } from "../../core/model/stored-folder.ts";
 
@@ -13,7 +13,8 @@ type Variables = Readonly<Record<string, string>>;
 
 /** Returns the bundle's files that a function with these variables gets in the cluster. */
 export function codeOf(bundle: Bundle | undefined, env: Variables): Bundle["files"] {
-  return (FILE_VARIABLES.files in env ? bundle?.project?.code : bundle?.files) ?? new Map();
+  const hasFilesOrData = FILE_VARIABLES.files in env || FILE_VARIABLES.data in env;
+  return (hasFilesOrData ? bundle?.project?.collectedCode() : bundle?.files) ?? new Map();
 }
 
 export class LocalFiles {
@@ -31,7 +32,10 @@ export class LocalFiles {
   update(project: FunctionProject | undefined): readonly string[] {
     this.#entries = project?.collectedEntries() ?? [];
     this.#root = project?.root ?? "";
-    return [this.#root, ...this.#entries.flatMap(({ source }) => source ?? [])];
+    return [
+      this.#root,
+      ...this.#entries.flatMap(({ source, path }) => (path.startsWith(PACKAGES_FOLDER) ? [] : (source ?? []))),
+    ];
   }
 
   /** Copies the files. Returns the variables with this machine's paths in the place of the container's. */

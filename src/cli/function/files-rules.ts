@@ -1,6 +1,7 @@
 // Holds the rules for a function's files that need no disk: which strings of a source may be paths, which names are
 // never sent, and how a module learns its own folder after bundling. Pure.
 
+import { relative } from "node:path";
 import { BUNDLE_FOLDER, BUNDLE_MAIN } from "../../core/model/function.ts";
 
 /** The start of each message about files that cannot be collected. */
@@ -23,6 +24,10 @@ const FOLDER_PREFIX = /(?:__dirname|import\.meta\.dir(?:name)?|process\.cwd\(\))
 
 export function isPrivateName(name: string): boolean {
   return PRIVATE_NAME.test(name);
+}
+
+export function isInside(folder: string, path: string): boolean {
+  return !/^\.\.(\/|$)/.test(relative(folder, path));
 }
 
 export function usesOwnPath(source: string): boolean {

@@ -6,13 +6,19 @@ import { basename, dirname, join, relative, resolve } from "node:path";
 import type { CollectedFiles, FileRequest } from "../../compose/x-davit/function-files.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
-import { DATA_LINK } from "../../core/model/function-files.ts";
+import { DATA_LINK, PACKAGES_FOLDER } from "../../core/model/function-files.ts";
 import { type LocalEntry, MAX_STORED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../../core/model/stored-folder.ts";
-import { FILES_PROBLEM, findPathReferences, isPrivateName, usesOwnPath } from "./files-rules.ts";
+import { FILES_PROBLEM, findPathReferences, isInside, isPrivateName, usesOwnPath } from "./files-rules.ts";
+import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
+import type { Unbundled } from "./unbundled.ts";
 
 /** `root` becomes the function's working directory. `sources` are the bundled files. All paths are absolute. */
-export type Project = { readonly root: string; readonly sources: readonly string[] };
+export type Project = {
+  readonly root: string;
+  readonly sources: readonly string[];
+  readonly unbundled?: Unbundled | undefined;
+};
 
 /** Folders that hold a project's code, and are not projects themselves. */
 const CODE_FOLDER = /^(src|dist|build|out|lib|bin|app|api|server|backend|functions|worker)$/;
@@ -43,8 +49,14 @@ export function collectFiles(project: Project, request: FileRequest): CollectedF
   try {
     const assets = request.assets === undefined ? undefined : collector.addAssets(request.assets);
     for (const path of request.paths) collector.addListed(path);
+    const { unbundled } = project;
     if (request.findsFiles) addReferencedFiles(collector, project);
-    return collector.result(assets);
+    if (!request.findsFiles || unbundled === undefined) return collector.result(assets);
+    const { files, architectures } = listPackageFiles(unbundled.packages, project.root);
+    for (const path of unbundled.sources) collector.addFound(path);
+    collector.addPackages(files);
+    const result = collector.result(assets);
+    return { ...result, warnings: [...result.warnings, ...unbundled.warnings], packages: { architectures } };
   } catch (error) {
     return { entries: [], names: [], warnings: [], problems: [`${FILES_PROBLEM}: ${reasonOf(error)}`] };
   }
@@ -54,7 +66,7 @@ function addReferencedFiles(collector: Collector, project: Project): void {
   const { root } = project;
   const sources = new Set(project.sources);
   collector.addFound(join(root, "public"));
-  for (const source of ownSourcesOf(project)) {
+  for (const source of ownSourcesOf({ root, sources: [...sources, ...(project.unbundled?.sources ?? [])] })) {
     const text = readFileSync(source, "utf8");
     const references = findPathReferences(text);
     if (usesOwnPath(text)) collector.keepFolder(dirname(source));
@@ -115,6 +127,11 @@ class Collector {
       this.#addUnlessExcluded(path, target, { boundary: this.#root, isNamedByUser: false });
   }
 
+  addPackages(files: readonly PackageFile[]): void {
+    for (const { source, target } of files) this.#addFile(source, target, statSync(source));
+    if (files.length > 0) this.#names.add(PACKAGES_FOLDER);
+  }
+
   keepFolder(path: string): void {
     if (path !== this.#root) this.#keptFolders.add(this.#targetOf(path));
   }
@@ -161,7 +178,7 @@ class Collector {
     this.#names.add(target);
   }
 
-  #addFile(path: string, target: string, { size }: Stats): void {
+  #addFile(path: string, target: string, { size, mode }: Stats): void {
     if (this.#entries.has(target)) return;
     this.#addDirectory(dirname(target));
     this.#bytes += size;
@@ -172,7 +189,8 @@ class Collector {
     this.#put({
       kind: "file",
       path: target,
-      mode: 0o444,
+      // Some packages start a program of their own.
+      mode: target.startsWith(`${PACKAGES_FOLDER}/`) && (mode & 0o100) !== 0 ? 0o555 : 0o444,
       sizeBytes: size,
       source: path,
       read: () => readFileSync(path),
@@ -220,10 +238,6 @@ function statOf(path: string): Stats | undefined {
   } catch {
     return undefined;
   }
-}
-
-function isInside(folder: string, path: string): boolean {
-  return !/^\.\.(\/|$)/.test(relative(folder, path));
 }
 
 function ancestorsOf(path: string): readonly string[] {

@@ -5,6 +5,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { RUNTIME_GLOBAL } from "../../core/model/function.ts";
+import { EXPRESS_VIEW_FILE, isInPackage, packageNameOf } from "./packages-rules.ts";
+import { findPackage, readManifest } from "./packages.ts";
 
 /** An import that cannot work. `text` occurs in the file, and gives the line. */
 type ImportProblem = { readonly file: string; readonly text: string; readonly message: string };
@@ -15,7 +17,6 @@ const VIRTUAL_MODULES: Readonly<Record<string, string>> = {
     export class WorkerEntrypoint { constructor(ctx, env) { this.ctx = ctx; this.env = env; } }`,
   types: "",
 };
-const EXPRESS_VIEW_FILE = /node_modules\/express\/lib\/view\.js$/;
 /** Matches `npm:NAME@RANGE/PATH`. The range and the path are optional. */
 const PACKAGE_SPECIFIER = /^(npm|jsr):\/?((?:@[^/@]+\/)?[^/@]+)(?:@([^/]+))?(\/.*)?$/;
 
@@ -25,22 +26,89 @@ type Findings = {
   readonly pages: Set<string>;
   /** The names of the installed view engines that the program sets in Express. */
   readonly viewEngines: Set<string>;
+  /** The specifiers that packages load only if they are installed, and that are not. */
+  readonly missingOptionals: Set<string>;
+  /** The types that are imported as if they were values, each with the file that declares it. */
+  readonly types: { readonly file: string; readonly name: string }[];
 };
+
+/** `importersOfFiles` are the sources whose packages are not bundled, because they come along as files. */
+export type ImportOptions = { readonly isWorker: boolean; readonly importersOfFiles?: ReadonlySet<string> | undefined };
 
 /** Runs `build` with the plugin for these imports. */
 export async function buildWithImports(
-  isWorker: boolean,
+  options: ImportOptions,
   build: (plugin: Bun.BunPlugin) => Promise<Bun.BuildOutput>,
 ): Promise<{ readonly output: Bun.BuildOutput; readonly importProblems: readonly ImportProblem[] }> {
-  const findings: Findings = { problems: [], pages: new Set(), viewEngines: new Set() };
-  const output = await build(createPlugin(isWorker, findings));
-  findViewEngines(Object.keys(output.metafile?.inputs ?? {}), findings);
-  // Bun bundles a page only if no plugin has seen its import, and view engines are known only now.
-  const needsSecondBuild = findings.problems.length === 0 && findings.pages.size + findings.viewEngines.size > 0;
-  return {
-    output: needsSecondBuild ? await build(createPlugin(isWorker, findings)) : output,
-    importProblems: findings.problems,
+  const findings: Findings = {
+    problems: [],
+    pages: new Set(),
+    viewEngines: new Set(),
+    missingOptionals: new Set(),
+    types: [],
   };
+  const countFindings = (): number =>
+    findings.pages.size + findings.viewEngines.size + findings.missingOptionals.size + findings.types.length;
+  // Bun bundles a page only if no plugin has seen its import, and the other findings are known only after a build.
+  for (;;) {
+    const countBefore = countFindings();
+    const output = await build(createPlugin(options, findings));
+    findViewEngines(Object.keys(output.metafile?.inputs ?? {}), findings);
+    for (const log of output.logs.filter(isMissingOptional)) findings.missingOptionals.add(log.specifier);
+    findImportedTypes(output.logs, findings);
+    if (findings.problems.length > 0 || countFindings() === countBefore)
+      return { output, importProblems: findings.problems };
+  }
+}
+
+/** Whether a package calls `require` or `import()` for another one that it does not depend on. The call may never run. */
+function isMissingOptional(log: BuildMessage | ResolveMessage): log is ResolveMessage {
+  const importer = resolve(log.position?.file ?? "");
+  if (log.name !== "ResolveMessage" || !isInPackage(importer) || !/^(?:require|dynamic)/.test(log.importKind))
+    return false;
+  const folder = findPackage(packageNameOf(importer), dirname(importer))?.folder;
+  const { dependencies = {} } = folder === undefined ? {} : readManifest(folder);
+  return /^[@\w]/.test(log.specifier) && !(packageNameOf(`/node_modules/${log.specifier}`) in dependencies);
+}
+
+/**
+ * With `emitDecoratorMetadata`, as in NestJS, the type of a decorated parameter is used as a value. TypeScript writes
+ * `Object` for an interface, and so does the bundler if the value is undefined.
+ */
+function findImportedTypes(logs: Bun.BuildOutput["logs"], { types }: Findings): void {
+  for (const { message } of logs) {
+    const [, path, name = ""] = /^No matching export in "(.*\.ts)" for import "(\w+)"$/.exec(message) ?? [];
+    const file = resolve(path ?? "");
+    if (path === undefined || types.some((each) => each.file === file && each.name === name)) continue;
+    if (new RegExp(`^export (?:interface|type) ${name}\\b`, "m").test(readFileSync(file, "utf8")))
+      types.push({ file, name });
+  }
+}
+
+function defineImportedTypes(builder: Bun.PluginBuilder, { types }: Findings): void {
+  for (const [path, ofFile] of Map.groupBy(types, ({ file }) => file))
+    builder.onLoad({ filter: new RegExp(`^${RegExp.escape(path)}$`) }, () => ({
+      contents: [readFileSync(path, "utf8"), ...ofFile.map(({ name }) => `export const ${name} = undefined;`)].join(
+        "\n",
+      ),
+      loader: "ts",
+    }));
+}
+
+/** Leaves imports for the runtime to resolve. Packages of a workspace stay bundled, because they are sources. */
+function keepImportsOut(
+  builder: Bun.PluginBuilder,
+  { importersOfFiles }: ImportOptions,
+  { missingOptionals }: Findings,
+): void {
+  if (importersOfFiles === undefined && missingOptionals.size === 0) return;
+  builder.onResolve({ filter: /^[@\w]/ }, ({ path, importer }) => {
+    if (missingOptionals.has(path) && isInPackage(importer)) return { path, external: true };
+    if (importersOfFiles?.has(importer) !== true || /\.(?:wasm|html|css)(?:\?|$)/.test(path)) return undefined;
+    const specifier = path.startsWith("npm:") ? path.replace(PACKAGE_SPECIFIER, "$2$4") : path;
+    const found = findPackage(packageNameOf(`/node_modules/${specifier}`), dirname(importer));
+    return found !== undefined && isInPackage(found.folder) ? { path: specifier, external: true } : undefined;
+  });
 }
 
 /** Express requires a view engine by its name at run time, where the bundler cannot follow. */
@@ -54,11 +122,14 @@ function findViewEngines(inputs: readonly string[], { viewEngines }: Findings): 
   }
 }
 
-function createPlugin(isWorker: boolean, { problems, pages, viewEngines }: Findings): Bun.BunPlugin {
+function createPlugin(options: ImportOptions, findings: Findings): Bun.BunPlugin {
+  const [{ isWorker }, { problems, pages, viewEngines }] = [options, findings];
   const exceptPages = [...pages].map((page) => `(?!${RegExp.escape(page)}$)`).join("");
   return {
     name: "imports of other runtimes",
     setup(builder) {
+      keepImportsOut(builder, options, findings);
+      defineImportedTypes(builder, findings);
       const refuse = ({ path, importer }: Bun.OnResolveArgs, message: string): Bun.OnResolveResult => {
         problems.push({ file: importer, text: path, message });
         return { path, external: true };

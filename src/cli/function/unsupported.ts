@@ -41,15 +41,19 @@ const RULES: readonly Rule[] = [
     message: () => "a listener for 'fetch' events is not called: write export default { fetch(request) { … } }",
   },
   {
+    pattern: /(?<=(?:from |require\()["'](?:node:)?)cluster(?=["'][^]*\.fork\()/,
+    message: () => "cluster.fork does not work: start the server directly, and add --replicas or --max for more tasks",
+  },
+  {
+    pattern: /(?<=["'](?:node:)?)child_process(?=["'])/,
+    isWarning: true,
+    message: () =>
+      "a function's container has no shell, no node and no other program to start: use a Worker, or a container image",
+  },
+  {
     pattern: /\b(?:request|req|raw)\.cf\b/,
     isWarning: true,
     message: (name) => `${name} is undefined: only Cloudflare has these data. env.requestIP(request) has the address`,
-  },
-  {
-    pattern: /\bpino\.transport\(|\btransport: \{(?=\s*targets?:)/,
-    isWarning: true,
-    message: () =>
-      "a transport of pino cannot start, because it loads files from node_modules: remove it, or pass a stream, as in pino(pretty())",
   },
 ];
 /** These types are gone after bundling, so they are not looked for in the bundle. */

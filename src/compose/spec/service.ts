@@ -7,6 +7,7 @@ import type { IngressSpec } from "../../core/model/ingress.ts";
 import type { NextRunTime } from "../../core/model/job.ts";
 import type { Mount } from "../../core/model/mounts.ts";
 import {
+  DEFAULT_STOP_GRACE_MS,
   type ContainerSpec,
   DEFAULT_SETTLE_MS,
   type HealthSpec,
@@ -47,7 +48,6 @@ import type { AnonymousVolumes } from "./anonymous-volumes.ts";
 import { parsePortRange } from "./values.ts";
 import type { DeclaredVolumes } from "./volumes.ts";
 
-export const DEFAULT_STOP_GRACE_MS = 10_000;
 const SERVICE_KEY_PATTERN = "services.*";
 
 export type ServiceContext = {

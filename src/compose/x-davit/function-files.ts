@@ -10,6 +10,7 @@ import { formatPathList } from "../spec/local-mounts.ts";
 import type { ServiceContext } from "../spec/service.ts";
 import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
+import type { BundleMessage } from "./function.ts";
 
 const KEY_PATH = "services.*.x-davit.function";
 
@@ -39,6 +40,8 @@ export type CollectedFiles = {
   readonly names: readonly string[];
   /** The path of the assets among the entries. */
   readonly assets?: string;
+  /** Set if packages come along as files. `architectures` is undefined unless native addons limit them. */
+  readonly packages?: { readonly architectures: readonly string[] | undefined };
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
 };
@@ -48,11 +51,13 @@ export type AssetDefaults = { readonly folder: string; readonly fallback?: strin
 
 export type FunctionProject = {
   readonly root: string;
-  /** The bundle's files for the case that files come along. */
-  readonly code: ReadonlyMap<string, Uint8Array>;
   readonly collect: (request: FileRequest) => CollectedFiles;
   /** Returns the entries of the last call of `collect`. */
   readonly collectedEntries: () => readonly LocalEntry[];
+  /** Returns the bundle's files that go with these entries. */
+  readonly collectedCode: () => ReadonlyMap<string, Uint8Array>;
+  /** The places where the sources write to the project's folder, and whether they may write outside its `data`. */
+  readonly writes: { readonly places: readonly BundleMessage[]; readonly areOutsideData: boolean };
   /** The assets of a static site or of a Wrangler file. */
   readonly assets: AssetDefaults | undefined;
   /** davit 0.2.0 could deploy the function too, and sent no files. */
@@ -69,7 +74,7 @@ export function withFiles(
   const { reader, configs } = context;
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
-  const { entries, names, assets, problems, warnings } = project.collect(request);
+  const { entries, names, assets, packages, problems, warnings } = project.collect(request);
   // Without one of these keys the function may be from a release that sent no files, and must stay as it is.
   if (project.isEarlierForm && !["files", "assets", "data"].some((key) => nonNull(get(map, key)) !== undefined)) {
     if (names.length > 0 || problems.length > 0)
@@ -96,6 +101,8 @@ export function withFiles(
   if (contents === undefined) return undefined;
   const { container } = spec.template;
   const env = {
+    // The bundler defines it only for the code that it bundles.
+    ...(packages === undefined ? {} : { NODE_ENV: "production" }),
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,
     ...(assets === undefined ? {} : { [FILE_VARIABLES.assets]: assets }),
@@ -107,9 +114,15 @@ export function withFiles(
     target: FILES_FOLDER,
     ...contents,
   } as const;
+  const { placement } = spec.template;
+  const platforms = packages?.architectures?.map((architecture) => `linux/${architecture}`) ?? [];
   return {
     ...spec,
-    template: { ...spec.template, container: { ...container, env, mounts: [...container.mounts, mount] } },
+    template: {
+      ...spec.template,
+      placement: placement.platforms.length > 0 ? placement : { ...placement, platforms },
+      container: { ...container, env, mounts: [...container.mounts, mount] },
+    },
   };
 }
 

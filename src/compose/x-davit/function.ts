@@ -5,6 +5,7 @@
 
 import { posix } from "node:path";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
+import { FILE_VARIABLES, functionHas } from "../../core/model/function-files.ts";
 import { BUNDLE_FOLDER, FUNCTION_PORT, RUNTIME_VARIABLES, SCHEDULED_SUFFIX } from "../../core/model/function.ts";
 import { DEFAULT_RESPONSE_TIMEOUT_MS } from "../../core/model/ingress.ts";
 import type { FolderMount } from "../../core/model/mounts.ts";
@@ -113,6 +114,7 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const specWithFiles = project && withFiles(context, specWithData, { node, path }, project);
   const { template } = specWithFiles ?? specWithData;
   const { mounts } = template.container;
+  const hasData = functionHas(template.container, "data");
   if (mounts.some(({ target }) => `${target}/`.startsWith(`${BUNDLE_FOLDER}/`)))
     reader.reportProblem(
       node.at,
@@ -122,7 +124,13 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   const codeMount =
     file === ""
       ? reader.reportProblem(node.at, path, "needs a file, such as ./hello.ts")
-      : bundleMount(context, file, node.at, path, specWithFiles && project?.code);
+      : bundleMount(
+          context,
+          file,
+          node.at,
+          path,
+          specWithFiles !== undefined || hasData ? project?.collectedCode() : undefined,
+        );
   if (codeMount === undefined) return spec;
   const tmpMounts = mounts.some(({ target }) => target === "/tmp") ? [] : [{ kind: "tmpfs", target: "/tmp" } as const];
   const container = { ...template.container, mounts: [codeMount, ...tmpMounts, ...mounts] };
@@ -130,9 +138,24 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
     { ...spec, template: { ...template, container } },
     {
       ...(timeoutMs === undefined ? {} : { [RUNTIME_VARIABLES.timeoutMs]: String(timeoutMs) }),
+      ...(project === undefined ? {} : writeVariables(context, project, hasData, node.at)),
       ...(maxBodyBytes === undefined ? {} : { [RUNTIME_VARIABLES.maxBodyBytes]: String(maxBodyBytes) }),
     },
   );
+}
+
+/** Returns the variables that say what becomes of writes to the working directory, and reports those that would be lost. */
+function writeVariables(
+  { reader }: Context,
+  { writes, isEarlierForm }: FunctionProject,
+  hasData: boolean,
+  keyAt: SourceLocation,
+): Readonly<Record<string, string>> {
+  if (hasData) return writes.areOutsideData ? { [FILE_VARIABLES.writesAnywhere]: "1" } : {};
+  for (const { at = keyAt, message } of writes.places)
+    if (isEarlierForm) reader.reportWarning(at, "", message);
+    else reader.reportProblem(at, "", message);
+  return isEarlierForm ? {} : { [RUNTIME_VARIABLES.isReadOnly]: "1" };
 }
 
 function findBundleOf({ findBundle, directory, environment }: Context, node: ComposeNode): Bundle | undefined {

@@ -9,6 +9,11 @@ export const DATA_FOLDER = "/data";
 /** The name under which the data is in the function's working directory. */
 export const DATA_LINK = "data";
 
+/** In the data folder: the working directory of a function with data. Express refuses paths with a hidden folder. */
+export const WORKING_DIRECTORY = "davit-working-directory";
+/** The folder among the files that has the packages, if they are not bundled. */
+export const PACKAGES_FOLDER = "node_modules";
+
 /** Environment variables that configure the runtime. */
 export const FILE_VARIABLES = {
   files: "DAVIT_FUNCTION_FILES",
@@ -17,6 +22,8 @@ export const FILE_VARIABLES = {
   /** The page for paths without a file, relative to the assets. */
   fallback: "DAVIT_FUNCTION_FALLBACK",
   data: "DAVIT_FUNCTION_DATA",
+  /** Set if the working directory is on the data volume, because the program does not write only to its `data`. */
+  writesAnywhere: "DAVIT_FUNCTION_WRITES_ANYWHERE",
 } as const;
 
 /** In the data folder: consistent copies of its SQLite files. It exists while a backup runs. */

@@ -2,6 +2,8 @@
 // A function is a service with a reserved image name. Its bundled code is a folder that is deployed with the stack, so
 // versions, rollbacks and backups need no special handling. Pure.
 
+import { type ContainerSpec, DEFAULT_STOP_GRACE_MS } from "./service-spec.ts";
+
 /** The reserved image name of functions. Nodes build this image themselves and never pull it from a registry. */
 export const FUNCTION_IMAGE = "davit:function";
 export const FUNCTION_PORT = 8_080;
@@ -9,6 +11,8 @@ export const FUNCTION_PORT = 8_080;
 export const BUNDLE_FOLDER = "/function";
 export const COMPRESSED_SUFFIX = ".zst";
 export const BUNDLE_MAIN = "function.mjs";
+/** If a program runs from its source files, the bundle only loads it, and has its exports under this name. */
+export const LOADED_EXPORTS = "davitLoadedExports";
 /** Size limit for the code and its imported files, before compression and without the source map. */
 export const MAX_BUNDLE_BYTES = 5 * 1024 * 1024;
 /**
@@ -28,6 +32,9 @@ export const RUNTIME_SUBCOMMAND = "run-function";
 /** The path of the davit binary in a function's container. */
 export const RUNTIME_PATH = "/davit";
 
+/** This file exists in a function's container while work that was passed to `waitUntil` goes on. */
+export const BACKGROUND_WORK_FILE = "/tmp/.davit-background-work";
+
 /** Environment variables that configure the runtime. */
 export const RUNTIME_VARIABLES = {
   timeoutMs: "DAVIT_FUNCTION_TIMEOUT_MS",
@@ -41,6 +48,10 @@ export const RUNTIME_VARIABLES = {
   cron: "DAVIT_FUNCTION_CRON",
   /** Set by the agent. The runtime uses it to recognise requests from the ingress. */
   addressPool: "DAVIT_FUNCTION_ADDRESS_POOL",
+  /** Set by the agent: the task's `stop_grace_period`. */
+  stopGraceMs: "DAVIT_FUNCTION_STOP_GRACE_MS",
+  /** Set if davit 0.2.0 could not deploy the function: a working directory in memory is read-only. */
+  isReadOnly: "DAVIT_FUNCTION_READ_ONLY",
   /** Set by `davit function dev`: the port to listen on, on the loopback address. */
   localPort: "DAVIT_FUNCTION_LOCAL_PORT",
 } as const;
@@ -80,6 +91,19 @@ export function runtimeVersion(bunVersion: string): string {
 
 export function isServerlessFunction({ image }: { readonly image: string }): boolean {
   return image === FUNCTION_IMAGE;
+}
+
+/**
+ * Returns how long a container may take to stop. A function with the default grace period gets its request timeout in
+ * addition, for open requests and for work after them.
+ */
+export function stopTimeoutMs({
+  image,
+  env,
+  stopGraceMs,
+}: Pick<ContainerSpec, "image" | "env" | "stopGraceMs">): number {
+  if (!isServerlessFunction({ image }) || stopGraceMs !== DEFAULT_STOP_GRACE_MS) return stopGraceMs;
+  return stopGraceMs + (Number(env[RUNTIME_VARIABLES.timeoutMs]) || DEFAULT_REQUEST_TIMEOUT_MS);
 }
 
 /**

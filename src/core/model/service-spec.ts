@@ -21,6 +21,7 @@ export const MAX_PRIORITY = 1_000;
 export const DEFAULT_SETTLE_MS = 1_000;
 /** The default time that open connections may continue when a task stops. */
 export const DEFAULT_DRAIN_MS = 30_000;
+export const DEFAULT_STOP_GRACE_MS = 10_000;
 /** Upper limit for the connection drain time. */
 export const MAX_DRAIN_MS = 3_600_000;
 

@@ -2,7 +2,9 @@
 // pulled. Each container mounts the host's C libraries and the agent's binary, which contains the JavaScript runtime.
 // These mounts use no disk space, and all functions share the same memory pages.
 
+import { existsSync } from "node:fs";
 import { chown, stat } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import {
   BUNDLE_FOLDER,
   FUNCTION_IMAGE,
@@ -28,6 +30,15 @@ import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
 
 const NOBODY = 65_534;
+/** The libraries that prebuilt native addons expect on every Linux. They lie beside the C library. */
+const ADDON_LIBRARIES = [
+  "libstdc++.so.6",
+  "libgcc_s.so.1",
+  "libresolv.so.2",
+  "librt.so.1",
+  "libutil.so.1",
+  "libz.so.1",
+];
 const IMAGE_FILES = {
   "etc/passwd": "root:x:0:0::/tmp:/nonexistent\nnobody:x:65534:65534::/tmp:/nonexistent\n",
   "etc/group": "root:x:0:\nnogroup:x:65534:\n",
@@ -80,7 +91,11 @@ export class FunctionEngine extends DockerEngine {
     this.#libraries ??= await this.#findLibraries();
     const container = {
       ...task.container,
-      env: { ...task.container.env, [RUNTIME_VARIABLES.addressPool]: this.#addressPool() ?? "" },
+      env: {
+        ...task.container.env,
+        [RUNTIME_VARIABLES.addressPool]: this.#addressPool() ?? "",
+        [RUNTIME_VARIABLES.stopGraceMs]: String(task.container.stopGraceMs),
+      },
       entrypoint: [RUNTIME_PATH, RUNTIME_SUBCOMMAND, BUNDLE_FOLDER],
       mounts: [
         ...task.container.mounts,
@@ -117,7 +132,7 @@ export class FunctionEngine extends DockerEngine {
    */
   async #findLibraries(): Promise<readonly string[]> {
     const { exitCode, stdout, stderr } = await this.#run(["ldd", this.#agentBinaryPath]);
-    if (exitCode === 0) return parseLibraryPaths(stdout);
+    if (exitCode === 0) return withAddonLibraries(parseLibraryPaths(stdout));
     throw new EngineError(
       "failed",
       `cannot find the libraries for functions: ldd ${this.#agentBinaryPath} failed: ${stderr.trim()}`,
@@ -128,6 +143,12 @@ export class FunctionEngine extends DockerEngine {
 /** Extracts the paths of the libraries and the loader from the output of ldd. */
 export function parseLibraryPaths(output: string): readonly string[] {
   return [...new Set(output.split(/\s+/).filter((word) => word.startsWith("/")))];
+}
+
+function withAddonLibraries(paths: readonly string[]): readonly string[] {
+  const folders = paths.filter((path) => basename(path) === "libc.so.6").map((path) => dirname(path));
+  const libraries = folders.flatMap((folder) => ADDON_LIBRARIES.map((name) => join(folder, name)));
+  return [...new Set([...paths, ...libraries.filter((path) => existsSync(path))])];
 }
 
 function readOnlyBind(source: string, target: string): BindMount {

@@ -2,7 +2,7 @@
 // versions of each bundle in memory.
 
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
-import { BUNDLE_MAIN, COMPRESSED_SUFFIX } from "../../../src/core/model/function.ts";
+import { BUNDLE_MAIN, COMPRESSED_SUFFIX, LOADED_EXPORTS } from "../../../src/core/model/function.ts";
 
 export type CallContext = {
   readonly waitUntil: (promise: unknown) => void;
@@ -37,5 +37,6 @@ export function unpackBundle(bundleFolder: string): string {
 /** Imports the bundle, which runs the top level of the user's code. */
 export async function loadBundle(folder: string): Promise<ModuleExports> {
   const path = [folder, BUNDLE_MAIN].join("/");
-  return (await import(path)) as ModuleExports;
+  const exports = (await import(path)) as ModuleExports;
+  return (exports[LOADED_EXPORTS] as ModuleExports | undefined) ?? exports;
 }

@@ -14,7 +14,7 @@ import {
   rmSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join, relative } from "node:path";
+import { dirname, join } from "node:path";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import {
   FILE_VARIABLES,
@@ -157,10 +157,13 @@ function applyRestoredSnapshot(folder: string): void {
   rmSync(snapshot, { recursive: true });
 }
 
-function listFiles(folder: string): readonly string[] {
-  return readdirSync(folder, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile())
-    .map(({ parentPath, name }) => relative(folder, join(parentPath, name)));
+/** The option `recursive` would follow links, and the working directory has one to the data folder. */
+function listFiles(folder: string, prefix = ""): readonly string[] {
+  return readdirSync(join(folder, prefix), { withFileTypes: true }).flatMap((entry) => {
+    const path = join(prefix, entry.name);
+    if (entry.isDirectory()) return listFiles(folder, path);
+    return entry.isFile() ? [path] : [];
+  });
 }
 
 /** Returns zeros for a file that the function has just deleted. */

@@ -27,6 +27,8 @@ export function installGlobals(folder: string, worker: WorkerSettings | undefine
   adaptFetch(wasmFiles);
   if (wasmFiles.size > 0) adaptWebAssembly(wasmFiles);
   overrideProperties(globalThis, { [RUNTIME_GLOBAL]: { Deno: DENO, env: readVariables(worker), waitUntil } });
+  // `waitUntil` of @vercel/functions and `after` of Next.js look here, and drop the work if they find nothing.
+  Reflect.set(globalThis, Symbol.for("@vercel/request-context"), { get: () => ({ waitUntil }) });
   if (worker !== undefined)
     overrideProperties(globalThis, { caches: { default: EMPTY_CACHE, open: async () => EMPTY_CACHE } });
 }

@@ -114,7 +114,8 @@ export class BackgroundTasks {
   readonly #pending = new Set<Promise<unknown>>();
   #hasFailed = false;
 
-  constructor(logError: LogError) {
+  /** `onWork` is called for each promise. */
+  constructor(logError: LogError, onWork: () => void = () => undefined) {
     this.context = {
       waitUntil: (promise) => {
         const pending = Promise.resolve(promise)
@@ -124,11 +125,16 @@ export class BackgroundTasks {
           })
           .finally(() => this.#pending.delete(pending));
         this.#pending.add(pending);
+        onWork();
       },
       // This method of the Cloudflare Workers API passes the request to the origin server after an exception. A davit
       // function has no origin server, so the method does nothing.
       passThroughOnException: () => undefined,
     };
+  }
+
+  get pendingCount(): number {
+    return this.#pending.size;
   }
 
   /** Waits for all pending promises. Returns false if any of them failed. */

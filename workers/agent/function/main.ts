@@ -17,8 +17,10 @@ import { installGlobals, readVariables } from "./globals.ts";
 import { BackgroundTasks, type LogError } from "./handler.ts";
 import { type OwnServer, OwnServers } from "./own-servers.ts";
 import { exportsFetch, findHandlers, findIgnoredOptions, findNodeApp, type NodeApp } from "./program.ts";
-import { linkFilesAndData, openAssets } from "./static-folder.ts";
+import { openAssets } from "./static-folder.ts";
+import { after, createBackgroundTasks, finishWork } from "./stopping.ts";
 import { WatchdogSharedState } from "./watchdog-shared-state.ts";
+import { adviceForWrite, createWorkingDirectory } from "./working-directory.ts";
 
 /**
  * Timeout for loading the bundle. It must be under one minute, because after a minute davit treats a task as ready even
@@ -44,14 +46,15 @@ export async function runFunction([bundleFolder = ".", ...command]: readonly str
       Bun.inspect(error).replaceAll(INTERNAL_ERROR_LINES, "").replaceAll(`${folder}/`, "").trimEnd(),
     );
     console.error(["davit", text, ...errorTexts].join(": "));
+    const advice = adviceForWrite(errorTexts.join(), process.env);
+    if (advice !== undefined) console.error(`davit: ${advice}`);
   };
   if (command.length > 0) logError(`the command '${command.join(" ")}' has no effect on a function`);
   // PID 1 ignores signals for which it has no handler
   const stopped = new Promise<void>((resolve) => void process.once("SIGTERM", () => resolve()));
   try {
-    folder = unpackBundle(bundleFolder);
+    folder = createWorkingDirectory(unpackBundle(bundleFolder), process.env, logError);
     process.chdir(folder);
-    linkFilesAndData(folder, process.env);
     // `dueAtMs` is the scheduled time of a run. Without it, the function serves requests.
     if (runtimeVariable("dueAtMs") === undefined) return await serve(folder, logError, stopped);
     return await Promise.race([runScheduled(folder, logError), stopped.then(() => SIGTERM_EXIT_CODE)]);
@@ -128,11 +131,9 @@ async function serve(folder: string, logError: LogError, stopped: Promise<void>)
   const cleanup = { isNeeded: false };
   process.prependOnceListener("SIGTERM", () => void (cleanup.isNeeded = process.listenerCount("SIGTERM") > 1));
   await stopped;
-  await server.stop();
-  await background.finish();
+  await finishWork(server, input);
   ownServers.unref();
-  if (cleanup.isNeeded)
-    await untilIdleOr(watchdog, new Promise((resolve) => setTimeout(resolve, CLEANUP_TIMEOUT_MS).unref()));
+  if (cleanup.isNeeded) await untilIdleOr(watchdog, after(CLEANUP_TIMEOUT_MS));
   return 0;
 }
 
@@ -150,7 +151,7 @@ function startServerInput(logError: LogError): ServerInput {
     assets: openAssets(process.env),
     isWorker: workerSettings() !== undefined,
     watchdog: WatchdogSharedState.startWatchdog({ port, timeoutMs, loadTimeoutMs: LOAD_TIMEOUT_MS }),
-    background: new BackgroundTasks(logError),
+    background: createBackgroundTasks(logError, localPort !== undefined),
     logError,
     setTimer: (delayMs, run) => {
       const timer = setTimeout(run, delayMs);

@@ -1,25 +1,10 @@
-// Makes a function's files and data appear in its working directory, and opens its assets. The directory itself stays
-// writable and in memory, so it gets a link for each entry.
+// Opens a function's assets, for the runtime's server and for the program.
 
-import { existsSync, readdirSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import { DATA_LINK, FILE_VARIABLES } from "../../../src/core/model/function-files.ts";
-import { openData } from "./data.ts";
+import { FILE_VARIABLES } from "../../../src/core/model/function-files.ts";
 import { StaticFiles } from "./static-files.ts";
 
-type Variables = Readonly<Record<string, string | undefined>>;
-
-/** Call it before the function's code is loaded. */
-export function linkFilesAndData(workingDirectory: string, env: Variables): void {
-  const [files, data] = [env[FILE_VARIABLES.files], env[FILE_VARIABLES.data]];
-  if (data !== undefined) {
-    openData(data);
-    symlinkSync(data, join(workingDirectory, DATA_LINK));
-  }
-  if (files === undefined) return;
-  for (const name of readdirSync(files))
-    if (!existsSync(join(workingDirectory, name))) symlinkSync(join(files, name), join(workingDirectory, name));
-}
+export type Variables = Readonly<Record<string, string | undefined>>;
 
 /** Returns undefined if the function has no assets. */
 export function openAssets(env: Variables): StaticFiles | undefined {

@@ -24,6 +24,8 @@ export function heartbeatIntervalMs(timeoutMs: number): number {
 export class WatchdogSharedState {
   readonly #cells: Int32Array;
   readonly #thread: Worker | undefined;
+  /** When this thread began its latest request, by `performance.now`. */
+  lastRequestAtMs = -Infinity;
 
   constructor(memory: SharedArrayBuffer, thread?: Worker) {
     this.#cells = new Int32Array(memory);
@@ -63,6 +65,7 @@ export class WatchdogSharedState {
   /** Marks the caller as waiting while `respond` runs. */
   async trackRequest<Result>(caller: Caller | null, respond: () => Promise<Result>): Promise<Result> {
     const { address, port } = caller ?? { address: "", port: 0 };
+    this.lastRequestAtMs = performance.now();
     Atomics.store(this.#cells, port, ipv4ToNumber(address));
     if (Atomics.add(this.#cells, REQUEST_COUNT_CELL, 1) === 0) Atomics.notify(this.#cells, REQUEST_COUNT_CELL);
     try {

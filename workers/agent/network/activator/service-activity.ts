@@ -23,12 +23,18 @@ export type ServiceActivityContext = {
    * down to those with traffic.
    */
   readonly trafficSources: readonly ((services: readonly ServiceRoutes[]) => Promise<readonly ServiceId[]>)[];
+  /** Whether the function that runs as this process has work that goes on after its answers. */
+  readonly hasBackgroundWork: (pid: number) => boolean;
 };
+
+/** A running task of a serverless function. */
+export type RunningFunction = { readonly serviceId: ServiceId; readonly pid: number };
 
 export class ServiceActivityReporter {
   readonly #context: ServiceActivityContext;
   #services: readonly ServiceRoutes[] = [];
   #report: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void = () => undefined;
+  #runningFunctions: () => readonly RunningFunction[] = () => [];
   readonly #loop: Loop;
   #isPolling = false;
 
@@ -49,7 +55,9 @@ export class ServiceActivityReporter {
   start(
     report: (waiting: readonly ServiceId[], active: readonly ServiceId[]) => void,
     onListenersChanged: () => void,
+    runningFunctions: () => readonly RunningFunction[],
   ): void {
+    this.#runningFunctions = runningFunctions;
     this.#report = report;
     this.#context.activator.start({ onListenersChanged, onWaiting: (waiting) => report(waiting, []) });
   }
@@ -67,12 +75,15 @@ export class ServiceActivityReporter {
   }
 
   async #poll(): Promise<number | undefined> {
-    const { activator, trafficSources } = this.#context;
+    const { activator, trafficSources, hasBackgroundWork } = this.#context;
     const services = this.#services;
     this.#isPolling = services.length > 0;
     if (!this.#isPolling) return undefined;
     const activeBySource = await Promise.all(trafficSources.map((source) => source(services)));
-    const active = new Set([...activeBySource.flat(), ...activator.activeServices]);
+    const working = this.#runningFunctions()
+      .filter(({ serviceId, pid }) => services.some((each) => each.serviceId === serviceId) && hasBackgroundWork(pid))
+      .map(({ serviceId }) => serviceId);
+    const active = new Set([...activeBySource.flat(), ...activator.activeServices, ...working]);
     if (active.size > 0) this.#report([], [...active]);
     return POLL_INTERVAL_MS;
   }

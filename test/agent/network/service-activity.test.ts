@@ -1,0 +1,38 @@
+// Tests which services a node reports as active, so that they do not go to sleep.
+
+import { expect, test } from "vitest";
+import { asId } from "../../../src/core/model/ids.ts";
+import type { NetworkView } from "../../../src/ports/node-network.ts";
+import { Activator } from "../../../workers/agent/network/activator/activator.ts";
+import { ServiceActivityReporter } from "../../../workers/agent/network/activator/service-activity.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { silentLog } from "../../fakes/silent-log.ts";
+
+test("a function without traffic is active as long as it has work that goes on after its answers", async () => {
+  const clock = new FakeClock();
+  const workingPids = new Set([7]);
+  const reporter = new ServiceActivityReporter({
+    activator: new Activator({ clock, log: silentLog }),
+    clock,
+    log: silentLog,
+    trafficSources: [],
+    hasBackgroundWork: (pid) => workingPids.has(pid),
+  });
+  const functions = [
+    { serviceId: asId<"service">("mail"), pid: 7 },
+    { serviceId: asId<"service">("shop"), pid: 8 },
+  ];
+  const reports: (readonly string[])[] = [];
+  reporter.start(
+    (_, active) => void reports.push(active),
+    () => undefined,
+    () => functions,
+  );
+  const services = functions.map(({ serviceId }) => ({ serviceId, endpoints: [], waking: [] }));
+  reporter.update({ services, node: { subnet: "127.0.0.0/24" } } as unknown as NetworkView);
+  await clock.advance(3_000);
+  workingPids.clear();
+  await clock.advance(9_000);
+  reporter.stop();
+  expect(reports).toEqual([["mail"]]);
+});

@@ -1,0 +1,141 @@
+// Builds a function's working directory from its bundle, its files and its data. No write to it is lost in silence.
+// Either it lies on the data volume, and what the program writes stays. Or it lies in memory and is read-only,
+// or, for a function that davit 0.2.0 could deploy, the first write is logged.
+
+import {
+  chmodSync,
+  type Dirent,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  watch,
+  writeFileSync,
+} from "node:fs";
+import { join } from "node:path";
+import {
+  DATA_LINK,
+  FILE_VARIABLES,
+  PACKAGES_FOLDER,
+  WORKING_DIRECTORY,
+} from "../../../src/core/model/function-files.ts";
+import { RUNTIME_VARIABLES } from "../../../src/core/model/function.ts";
+import { openData } from "./data.ts";
+import type { LogError } from "./handler.ts";
+import type { Variables } from "./static-folder.ts";
+
+/** What the runtime has put into a working directory on a volume: the fingerprint of each file or link, by path. */
+type Placed = Readonly<Record<string, string>>;
+type Placement = { readonly path: string; readonly source: string; readonly isCopy: boolean };
+
+const WRITE_REMEDY =
+  "Add --data (x-davit.function.data) to keep the files that the function writes, or write temporary ones to /tmp";
+const PLACED_FILE = ".davit-placed.json";
+const UNFINISHED_FILE = ".davit-unfinished";
+/** Code is copied, because a module's folder is that of its real path. Data files are copied, so that they can change. */
+const COPIED_FILE = /\.(?:[cm]?[jt]sx?|jsonl?|txt|csv|log|ya?ml|db|sqlite3?)$/i;
+
+/** `bundleFolder` is the unpacked bundle. Returns the working directory, which has the bundle's files too. */
+export function createWorkingDirectory(bundleFolder: string, env: Variables, logError: LogError): string {
+  const [files, data] = [env[FILE_VARIABLES.files], env[FILE_VARIABLES.data]];
+  if (data !== undefined) {
+    openData(data);
+    // What an earlier version has written there must stay in reach.
+    if (FILE_VARIABLES.writesAnywhere in env || existsSync(join(data, WORKING_DIRECTORY)))
+      return createOnVolume(bundleFolder, files, data, logError);
+    symlinkSync(data, join(bundleFolder, DATA_LINK));
+  }
+  if (files !== undefined)
+    for (const name of readdirSync(files))
+      if (!existsSync(join(bundleFolder, name))) symlinkSync(join(files, name), join(bundleFolder, name));
+  if (data === undefined && !(RUNTIME_VARIABLES.isReadOnly in env)) logFirstWrite(bundleFolder, logError);
+  else chmodSync(bundleFolder, 0o555);
+  return bundleFolder;
+}
+
+/** Returns the advice for an error that may come from a write to the working directory. */
+export function adviceForWrite(errorText: string, env: Variables): string | undefined {
+  if (!/\b(?:EROFS|EACCES|SQLITE_CANTOPEN|SQLITE_READONLY)\b/.test(errorText) || FILE_VARIABLES.writesAnywhere in env)
+    return undefined;
+  return `the function's folder is read-only. ${FILE_VARIABLES.data in env ? `Write to its folder ${DATA_LINK}` : WRITE_REMEDY}`;
+}
+
+function logFirstWrite(folder: string, logError: LogError): void {
+  try {
+    const watcher = watch(folder, { persistent: false }, (_, name) => {
+      watcher.close();
+      logError(`${name} was written to the working directory, and is lost when the task ends. ${WRITE_REMEDY}`);
+    });
+  } catch (error) {
+    logError("writes to the working directory, which do not outlast the task, are not reported", error);
+  }
+}
+
+/** Replaces what the last version has placed, unless the program has changed it. It can be repeated after a crash. */
+function createOnVolume(bundleFolder: string, files: string | undefined, data: string, logError: LogError): string {
+  const folder = join(realpathSync(data), WORKING_DIRECTORY);
+  mkdirSync(folder, { recursive: true });
+  const list = join(folder, PLACED_FILE);
+  const placed = existsSync(list) ? (JSON.parse(readFileSync(list, "utf8")) as Placed) : {};
+  for (const [path, fingerprint] of Object.entries(placed))
+    if (fingerprintOf(join(folder, path)) === fingerprint) rmSync(join(folder, path));
+  const { free = [], taken = [] } = Object.groupBy(
+    [
+      ...entriesOf(bundleFolder, "").map(({ name }) => ({
+        path: name,
+        source: join(bundleFolder, name),
+        isCopy: true,
+      })),
+      { path: DATA_LINK, source: data, isCopy: false },
+      ...(files === undefined ? [] : mirrorFolders(files, folder, "")),
+    ],
+    ({ path }) => (fingerprintOf(join(folder, path)) === undefined ? "free" : "taken"),
+  );
+  for (const { path } of taken) logError(`${path} stays as the function has written it: the deployed file is not used`);
+  const fingerprints = free.map(({ path, source, isCopy }) => [path, isCopy ? hashOf(source) : `link to ${source}`]);
+  writeWhole(folder, PLACED_FILE, JSON.stringify(Object.fromEntries(fingerprints)));
+  for (const { path, source, isCopy } of free)
+    if (isCopy) writeWhole(folder, path, readFileSync(source));
+    else symlinkSync(source, join(folder, path));
+  rmSync(bundleFolder, { recursive: true });
+  return folder;
+}
+
+/** Creates the folders of `files` in the working directory, so that the program can add to them. Returns the files. */
+function mirrorFolders(files: string, folder: string, prefix: string): readonly Placement[] {
+  mkdirSync(join(folder, prefix), { recursive: true });
+  return entriesOf(files, prefix).flatMap((entry) => {
+    const path = join(prefix, entry.name);
+    if (entry.isDirectory() && path !== PACKAGES_FOLDER) return mirrorFolders(files, folder, path);
+    return [{ path, source: join(files, path), isCopy: COPIED_FILE.test(path) }];
+  });
+}
+
+function entriesOf(folder: string, prefix: string): readonly Dirent[] {
+  return readdirSync(join(folder, prefix), { withFileTypes: true });
+}
+
+/** Returns undefined if the path does not exist. */
+function fingerprintOf(path: string): string | undefined {
+  const stats = lstatSync(path, { throwIfNoEntry: false });
+  if (stats === undefined) return undefined;
+  if (stats.isSymbolicLink()) return `link to ${readlinkSync(path)}`;
+  // After a crash, the changes of an SQLite file may be only in its log.
+  return stats.isFile() && !existsSync(`${path}-wal`) ? hashOf(path) : "changed";
+}
+
+function hashOf(path: string): string {
+  return Bun.hash(readFileSync(path)).toString(16);
+}
+
+/** A file that is cut off by a crash would count as the program's own. */
+function writeWhole(folder: string, path: string, content: string | Uint8Array): void {
+  writeFileSync(join(folder, UNFINISHED_FILE), content, { flush: true });
+  renameSync(join(folder, UNFINISHED_FILE), join(folder, path));
+}
