@@ -10,6 +10,7 @@ import type { Network, Service, Volume } from "../model/records.ts";
 import type { NetworkRoutes, RoutesSection } from "../model/routes.ts";
 import { isNodeLocalVolume } from "../model/service-spec.ts";
 import type { TaskAssignment, VolumeAssignment } from "../model/assignments.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
 import type { AdoptionBuilder } from "./draft.ts";
 import { declaredVolumeName } from "./reconstruct-container.ts";
 import type { ReportedTask } from "./reports.ts";
@@ -40,21 +41,32 @@ export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: re
     if (isNodeLocalVolume(record)) pinVolume(draft, record, nodeIds, service.mode.kind === "global");
   }
   for (const { node, assignment } of tasks)
-    for (const { name, hadHistory } of assignment.volumes)
-      if (hadHistory === true) recordHistoryOn(draft, name, node.id);
+    for (const volume of assignment.volumes) {
+      const pin = draft.state.volumePin.get(volumeNamed(draft, volume.name)?.id ?? "");
+      if (pin === undefined) continue;
+      const isShared = service.mode.kind === "global" || pin.tiedNodeIds !== undefined;
+      const next = withHistoryNode(isShared ? pin : withNewerLineage(pin, volume), volume, node.id);
+      if (next !== pin) draft.apply(putPin(next));
+    }
+}
+
+/**
+ * Records the generation that a task was given, if the backup has none or an earlier one. If that data is deleted before
+ * all nodes have answered, older data on another node must not count as the newest.
+ */
+function withNewerLineage(pin: VolumePin, { lineage }: VolumeAssignment): VolumePin {
+  if (lineage === undefined) return pin;
+  return pin.lineage === undefined || lineage.supersedes.includes(pin.lineage.generation) ? { ...pin, lineage } : pin;
 }
 
 /**
  * Records that the volume's data has had a history on the node, which the backup may not know. Otherwise the task's next
  * assignment would let it start on a volume that was deleted and that Docker has created again.
  */
-function recordHistoryOn(draft: AdoptionBuilder, name: string, nodeId: NodeId): void {
-  const pin = draft.state.volumePin.get(volumeNamed(draft, name)?.id ?? "");
-  if (pin === undefined) return;
+function withHistoryNode(pin: VolumePin, { hadHistory }: VolumeAssignment, nodeId: NodeId): VolumePin {
+  if (hadHistory !== true) return pin;
   const withNode = (ids: readonly NodeId[] = []): readonly NodeId[] => [...new Set([...ids, nodeId])];
-  draft.apply(
-    putPin({ ...pin, createdOnNodeIds: withNode(pin.createdOnNodeIds), historyNodeIds: withNode(pin.historyNodeIds) }),
-  );
+  return { ...pin, createdOnNodeIds: withNode(pin.createdOnNodeIds), historyNodeIds: withNode(pin.historyNodeIds) };
 }
 
 function volumeNamed(draft: AdoptionBuilder, name: string): Volume | undefined {

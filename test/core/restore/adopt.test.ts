@@ -151,15 +151,16 @@ describe("a coordinator that starts from a backup", () => {
     expect([...state.task.values()].filter(({ desired }) => desired === "running")).toMatchObject([{ nodeId: to }]);
   });
 
-  test("a restored coordinator learns from an adopted task that its volume has had a history on the node", () => {
+  test("a restored coordinator learns from an adopted task which generation its volume has, and that the node has its history", () => {
     const now = clusterOf(1);
     const backup = copyState(now.state);
     now.volume("data");
     now.deploy("db", REPLICATED(1), template({ volume: "data" }));
     now.run(20_000);
     const nodeIds = [asId<"node">("n1")];
-    now.state.volumePin.set("data", { id: asId("data"), nodeIds, createdOnNodeIds: nodeIds, historyNodeIds: nodeIds });
-    expect([...restored(now, backup).world.state.volumePin.values()]).toMatchObject([{ historyNodeIds: nodeIds }]);
+    const known = { historyNodeIds: nodeIds, lineage: { generation: "g2", supersedes: ["g1"] } };
+    now.state.volumePin.set("data", { id: asId("data"), nodeIds, createdOnNodeIds: nodeIds, ...known });
+    expect([...restored(now, backup).world.state.volumePin.values()]).toMatchObject([known]);
   });
 
   test("when a restored coordinator adopts a service, it recovers the service's template placeholders and per-replica volumes instead of copying one replica's values", () => {

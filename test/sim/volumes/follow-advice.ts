@@ -6,6 +6,7 @@ import { volumeView } from "../../../src/api/volumes/volume-views.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { startService } from "../../../src/core/commands/stop-start.ts";
 import { volumeReplicaOf } from "../../../src/core/facts/volume-replicas.ts";
+import { transferOf } from "../../../src/core/facts/volume-transfers.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
@@ -42,6 +43,10 @@ export class AdviceFollower {
     for (const volume of state.volume.values()) {
       const problems = volumeProblems(volumeView(state, volume), () => 0);
       await this.#follow(problems.find(({ kind }) => kind === "volume_on_hold")?.remedy ?? "");
+      // A move must finish by itself, unless one of its hosts is gone for good.
+      const { from, to } = transferOf(state, volume.id) ?? {};
+      if (nodes.some(({ id, isSupervised }) => !isSupervised && (id === from || id === to)))
+        await this.#follow(problems.find(({ kind }) => kind === "volume_move_failed")?.remedy ?? "");
     }
   }
 
