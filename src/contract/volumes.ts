@@ -41,11 +41,6 @@ const volumeSchema = z
     removedNodes: optional(z.array(text)),
     /** Names of the nodes that have stale (unused) data of the volume. Absent if there are none. */
     oldOn: optional(z.array(text)),
-    /**
-     * The nodes in `oldOn` whose data a move has left, so that the current data began with all of its writes. Other
-     * stale data may have writes that exist nowhere else.
-     */
-    movedFrom: optional(z.array(text)),
     /** The nodes whose stale data or second copy has no files. */
     emptyOn: optional(z.array(text)),
     /**
@@ -142,6 +137,8 @@ const volumeSizeSchema = z
     bytes: optional(z.int()),
     /** Set if the node answers, but does not have the volume. */
     isMissing: optional(z.literal(true)),
+    /** Set if the data is an old copy that a move has left, and no file in it has changed since. */
+    isUnchangedSinceMove: optional(z.literal(true)),
     /** Set if the node could not be asked, or could not look at its volumes. */
     isUnreachable: optional(z.literal(true)),
     message: optional(text),

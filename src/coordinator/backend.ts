@@ -54,7 +54,10 @@ export type BackendInput = {
   readonly joins: Pick<NodeJoiner, "join" | "joiningHosts">;
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
-  readonly volumes: Pick<VolumeClient, "sizes" | "exportArchive" | "importArchive" | "discardStaging">;
+  readonly volumes: Pick<
+    VolumeClient,
+    "sizes" | "findUnchanged" | "exportArchive" | "importArchive" | "discardStaging"
+  >;
   readonly volumeStore: Pick<VolumeStoreClient, "list">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
   readonly backups: Pick<VolumeBackupController, "listSnapshots" | "listSourceSnapshots">;
@@ -204,6 +207,7 @@ function encryptCertificate(
 type VolumeCalls = Pick<
   Backend,
   | "volumeSizes"
+  | "unchangedOldCopies"
   | "missingVolumes"
   | "volumeSnapshots"
   | "repositorySnapshots"
@@ -216,6 +220,7 @@ type VolumeCalls = Pick<
 function volumeCalls(input: BackendInput): VolumeCalls {
   return {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
+    unchangedOldCopies: (id, names) => input.volumes.findUnchanged(nodeOf(input, id), names),
     missingVolumes: (id, names) => findMissingVolumes(input.volumeStore, nodeOf(input, id), names),
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),

@@ -51,6 +51,13 @@ test("`volume prune` without a name deletes the old copies that moves have left"
   expect(cli.stdout).not.toContain("warning");
 });
 
+test("`volume prune` without a name keeps an old copy that was written after the move", async () => {
+  const { backend, cli, prune } = await serveMovedVolume();
+  backend.changedOldCopies = ["shop_data"];
+  expect(await prune()).toEqual([]);
+  expect(cli.stderr).toContain("the copy on n1 may have writes that the current data lacks");
+});
+
 test("after a promotion, `volume prune` deletes the data of the returned node only if the volume is named", async () => {
   const { backend, client, cli, id, prune } = await serveMovedVolume();
   const { model } = backend;

@@ -641,3 +641,14 @@ test("while a volume is on hold, `volume ls` lists the copy that was used last f
   await cli.run("volume", "ls");
   expect(cli.stdout).toMatch(/n2 \(used 3 min ago\), n1 \(used 10 min ago\) +8.0 KiB, 4.0 KiB/);
 });
+
+test("`davit status` says how to cancel a move that waits for a lost node", async () => {
+  const { backend, client, id } = await serveShop();
+  await client("POST /v1/volumes/{ref}/move", { ref: id, body: { node: "n2" } });
+  const { nodeStatus } = backend.model.state;
+  nodeStatus.set(N2, { ...(nodeStatus.get(N2) ?? expect.fail("no status")), lastSeenAtMs: backend.model.nowMs });
+  backend.notifyChange();
+  const cli = new Harness({ client });
+  await cli.run("status");
+  expect(cli.stdout).toMatch(/n2 does not answer.*davit volume move shop_data n1/s);
+});

@@ -87,6 +87,8 @@ class FakeCluster {
   readonly archives = new Map<string, Uint8Array>();
   /** Returns the size in bytes of a volume on a node. May throw. */
   sizeOf: (node: string, volume: string) => number = () => 4_096;
+  /** The volumes whose old copies somebody has written to. */
+  changedOldCopies: readonly string[] = [];
   /** The volumes that were deleted on their nodes without davit. */
   goneVolumes: readonly string[] = [];
   /** The error that reading a volume throws after it has returned the data. */
@@ -253,6 +255,7 @@ class FakeCluster {
         },
       },
       volumes: {
+        findUnchanged: async (_node, names) => names.filter((name) => !this.changedOldCopies.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
         exportArchive: async function* (this: void, node, { name }) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);

@@ -76,11 +76,7 @@ export function volumeView(state: State, volume: Volume): VolumeView {
 function dataStateFields(
   state: State,
   volume: Volume,
-): Pick<
-  VolumeView,
-  "lastUsed" | "hold" | "isMissing" | "missingOn" | "isForgotten" | "noCopyReason" | "movedFrom" | "emptyOn"
-> {
-  const pin = state.volumePin.get(volume.id);
+): Pick<VolumeView, "lastUsed" | "hold" | "isMissing" | "missingOn" | "isForgotten" | "noCopyReason" | "emptyOn"> {
   const {
     staleUsedAtMs = {},
     isMissing,
@@ -91,9 +87,7 @@ function dataStateFields(
     staleNodeIds = [],
     emptyNodeIds = [],
     conflict,
-  } = pin ?? {};
-  const movedFromIds = pin === undefined ? [] : movedFromNodesOf(pin);
-  const movedFrom = staleDataNodesOf(state, volume).filter((id) => movedFromIds.includes(id));
+  } = state.volumePin.get(volume.id) ?? {};
   const emptyOn = emptyNodeIds.filter((id) => staleNodeIds.includes(id));
   const nodeIdsInUse = conflict === undefined ? [] : nodesUsingVolume(state, volume);
   const lastUsed = [...(conflict === undefined ? [] : nodeIds), ...staleNodeIds].flatMap((nodeId) => {
@@ -104,7 +98,6 @@ function dataStateFields(
   });
   return {
     ...(lastUsed.length === 0 ? {} : { lastUsed }),
-    ...(movedFrom.length === 0 ? {} : { movedFrom: movedFrom.map((id) => nodeName(state, id)) }),
     ...(emptyOn.length === 0 ? {} : { emptyOn: emptyOn.map((id) => nodeName(state, id)) }),
     ...optionalField("hold", volumeBlockReason(state, volume)),
     ...optionalField("isMissing", isMissing),
@@ -131,17 +124,19 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   const transfer = transferOf(state, id);
   if (transfer === undefined) return undefined;
   const { from, to, isLocked = false, lastError, failedAttempts } = transfer;
+  const lostNodeId = [from, to].find((nodeId) => state.nodeStatus.get(nodeId ?? "")?.lastSeenAtMs !== undefined);
+  const lostNodeReason = lostNodeId && `${nodeName(state, lostNodeId)} does not answer`;
   return {
     ...(from === undefined ? {} : { from: nodeName(state, from) }),
     to: nodeName(state, to),
     isHeld: isLocked,
-    ...optionalField("message", upgradeWaitReason(state, transfer) ?? lastError),
+    ...optionalField("message", lostNodeReason ?? upgradeWaitReason(state, transfer) ?? lastError),
     ...optionalField("failedTries", failedAttempts),
   };
 }
 
 /**
- * Returns the sizes of volumes, querying each node once and all nodes in parallel. Data on removed nodes is omitted.
+ * Returns the sizes of volumes, querying all nodes in parallel. Data on removed nodes is omitted.
  */
 export async function volumeSizes(
   { backend, nodeStreamLimits }: ApiDependencies,
@@ -163,6 +158,8 @@ export async function volumeSizes(
       const sizes = await ask(() => backend.volumeSizes(nodeId, names));
       const isComplete = names.every((name) => sizes.has(name));
       const missing = isComplete ? [] : await ask(() => backend.missingVolumes(nodeId, names));
+      const moved = volumes.filter((volume) => wasMovedFrom(state, volume, nodeId)).map(({ name }) => name);
+      const unchanged = moved.length === 0 ? [] : await ask(() => backend.unchangedOldCopies(nodeId, moved));
       return names.map((volume) => {
         if (missing.includes(volume)) return { volume, node, isMissing: true, message: "the node does not have it" };
         const size = sizes.get(volume);
@@ -170,6 +167,7 @@ export async function volumeSizes(
           volume,
           node,
           ...(size === undefined ? { message: "measuring its size timed out" } : { bytes: size }),
+          ...(unchanged.includes(volume) && { isUnchangedSinceMove: true }),
         };
       });
     } catch (error) {
@@ -179,6 +177,13 @@ export async function volumeSizes(
   const compare = (a: VolumeSizeView, b: VolumeSizeView): number =>
     `${a.volume} ${a.node}` < `${b.volume} ${b.node}` ? -1 : 1;
   return (await Promise.all(queries)).flat().sort(compare);
+}
+
+function wasMovedFrom(state: State, volume: Volume, nodeId: NodeId): boolean {
+  const pin = state.volumePin.get(volume.id);
+  return (
+    pin !== undefined && movedFromNodesOf(pin).includes(nodeId) && staleDataNodesOf(state, volume).includes(nodeId)
+  );
 }
 
 /**

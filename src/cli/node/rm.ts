@@ -97,14 +97,14 @@ async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): 
  * data needs the user's confirmation.
  */
 async function throwIfDataExistsOnlyOnNode(context: CliContext, { name }: NodeView): Promise<void> {
-  const client = await context.client();
-  const otherNodes = (await client("GET /v1/nodes")).filter((node) => node.name !== name && node.presence === "ready");
+  const input = await readPruneInput(context);
+  const otherNodes = input.nodes.filter((node) => node.name !== name && node.presence === "ready");
   const isOtherReadyNode = (other: string): boolean => otherNodes.some((node) => node.name === other);
   const isReachable = (repository: BackupRepository | undefined): boolean =>
     repository?.kind === "node" ? isOtherReadyNode(repository.node) : repository?.kind !== "directory";
-  const volumes = (await client("GET /v1/volumes")).filter((volume) => {
+  const volumes = input.volumes.filter((volume) => {
     const { nodes, external, isMissing, isForgotten, emptyOn = [], copy, backup } = volume;
-    if (!external && nodesWithOwnWrites(volume).includes(name)) return true;
+    if (!external && nodesWithOwnWrites(input, volume).includes(name)) return true;
     const hasCopy = copy?.at !== undefined && isOtherReadyNode(copy.node) && !emptyOn.includes(copy.node);
     const hasBackup =
       backup?.lastAt !== undefined && isForgotten !== true && isReachable(parseRepository(backup.repository ?? ""));
@@ -133,13 +133,15 @@ async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: 
     printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
   }
   if (withVolumes) {
-    const client = await context.client();
-    const listedIds = new Set(boundVolumes.map(({ volume }) => volume.id));
-    for (const { id, name, nodes, oldOn, movedFrom, external } of await client("GET /v1/volumes")) {
+    const input = await readPruneInput(context);
+    const listedIds = new Set(boundVolumes.map((bound) => bound.volume.id));
+    for (const volume of input.volumes) {
+      const { id, name, nodes, oldOn, external } = volume;
       if (external || listedIds.has(id)) continue;
       if (nodes.includes(node.name)) printInfo(context, `the data of volume ${name} on ${node.name} is deleted`);
       else if (oldOn?.includes(node.name)) {
-        const warning = movedFrom?.includes(node.name) ? "" : ", and it may have writes that exist nowhere else";
+        const hasOwnWrites = nodesWithOwnWrites(input, volume).includes(node.name);
+        const warning = hasOwnWrites ? ", and it may have writes that exist nowhere else" : "";
         printInfo(context, `the old copy of ${name} on ${node.name} is deleted${warning}`);
       }
     }

@@ -26,6 +26,7 @@ import { volumeExport, volumeImport, volumeMove, waitForTransfer } from "./data.
 import {
   isNodeReady,
   isSameSelection,
+  nodesWithOwnWrites,
   type PruneInput,
   type PruneSelection,
   selectForPrune,
@@ -276,16 +277,18 @@ function printPruneList(
   { unused, withStaleData }: Omit<PruneSelection, "notes">,
 ): void {
   const { sizes, nowMs } = pruneInput;
-  for (const { name, oldOn = [], movedFrom, lastUsed } of withStaleData)
+  for (const volume of withStaleData) {
+    const { name, oldOn = [], lastUsed } = volume;
     for (const node of oldOn) {
       const note = isNodeReady(pruneInput, node) ? "" : " (the node is down)";
-      const warning = movedFrom?.includes(node) === true ? "" : OWN_WRITES_WARNING;
+      const warning = nodesWithOwnWrites(pruneInput, volume).includes(node) ? OWN_WRITES_WARNING : "";
       const size = withNotes(renderSize(sizes, name, node), renderLastUse(lastUsed, node, nowMs));
       printResult(
         context,
         `old copy of ${name} on ${node}: ${size}${note}${warning}${sizeWarning(pruneInput, name, name, node)}`,
       );
     }
+  }
   for (const { name, nodes, removedNodes = [], copy, oldOn = [], replaced } of unused) {
     const locations = [...nodes, ...removedNodes, ...(copy?.at === undefined ? [] : [copy.node]), ...oldOn].map(
       (node) => `${renderSize(sizes, name, node)} on ${node}`,

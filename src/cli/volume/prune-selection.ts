@@ -80,14 +80,14 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
 }
 
 /** Returns the nodes whose old copy may have writes that the current data lacks. */
-export function nodesWithOwnWrites({ oldOn = [], movedFrom = [] }: VolumeView): readonly string[] {
-  return oldOn.filter((node) => !movedFrom.includes(node));
+export function nodesWithOwnWrites(input: PruneInput, { name, oldOn = [] }: VolumeView): readonly string[] {
+  return oldOn.filter((node) => sizeOf(input, name, node)?.isUnchangedSinceMove !== true);
 }
 
 /** Returns a reason unless the current data began with all writes of the old copies, and all sizes could be compared. */
 function unprovenCopyReason(input: PruneInput, volume: VolumeView): string | undefined {
   const { name, nodes, tiedTo = nodes, oldOn = [] } = volume;
-  const withOwnWrites = nodesWithOwnWrites(volume);
+  const withOwnWrites = nodesWithOwnWrites(input, volume);
   if (withOwnWrites.length > 0) return ownWritesReason(`the copy on ${withOwnWrites.join(", ")}`, name);
   const unmeasured = [...tiedTo, ...oldOn].filter((node) => sizeOf(input, name, node)?.bytes === undefined);
   if (unmeasured.length === 0) return undefined;

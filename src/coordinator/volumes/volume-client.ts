@@ -7,7 +7,7 @@ import { parseStagingName, stagingName } from "../../core/model/staging-volume.t
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
 import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
 import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
-import { listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
+import { listVolumes, unchangedVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
 import type { HostStream } from "../agent-client/host-stream.ts";
 import { runToCompletion } from "../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
@@ -19,6 +19,8 @@ export type VolumeClient = {
    * a few seconds.
    */
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
+  /** Returns the given old copies in which no file has changed since they were superseded. */
+  readonly findUnchanged: (node: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume as a tar archive. */
   readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
@@ -82,6 +84,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     void (await removeStaging(node, volumeAndStagingNames(volume).staging).catch(() => undefined));
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
+    findUnchanged: (node, names) => unchangedVolumes(shell(node), names),
     exportArchive: (node, { name }) =>
       withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
     importArchive: async (node, volume, archive, deletePrevious) => {

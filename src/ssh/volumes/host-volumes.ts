@@ -5,6 +5,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { scriptArgv } from "../script.ts";
+import unchangedScript from "../scripts/unchanged-volumes.sh" with { type: "text" };
 import sizesScript from "../scripts/volume-sizes.sh" with { type: "text" };
 
 /**
@@ -44,6 +45,16 @@ export async function volumeSizes(shell: HostCommands, names: readonly string[])
       return [name, Number(size)];
     }),
   );
+}
+
+/**
+ * Returns the volumes in which no file has changed since the agent wrote their history. For an old copy, that was when
+ * it was superseded. Volumes that were not checked in time are omitted.
+ */
+export async function unchangedVolumes(shell: HostCommands, names: readonly string[]): Promise<readonly string[]> {
+  const argv = scriptArgv("davit-unchanged", unchangedScript, ...names);
+  const { stdout } = await shell.exec(argv, { root: true, timeoutMs: SIZES_TIMEOUT_MS });
+  return names.filter((name) => `\n${stdout}`.includes(`\n${name}\n`));
 }
 
 export type DeletionRequest = {

@@ -198,6 +198,13 @@ test("a volume moves without data loss while its service writes to it, and the m
   expect(count.findIndex((number, at) => number !== at + 1)).toBe(-1);
   expect(count.length).toBeGreaterThan(50);
   await waitUntil("no staging volume is left", 30_000, async () => (await incoming()) === "");
+  const left = cluster.nodes.find((node) => node !== home) ?? "";
+  const listPrune = async (): Promise<string> => (await coordinator.cli(["volume", "prune"])).stdout;
+  await waitUntil("the unchanged old copy can be pruned", 30_000, async () =>
+    (await listPrune()).includes(`old copy of moved_logs on ${left}`),
+  );
+  await lab.on(left, `echo late >> ${logs}/x`);
+  expect(await listPrune()).not.toContain("old copy of moved_logs");
   await coordinator.must(["volume", "prune", "moved_data", "moved_logs", "--yes"]);
   for (const node of cluster.nodes) {
     const has = (await lab.on(node, "docker volume ls -q")).includes("moved_data");
