@@ -13,14 +13,14 @@ import { createBackupOperations } from "../../../workers/agent/volumes/backup/op
 import type { OperationContext } from "../../../workers/agent/volumes/operation.ts";
 import { localHosts, type LocalNode } from "./local-hosts.ts";
 
-/** `users` are the containers that mount any volume. */
-export function localRestic(host: LocalNode, users: readonly MountingContainer[]): ResticClient {
+/** `users` are the containers that mount any volume, and `options` are the driver options of each volume. */
+export function localRestic(host: LocalNode, users: readonly MountingContainer[], options = {}): ResticClient {
   const PATH = `${host.root}/bin:${process.env["PATH"] ?? ""}`;
   const handlers = createBackupOperations((argv, options) =>
     runCaptured(argv, { ...options, env: { ...options?.env, PATH } }),
   );
   const context: OperationContext = {
-    volumes: folderVolumes(`${host.root}/volumes`, users),
+    volumes: folderVolumes(`${host.root}/volumes`, users, options),
     clock: createSystemClock(),
     clusterId: "c",
     stateDir: `${host.root}/state`,
@@ -35,13 +35,17 @@ export function localRestic(host: LocalNode, users: readonly MountingContainer[]
   return createResticClient(createRepositoryClient(transports, createLegacyRestic(transports)));
 }
 
-function folderVolumes(root: string, users: readonly MountingContainer[]): EngineVolumes {
+function folderVolumes(
+  root: string,
+  users: readonly MountingContainer[],
+  options: EngineVolume["options"],
+): EngineVolumes {
   const volumeOf = (name: string): EngineVolume => ({
     name,
     path: `${root}/${name}/_data`,
     driver: "local",
     labels: {},
-    options: {},
+    options,
   });
   return {
     list: async () => [],

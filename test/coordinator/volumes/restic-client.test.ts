@@ -73,6 +73,12 @@ function backUp(errors: readonly object[] = [], target = place): ReturnType<type
 
 const hasForgotten = (): boolean => host.sh("ls").includes("forgot");
 
+test("a backup refuses a Docker volume that mounts a folder of the host, although davit knows of no driver options", async () => {
+  const onHostFolder = localRestic(host, [], { type: "none", o: "bind", device: "/srv" });
+  await expect(onHostFolder.backUp(place, OPTIONS)).rejects.toThrow("the 'device' option");
+  expect(host.sh("ls repo")).toBe("");
+});
+
 test.each([
   ["0.14", { Op: "open", Path: "_data/top", Err: 13 }, place],
   ["0.18", { message: "/v/_data/top: open _data/top: permission denied" }, place],

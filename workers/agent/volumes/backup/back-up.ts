@@ -13,6 +13,7 @@ import {
   formatTruncatedList,
   parseBackupSummary,
 } from "../../../../src/core/protocol/restic-output.ts";
+import { dataPathOf } from "../transfer/volume-access.ts";
 import { withHooks } from "./hooks.ts";
 import { noteSnapshot } from "./known-snapshots.ts";
 import { type Restic, resticError } from "./restic.ts";
@@ -28,7 +29,7 @@ export async function backUp(
   { volume, hooks, refuseIfEmpty, previousAtMs = 0 }: SnapshotRequest,
 ): Promise<SnapshotResult> {
   const { host, access, signal } = restic;
-  const path = await dataPathOf(restic, volume);
+  const path = await dataPathOf(host, volume);
   const { result, ...hookMessages } = await withHooks(
     host,
     { volumeId: access.volumeId, volume, hooks, signal },
@@ -64,12 +65,6 @@ async function countFiles(
   } catch {
     return {};
   }
-}
-
-export async function dataPathOf({ host }: Restic, volume: string): Promise<string> {
-  const path = (await host.volumes.inspect(volume))?.path;
-  if (path !== undefined) return path;
-  throw new DavitError("conflict", `Docker has no volume ${volume}`);
 }
 
 /** A volume counts as empty if it has no file with content. */

@@ -16,7 +16,7 @@ import { formatTruncatedList } from "../../../../src/core/protocol/restic-output
 import { checkUnused, deletePreviousData } from "../previous-data.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { dataPathOf } from "./back-up.ts";
+import { dataPathOf } from "../transfer/volume-access.ts";
 import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { walk } from "./walk.ts";
@@ -55,7 +55,7 @@ async function markSnapshotAsRestored(path: string): Promise<void> {
 export async function verifySnapshot(restic: Restic, request: RestoreRequest): Promise<VerifyResult> {
   const { host, access, signal } = restic;
   const { volume, snapshot } = request;
-  const volumePath = await dataPathOf(restic, volume);
+  const volumePath = await dataPathOf(restic.host, volume);
   const tempVolume = `davit-trial-${access.volumeId}`;
   await host.volumes.remove(tempVolume);
   try {
