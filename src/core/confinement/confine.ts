@@ -5,11 +5,15 @@
 // that the stack has no grant for. Pure.
 
 import type { Command, CommandContext } from "../commands/command.ts";
+import { mountedTogether } from "../commands/volumes/volume-users.ts";
+import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
 import { mayControlNode, renderGrants } from "../model/grants.ts";
+import type { NodeId } from "../model/ids.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
+import type { VolumeBackup } from "../model/volume-backup.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
 import {
   grantsFor,
@@ -57,6 +61,7 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     const after = copyState(before);
     applyChanges(after, outcome.changes);
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
+    for (const change of outcome.changes) checkStaysWithOthersVolumes(confinement, before, change);
     const flaggedVersions = [...changesByStack].flatMap(([stack, changes]) => {
       if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
@@ -132,6 +137,28 @@ function groupByStack(
   return byStack;
 }
 
+/**
+ * Throws `forbidden` if the change sends a volume to another node, while a service mounts it together with a volume of
+ * another stack. That service could not run any more, because a task needs all of its volumes on one node.
+ */
+function checkStaysWithOthersVolumes({ token, pattern }: Confinement, state: State, change: Change): void {
+  if (change.op !== "put" || (change.kind !== "volumePin" && change.kind !== "volumeBackup")) return;
+  const volume = state.volume.get(change.record.id);
+  const present = dataNodesOf(state.volumePin.get(change.record.id));
+  const wanted = change.kind === "volumePin" ? dataNodesOf(change.record) : restoreTargetsOf(change.record);
+  if (volume === undefined || wanted.every((id) => present.includes(id))) return;
+  if (mountedTogether(state, volume).every((id) => matchesStack(pattern, state.volume.get(id)?.stack))) return;
+  throw new DavitError(
+    "forbidden",
+    `permission denied: the token '${token}' is confined, and a service needs ${volume.name} on the same node as a volume of another stack`,
+    { hint: "leave the volume on its node, or ask an admin" },
+  );
+}
+
+function restoreTargetsOf({ run }: VolumeBackup): readonly NodeId[] {
+  return run?.kind === "restore" && run.nodeId !== undefined ? [run.nodeId] : [];
+}
+
 /** The last stack to leave an external network deletes the network's record, even if another stack created it. */
 function isUnusedNetwork(before: State, change: Change): boolean {
   return change.op === "delete" && change.kind === "network" && before.network.get(change.id)?.external === true;
@@ -148,8 +175,13 @@ function requiresGrantCheck(before: State, changes: readonly Change[]): boolean 
   });
 }
 
+/** Whether the change stops a service, scales it to zero, suspends its runs, or shows its maintenance page. */
 function isStop(before: Service | undefined, after: Service): boolean {
-  return after.stopped === true && after.version === before?.version;
+  if (after.version !== before?.version) return false;
+  const isScaledToZero = after.mode.kind === "replicated" && after.mode.replicas === 0;
+  const isSuspended = after.job?.suspended === true && before.job?.suspended !== true;
+  const startsMaintenance = after.maintenance === true && before.maintenance !== true;
+  return after.stopped === true || isScaledToZero || isSuspended || startsMaintenance;
 }
 
 /** Checks what `stackViolations` does not reach: records that no service of the stack uses. */
@@ -232,7 +264,8 @@ function throwIfAny({ token }: Confinement, state: State, scope: StackScope, vio
   // A setting is listed once, even if an earlier version of the service has it too.
   const current = new Set(violations.flatMap((one) => (one.isInEarlierVersion ? [] : `${one.where} ${one.grant}`)));
   const distinct = violations.filter((one) => !one.isInEarlierVersion || !current.has(`${one.where} ${one.grant}`));
-  const unique = [...new Map(distinct.map((one) => [`${one.where} ${one.what}`, one])).values()];
+  const keyOf = (one: Violation): string => `${one.where} ${one.isInEarlierVersion ? one.grant : one.what}`;
+  const unique = [...new Map(distinct.map((one) => [keyOf(one), one])).values()];
   const [first] = unique;
   if (first === undefined) return;
   const listed = unique.slice(0, MAX_LISTED);

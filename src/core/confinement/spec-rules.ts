@@ -35,13 +35,22 @@ const STORAGE_VARIABLES = /^AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|SESSION_TOKEN|D
 const scheduleRule = fields<JobSchedule>({ cron: "allowed", timezone: "allowed" });
 const affinityRule = each(fields<Affinity>({ service: own("service"), required: "allowed" }));
 
+/** A required anti-affinity works in both directions, so it can keep the other service off every node. */
+const antiAffinityRule = each(
+  fields<Affinity>({
+    service: own("service"),
+    required: (isRequired, scope, { service }) =>
+      isRequired && !scope.owns("service", service) ? requireGrant(`keeps ${service} off its nodes`, "priority") : [],
+  }),
+);
+
 const placementRule = fields<PlacementSpec>({
   constraints: each(fields({ attribute: "allowed", operator: "allowed", value: "allowed" })),
   spreadOver: "allowed",
   maxPerNode: "allowed",
   platforms: "allowed",
   affinity: affinityRule,
-  antiAffinity: affinityRule,
+  antiAffinity: antiAffinityRule,
   with: own("service"),
   priority: (priority) => (priority > 0 ? requireGrant(`has the priority ${priority}`, "priority") : []),
   preempt: (isSet) => (isSet ? requireGrant("may evict other tasks", "priority") : []),
@@ -329,4 +338,5 @@ export const networkRule = fields<NetworkSpec & Partial<Network>>({
   id: "allowed",
   index: "allowed",
   createdAtMs: "allowed",
+  isKeptForOthers: "allowed",
 });

@@ -143,11 +143,16 @@ function knownStacks(state: State): readonly string[] {
   return [...new Set([...records, ...namedConfigsOf(state)].flatMap(({ stack }) => stack ?? []))];
 }
 
-/** An external volume or network has no owner. Its `stack` field only names the first stack that referred to it. */
+/**
+ * An external volume or network has no owner. Its `stack` field only names the first stack that referred to it. But a
+ * network that was kept for other stacks still belongs to the stack that created it.
+ */
 function ownerEntries(state: State, kind: OwnedKind): readonly (readonly [string, string | undefined])[] {
   const entryOf = (record: { readonly name: string; readonly stack?: string; readonly external?: boolean }) =>
     [record.name, record.external === true ? undefined : record.stack] as const;
   if (kind === "config") return namedConfigsOf(state).map(entryOf);
+  if (kind === "network")
+    return [...state.network.values()].map((one) => (one.isKeptForOthers ? [one.name, one.stack] : entryOf(one)));
   const records = [...state[kind].values()].map(entryOf);
   if (kind !== "volume") return records;
   // A new volume would get the data that an earlier volume of that name has left on a node.

@@ -2,6 +2,7 @@
 // their addresses. A confined token is restricted to the stacks that match its pattern, and to what an admin has
 // granted to those stacks. Views that are built from this reduced state cannot show anything else. Pure.
 
+import { repositoryCheckKey } from "../commands/volumes/repository-checks.ts";
 import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
 import type { Cluster, Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
@@ -32,7 +33,9 @@ export function visibleState(state: State, pattern: string): State {
   for (const kind of ["volumeReplica", "volumeTransfer"] as const) add(kind, [...visible[kind].values()].map(hide));
   add(
     "volumeBackup",
-    [...visible.volumeBackup.values()].map((record) => withFilteredFailures(record, hide)),
+    [...visible.volumeBackup.values()].map((record) =>
+      withVisibleCheck(state, visible, withFilteredFailures(record, hide)),
+    ),
   );
   add(
     "taskStatus",
@@ -86,6 +89,18 @@ function withFilteredFailures(record: VolumeBackup, filter: TextFilter): VolumeB
       repositoryCheck: { ...filter(repositoryCheck), settingsKey: repositoryCheck.settingsKey },
     }),
   };
+}
+
+/**
+ * Keeps a failed check of a backup repository in force for the token. The check's key depends on secrets that the token
+ * may not see, such as the cluster's password, so the key is computed again without them.
+ */
+function withVisibleCheck(state: State, visible: State, record: VolumeBackup): VolumeBackup {
+  const [{ repositoryCheck }, volume] = [record, state.volume.get(record.id)];
+  if (repositoryCheck === undefined || volume === undefined) return record;
+  const isCurrent = repositoryCheck.settingsKey === repositoryCheckKey(state, volume);
+  const settingsKey = (isCurrent ? repositoryCheckKey(visible, volume) : undefined) ?? "";
+  return { ...record, repositoryCheck: { ...repositoryCheck, settingsKey } };
 }
 
 function visibleCluster(cluster: Cluster, pattern: string): Cluster {

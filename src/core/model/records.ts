@@ -538,7 +538,13 @@ export type Volume = VolumeSpec & {
   readonly createdAtMs: WallMs;
 };
 
-export type Network = NetworkSpec & { readonly id: NetworkId; readonly index: number; readonly createdAtMs: WallMs };
+export type Network = NetworkSpec & {
+  readonly id: NetworkId;
+  readonly index: number;
+  readonly createdAtMs: WallMs;
+  /** Set if the network is `external` only because other stacks still used it when its own stack stopped using it. */
+  readonly isKeptForOthers?: true;
+};
 
 // --- users, registries, issuer
 

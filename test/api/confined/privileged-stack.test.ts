@@ -25,6 +25,8 @@ describe("a stack that an admin has made privileged", () => {
     expect(await ci("GET /v1/grants")).toEqual([{ stack: "ci", grants: [], missing: ["privileged"] }]);
     await ci("POST /v1/services/{ref}/stop", X);
     await forbidden(ci("POST /v1/services/{ref}/start", X));
+    await ci("POST /v1/services/{ref}/scale", { ...X, body: { replicas: 0 } });
+    await forbidden(ci("POST /v1/services/{ref}/scale", { ...X, body: { replicas: 1 } }));
     await ci("DELETE /v1/services/{ref}", X);
     expect(await forbidden(deploy(ci, WITH_DATA))).toContain("in its earlier version 1");
     backend.run(30_000);

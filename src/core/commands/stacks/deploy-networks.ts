@@ -65,7 +65,7 @@ export function removeNetworks(deploy: DeployContext, namesToKeep: ReadonlySet<s
       changeSet.remove("network", network);
       addStepWithEvent(deploy, "remove", "network", network, "");
     } else if (!network.external) {
-      changeSet.replace("network", network, { ...network, external: true });
+      changeSet.replace("network", network, { ...network, external: true, isKeptForOthers: true });
       const names = otherStacks.map((other) => other ?? "services without a stack").sort();
       addStepWithEvent(deploy, "update", "network", network, `it is kept, because it is used by ${names.join(", ")}`);
     }

@@ -3,7 +3,6 @@
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
 import { isLost } from "../../facts/nodes.ts";
-import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
 import { checkNotBlocked, volumeBlockReason } from "../../facts/blocked-volumes.ts";
@@ -21,7 +20,7 @@ import { ChangeSet } from "../change-set.ts";
 import { putPin, repin } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { nodeName } from "./volume-deletions.ts";
-import { mountsVolume } from "./volume-users.ts";
+import { mountedTogether } from "./volume-users.ts";
 import { stopTasksOnOtherNodes } from "./volumes.ts";
 
 /**
@@ -89,16 +88,6 @@ function promotionBlocker(
   if (volumeBlocker !== undefined) return volumeBlocker.reason;
   if (stagedAtMs !== undefined) return `it is being replaced by a newer copy on ${name}: try again in a moment`;
   return targetNodeProblem(world, nowMs, [...new Set([...volumeIds, ...ignoredVolumeIds])], nodeId);
-}
-
-/** Returns the volumes that a task mounts together with this one. */
-function mountedTogether(state: State, volume: Volume): readonly VolumeId[] {
-  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
-  return [...state.volume.values()]
-    .filter(
-      (other) => canMountTogether(volume, other) && services.some((service) => mountsVolume(state, service, other)),
-    )
-    .map(({ id }) => id);
 }
 
 /**

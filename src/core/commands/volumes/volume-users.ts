@@ -1,5 +1,6 @@
 // Finds the services that mount a volume. Pure.
 
+import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import { isGlobalService, isMountedByTyingService } from "../../facts/tied-nodes.ts";
 import type { Service, Volume } from "../../model/records.ts";
 import { templateMounts } from "../../facts/per-replica-volumes.ts";
@@ -34,4 +35,14 @@ export function isMountedOnlyGlobally(state: State, volume: Volume): boolean {
 export function stacksMounting(state: State, volume: Volume): ReadonlySet<string | undefined> {
   const users = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
   return new Set(users.map(({ stack }) => stack));
+}
+
+/** Returns the volumes that a task mounts together with this one. */
+export function mountedTogether(state: State, volume: Volume): readonly Volume["id"][] {
+  const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
+  return [...state.volume.values()]
+    .filter(
+      (other) => canMountTogether(volume, other) && services.some((service) => mountsVolume(state, service, other)),
+    )
+    .map(({ id }) => id);
 }

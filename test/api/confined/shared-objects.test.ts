@@ -1,0 +1,60 @@
+// Tests what a confined token can do to another stack through a volume, a network or a service that both use.
+
+import { expect, test } from "vitest";
+import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
+import { deploy } from "../serving.ts";
+import { backup, forbidden, grant, MOUNTS_D, setUp, stack } from "./set-up.ts";
+
+const WITH_BACKUP = stack(MOUNTS_D, backup({ repository: "/b" }));
+
+test("a confined token cannot take its volume away from the node where another stack's service needs it", async () => {
+  const serving = await setUp();
+  const { ci, client, backend } = serving;
+  await grant(serving, "ci", "backup=/b");
+  await deploy(ci, WITH_BACKUP);
+  const volumes = { d: { name: "ci_d", external: true }, own: {} };
+  await deploy(client, stack({ volumes: ["d:/d", "own:/own"] }, { volumes }, "blog"));
+  backend.run(30_000);
+  for (const ref of ["ci_x", "blog_x"]) await client("POST /v1/services/{ref}/stop", { ref });
+  backend.run(30_000);
+  backend.model.node("n3");
+  const request = { ref: "ci_d", body: { node: "n3" } };
+  for (const route of ["POST /v1/volumes/{ref}/restore", "POST /v1/volumes/{ref}/forget"] as const)
+    expect(await forbidden(ci(route, request))).toContain("on the same node as a volume of another stack");
+  await client("DELETE /v1/services/{ref}", { ref: "blog_x" });
+  backend.run(30_000);
+  await ci("POST /v1/volumes/{ref}/forget", request);
+});
+
+test("a confined token deploys its stack again although another stack has kept using its network", async () => {
+  const { ci, client } = await setUp();
+  await deploy(ci, stack());
+  await deploy(client, stack({ networks: ["n"] }, { networks: { n: { name: "ci_default", external: true } } }, "blog"));
+  await ci("DELETE /v1/stacks/{name}", { name: "ci" });
+  const { steps } = await deploy(ci, stack());
+  expect(steps).toContainEqual(
+    expect.objectContaining({ kind: "update", subject: { kind: "network", name: "ci_default" } }),
+  );
+});
+
+test("a required anti-affinity to another stack's service needs the grant priority, because it binds that service too", async () => {
+  const serving = await setUp();
+  await grant(serving, "ci", "service=shop_web");
+  const avoiding = (required: boolean) => stack({ "x-davit": { anti_affinity: [{ service: "shop_web", required }] } });
+  await deploy(serving.ci, avoiding(false));
+  expect(await forbidden(deploy(serving.ci, avoiding(true)))).toMatch(/keeps shop_web off its nodes[^]*ci priority$/);
+});
+
+test("a confined token sees why its volume cannot be backed up, although the password is the cluster's secret", async () => {
+  const serving = await setUp();
+  const { ci, client, backend } = serving;
+  await grant(serving, "ci", "backup=/b");
+  await client("PUT /v1/secrets/{name}", { name: "volume_backup_password", body: { data: btoa("x") } });
+  await deploy(ci, WITH_BACKUP);
+  const { state } = backend.model;
+  const volume = [...state.volume.values()].find(({ name }) => name === "ci_d") ?? expect.fail("no volume");
+  const repositoryCheck = { settingsKey: repositoryCheckKey(state, volume) ?? "", atMs: 0, failure: "/b is locked" };
+  const changes = [{ op: "put", kind: "volumeBackup", record: { id: volume.id, repositoryCheck } }] as const;
+  await backend.mutate(() => ({ changes, preconditions: [], events: [], audit: [], result: undefined }));
+  expect((await ci("GET /v1/volumes/{ref}", { ref: "ci_d" })).backup?.obstacles).toEqual(["/b is locked"]);
+});
