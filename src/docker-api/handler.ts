@@ -73,10 +73,15 @@ export function streamed(contentType: string, produce: (signal: AbortSignal) => 
   const chunks = produce(abort.signal)[Symbol.asyncIterator]();
   const body = new ReadableStream<Uint8Array>({
     pull: async (controller) => {
-      const chunk = await chunks.next();
-      if (abort.signal.aborted) return;
-      if (chunk.done === true) controller.close();
-      else controller.enqueue(chunk.value);
+      try {
+        const chunk = await chunks.next();
+        if (abort.signal.aborted) return;
+        if (chunk.done === true) controller.close();
+        else controller.enqueue(chunk.value);
+      } catch (error) {
+        // Bun prints the reason why a stream failed. For an Error, it would add a stack trace.
+        controller.error(error instanceof DavitError ? error.message : error);
+      }
     },
     cancel: () => {
       abort.abort();

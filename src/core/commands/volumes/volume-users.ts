@@ -1,9 +1,8 @@
 // Finds the services that mount a volume. Pure.
 
-import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import { isGlobalService, isMountedByTyingService } from "../../facts/tied-nodes.ts";
 import type { Service, Volume } from "../../model/records.ts";
-import { templateMounts } from "../../facts/per-replica-volumes.ts";
+import { canMountTogether, templateMounts } from "../../facts/per-replica-volumes.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
 
