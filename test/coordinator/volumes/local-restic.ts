@@ -13,14 +13,14 @@ import { createBackupOperations } from "../../../workers/agent/volumes/backup/op
 import type { OperationContext } from "../../../workers/agent/volumes/operation.ts";
 import { localHosts, type LocalNode } from "./local-hosts.ts";
 
-/** `users` are the containers that mount any volume, and `options` are the driver options of each volume. */
-export function localRestic(host: LocalNode, users: readonly MountingContainer[], options = {}): ResticClient {
+/** `users` are the containers that mount any volume, and `driverOpts` are the driver options of each volume. */
+export function localRestic(host: LocalNode, users: readonly MountingContainer[], driverOpts = {}): ResticClient {
   const PATH = `${host.root}/bin:${process.env["PATH"] ?? ""}`;
   const handlers = createBackupOperations((argv, options) =>
     runCaptured(argv, { ...options, env: { ...options?.env, PATH } }),
   );
   const context: OperationContext = {
-    volumes: folderVolumes(`${host.root}/volumes`, users, options),
+    volumes: folderVolumes(`${host.root}/volumes`, users, driverOpts),
     clock: createSystemClock(),
     clusterId: "c",
     stateDir: `${host.root}/state`,
