@@ -6,6 +6,7 @@ import type * as contract from "../contract/task-streams.ts";
 import { createOneOff, createOneOffFromTemplate } from "../core/commands/one-off.ts";
 import { resolveService, resolveTask } from "../core/commands/resolve.ts";
 import { DavitError } from "../core/model/errors.ts";
+import { isProgram } from "../core/model/program.ts";
 import type { HostStreamExit } from "../core/protocol/agent-api.ts";
 import { encodeExecError, encodeExecFrame, EXEC_FRAME, type ExecFrame } from "../core/protocol/exec-frames.ts";
 import { type Handlers, requireStackAccess, writeAuditEntry } from "./bind.ts";
@@ -34,6 +35,10 @@ export function taskStreamHandlers(deps: ApiDependencies): Handlers<typeof contr
     "GET /v1/tasks/{ref}/files": async ({ params, query: { path, direction }, actor, c }) => {
       const { id, view, node } = authorizeTask(actor, c, "task.copy", params.ref);
       const { containerId } = view;
+      if (isProgram(view))
+        throw new DavitError("not_supported", `cannot copy files of ${view.name}: it is a program, not a container`, {
+          hint: "use cat or tar with davit exec -T",
+        });
       if (containerId === undefined) throw new DavitError("unavailable", `${view.name} has no container yet`);
       await writeAuditEntry(
         deps,

@@ -20,7 +20,7 @@ export function readDiskFile(path: string): FileContent {
     const stat = fstatSync(fd);
     if (stat.isDirectory()) return folder;
     if (!stat.isFile()) return { kind: "failed", reason: "it is not a regular file" };
-    if (stat.size > MAX_FILE_BYTES) return { kind: "tooLarge", size: stat.size };
+    if (stat.size > MAX_FILE_BYTES) return { kind: "tooLarge", size: stat.size, read: () => readFileSync(path) };
     return { kind: "file", bytes: readFileSync(fd), isExecutable: (stat.mode & EXECUTE_BITS) !== 0 };
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;

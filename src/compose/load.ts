@@ -32,6 +32,7 @@ import type { PackedFolder } from "../core/model/stored-folder.ts";
 import { withSnapshots } from "./x-davit/function-data.ts";
 import { withFunctionDefaults } from "./x-davit/function-defaults.ts";
 import { type FindBundle, withFunctions } from "./x-davit/function.ts";
+import { withProgramImage } from "./x-davit/program.ts";
 
 export type LoadInput = {
   /** In the order of the -f options. Later files override earlier ones. */
@@ -215,7 +216,7 @@ function readStack(
     networkKeys: () => networks.keys(),
     fullServiceNameOf: (service) => (allServices.has(service) ? `${name}_${service}` : service),
   };
-  const specs = activeServices.map(([key, map]) => readService(context, key, withFunctionDefaults(reader, key, map)));
+  const specs = activeServices.map(([key, map]) => readService(context, key, withDefaults(reader, key, map)));
   const links = readLinks(reader, activeServices, allServices);
   const services = withDependencies(
     withSidecarReplicas(reader, specs, activeServices, allServices),
@@ -244,6 +245,11 @@ function neededNetworks(
 ): readonly NetworkSpec[] {
   const usedNetworkNames = new Set(services.flatMap(({ template }) => template.networks.map(({ network }) => network)));
   return networks.filter(({ name }) => usedNetworkNames.has(name) || name !== `${stack}_default`);
+}
+
+/** Programs and functions have no image of their own, so davit adds keys for them. */
+function withDefaults(reader: ComposeReader, serviceName: string, map: MapNode): MapNode {
+  return withFunctionDefaults(reader, serviceName, withProgramImage(reader, serviceName, map));
 }
 
 /** Detects Compose file format 1, which has the services at the top level. */

@@ -5,15 +5,17 @@ import { BUNDLE_FOLDER, FUNCTION_IMAGE, FUNCTION_PORT, isServerlessFunction } fr
 import { FILES_FOLDER } from "../core/model/function-files.ts";
 import type { ServiceSpec, StackSpec } from "../core/model/service-spec.ts";
 import type { ServiceContext } from "./context.ts";
+import { isProgram, PROGRAM_FOLDER, PROGRAM_IMAGE } from "../core/model/program.ts";
 
-/** Removes each function's code and files: their mounts, and the configs that hold their chunks (`parts`). */
+/** Removes the code and files of functions and programs: their mounts, and the configs that hold their chunks (`parts`). */
 export function withoutBundles(stack: StackSpec): StackSpec {
   const bundleConfigIds = new Set<string>();
   const services = stack.services.map((spec): ServiceSpec => {
     const { container } = spec.template;
-    if (!isServerlessFunction(container)) return spec;
+    if (!isServerlessFunction(container) && !isProgram(container)) return spec;
+    const codeFolders = isProgram(container) ? [PROGRAM_FOLDER] : [BUNDLE_FOLDER, FILES_FOLDER];
     const mounts = container.mounts.filter((mount) => {
-      if (mount.kind !== "folder" || ![BUNDLE_FOLDER, FILES_FOLDER].includes(mount.target)) return true;
+      if (mount.kind !== "folder" || !codeFolders.includes(mount.target)) return true;
       for (const part of mount.parts) bundleConfigIds.add(part);
       return false;
     });
@@ -23,6 +25,12 @@ export function withoutBundles(stack: StackSpec): StackSpec {
 }
 
 export function addFunctionNotes({ spec, addNote }: ServiceContext): void {
+  if (isProgram(spec.template.container))
+    addNote(
+      "x-davit.program",
+      "Kubernetes runs only containers, and the program's files are not exported, so the pods cannot start",
+      `build an image with the program, and write its name in the place of ${PROGRAM_IMAGE}`,
+    );
   if (!isServerlessFunction(spec.template.container)) return;
   const behaviour =
     spec.job === undefined ? `serves its fetch handler on port ${FUNCTION_PORT}` : "calls its scheduled handler once";

@@ -261,3 +261,12 @@ export interface ContainerEngine {
     onOutput: (stream: "stdout" | "stderr", bytes: Uint8Array) => void,
   ): Promise<ExecSession>;
 }
+
+/**
+ * The calls that depend on how a task runs. Docker implements them for containers, and systemd for programs. Each
+ * program has a container that holds its address and its log, so all other calls are the same for both.
+ */
+export type TaskDriver = Pick<
+  ContainerEngine,
+  "createContainer" | "startContainer" | "inspectContainer" | "updateContainer" | "removeContainer" | "exec"
+>;

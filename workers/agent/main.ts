@@ -23,7 +23,7 @@ import { agentPaths, type AgentPaths, type NodeConfig, readNodeConfig } from "./
 import { dial } from "./dial.ts";
 import { DockerEngine } from "./engine/docker-engine.ts";
 import { DockerVolumes } from "./engine/docker-volumes.ts";
-import { FunctionEngine } from "./engine/function-engine.ts";
+import { NodeEngine } from "./engine/node-engine.ts";
 import { HostWatchdog } from "./fence/host-watchdog.ts";
 import { lowerPriority } from "./host/low-priority.ts";
 import { DashboardTunnel } from "./http/dashboard-tunnel.ts";
@@ -229,7 +229,7 @@ async function createComponents(
   const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
   await assignStateToNode(disk, config, log);
   const addressPool = (): string | undefined => addressPoolOf(core.routes.sections);
-  const engine = new FunctionEngine(paths.engineSocket, process.execPath, runOnHost, addressPool);
+  const engine = createEngine(paths, addressPool);
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const { nodeId, clusterId } = config;
   const bootId = readBootId();
@@ -276,6 +276,17 @@ async function createComponents(
   const imagePruner = createImagePruner(core, engine, disk, () => diskBytes(facts.engineDataDir ?? paths.stateDir));
   const images = createNodeImages(core, { engine, signer, verifierOf, downloadDir: paths.stateDir });
   return { core, facts, reporter, imagePruner, engine, ingress, images, folders };
+}
+
+function createEngine({ engineSocket, stateDir }: AgentPaths, addressPool: () => string | undefined): NodeEngine {
+  return new NodeEngine({
+    engineSocket,
+    directory: `${stateDir}/programs`,
+    agentBinaryPath: process.execPath,
+    run: runOnHost,
+    hash: (text) => createHasher().hash(text),
+    addressPool,
+  });
 }
 
 function staticNodeInfo(paths: AgentPaths, bootId: string): ConstructorParameters<typeof NodeInfoReader>[2] {

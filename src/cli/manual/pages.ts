@@ -27,6 +27,7 @@ import network from "../../../docs/network.md" with { type: "text" };
 import notifications from "../../../docs/notifications.md" with { type: "text" };
 import oneWriter from "../../../docs/one-writer.md" with { type: "text" };
 import performance from "../../../docs/performance.md" with { type: "text" };
+import programs from "../../../docs/programs.md" with { type: "text" };
 import rollouts from "../../../docs/rollouts.md" with { type: "text" };
 import scheduling from "../../../docs/scheduling.md" with { type: "text" };
 import secrets from "../../../docs/secrets.md" with { type: "text" };
@@ -67,6 +68,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     notifications,
     "one-writer": oneWriter,
     performance,
+    programs,
     rollouts,
     scheduling,
     secrets,

@@ -131,7 +131,7 @@ const DIRECT_KEYS = {
   hostname: keyRow("engine", "also a DNS name for other services, unless it contains a dot", {
     container: ["hostname", readHostname],
   }),
-  image: keyRow("engine", "required, unless the service has build or x-davit.function"),
+  image: keyRow("engine", "required, unless the service has build, x-davit.function or x-davit.program"),
   init: keyRow("engine", "", { container: ["init", readBool] }),
   ipc: keyRow("engine", "none, private, shareable, host", {
     runtime: ["ipcMode", namespaceModeReader(["none", "private", "shareable", "host"])],

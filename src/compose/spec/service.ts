@@ -28,6 +28,7 @@ import { type ComposeNode, get, type MapNode, nonNull } from "../tree/node.ts";
 import { readIngress } from "../x-davit/ingress.ts";
 import { DEFAULT_JOB_RESTART_POLICY, readJobKeys, readJob } from "../x-davit/job.ts";
 import { readAccessPolicy } from "../x-davit/policy.ts";
+import { withProgramFiles } from "../x-davit/program.ts";
 import { readScale } from "../x-davit/scale.ts";
 import { readOnLeaseLost, readPlacementOptions } from "../x-davit/service.ts";
 import { readUpdateExtension } from "../x-davit/update.ts";
@@ -180,7 +181,7 @@ type ServiceParts = {
 function readTemplate(context: ServiceContext, parts: ServiceParts, health: HealthSpec): TaskTemplate {
   const { reader } = context;
   const { map, deploy, extension, path, fullName, isJob } = parts;
-  const baseContainer = readContainer(context, map, path, fullName);
+  const baseContainer = withProgramFiles(context, map, path, readContainer(context, map, path, fullName));
   const mainKey = mainServiceKeyOf(map);
   const secretEnv = get(extension, "secret_env");
   const container = {

@@ -9,8 +9,8 @@ export type FileContent =
   /** `readContents` reads the files in the directory. */
   | { readonly kind: "directory"; readonly readContents?: () => FolderContents }
   | { readonly kind: "missing" }
-  /** Not read, because it is larger than MAX_FILE_BYTES. */
-  | { readonly kind: "tooLarge"; readonly size: number }
+  /** Not read, because it is larger than MAX_FILE_BYTES. `read` reads it anyway, and throws if that fails. */
+  | { readonly kind: "tooLarge"; readonly size: number; readonly read?: () => Uint8Array }
   /** The path exists but cannot be read: permission is denied, or it is not a regular file. */
   | { readonly kind: "failed"; readonly reason: string };
 

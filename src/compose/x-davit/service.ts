@@ -69,6 +69,10 @@ export const X_DAVIT_KEYS: KeyTable = {
   ...UPDATE_KEYS,
   ...JOB_KEYS,
   ...FUNCTION_KEYS,
+  "services.*.x-davit.program": keyRow(
+    "davit",
+    "run this file or folder under systemd, without an image; true: run `command` of the node ([programs.md](programs.md))",
+  ),
   [`${X_DAVIT_PATH}.balance`]: keyRow(
     "davit",
     "random (default); client: the same client always reaches the same task",

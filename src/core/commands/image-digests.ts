@@ -10,6 +10,7 @@ import { type State, versionKey } from "../model/world.ts";
 import { canResize } from "../plan/rollout/resize.ts";
 import { ChangeSet } from "./change-set.ts";
 import type { CommandContext, CommandOutcome } from "./command.ts";
+import { isProgram } from "../model/program.ts";
 
 /**
  * Whether davit resolves the image tag of this specification and records the digest in its versions. False for a job
@@ -17,7 +18,8 @@ import type { CommandContext, CommandOutcome } from "./command.ts";
  */
 export function shouldResolveTag({ mode, template: { container } }: ServiceSpec): boolean {
   const { image, pullPolicy } = container;
-  if (isServerlessFunction(container) || isClusterImage(image) || splitDigest(image).digest !== undefined) return false;
+  if (isServerlessFunction(container) || isProgram(container)) return false;
+  if (isClusterImage(image) || splitDigest(image).digest !== undefined) return false;
   return pullPolicy === "missing" || (pullPolicy === "always" && !isJobMode(mode));
 }
 

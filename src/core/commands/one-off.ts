@@ -18,6 +18,7 @@ import { serviceEvent } from "./services.ts";
 import { prepareOneOff } from "./stacks/deploy-stack.ts";
 import { currentVersion, versionRecord } from "./versions.ts";
 import { programOf } from "../model/program-name.ts";
+import { isProgram } from "../model/program.ts";
 
 /** A service name has at most 63 characters. This length leaves room for the suffix "-run-<end of the ID>". */
 const MAX_BASE_NAME_CHARS = 52;
@@ -75,6 +76,10 @@ function copyService(
         `cannot run a command for ${sourceSpec.name}: it is a function, so it has no image`,
         { hint: "run the function on your machine with davit function dev" },
       );
+    if (isProgram(sourceSpec.template.container))
+      throw new DavitError("not_supported", `cannot run a command for ${sourceSpec.name}: it is a program`, {
+        hint: `run the command beside a running task: davit service exec ${sourceSpec.name}`,
+      });
     const main = mainServiceOf(sourceSpec.template);
     if (main !== undefined)
       throw new DavitError(

@@ -28,6 +28,7 @@ import { volumeExists } from "./volumes/volume-deletions.ts";
 import { releaseAddress } from "./service-address.ts";
 import { retryFailedRollout } from "./retry-rollout.ts";
 import { addVersion, currentVersion, rollbackTarget, specOf, versionBeforeDeployment, versionsOf } from "./versions.ts";
+import { isProgram } from "../model/program.ts";
 
 /**
  * `ref` is a name, ID or ID prefix. `ifMatch` is the index (revision number) that the caller expects the service to
@@ -390,6 +391,10 @@ function applyPatch(spec: ServiceSpec, patch: ServicePatch): ServiceSpec {
       `cannot update ${spec.name}: it is ${spec.mode.kind}, so it has no number of replicas`,
     );
   }
+  if (isProgram(container) && patch.image !== undefined)
+    throw new DavitError("conflict", `cannot update ${spec.name}: it is a program, so it has no image`, {
+      hint: "change its files, and run davit deploy again",
+    });
   if (isServerlessFunction(container) && (patch.image ?? patch.command) !== undefined)
     throw new DavitError(
       "conflict",

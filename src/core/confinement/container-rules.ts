@@ -8,6 +8,7 @@ import { registryOf } from "../model/registry-key.ts";
 import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
 import type { NamedKind, StackScope } from "./stack-scope.ts";
 import { each, fields, kinds, type RequiredGrant, refused, requireGrant, type Rule } from "./field-rules.ts";
+import { isProgram } from "../model/program.ts";
 
 /** The capabilities that Docker gives every container. Compose files often drop all and add some back. */
 const DEFAULT_CAPABILITIES: ReadonlySet<string> = new Set(
@@ -67,7 +68,8 @@ function fileMode(mode: number): readonly RequiredGrant[] {
 }
 
 function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
-  if (isServerlessFunction({ image })) return [];
+  // A program leaves its sandbox only with `privileged`, which needs a grant.
+  if (isServerlessFunction({ image }) || isProgram({ image })) return [];
   if (IMAGE_ID.test(image)) return refused(`names its image by the ID ${image}`);
   const stored = isClusterImage(image);
   const name = normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");

@@ -9,6 +9,7 @@ import { secretUses } from "../model/secret.ts";
 import type { ProbeKind, TaskTemplate } from "../model/service-spec.ts";
 import { storedFoldersOf } from "../model/stored-folder.ts";
 import { FIRST_PROTOCOL_WITH_BLOBS, FIRST_PROTOCOL_WITH_STORED_IMAGES } from "./image-calls.ts";
+import { isProgram } from "../model/program.ts";
 
 /** A feature's name for users, and the lowest PROTOCOL_VERSION whose agents support it. */
 type FeatureRequirement = { readonly protocol: number; readonly feature: string };
@@ -52,8 +53,12 @@ export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 
 const FIRST_PROTOCOL_WITH_SIDECARS = 7;
 
+export const FIRST_PROTOCOL_WITH_PROGRAMS = 7;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
+  ({ container }) =>
+    isProgram(container) ? { protocol: FIRST_PROTOCOL_WITH_PROGRAMS, feature: "programs" } : undefined,
   ({ container }) =>
     isServerlessFunction(container) ? { protocol: FIRST_PROTOCOL_WITH_FUNCTIONS, feature: "functions" } : undefined,
   ({ container }) =>

@@ -70,6 +70,16 @@ remove_watchdog() {
   systemctl daemon-reload
 }
 
+# Programs end with their holder containers (workers/agent/program). Their users stay until now.
+remove_programs() {
+  systemctl stop --quiet 'davit-supervisor-*.service' 'system-davitprogram_*.slice' 2>/dev/null
+  rm -rf /run/systemd/system.control/system-davitprogram_*.slice.d
+  sed -n 's/^\(davit-program-[0-9]*\):.*/\1/p' /etc/passwd | while read -r user; do
+    userdel -f "$user" 2>/dev/null
+    groupdel "$user" 2>/dev/null
+  done
+}
+
 # Stops the agent, and removes the containers, the firewall rules and the network.
 tear_down() {
   if [ -e "$UNIT_FILE" ]; then
@@ -94,6 +104,7 @@ tear_down() {
     exit 1
   fi
   if [ -e /run/systemd/system/davit-fence.service ]; then remove_watchdog; fi
+  if [ -d "$STATE_DIR/programs" ]; then remove_programs; fi
 }
 
 remove_leftovers() {

@@ -1,13 +1,13 @@
 // Extends DockerEngine to run serverless functions. Their image is nearly empty, and is created locally instead of
 // pulled. Each container mounts the host's C libraries and the agent's binary, which contains the JavaScript runtime.
-// These mounts use no disk space, and all functions share the same memory pages.
+// These mounts use no disk space, and all functions share the same memory pages. The holders of programs
+// get the same image.
 
 import { existsSync } from "node:fs";
 import { chown, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import {
   BUNDLE_FOLDER,
-  FUNCTION_IMAGE,
   isServerlessFunction,
   RUNTIME_PATH,
   RUNTIME_SUBCOMMAND,
@@ -28,6 +28,7 @@ import { bodyOf, EngineHttp } from "./http-client.ts";
 import { splitReference } from "./image-reference.ts";
 import { parseProgressOrThrow, readJsonLines } from "./streams.ts";
 import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from "./selinux.ts";
+import { isProgram } from "../../../src/core/model/program.ts";
 
 const NOBODY = 65_534;
 /** The libraries that prebuilt native addons expect on every Linux. They lie beside the C library. */
@@ -67,13 +68,14 @@ export class FunctionEngine extends DockerEngine {
     login: RegistryLogin | undefined,
     onProgress: (text: string) => void,
   ): Promise<void> {
-    if (!isServerlessFunction({ image })) return await super.pullImage(image, login, onProgress);
-    const { repository, tag } = splitReference(FUNCTION_IMAGE);
+    if (!isServerlessFunction({ image }) && !isProgram({ image }))
+      return await super.pullImage(image, login, onProgress);
+    const { repository, tag } = splitReference(image);
     const call = {
       method: "POST",
       query: { fromSrc: "-", repo: repository, tag },
       archive: (await new Bun.Archive(IMAGE_FILES).blob()).stream(),
-      description: "create the image for functions",
+      description: `create the image ${image}`,
     } as const;
     // Docker may have been upgraded since the last call.
     await this.#http.negotiateApiVersion();
@@ -87,8 +89,8 @@ export class FunctionEngine extends DockerEngine {
     if (selinuxConfinesContainers()) await labelForContainers(this.#run, configs);
     if (!isServerlessFunction(task.container)) return await super.createContainer(request, configs);
     if (selinuxConfinesContainers()) await labelAsExecutable(this.#run, this.#agentBinaryPath);
-    await this.#giveEmptyVolumesToUser(task.container);
-    this.#libraries ??= await this.#findLibraries();
+    await giveEmptyVolumesToUser(this.#http, task.container);
+    this.#libraries ??= withAddonLibraries(await findLibraries(this.#run, this.#agentBinaryPath));
     const container = {
       ...task.container,
       env: {
@@ -105,39 +107,36 @@ export class FunctionEngine extends DockerEngine {
     };
     return await super.createContainer({ ...request, task: { ...task, container } }, configs);
   }
+}
 
-  /**
-   * A new volume belongs to root, and a function's image has no folder from which Docker could take another owner.
-   * Volumes with data or with driver options keep their owner.
-   */
-  async #giveEmptyVolumesToUser({ user = "", mounts }: ContainerSpec): Promise<void> {
-    const [uid = Number.NaN, gid = uid] = user
-      .split(":")
-      .map((id) => (/^no(body|group)$/.test(id) ? NOBODY : Number(id)));
-    if (!(uid > 0 && gid >= 0)) return;
-    for (const mount of mounts) {
-      if (mount.kind !== "volume" || mount.readOnly) continue;
-      const description = `inspect volume ${mount.volume}`;
-      const volume = (await this.#http.json(`/volumes/${encodeURIComponent(mount.volume)}`, {
-        description,
-      })) as VolumeJson;
-      if (volume.Driver !== "local" || Object.keys(volume.Options ?? {}).length > 0) continue;
-      const path = volume.Mountpoint;
-      if ((await stat(path)).uid === 0 && (await isEmptyFolder(path))) await chown(path, uid, gid);
-    }
+/**
+ * A new volume belongs to root, and a function's image has no folder from which Docker could take another owner.
+ * Volumes with data or with driver options keep their owner.
+ */
+export async function giveEmptyVolumesToUser(http: EngineHttp, { user = "", mounts }: ContainerSpec): Promise<void> {
+  const [uid = Number.NaN, gid = uid] = user
+    .split(":")
+    .map((id) => (/^no(body|group)$/.test(id) ? NOBODY : Number(id)));
+  if (!(uid > 0 && gid >= 0)) return;
+  for (const mount of mounts) {
+    if (mount.kind !== "volume" || mount.readOnly) continue;
+    const description = `inspect volume ${mount.volume}`;
+    const volume = (await http.json(`/volumes/${encodeURIComponent(mount.volume)}`, {
+      description,
+    })) as VolumeJson;
+    if (volume.Driver !== "local" || Object.keys(volume.Options ?? {}).length > 0) continue;
+    const path = volume.Mountpoint;
+    if ((await stat(path)).uid === 0 && (await isEmptyFolder(path))) await chown(path, uid, gid);
   }
+}
 
-  /**
-   * Finds the binary's shared libraries with ldd, because their paths differ between distributions and architectures.
-   */
-  async #findLibraries(): Promise<readonly string[]> {
-    const { exitCode, stdout, stderr } = await this.#run(["ldd", this.#agentBinaryPath]);
-    if (exitCode === 0) return withAddonLibraries(parseLibraryPaths(stdout));
-    throw new EngineError(
-      "failed",
-      `cannot find the libraries for functions: ldd ${this.#agentBinaryPath} failed: ${stderr.trim()}`,
-    );
-  }
+/**
+ * Finds a binary's shared libraries with ldd, because their paths differ between distributions and architectures.
+ */
+export async function findLibraries(run: RunHostCommand, path: string): Promise<readonly string[]> {
+  const { exitCode, stdout, stderr } = await run(["ldd", path]);
+  if (exitCode === 0) return parseLibraryPaths(stdout);
+  throw new EngineError("failed", `cannot find the libraries of a binary: ldd ${path} failed: ${stderr.trim()}`);
 }
 
 /** Extracts the paths of the libraries and the loader from the output of ldd. */

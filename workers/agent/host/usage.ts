@@ -65,11 +65,13 @@ export function containerCounters(
  */
 export function parseCgroups(text: string, containerId: string): ReadonlyMap<string, string> {
   const groups = new Map<string, string>();
+  // A host with both versions mounts v2 in a subfolder. There, systemd gives a program no cpuacct or freezer of v1.
+  const v2Folder = /^\d+:memory:/m.test(text) ? "unified" : "";
   for (const [, controllers = "", path = ""] of text.matchAll(/^\d+:([^:\n]*):(.*)$/gm)) {
     const parts = path.split("/");
     const containerPath = parts.slice(0, parts.findIndex((part) => part.includes(containerId)) + 1).join("/");
     if (containerPath !== "")
-      for (const name of controllers.split(",")) groups.set(name, `${controllers}${containerPath}`);
+      for (const name of controllers.split(",")) groups.set(name, `${controllers || v2Folder}${containerPath}`);
   }
   return groups;
 }

@@ -1,6 +1,7 @@
 // Builds the messages that explain to users why an attempt (one run of a task's container) ended or could not start.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { isProgram } from "../../../src/core/model/program.ts";
 import type { DescribePortOwner, ObservedContainer } from "./types.ts";
 
 const SIGNAL_NAMES: Readonly<Record<number, string>> = {
@@ -15,6 +16,13 @@ const SIGNAL_NAMES: Readonly<Record<number, string>> = {
   13: "SIGPIPE",
   15: "SIGTERM",
   28: "SIGWINCH",
+};
+
+/** The codes from 200 are those of systemd.exec(5). */
+const PROGRAM_EXIT_HINTS: Readonly<Record<number, string>> = {
+  127: "its command or a library was not found on the node or among its files",
+  200: "systemd uses this code if working_dir does not exist",
+  226: "systemd uses this code if it cannot mount the program's files; see journalctl on the node",
 };
 
 /** The extra time that Docker may need, after the grace period, to kill a container and report its exit. */
@@ -43,6 +51,8 @@ export function exitReason(container: ObservedContainer, assignment: TaskAssignm
   const externalStop = externalStopReason(container, assignment);
   if (externalStop !== undefined) return externalStop;
   if (container.error !== undefined && container.error !== "") return `exit code ${code}: ${container.error}`;
+  const programHint = isProgram(assignment.container) ? PROGRAM_EXIT_HINTS[code] : undefined;
+  if (programHint !== undefined) return `exit code ${code}: ${programHint}`;
   if (code === 126) return "exit code 126: its command cannot be executed";
   if (code === 127) return "exit code 127: its command was not found in the image";
   const signal = SIGNAL_NAMES[code - 128];

@@ -5,6 +5,7 @@ import { isPort } from "../../model/published-port.ts";
 import { MAX_WAKE_PORTS, MIN_IDLE_MS } from "../../model/scale.ts";
 import type { ScaleSpec, ServiceSpec, TaskTemplate } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
+import { isProgram } from "../../model/program.ts";
 
 /** Returns the errors in the settings for scaling to zero. */
 export function validateScaleToZero({ name, scale, mode, template, reach }: ServiceSpec): readonly ValidationError[] {
@@ -42,7 +43,7 @@ export function validateScaleToZero({ name, scale, mode, template, reach }: Serv
 function lightSleepProblems({ min }: ScaleSpec, { container, health, onLeaseLost }: TaskTemplate): readonly string[] {
   const problems: string[] = [];
   if (min !== 0) problems.push("freezes the last task, so it needs 'min: 0'");
-  if (health.probe.kind === "image" && !isServerlessFunction(container))
+  if (health.probe.kind === "image" && !isServerlessFunction(container) && !isProgram(container))
     problems.push(
       "cannot pause a HEALTHCHECK of the image: set x-davit.health, healthcheck.test or 'healthcheck: {disable: true}'",
     );

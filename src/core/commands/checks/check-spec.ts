@@ -35,6 +35,7 @@ import { validateSecretUse } from "./check-secrets.ts";
 import { validatePerReplicaVolumes } from "../volumes/per-replica-volumes.ts";
 import { validateMainServices, validateSidecar } from "./check-sidecars.ts";
 import { type ValidationError, validationError, throwIfInvalid } from "./validation-error.ts";
+import { validateProgram, validateProgramVolumes } from "./check-program.ts";
 
 /**
  * The maximum number of replicas. A higher number is almost certainly a typo. Each node has a /24 subnet, so even a
@@ -83,6 +84,7 @@ export function checkStack(spec: StackSpec, otherServices: readonly ServiceSpec[
     ...validatePerReplicaVolumes(spec),
     ...spec.volumes.flatMap((volume) => validateBackup(volume, spec.services, context)),
     ...validateVolumeReplicas(spec),
+    ...validateProgramVolumes(spec),
   );
   throwIfInvalid(`deploy ${spec.name}`, errors);
 }
@@ -145,6 +147,7 @@ function validateService(spec: ServiceSpec, context: CommandContext): readonly V
     ...validateSidecar(spec),
     ...validateScaleToZero(spec),
     ...validateFunctionData(spec),
+    ...validateProgram(spec),
     ...validatePorts(where, spec.template.ports),
     ...validateNetworkMode(where, spec.template),
     ...validateEndpoint(spec),

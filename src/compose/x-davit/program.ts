@@ -1,0 +1,140 @@
+// Reads `x-davit.program`, which makes a service run under systemd instead of in a container. The service gets the
+// reserved image, and its file or folder becomes a mount. Pure except for reading files.
+
+import { posix } from "node:path";
+import { FOLDER_ROOT, type FolderEntry } from "../../core/model/folder-contents.ts";
+import { PROGRAM_FOLDER, PROGRAM_IMAGE } from "../../core/model/program.ts";
+import type { ContainerSpec } from "../../core/model/service-spec.ts";
+import { type LocalEntry, MAX_STORED_FOLDER_BYTES } from "../../core/model/stored-folder.ts";
+import type { ComposeReader } from "../spec/reader.ts";
+import type { ServiceContext } from "../spec/service.ts";
+import type { FileContent, FolderContents } from "../tree/disk.ts";
+import { type MapNode, textNode, withEntry } from "../tree/node.ts";
+import { absolutePath } from "../tree/paths.ts";
+import { nodeAt } from "./function-defaults.ts";
+
+const KEY = "x-davit.program";
+const CONFLICTING_KEYS = ["image", "build", "pull_policy", "x-davit.function"];
+/** The program's user owns none of its files, so all may read them. */
+const READABLE_MODE = 0o444;
+const EXECUTABLE_MODE = 0o555;
+const EXECUTE_BITS = 0o111;
+
+/** `problem` continues a sentence that begins with the path. */
+type ProgramFiles = { readonly entries: readonly LocalEntry[] } | { readonly problem: string };
+
+/** Gives a program its image. Other services are returned unchanged. */
+export function withProgramImage(reader: ComposeReader, serviceName: string, map: MapNode): MapNode {
+  if (!hasProgram(map)) return map;
+  for (const key of CONFLICTING_KEYS) {
+    const node = nodeAt(map, key);
+    if (node !== undefined)
+      reader.reportProblem(
+        node.at,
+        `services.${serviceName}.${key}`,
+        `cannot be combined with ${KEY}: remove one of them`,
+      );
+  }
+  return withEntry(map, "image", textNode(PROGRAM_IMAGE, map.at));
+}
+
+function hasProgram(map: MapNode): boolean {
+  const node = nodeAt(map, KEY);
+  return node !== undefined && !(node.kind === "scalar" && node.text === "false");
+}
+
+/** Adds the mount for a program's files. A single file is also the default command. */
+export function withProgramFiles(
+  { reader, configs, readFile, directory, environment }: ServiceContext,
+  map: MapNode,
+  servicePath: string,
+  container: ContainerSpec,
+): ContainerSpec {
+  const node = nodeAt(map, KEY);
+  const path = `${servicePath}.${KEY}`;
+  const source = hasProgram(map) ? reader.text(node, path) : undefined;
+  if (node === undefined || source === undefined || source === "true") return container;
+  const localPath = absolutePath(source, directory, environment["HOME"]);
+  const name = posix.basename(localPath);
+  const content = readFile(localPath);
+  const files = source === "" ? { problem: "is empty: write a path, or true" } : readProgramFiles(content, name);
+  if ("problem" in files) {
+    reader.reportProblem(node.at, path, `'${source}' ${files.problem}`);
+    return container;
+  }
+  if (files.entries.some((entry) => entry.path === ".env"))
+    reader.reportWarning(node.at, path, `'${source}' contains .env, which is sent to the nodes with the other files`);
+  const stored = configs.storeLocalFolder(node.at, path, name, files.entries.map(withProgramMode));
+  if (stored === undefined) return container;
+  const mounts = [...container.mounts, { kind: "folder", name, target: PROGRAM_FOLDER, ...stored } as const];
+  if (container.mounts.some(({ target }) => target === PROGRAM_FOLDER))
+    reader.reportProblem(node.at, servicePath, `has two mounts at ${PROGRAM_FOLDER}`);
+  const runsFile = content.kind !== "directory" && (container.entrypoint ?? container.command) === undefined;
+  const result = { ...container, ...(runsFile && { command: [`${PROGRAM_FOLDER}/${name}`] }), mounts };
+  const problem = commandProblem(result, files.entries);
+  if (problem !== undefined) reader.reportProblem(node.at, path, problem);
+  return result;
+}
+
+/** If the command names one of the program's files, returns why Linux cannot execute that file. */
+function commandProblem(container: ContainerSpec, entries: readonly LocalEntry[]): string | undefined {
+  const { entrypoint = [], command = [], workingDir = PROGRAM_FOLDER } = container;
+  const [first = ""] = [...entrypoint, ...command];
+  const path = posix.relative(PROGRAM_FOLDER, posix.resolve("/", workingDir, first));
+  const file = first.includes("/") ? entries.find((entry) => entry.path === path) : undefined;
+  if (file?.kind !== "file") return undefined;
+  if ((file.mode & EXECUTE_BITS) === 0) return `'${path}' is not executable: run chmod +x on it`;
+  const start = Buffer.from(file.read().subarray(0, 4)).toString("latin1");
+  if (start === "\u007FELF" || start.startsWith("#!")) return undefined;
+  return `'${path}' is neither a program for Linux nor a script that starts with #!: build it for Linux, or name its interpreter in command`;
+}
+
+function readProgramFiles(content: FileContent, name: string): ProgramFiles {
+  switch (content.kind) {
+    case "missing":
+      return { problem: "does not exist on this machine: for a program of the nodes, write true and set command" };
+    case "failed":
+      return { problem: `cannot be read: ${content.reason}` };
+    case "file":
+      return singleFile(name, content.bytes.length, () => content.bytes);
+    case "tooLarge":
+      return content.read === undefined || content.size > MAX_STORED_FOLDER_BYTES
+        ? { problem: `is larger than ${MAX_STORED_FOLDER_BYTES / 1_048_576} MiB` }
+        : singleFile(name, content.size, content.read);
+    case "directory": {
+      const folder = content.readContents?.() ?? { kind: "ok", entries: [], skippedPaths: [] };
+      if (folder.kind === "tooLarge" && folder.listLarge !== undefined) return filesOf(folder.listLarge());
+      return filesOf(folder.kind === "ok" ? { ...folder, entries: folder.entries.map(toLocalEntry) } : folder);
+    }
+  }
+}
+
+function singleFile(name: string, sizeBytes: number, read: () => Uint8Array): ProgramFiles {
+  return {
+    entries: [
+      { kind: "directory", path: FOLDER_ROOT, mode: EXECUTABLE_MODE },
+      { kind: "file", path: name, mode: EXECUTABLE_MODE, sizeBytes, read },
+    ],
+  };
+}
+
+function filesOf(folder: FolderContents<LocalEntry>): ProgramFiles {
+  if (folder.kind === "tooLarge") return { problem: `has ${folder.reason}: use an image` };
+  if (folder.kind === "failed") return { problem: `cannot be read: ${folder.path || "."}: ${folder.reason}` };
+  return folder.entries.length === 0 ? { problem: "is an empty folder: build the program first" } : folder;
+}
+
+function toLocalEntry(entry: FolderEntry): LocalEntry {
+  if (entry.kind === "link") return entry;
+  const { path, mode } = entry;
+  if (entry.kind === "directory") return { kind: "directory", path, mode };
+  const bytes = Buffer.from(entry.data, "base64");
+  return { kind: "file", path, mode, sizeBytes: bytes.length, read: () => bytes };
+}
+
+/** Keeps only whether a file is executable, so that another owner or umask replaces no task. */
+function withProgramMode(entry: LocalEntry): LocalEntry {
+  if (entry.kind === "link") return entry;
+  const isExecutable = entry.kind === "directory" || (entry.mode & EXECUTE_BITS) !== 0;
+  return { ...entry, mode: isExecutable ? EXECUTABLE_MODE : READABLE_MODE };
+}

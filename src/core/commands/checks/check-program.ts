@@ -1,0 +1,190 @@
+// Checks the specification of a program. Each setting of a container either works for a program or is refused here, so
+// that none is ignored in silence. Pure.
+
+import { isInside, isPlainPath, isProgram, isSandboxed, isVariableName, PROGRAM_ULIMITS } from "../../model/program.ts";
+import type { ContainerSpec, Mount, RuntimeOptions, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
+import { type ValidationError, validationError } from "./validation-error.ts";
+
+const WORKS = undefined;
+
+/** For each field: the Compose key under which it is refused. */
+const CONTAINER_KEYS: Readonly<Record<keyof ContainerSpec, string | undefined>> = {
+  image: WORKS,
+  pullPolicy: WORKS,
+  entrypoint: WORKS,
+  command: WORKS,
+  env: WORKS,
+  secretEnv: WORKS,
+  labels: WORKS,
+  mounts: WORKS,
+  stopGraceMs: WORKS,
+  stopSignal: WORKS,
+  workingDir: WORKS,
+  user: WORKS,
+  logging: WORKS,
+  networkMode: WORKS,
+  postStart: WORKS,
+  preStop: WORKS,
+  runtime: WORKS,
+  groups: "group_add",
+  hostname: "hostname",
+  domainname: "domainname",
+  init: "init",
+  tty: "tty",
+  openStdin: "stdin_open",
+  readOnly: "read_only",
+};
+
+const RUNTIME_KEYS: Readonly<Record<keyof RuntimeOptions, string | undefined>> = {
+  privileged: WORKS,
+  sysctls: WORKS,
+  ulimits: WORKS,
+  extraHosts: WORKS,
+  dns: WORKS,
+  dnsSearch: WORKS,
+  dnsOptions: WORKS,
+  capAdd: "cap_add",
+  capDrop: "cap_drop",
+  securityOpt: "security_opt",
+  shmSizeBytes: "shm_size",
+  devices: "devices",
+  pidMode: "pid",
+  ipcMode: "ipc",
+  utsMode: "uts",
+  usernsMode: "userns_mode",
+  cgroupNamespace: "cgroup",
+  cgroupParent: "cgroup_parent",
+  oomScoreAdj: "oom_score_adj",
+  oomKillDisable: "oom_kill_disable",
+  annotations: "annotations",
+  deviceCgroupRules: "device_cgroup_rules",
+  deviceRequests: "gpus",
+  runtimeName: "runtime",
+  storageOptions: "storage_opt",
+  blkio: "blkio_config",
+  cpuShares: "cpu_shares",
+  cpuPeriodUs: "cpu_period",
+  cpuQuotaUs: "cpu_quota",
+  cpuRealtimePeriodUs: "cpu_rt_period",
+  cpuRealtimeRuntimeUs: "cpu_rt_runtime",
+  cpuset: "cpuset",
+  memorySwapBytes: "memswap_limit",
+  memorySwappiness: "mem_swappiness",
+};
+
+/** systemd mounts these itself, or may load libraries through them while it is still root. */
+const RESERVED_PATHS = [
+  "/lib",
+  "/lib64",
+  "/usr/lib",
+  "/usr/lib64",
+  "/etc/ld.so.cache",
+  "/etc/ld.so.preload",
+  "/dev",
+  "/proc",
+  "/sys",
+  "/tmp",
+  "/var/tmp",
+  "/run/credentials",
+  "/run/host",
+  "/run/systemd",
+];
+
+export function validateProgram({ name, template }: ServiceSpec): readonly ValidationError[] {
+  const { container, onLeaseLost } = template;
+  if (!isProgram(container)) return [];
+  const problems = [
+    ...settingProblems(container),
+    ...userProblems(container),
+    ...container.mounts.flatMap((mount) => mountProblem(mount, container.mounts) ?? []),
+    ...variableNames(container)
+      .filter((variable) => !isVariableName(variable))
+      .map((variable) => `cannot have the variable '${variable}': systemd allows only letters, digits and _ in a name`),
+  ];
+  if ([...(container.entrypoint ?? []), ...(container.command ?? [])].length === 0)
+    problems.push("needs a command, unless x-davit.program names a single file");
+  if (container.pullPolicy === "never") problems.push("has no image to pull: remove pull_policy");
+  if (container.workingDir !== undefined && !isPlainPath(container.workingDir))
+    problems.push(pathProblem(container.workingDir));
+  if (onLeaseLost === "stop")
+    problems.push("cannot have on_lease_lost: stop, because the node's watchdog stops only containers: use an image");
+  return problems.map((problem) => validationError(name, `a program ${problem}`));
+}
+
+/** Docker pauses a volume's containers for a sync and runs the commands of a backup. It cannot reach a program. */
+export function validateProgramVolumes({ services, volumes }: StackSpec): readonly ValidationError[] {
+  const programs = services.filter(({ template }) => isProgram(template.container));
+  return volumes.flatMap(({ name, copy, backup }) => {
+    const users = programs.filter(({ template }) =>
+      template.container.mounts.some((mount) => mount.kind === "volume" && mount.volume === name),
+    );
+    const runsCommands = (backup?.before ?? backup?.after) !== undefined;
+    const problems = users.flatMap((user) => [
+      ...(copy === undefined
+        ? []
+        : [`x-davit.copies: davit cannot pause the program ${user.name} for a sync: use backups, or an image`]),
+      ...(runsCommands && (backup?.service ?? user.name) === user.name
+        ? [`x-davit.backup: 'before' and 'after' cannot run in the program ${user.name}: remove them, or use an image`]
+        : []),
+    ]);
+    return problems.map((problem) => validationError(`volumes.${name}`, problem));
+  });
+}
+
+function settingProblems(container: ContainerSpec): readonly string[] {
+  const { sysctls = {}, ulimits = [] } = container.runtime;
+  const keys = [
+    ...refusedKeys(container, CONTAINER_KEYS),
+    ...refusedKeys(container.runtime, RUNTIME_KEYS),
+    ...Object.keys(sysctls).flatMap((name) => (name.startsWith("net.") ? [] : `the sysctl ${name}`)),
+    ...ulimits.flatMap(({ name }) => (PROGRAM_ULIMITS.has(name) ? [] : `the ulimit ${name}`)),
+  ];
+  return keys.map((key) => `cannot have ${key}, which is a setting of containers: remove it, or use an image`);
+}
+
+function refusedKeys(settings: object, keys: Readonly<Record<string, string | undefined>>): readonly string[] {
+  return Object.entries(settings).flatMap(([field, value]) =>
+    value === undefined || value === false ? [] : (keys[field] ?? []),
+  );
+}
+
+/** A program shares the node's processes, so it could signal and read those of any user that it may choose. */
+function userProblems(container: ContainerSpec): readonly string[] {
+  const hooks = [...(container.postStart ?? []), ...(container.preStop ?? [])];
+  const problems = hooks.flatMap(({ workingDir = "/" }) => (isPlainPath(workingDir) ? [] : pathProblem(workingDir)));
+  const choosesUser =
+    container.user !== undefined || hooks.some(({ user, privileged }) => user !== undefined || privileged === true);
+  if (!choosesUser || !isSandboxed(container)) return problems;
+  return [
+    ...problems,
+    "in its sandbox runs as a user that davit chooses, and so do its hooks: remove user, or leave the sandbox with privileged: true",
+  ];
+}
+
+function variableNames({ env, secretEnv = [], postStart = [], preStop = [] }: ContainerSpec): readonly string[] {
+  const hookVariables = [...postStart, ...preStop].flatMap((hook) => Object.keys(hook.env));
+  return [...Object.keys(env), ...secretEnv.map(({ variable }) => variable), ...hookVariables];
+}
+
+/**
+ * systemd creates mount points as root, and follows links. So no mount may lie inside another, whose links the program
+ * may have written.
+ */
+function mountProblem(mount: Mount, mounts: readonly Mount[]): string | undefined {
+  const { target } = mount;
+  if (mount.kind === "tmpfs") return `cannot have a tmpfs at ${target}: it can write to /tmp and /dev/shm`;
+  if (mount.kind === "volume" && mount.subpath !== undefined) return `cannot mount a subpath at ${target}`;
+  if (mount.kind === "bind" && mount.propagation !== undefined) return `cannot set the propagation of ${target}`;
+  const oddPath = [target, ...(mount.kind === "bind" ? [mount.source] : [])].find((path) => !isPlainPath(path));
+  if (oddPath !== undefined) return pathProblem(oddPath);
+  const isReserved = (folder: string): boolean =>
+    target === folder || isInside(target, folder) || isInside(folder, target);
+  if (RESERVED_PATHS.some(isReserved))
+    return `cannot have a mount at ${target}, because the node provides files there: choose another target`;
+  const outer = mounts.find((other) => isInside(target, other.target));
+  return outer && `cannot have a mount at ${target}, inside the one at ${outer.target}: choose another target`;
+}
+
+function pathProblem(path: string): string {
+  return `cannot use the path '${path}': write an absolute path of letters, digits and _@+=,.- without '..'`;
+}

@@ -1,0 +1,112 @@
+// Tests programs on real hosts: the sandbox, names, secrets, limits and logs, an update with its rollback, and how
+// programs end.
+
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
+import { testLab } from "./lab.ts";
+
+const PORT = 8_094;
+const TEXT = 'a "b" $c `d` \\ %h\ne';
+const WAIT_MS = 60_000;
+
+const lab = testLab();
+const cwd = mkdtempSync(join(tmpdir(), "davit-programs-"));
+let cluster: Cluster;
+
+function davit(...argv: string[]): Promise<string> {
+  return cluster.coordinator.must(argv, { cwd });
+}
+
+async function deploy(version: string): Promise<void> {
+  const server = `#!/usr/bin/perl
+use IO::Socket::INET;
+$| = 1;
+$SIG{TERM} = sub { print "${version} stops\\n"; exit };
+my $server = IO::Socket::INET->new(LocalPort => 80, Listen => 9) or die;
+while (my $client = $server->accept) {
+  while (<$client>) { last if /^\\r$/ }
+  print $client "HTTP/1.0 200 OK\\r\\n\\r\\n${version} $ARGV[0] $ENV{TEXT}";
+}`;
+  writeFileSync(join(cwd, "dist/server"), server, { mode: 0o700 });
+  await davit("deploy");
+}
+
+async function page(): Promise<string> {
+  return await (await fetch(`http://${lab.ip("n2")}:${PORT}/`, { keepalive: false })).text();
+}
+
+beforeAll(async () => {
+  cluster = await sharedCluster(lab);
+  const onN1 = { placement: { constraints: ["node.hostname==n1"] } };
+  const escaped = TEXT.split("$").join("$$");
+  const web = {
+    "x-davit": { program: "./dist" },
+    command: ["./server", escaped],
+    environment: { TEXT: escaped },
+    ports: [`${PORT}:80`],
+    secrets: ["key"],
+    volumes: ["data:/data"],
+    deploy: onN1,
+  };
+  const tool = { "x-davit": { program: true }, command: ["sleep", "987654"], privileged: true, deploy: onN1 };
+  const file = { name: "plain", services: { web, tool }, volumes: { data: {} }, secrets: { key: { file: "./key" } } };
+  mkdirSync(join(cwd, "dist"));
+  writeFileSync(join(cwd, "key"), "s3cret\n");
+  writeFileSync(join(cwd, "compose.yaml"), JSON.stringify(file));
+  await deploy("v1");
+});
+afterAll(async () => {
+  rmSync(cwd, { recursive: true });
+  await cluster.down();
+});
+
+test("a program answers on every node, and gets its arguments and variables unchanged", async () => {
+  expect(await page()).toBe(`v1 ${TEXT} ${TEXT}`);
+});
+
+test("the sandbox has the service's secret, volume and names, and hides the host's data and processes", async () => {
+  const script = `cat /run/secrets/key; getent hosts tool | wc -l
+    for path in /data/new /tmp/new /program/new /etc/new /usr/new; do touch $path 2>/dev/null && echo wrote $path; done
+    ls -d /run/docker.sock /var/lib/davit /etc/davit /etc/shadow /proc/1 /usr/bin 2>/dev/null; true`;
+  expect(await davit("exec", "-T", "web", "sh", "-c", script)).toBe(
+    "s3cret\n1\nwrote /data/new\nwrote /tmp/new\n/usr/bin",
+  );
+  expect(await davit("exec", "-T", "tool", "ls", "-d", "/var/lib/davit")).toBe("/var/lib/davit");
+});
+
+test("an update stops the old program with its signal, and a rollback brings its files back", async () => {
+  await deploy("v2");
+  expect(await page()).toMatch(/^v2 /);
+  expect(await davit("logs", "--all", "web")).toContain("v1 stops");
+  await davit("service", "rollback", "plain_web");
+  expect(await page()).toMatch(/^v1 /);
+});
+
+test("a program's exit code and a kill at its memory limit are the reasons of its tasks", async () => {
+  const once = { "x-davit": { program: true }, restart: "no" };
+  const services = {
+    signal: { ...once, command: ["sh", "-c", "kill $$$$"] },
+    greedy: { ...once, command: ["perl", "-e", '$$text = "x" x (2e8 + time % 2)'], mem_limit: "32m" },
+  };
+  writeFileSync(join(cwd, "ends.yaml"), JSON.stringify({ name: "ends", services }));
+  await davit("deploy", "-f", "ends.yaml", "--detach");
+  const tasks = (): Promise<string> => davit("ps", "-f", "ends.yaml", "--all");
+  await waitUntil("both have failed", WAIT_MS, async () => (await tasks()).match(/ failed /g)?.length === 2);
+  expect(await tasks()).toContain("exit code 143");
+  expect(await tasks()).toContain("out of memory");
+});
+
+test("a program ends when its holder container is killed, and starts again", async () => {
+  const pids = async (): Promise<string> => await lab.on("n1", "pgrep -fx 'sleep 987654' || true");
+  const before = await pids();
+  await lab.on("n1", "docker kill $(docker ps -q --filter name=plain_tool)");
+  await waitUntil(
+    "only a new process runs",
+    WAIT_MS,
+    async () => /^\d+$/.test(await pids()) && (await pids()) !== before,
+  );
+  expect(await pids()).not.toBe(before);
+});

@@ -1,0 +1,12 @@
+#!/bin/bash
+# Kills what is left of a program, and removes its units and limits from systemd. It can run again at any time.
+# Arguments: the program's folder, its unit and its slice.
+
+folder=$1 unit=$2 slice=$3
+
+systemctl kill --signal=KILL "$slice" 2>/dev/null
+systemctl stop "$slice" || exit
+systemctl reset-failed "$unit" 2>/dev/null
+rm -rf "/run/systemd/system.control/$slice.d"
+# A full disk must not turn the end into a failure.
+touch "$folder/ended" || true

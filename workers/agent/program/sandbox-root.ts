@@ -1,0 +1,37 @@
+// Creates the folder that becomes the root of a program's sandbox. It holds only links and small files. systemd
+// mounts everything else into it, in the program's own mount namespace.
+
+import { lstatSync, readdirSync, readlinkSync } from "node:fs";
+import { chmod, copyFile, mkdir, rm, symlink } from "node:fs/promises";
+import { dirname } from "node:path";
+import { type HostEntry, visibleHostPaths } from "./host-files.ts";
+import type { Bind } from "./units.ts";
+
+/** The permission for others to read or enter. */
+const PUBLIC_BITS = 0o005;
+
+/** Returns the mounts of the host's files. `targets` are those of the program's own mounts. */
+export async function createSandboxRoot(root: string, targets: readonly string[]): Promise<Bind[]> {
+  const paths = visibleHostPaths(readHostEntry, targets);
+  await rm(root, { recursive: true, force: true });
+  for (const entry of paths) {
+    const destination = `${root}${entry.path}`;
+    await mkdir(dirname(destination), { recursive: true });
+    if (entry.kind === "link") await symlink(entry.to, destination);
+    if (entry.kind === "copy") await copyFile(entry.path, destination);
+  }
+  // The agent's umask must not keep the program out.
+  for (const folder of new Set(paths.map(({ path }) => dirname(path)))) await chmod(`${root}${folder}`, 0o755);
+  // With "-", systemd skips a path that the host has deleted since.
+  return paths.flatMap(({ kind, path }) =>
+    kind === "mount" ? { source: `-${path}`, target: path, readOnly: true } : [],
+  );
+}
+
+function readHostEntry(path: string): HostEntry | undefined {
+  const stats = lstatSync(path, { throwIfNoEntry: false });
+  if (stats === undefined || (stats.mode & PUBLIC_BITS) === 0) return undefined;
+  if (stats.isSymbolicLink()) return { kind: "link", to: readlinkSync(path) };
+  if (stats.isDirectory()) return { kind: "folder", list: () => readdirSync(path).toSorted() };
+  return stats.isFile() ? { kind: "file" } : undefined;
+}

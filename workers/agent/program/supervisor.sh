@@ -1,0 +1,38 @@
+#!/bin/bash
+# Runs a program's unit and ties it to its holder container, also while the agent is down. When the program exits, the
+# holder gets the exit code. When the holder is stopped or dies, so does the program.
+# Arguments: the program's folder, its unit, its slice and its stop signal.
+
+folder=$1 unit=$2 slice=$3 signal=$4
+
+forward_requests() {
+  while read -r; do systemctl kill --kill-who=main --signal="$signal" "$unit"; done
+  # The holder has died. The program may still be starting, so this repeats until the supervisor ends.
+  while true; do
+    systemctl kill --signal=KILL "$slice"
+    sleep 1
+  done
+}
+
+# Prints the exit code as Docker reports it: 128 plus the number for a signal.
+exit_code() {
+  local status
+  status=$(systemctl show --value --property=ExecMainStatus "$unit")
+  case $(systemctl show --value --property=ExecMainCode "$unit") in
+  1) echo "$status" ;;
+  2 | 3) echo $((128 + status)) ;;
+  *) echo 125 ;;
+  esac
+}
+
+exec 3<"$folder/stop" 4>"$folder/exit"
+forward_requests <&3 >/dev/null 2>&1 4>&- &
+mapfile -d '' command <"$folder/command"
+"${command[@]}" 3<&- 4>&-
+code=$(exit_code)
+if [ "$code" = 137 ] && grep -qs '^oom_kill [1-9]' \
+  "/sys/fs/cgroup/system.slice/$slice/memory.events" "/sys/fs/cgroup/memory/system.slice/$slice/memory.oom_control"; then
+  touch "$folder/out-of-memory"
+fi
+bash "$folder/end.sh" "$folder" "$unit" "$slice" >/dev/null 2>&1
+echo "$code" >&4

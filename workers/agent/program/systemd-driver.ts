@@ -1,0 +1,301 @@
+// Implements the TaskDriver interface for programs. Each attempt is a holder container (holder.ts) and a transient unit
+// of systemd (units.ts). supervisor.sh ties the two together, so stopping, killing and logs need only Docker.
+
+import { existsSync } from "node:fs";
+import { chown } from "node:fs/promises";
+import { hostname } from "node:os";
+import { isPlainPath, isSandboxed, isVariableName } from "../../../src/core/model/program.ts";
+import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
+import {
+  type ContainerRequest,
+  type EngineContainer,
+  EngineError,
+  type ExecRequest,
+  type ExecSession,
+  type HostPathsByTarget,
+  type TaskDriver,
+} from "../../../src/ports/container-engine.ts";
+import { RESOLV_CONF } from "../engine/create-body.ts";
+import { DockerEngine } from "../engine/docker-engine.ts";
+import { findLibraries, giveEmptyVolumesToUser } from "../engine/function-engine.ts";
+import { EngineHttp } from "../engine/http-client.ts";
+import type { RunHostCommand } from "../network/run-command.ts";
+import endScript from "./end.sh" with { type: "text" };
+import { startSession } from "./exec-session.ts";
+import { BASH, holderRequest, PIPE_NAMES } from "./holder.ts";
+import { ProgramFolders, type ProgramTask } from "./program-folders.ts";
+import { createSandboxRoot } from "./sandbox-root.ts";
+import supervisorScript from "./supervisor.sh" with { type: "text" };
+import {
+  type Bind,
+  execCommand,
+  limitsCommand,
+  programCommand,
+  renderEnvironment,
+  supervisorCommand,
+  unitNames,
+} from "./units.ts";
+import { ensureStackUser } from "./users.ts";
+
+/** The first version that knows all settings of the sandbox. */
+const MIN_SYSTEMD_VERSION = 248;
+/** `systemd-run --wait` needs D-Bus. */
+const SYSTEM_BUS = "/run/dbus/system_bus_socket";
+/** systemd answers slowly on a host that starts many tasks at once. */
+const SYSTEMD_TIMEOUT_MS = 60_000;
+const START_POLL_MS = 25;
+
+export type SystemdDriverContext = {
+  readonly engineSocket: string;
+  /** The directory for the programs' folders. */
+  readonly directory: string;
+  readonly run: RunHostCommand;
+  /** Returns SHA-256 in hex. */
+  readonly hash: (text: string) => string;
+};
+
+type HolderJson = {
+  readonly State: { readonly Pid: number };
+  readonly HostsPath: string;
+  readonly ResolvConfPath: string;
+  readonly Mounts: readonly { readonly Source: string; readonly Destination: string }[];
+};
+
+export class SystemdDriver implements TaskDriver {
+  readonly #context: SystemdDriverContext;
+  readonly #docker: DockerEngine;
+  readonly #http: EngineHttp;
+  readonly #folders: ProgramFolders;
+  /** The names of the holders that are being created. */
+  readonly #creating = new Set<string>();
+  /** The starts in progress, by the holder's ID. They never reject. */
+  readonly #starts = new Map<string, Promise<unknown>>();
+
+  constructor(context: SystemdDriverContext) {
+    this.#context = context;
+    this.#docker = new DockerEngine(context.engineSocket);
+    this.#http = new EngineHttp(context.engineSocket);
+    this.#folders = new ProgramFolders(context.directory);
+  }
+
+  async createContainer(request: ContainerRequest, hostPaths: HostPathsByTarget): Promise<string> {
+    const { name, task } = request;
+    const { container, resources, stack = task.serviceName } = task;
+    const folder = this.#folders.path(name);
+    this.#creating.add(name);
+    try {
+      await this.#checkHost();
+      const uid = await this.#userOf(container, stack);
+      await this.#folders.save(name, "task", { container, resources, hostPaths, uid });
+      for (const pipe of PIPE_NAMES)
+        if (!this.#folders.has(name, pipe)) await this.#run(["mkfifo", "--mode=666", `${folder}/${pipe}`]);
+      await giveEmptyVolumesToUser(this.#http, { ...container, user: String(uid) });
+      const libraries = await findLibraries(this.#context.run, BASH);
+      const holder = holderRequest(request, { folder, libraries, hostname: hostname() });
+      const { [RESOLV_CONF]: resolvConf } = hostPaths;
+      return await this.#docker.createContainer(holder, resolvConf === undefined ? {} : { [RESOLV_CONF]: resolvConf });
+    } finally {
+      this.#creating.delete(name);
+    }
+  }
+
+  async #checkHost(): Promise<void> {
+    const version = Number(/\d+/.exec(await this.#run(["systemctl", "--version"]))?.[0]);
+    if (!(version >= MIN_SYSTEMD_VERSION))
+      throw new EngineError(
+        "invalid",
+        `programs need systemd ${MIN_SYSTEMD_VERSION} or newer, but this node has ${version}: use an image, or another node`,
+      );
+    if (!existsSync(SYSTEM_BUS))
+      throw new EngineError(
+        "invalid",
+        "programs need D-Bus, which does not run on this node: install the package dbus",
+      );
+  }
+
+  /** Returns the ID of the user that the program runs as. */
+  async #userOf(container: ContainerSpec, stack: string): Promise<number> {
+    if (isSandboxed(container)) return await ensureStackUser(this.#context.run, this.#context.hash(stack));
+    const [user = "root"] = container.user?.split(":") ?? [];
+    const { exitCode, stdout } = await this.#context.run(["getent", "passwd", "--", user]);
+    if (exitCode !== 0) throw new EngineError("invalid", `this node has no user ${user}: create it, or change user`);
+    return Number(stdout.split(":")[2]);
+  }
+
+  async startContainer(id: string): Promise<void> {
+    const start = this.#start(id);
+    this.#starts.set(id, Promise.allSettled([start]));
+    await start.finally(() => this.#starts.delete(id));
+  }
+
+  async #start(id: string): Promise<void> {
+    const name = await this.#nameOf(id);
+    const task = await this.#loadTask(name);
+    await this.#docker.startContainer(id);
+    try {
+      await this.#startUnit(id, name, task);
+    } catch (error) {
+      await this.#docker.killContainer(id);
+      throw error;
+    }
+  }
+
+  async #startUnit(id: string, name: string, task: ProgramTask): Promise<void> {
+    const { container, resources, uid } = task;
+    const folder = this.#folders.path(name);
+    const holder = (await this.#http.json(`/containers/${id}/json`, { description: `inspect ${name}` })) as HolderJson;
+    const holderPid = holder.State.Pid;
+    const ownBinds = bindsOf(task, holder);
+    const targets = ownBinds.map(({ target }) => target);
+    const hostBinds = isSandboxed(container) ? await createSandboxRoot(`${folder}/root`, targets) : [];
+    const unit = { id, name, folder, container, uid, holderPid, binds: [...hostBinds, ...ownBinds] };
+    const files = {
+      environment: renderEnvironment({ ...(isSandboxed(container) && { HOME: "/tmp" }), ...container.env }),
+      command: programCommand(unit).join("\0"),
+      "supervisor.sh": supervisorScript,
+      "end.sh": endScript,
+    };
+    for (const [file, text] of Object.entries(files)) await this.#folders.write(name, file, text);
+    // A program can open /dev/stdout only if its user owns the pipe.
+    for (const descriptor of [1, 2]) await chown(`/proc/${holderPid}/fd/${descriptor}`, uid, 0);
+    await this.#run(limitsCommand(id, resources));
+    await this.#run(supervisorCommand(unit));
+    const pid = await this.#waitForProcess(id, holderPid);
+    await this.#folders.save(name, "started", { unit, ...(pid !== undefined && { pid }) });
+  }
+
+  /** Returns undefined if the program has already ended. */
+  async #waitForProcess(id: string, holderPid: number): Promise<number | undefined> {
+    const { program } = unitNames(id);
+    const deadline = AbortSignal.timeout(SYSTEMD_TIMEOUT_MS);
+    while (existsSync(`/proc/${holderPid}/ns/net`)) {
+      const state = await this.#run(["systemctl", "show", "--property=MainPID,SubState", program]);
+      if (/^SubState=running$/m.test(state)) return Number(/^MainPID=(\d+)$/m.exec(state)?.[1]);
+      if (deadline.aborted) throw new EngineError("failed", `systemd did not start ${program} in time`);
+      await Bun.sleep(START_POLL_MS);
+    }
+    return undefined;
+  }
+
+  /** Also repairs what a killed agent or supervisor has left: a holder without a program, or the reverse. */
+  async inspectContainer(id: string): Promise<EngineContainer | undefined> {
+    await this.#starts.get(id);
+    const holder = await this.#docker.inspectContainer(id);
+    if (holder === undefined || holder.state === "created") return holder;
+    if (this.#starts.has(id)) return await this.inspectContainer(id);
+    const { name, state } = holder;
+    if (state === "exited" || state === "dead") {
+      await this.#end(id, name);
+      return { ...holder, oomKilled: this.#folders.has(name, "out-of-memory") };
+    }
+    const started = await this.#folders.load(name, "started");
+    if (started === undefined) await this.#docker.killContainer(id);
+    return started?.pid === undefined ? holder : { ...holder, pid: started.pid };
+  }
+
+  async #end(id: string, name: string): Promise<void> {
+    if (this.#folders.has(name, "ended")) return;
+    const { program, slice } = unitNames(id);
+    await this.#run(["bash", "-c", endScript, "end.sh", this.#folders.path(name), program, slice]);
+  }
+
+  async updateContainer(id: string, resources: ResourceSpec): Promise<void> {
+    const name = await this.#nameOf(id);
+    await this.#folders.save(name, "task", { ...(await this.#loadTask(name)), resources });
+    if (this.#folders.has(name, "started.json") && !this.#folders.has(name, "ended"))
+      await this.#run(limitsCommand(id, resources));
+  }
+
+  async removeContainer(id: string): Promise<void> {
+    const holder = await this.#docker.inspectContainer(id);
+    if (holder === undefined) return;
+    await this.#docker.killContainer(id);
+    await this.#end(id, holder.name);
+    // The supervisor still waits if the holder died before it had opened the pipes. Usually the unit is gone.
+    await this.#context.run(["systemctl", "stop", unitNames(id).supervisor]);
+    await this.#docker.removeContainer(id);
+    await this.#folders.remove(holder.name);
+  }
+
+  /** Lists the containers, and removes the folders of holders that no longer exist. */
+  async listAndPrune(list: () => Promise<readonly EngineContainer[]>): Promise<readonly EngineContainer[]> {
+    const names = (await this.#folders.list()).filter((name) => !this.#creating.has(name));
+    const containers = await list();
+    for (const name of names)
+      if (!this.#creating.has(name) && !containers.some((container) => container.name === name))
+        await this.#folders.remove(name);
+    return containers;
+  }
+
+  async exec(id: string, request: ExecRequest, onOutput: Parameters<TaskDriver["exec"]>[2]): Promise<ExecSession> {
+    const holder = await this.inspectContainer(id);
+    const started = holder?.state === "running" ? await this.#folders.load(holder.name, "started") : undefined;
+    if (started === undefined) throw new EngineError("conflict", "cannot run a command: the program is not running");
+    const { unit } = started;
+    const problem = execProblem(unit.container, request);
+    if (problem !== undefined) throw new EngineError("invalid", `cannot run a command: ${problem}`);
+    const unitName = `davit-exec-${crypto.randomUUID()}.service`;
+    await this.#folders.write(unit.name, unitName, renderEnvironment(request.env ?? {}));
+    const session = startSession(execCommand(unit, unitName, request), request, onOutput);
+    let hasExited = false;
+    const exited = session.exited.finally(() => {
+      hasExited = true;
+      // If this fails, the file goes with the program's folder.
+      this.#folders.remove(unit.name, unitName).catch(() => {});
+    });
+    const close = (): void => {
+      if (!hasExited) void this.#context.run(["systemctl", "stop", unitName]);
+      session.close();
+    };
+    return { ...session, exited, close };
+  }
+
+  async #nameOf(id: string): Promise<string> {
+    const holder = await this.#docker.inspectContainer(id);
+    if (holder === undefined) throw new EngineError("not_found", `container ${id.slice(0, 12)} does not exist`);
+    return holder.name;
+  }
+
+  async #loadTask(name: string): Promise<ProgramTask> {
+    const task = await this.#folders.load(name, "task");
+    if (task === undefined) throw new EngineError("failed", `the settings of ${name} are gone from this host`);
+    return task;
+  }
+
+  async #run(argv: readonly string[]): Promise<string> {
+    const { exitCode, stdout, stderr } = await this.#context.run(argv, { timeoutMs: SYSTEMD_TIMEOUT_MS });
+    if (exitCode !== 0) throw new EngineError("failed", `${argv[0]} failed for a program: ${stderr.trim()}`);
+    return stdout;
+  }
+}
+
+/** Docker has mounted the holder's volumes on the host, and written the files for name resolution. */
+function bindsOf({ container: { mounts }, hostPaths }: ProgramTask, holder: HolderJson): readonly Bind[] {
+  const sources = new Map(holder.Mounts.map(({ Source, Destination }) => [Destination, Source]));
+  const own = mounts.map((mount, index) => ({
+    source: sources.get(`/mounts/${index}`) ?? hostPaths[mount.target] ?? "",
+    target: mount.target,
+    readOnly: "readOnly" in mount ? mount.readOnly : true,
+  }));
+  const names = [
+    { source: holder.HostsPath, target: "/etc/hosts", readOnly: true },
+    { source: hostPaths[RESOLV_CONF] ?? holder.ResolvConfPath, target: RESOLV_CONF, readOnly: true },
+  ];
+  const binds = [...own, ...names.filter(({ target }) => !own.some((bind) => bind.target === target))];
+  const odd = binds.find(({ source }) => !isPlainPath(source));
+  if (odd === undefined) return binds;
+  throw new EngineError(
+    "invalid",
+    `cannot mount ${odd.target} for a program: its path on this node is '${odd.source}'`,
+  );
+}
+
+/** Returns why a command cannot run beside the program, if there is a reason. */
+export function execProblem(container: ContainerSpec, request: ExecRequest): string | undefined {
+  const { user, privileged, workingDir = "/", env = {} } = request;
+  if (isSandboxed(container) && (user !== undefined || privileged === true))
+    return "in a program's sandbox it runs as the program's user, without privileges";
+  if (!isPlainPath(workingDir)) return `'${workingDir}' is not an absolute path of letters, digits and _@+=,.-`;
+  const variable = Object.keys(env).find((name) => !isVariableName(name));
+  return variable === undefined ? undefined : `systemd does not allow the variable name '${variable}'`;
+}

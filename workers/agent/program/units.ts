@@ -1,0 +1,189 @@
+// Builds the command lines and files with which systemd runs a program. The program and the commands of `exec` are
+// transient units with the same settings. They share one slice, which has the task's limits. Pure.
+
+import { isSandboxed, PROGRAM_FOLDER } from "../../../src/core/model/program.ts";
+import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
+import type { ExecRequest } from "../../../src/ports/container-engine.ts";
+
+/** A file or folder of the host, and the path at which the program sees it. */
+export type Bind = { readonly source: string; readonly target: string; readonly readOnly: boolean };
+
+/** What the units of one attempt have in common. */
+export type ProgramUnit = {
+  /** The ID of the holder container. */
+  readonly id: string;
+  /** The holder's name, which describes the units. */
+  readonly name: string;
+  readonly folder: string;
+  readonly container: ContainerSpec;
+  /** The ID of the program's user. */
+  readonly uid: number;
+  readonly holderPid: number;
+  readonly binds: readonly Bind[];
+};
+
+const SANDBOX = [
+  "ProtectSystem=strict",
+  "PrivateTmp=yes",
+  "NoNewPrivileges=yes",
+  "RestrictSUIDSGID=yes",
+  "MountAPIVFS=yes",
+  "CapabilityBoundingSet=",
+  "PrivateDevices=yes",
+  "PrivateIPC=yes",
+  "TemporaryFileSystem=/dev/shm:mode=1777",
+  "ProtectProc=invisible",
+  "ProtectControlGroups=yes",
+  "ProtectKernelTunables=yes",
+  "ProtectKernelLogs=yes",
+  "RestrictNamespaces=yes",
+  "RestrictRealtime=yes",
+  "RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK",
+  "SystemCallArchitectures=native",
+  "SystemCallFilter=@system-service",
+  "SystemCallErrorNumber=EPERM",
+];
+
+/** Through these sockets glibc would ask the host's resolver, which does not know the task's networks. */
+const HOST_RESOLVERS = "InaccessiblePaths=-/run/systemd/resolve/io.systemd.Resolve -/run/nscd";
+
+/** The slice's name contains the holder's ID, by which the agent finds the cgroups of any container. */
+export function unitNames(id: string): { program: string; supervisor: string; slice: string } {
+  return {
+    program: `davit-program-${id.slice(0, 12)}.service`,
+    supervisor: `davit-supervisor-${id.slice(0, 12)}.service`,
+    slice: `system-davitprogram_${id}.slice`,
+  };
+}
+
+/** Returns the command that sets or changes the limits. A limit of 0 means none. */
+export function limitsCommand(id: string, { limits, reservations }: ResourceSpec): readonly string[] {
+  const orNone = (limit: number): string => (limit > 0 ? String(limit) : "infinity");
+  return [
+    "systemctl",
+    "set-property",
+    "--runtime",
+    unitNames(id).slice,
+    "CPUAccounting=yes",
+    "MemoryAccounting=yes",
+    `CPUQuota=${limits.cpus > 0 ? `${Math.max(1, Math.round(limits.cpus * 100))}%` : ""}`,
+    `MemoryMax=${orNone(limits.memoryBytes)}`,
+    `MemorySwapMax=${orNone(limits.memoryBytes)}`,
+    `MemoryLow=${reservations.memoryBytes}`,
+    `TasksMax=${orNone(limits.pids)}`,
+  ];
+}
+
+/** The supervisor writes to the holder's output and passes it on, so the program's log is the container's. */
+export function supervisorCommand({ id, name, folder, container, holderPid }: ProgramUnit): readonly string[] {
+  const { program, supervisor, slice } = unitNames(id);
+  return [
+    ...systemdRun(supervisor, `davit: supervisor of ${name}`, [
+      "CollectMode=inactive-or-failed",
+      "After=docker.service",
+      // This also keeps the program's unit loaded after its end, until the supervisor has read the exit code.
+      `Before=${program}`,
+      `StandardOutput=append:/proc/${holderPid}/fd/1`,
+      `StandardError=append:/proc/${holderPid}/fd/2`,
+    ]),
+    "--",
+    "bash",
+    `${folder}/supervisor.sh`,
+    folder,
+    program,
+    slice,
+    stopSignalOf(container),
+  ];
+}
+
+/** Returns the command that runs the program and waits for its end. */
+export function programCommand(unit: ProgramUnit): readonly string[] {
+  const { entrypoint = [], command = [], stopGraceMs } = unit.container;
+  return [
+    ...systemdRun(unitNames(unit.id).program, `davit: ${unit.name}`, [
+      ...sharedSettings(unit, {}),
+      // At a shutdown the program runs until the agent has moved the tasks away.
+      "Before=davit-agent.service",
+      `KillSignal=${stopSignalOf(unit.container)}`,
+      `TimeoutStopSec=${Math.max(1, stopGraceMs)}ms`,
+      "KillMode=mixed",
+    ]),
+    "--pipe",
+    "--wait",
+    "--",
+    ...literalCommand([...entrypoint, ...command]),
+  ];
+}
+
+/** `name` is the new unit's name, and that of the file with the request's variables in the program's folder. */
+export function execCommand(unit: ProgramUnit, name: string, request: ExecRequest): readonly string[] {
+  // systemd reports an end by SIGTERM as a success. A shell in between turns it into an exit code.
+  const shell = request.tty ? [] : ["/bin/sh", "-c", '/usr/bin/env -- "$@"; exit', "davit"];
+  return [
+    ...systemdRun(name, `davit: command in ${unit.name}`, [
+      ...sharedSettings(unit, request),
+      `EnvironmentFile=${unit.folder}/${name}`,
+      `JoinsNamespaceOf=${unitNames(unit.id).program}`,
+      "CollectMode=inactive-or-failed",
+      "KillSignal=SIGKILL",
+      // Each health check would otherwise add lines to the journal.
+      "LogLevelMax=warning",
+    ]),
+    request.tty ? "--pty" : "--pipe",
+    "--wait",
+    "--",
+    ...literalCommand([...shell, ...request.argv]),
+  ];
+}
+
+function systemdRun(unit: string, description: string, settings: readonly string[]): readonly string[] {
+  return [
+    "systemd-run",
+    "--quiet",
+    "--service-type=exec",
+    `--unit=${unit}`,
+    `--description=${description}`,
+    ...settings.map((setting) => `--property=${setting}`),
+  ];
+}
+
+function sharedSettings(unit: ProgramUnit, request: Pick<ExecRequest, "user" | "workingDir">): readonly string[] {
+  const { id, folder, container, uid, holderPid, binds } = unit;
+  const hasFiles = container.mounts.some(({ target }) => target === PROGRAM_FOLDER);
+  const [user = "root", group] = (request.user ?? container.user)?.split(":") ?? [];
+  const limit = (value: number): string => (value < 0 ? "infinity" : String(value));
+  return [
+    `Slice=${unitNames(id).slice}`,
+    // The slice accounts for all its units. With cgroup v1 it sees kills for lack of memory only in this way.
+    "MemoryAccounting=no",
+    "TasksMax=infinity",
+    "OOMPolicy=continue",
+    "IgnoreSIGPIPE=no",
+    `EnvironmentFile=${folder}/environment`,
+    `WorkingDirectory=${request.workingDir ?? container.workingDir ?? (hasFiles ? PROGRAM_FOLDER : "/")}`,
+    ...(container.networkMode === "host" ? [] : [`NetworkNamespacePath=/proc/${holderPid}/ns/net`]),
+    ...(isSandboxed(container)
+      ? [...SANDBOX, `User=${uid}`, `RootDirectory=${folder}/root`]
+      : [`User=${user}`, ...(group === undefined ? [] : [`Group=${group}`]), HOST_RESOLVERS]),
+    ...(container.runtime.ulimits ?? []).map(
+      ({ name, soft, hard }) => `Limit${name.toUpperCase()}=${limit(soft)}:${limit(hard)}`,
+    ),
+    ...binds.map(({ source, target, readOnly }) => `Bind${readOnly ? "ReadOnly" : ""}Paths=${source}:${target}`),
+  ];
+}
+
+function stopSignalOf({ stopSignal = "SIGTERM" }: ContainerSpec): string {
+  return stopSignal.toUpperCase();
+}
+
+/** `env` finds the command among the program's own files and PATH. systemd would expand a single `$`. */
+function literalCommand(argv: readonly string[]): readonly string[] {
+  return ["/usr/bin/env", "--", ...argv.map((word) => word.split("$").join("$$"))];
+}
+
+/** Variables go into a file that only root can read, because every user of the host can read a unit's settings. */
+export function renderEnvironment(env: Readonly<Record<string, string>>): string {
+  return Object.entries(env)
+    .map(([name, value]) => `${name}="${value.replace(/["\\`$]/g, "\\$&")}"\n`)
+    .join("");
+}
