@@ -1,6 +1,7 @@
 // Tests that each kind of server in a function gets the same limits, client address, error responses and shutdown.
 
 import { once } from "node:events";
+import { connect } from "node:net";
 import { expect, test } from "vitest";
 import { type RunningFunction, start, stopFunctionsAfterEach } from "./running.ts";
 
@@ -102,6 +103,19 @@ test.each([
   expect(await running.ask(path)).toBe("504 The function did not answer in time.");
   await running.untilLogged(" 1 s");
   expect(running.log).toMatch(line);
+});
+
+test.each([
+  ["Transfer-Encoding: chunked", `800\r\n${"x".repeat(0x800)}\r\n`],
+  ["Content-Length: 1000000", "x".repeat(0x800)],
+])("an upload with %s that a node:http server refused does not delay its stop", async (header, part) => {
+  const running = await start(SERVERS[3][1], { maxBody: "1k", requestTimeout: "10m" });
+  const socket = connect({ host: "127.0.0.1", port: running.port, allowHalfOpen: true });
+  socket.write(`POST /upload HTTP/1.1\r\nHost: a\r\n${header}\r\n\r\n${part}`);
+  expect(String((await once(socket, "data"))[0])).toContain("413");
+  socket.on("error", () => undefined).end(part.repeat(200));
+  running.child.kill("SIGTERM");
+  expect(await running.child.exited).toBe(0);
 });
 
 test("work after a response of node:http keeps its own client, although the next one uses the same connection", async () => {

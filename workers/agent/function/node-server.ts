@@ -183,16 +183,19 @@ function untilHeadersSent(response: ServerResponse): Promise<void> {
   });
 }
 
-/** Counts the bytes of a body of unknown length as they arrive. Beyond the limit, the program gets no more of it. */
+/**
+ * Counts the bytes of a body of unknown length as they arrive. Beyond the limit, the program gets no more of it. The
+ * rest is read and discarded, because a paused socket would not notice that the client has closed it.
+ */
 function limitBody(request: IncomingMessage, maxBytes: number, onTooLarge: () => void): void {
   const push = request.push.bind(request);
   let bytes = 0;
   request.push = (chunk: Uint8Array | null, encoding) => {
-    if (bytes > maxBytes) return false;
+    if (bytes > maxBytes) return true;
     bytes += chunk?.length ?? 0;
     if (bytes <= maxBytes) return push(chunk, encoding);
     onTooLarge();
-    return false;
+    return true;
   };
 }
 
