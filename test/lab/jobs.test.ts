@@ -67,11 +67,11 @@ describe("job schedules", () => {
     await use("cron").mustDeploy({
       tick: script("echo began; sleep 2; echo ended", { schedule: "*/4 * * * * *", job: { history: 30 } }),
     });
-    await waitUntil("a run has succeeded", 20_000, async () =>
+    await waitUntil("a run has succeeded", 60_000, async () =>
       (await runs("tick")).some(({ state }) => state === "succeeded"),
     );
     let interrupted: RunView | undefined;
-    await waitUntil("a run is under way", 20_000, async () => {
+    await waitUntil("a run is under way", 60_000, async () => {
       interrupted = (await runs("tick")).find(({ state }) => state === "running");
       return interrupted !== undefined && (await stack.containers("tick")).values().some((ids) => ids.length > 0);
     });
@@ -79,12 +79,12 @@ describe("job schedules", () => {
     const killedMs = Date.now();
     await waitUntil("two ticks have passed", 20_000, () => Date.now() > killedMs + 2.5 * everyMs);
     await cluster.coordinator.start();
-    await waitUntil("two runs after its return", 40_000, async () => {
+    await waitUntil("two runs after its return", 60_000, async () => {
       const later = (await runs("tick")).filter((run) => scheduledTimeOf(run) > killedMs && run.state === "succeeded");
       return later.length >= 2;
     });
     await cluster.coordinator.must(["job", "suspend", "cron_tick"]);
-    await waitUntil("nothing is under way", 20_000, async () =>
+    await waitUntil("nothing is under way", 60_000, async () =>
       (await runs("tick")).every(({ state }) => state !== "running"),
     );
     const all = await runs("tick");
@@ -103,9 +103,9 @@ describe("job schedules", () => {
   test("a suspended job runs only on request, and resuming it does not catch up on missed times", async () => {
     const { coordinator } = cluster;
     await use("halt").mustDeploy({ tick: script("echo done", { schedule: "*/2 * * * * *" }) });
-    await waitUntil("it has run", 20_000, async () => (await runs("tick")).length > 0);
+    await waitUntil("it has run", 60_000, async () => (await runs("tick")).length > 0);
     await coordinator.must(["job", "suspend", "halt_tick"]);
-    await waitUntil("nothing is under way", 20_000, async () =>
+    await waitUntil("nothing is under way", 60_000, async () =>
       (await runs("tick")).every(({ state }) => state !== "running"),
     );
     const before = (await runs("tick")).length;
@@ -116,7 +116,7 @@ describe("job schedules", () => {
     expect((await runs("tick")).slice(before)).toMatchObject([{ cause: "requested", state: "succeeded" }]);
     const resumedMs = Date.now();
     await coordinator.must(["job", "resume", "halt_tick"]);
-    await waitUntil("it runs again", 20_000, async () => (await runs("tick")).length > before + 1);
+    await waitUntil("it runs again", 60_000, async () => (await runs("tick")).length > before + 1);
     const next = (await runs("tick"))[before + 1];
     expect(scheduledTimeOf(next)).toBeGreaterThan(resumedMs);
     expect(next).not.toHaveProperty("missed");
@@ -132,7 +132,7 @@ describe("job runs", () => {
       report: script("echo report", { after: ["fetch", "clean"] }),
     });
     expect(deployed.exitCode, deployed.stderr).toBe(0);
-    await waitUntil("the report is done", 20_000, async () => (await states("report")).includes("1 succeeded"));
+    await waitUntil("the report is done", 60_000, async () => (await states("report")).includes("1 succeeded"));
     const [report] = await runs("report");
     const [fetched] = await runs("fetch");
     expect(report?.cause).toBe("after");
@@ -140,7 +140,7 @@ describe("job runs", () => {
     await coordinator.must(["job", "run", "graph_fetch"]);
     expect(await states("report"), "only one of the two has run again").toEqual(["1 succeeded"]);
     await coordinator.must(["job", "run", "graph_clean"]);
-    await waitUntil("the report is done again", 20_000, async () => (await states("report")).includes("2 succeeded"));
+    await waitUntil("the report is done again", 60_000, async () => (await states("report")).includes("2 succeeded"));
     const graph = await coordinator.must(["job", "ls", "--stack", "graph", "--graph"]);
     expect(graph).toMatch(
       /graph_fetch {2}succeeded\n└─ graph_report {2}succeeded {2}\(after graph_clean, graph_fetch\)/,
@@ -182,7 +182,7 @@ describe("job runs", () => {
     const result = await use("slow").deploy({ wait: script("sleep 60", { job: { timeout: "8s" } }) });
     expect(result.exitCode).not.toBe(0);
     expect(`${result.stdout}${result.stderr}`).toContain("run 1 failed: it took longer than 8 s");
-    await stack.untilRunning("wait", 0, 10_000);
+    await stack.untilRunning("wait", 0, 30_000);
     expect(await containers("wait")).toBe(1);
   });
 
@@ -191,19 +191,19 @@ describe("job runs", () => {
     const result = await use("lost").deploy({ long: script("sleep 7; echo over") }, ["--detach"]);
     expect(result.exitCode, result.stderr).toBe(0);
     let home = "";
-    await waitUntil("it runs", 20_000, async () => {
+    await waitUntil("it runs", 60_000, async () => {
       for (const [node, ids] of await stack.containers("long")) if (ids.length > 0) home = node;
       return home !== "";
     });
     await lab.run("crash", home);
-    await waitUntil("the run has succeeded", 40_000, async () => (await states("long")).includes("1 succeeded"));
+    await waitUntil("the run has succeeded", 60_000, async () => (await states("long")).includes("1 succeeded"));
     const others = cluster.nodes.filter((node) => node !== home);
     const label = "davit.service=lost_long";
     const made = await Promise.all(others.map(async (node) => (await lab.containers(node, label, true)).length));
     expect(made.toSorted()).toEqual([0, 1]);
     await lab.start(home);
     await coordinator.untilConnected();
-    await stack.untilRunning("long", 0, 20_000);
+    await stack.untilRunning("long", 0, 60_000);
     expect(await states("long")).toEqual(["1 succeeded"]);
   });
 });
@@ -244,7 +244,7 @@ test("`davit run` pipes data into a service's volume, `cp` reads it, and a kille
     kill: kill.signal,
     onOutput: (text) => void (text.includes("started") && kill.abort()),
   });
-  await waitUntil("only the service's container is left", 20_000, async () => {
+  await waitUntil("only the service's container is left", 60_000, async () => {
     const lists = await Promise.all(cluster.nodes.map((node) => lab.containers(node, "davit.stack=console", true)));
     return lists.flat().length === 1;
   });

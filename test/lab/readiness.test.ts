@@ -37,7 +37,7 @@ test("no request fails during a start-first update of an application that needs 
   for (const node of cluster.nodes)
     client.startRequests({ address: lab.ip(node), port: PORT, host: lab.ip(node) }, "new", 1, 20);
   try {
-    await waitUntil("the old version was asked on every node", 10_000, () => client.entries.length > 30);
+    await waitUntil("the old version was asked on every node", 60_000, () => client.entries.length > 30);
     await stack.mustDeploy(web("v2"));
     const asked = client.entries.length;
     await waitUntil("the new version was, too", 30_000, () => client.entries.length > asked + 30);

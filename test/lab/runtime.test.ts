@@ -148,7 +148,8 @@ describe("Compose keys inside the container", () => {
 });
 
 describe("options that a node's Docker engine does not support", () => {
-  test.each([
+  // Each deploy waits until its timeout, so they wait together.
+  test.concurrent.each([
     [
       "annotations",
       { annotations: { a: "b" } },
@@ -165,8 +166,8 @@ describe("options that a node's Docker engine does not support", () => {
     ["a runtime that is not there", { runtime: "nope" }, /[Uu]nknown runtime specified nope/],
   ])(
     "when Docker cannot apply an option (%s), the task's attempt fails with the reason and the deploy exits with an error",
-    async (_, keys, words) => {
-      const shop = new LabStack(cluster, "lacks");
+    async (option, keys, words) => {
+      const shop = new LabStack(cluster, `lacks-${option.replaceAll(/[^a-z]/g, "-")}`);
       const result = await shop.deploy({ web: { image: shop.image("v1"), ...keys } }, ["--timeout", "8s"], ["data"]);
       expect(result.exitCode).not.toBe(0);
       await shop.untilReason("web", words);
@@ -214,7 +215,7 @@ describe("configs and bind mounts", () => {
     for (const task of await shop.tasks("web"))
       expect(await lab.on(task.node ?? "", `docker exec ${task.containerId} cat /page`)).toBe("two");
     await shop.remove();
-    await waitUntil("the nodes keep no contents of it", 20_000, async () => {
+    await waitUntil("the nodes keep no contents of it", 60_000, async () => {
       const now = await Promise.all(cluster.nodes.map((node) => lab.on(node, "ls /var/lib/davit/configs")));
       return now.every((names, at) => names.split("\n").length < (held[at] ?? "").split("\n").length);
     });

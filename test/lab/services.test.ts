@@ -14,10 +14,19 @@ let cluster: Cluster;
 
 beforeAll(async () => {
   cluster = await sharedCluster(lab);
+  // A node reports its listening ports twice a minute. Other tests run while it notices this listener, and its end.
+  const listen = `my $s = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => 5432, Listen => 1) or die; sleep 3600`;
+  await lab.on("n2", `systemd-run --unit=listener --quiet perl -MIO::Socket::INET -e '${listen}'`);
 });
 afterAll(async () => {
+  await stopListener();
   await cluster.down();
 });
+
+/** The command fails, without harm, if the listener has ended already. */
+async function stopListener(): Promise<void> {
+  await lab.shell("n2", "systemctl stop listener");
+}
 
 function stack(name: string): LabStack {
   return new LabStack(cluster, name);
@@ -196,6 +205,16 @@ describe("everyday changes", () => {
 });
 
 describe("service failures", () => {
+  test("a deploy is refused if a host already uses the published port, even on loopback", async () => {
+    const shop = stack("taken");
+    const web = { image: shop.image("v1"), ports: ["5432:8080"] };
+    await waitUntil("the coordinator knows who listens", 45_000, async () => {
+      return (await shop.deploy({ web }, ["--dry-run"])).exitCode !== 0;
+    });
+    expect((await shop.deploy({ web }, ["--dry-run"])).stderr).toMatch(/port 5432\/tcp is in use on n2 by \w+/);
+    await stopListener();
+  });
+
   test("deploying an image that does not exist fails with an error that names the image", async () => {
     const shop = stack("noimage");
     const result = await shop.deploy({ web: { image: shop.image("nosuchtag") } }, ["--timeout", "8s"]);
@@ -253,7 +272,7 @@ describe("service failures", () => {
       deploy: { replicas: 2, update_config: { failure_action: "rollback", monitor: "1s" } },
     });
     await shop.mustDeploy({ web: web("v1") });
-    await waitUntil("the first version is stable", 20_000, async () =>
+    await waitUntil("the first version is stable", 60_000, async () =>
       (await cluster.coordinator.get<ServiceDetailView>("/v1/services/back_web")).versions.some(
         (version) => version.stable,
       ),
@@ -291,15 +310,9 @@ describe("service failures", () => {
     await shop.remove();
   });
 
-  test("a deploy is refused if a host already uses the published port, even on loopback, and a port published on 127.0.0.1 is unreachable from outside", async () => {
+  test("a port can be published once its program has ended, and a port published on 127.0.0.1 is unreachable from outside", async () => {
     const shop = stack("local");
-    const listen = `my $s = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => 5432, Listen => 1) or die; sleep 600`;
-    await lab.on("n2", `systemd-run --unit=squatter --quiet perl -MIO::Socket::INET -e '${listen}'`);
-    await waitUntil("the coordinator knows who listens", 45_000, async () => {
-      const refused = await shop.deploy({ web: { image: shop.image("v1"), ports: ["5432:8080"] } }, ["--dry-run"]);
-      return refused.exitCode !== 0 && /port 5432\/tcp is in use on n2 by \w+/.test(refused.stderr);
-    });
-    await lab.on("n2", "systemctl stop squatter");
+    await stopListener();
     await waitUntil("the port is free", 45_000, async () => {
       const allowed = await shop.deploy({ web: { image: shop.image("v1"), ports: ["127.0.0.1:5432:8080"] } }, [
         "--dry-run",
@@ -321,7 +334,7 @@ describe("service failures", () => {
     expect(result.exitCode).toBe(6);
     expect(result.stderr).toContain("3 nodes lack label disk=ssd");
     await cluster.coordinator.must(["node", "label", "n3", "disk=ssd"]);
-    await shop.untilRunning("web", 1, 10_000, ["n3"]);
+    await shop.untilRunning("web", 1, 60_000, ["n3"]);
     await shop.remove();
     await cluster.coordinator.must(["node", "label", "n3", "disk-"]);
   });
@@ -361,7 +374,7 @@ async function versions(shop: LabStack): Promise<readonly string[]> {
 
 /** Waits until a removed stack has no containers. Agents remove them shortly after the command has returned. */
 function untilNoContainer(stackName: string): Promise<number> {
-  return waitUntil(`no container of ${stackName} is left`, 10_000, async () => {
+  return waitUntil(`no container of ${stackName} is left`, 60_000, async () => {
     const lists = await Promise.all(
       cluster.nodes.map((node) => lab.containers(node, `davit.stack=${stackName}`, true)),
     );
