@@ -1,7 +1,6 @@
 import { readFileSync } from "node:fs";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import { TEST_LABS } from "./test/lab/lab.ts";
 import { textFiles } from "./vitest.config.ts";
 
 /** Files that share hosts come one after the other, at the end: a file with hosts of its own between them would cost them new ones. */
@@ -14,13 +13,15 @@ class SharedLast extends BaseSequencer {
   }
 }
 
-// Real hosts on a small machine: as many files at a time as there are labs, with time for engines to start.
+// Real hosts on a small machine: several files at a time, each in a lab of its own, with time for engines to start.
 export default defineConfig({
   plugins: [textFiles],
   test: {
     pool: "threads",
     isolate: false,
-    maxWorkers: TEST_LABS,
+    // These files mostly wait for Docker, and need a small part of a core each.
+    maxWorkers: 3,
+    maxConcurrency: 8,
     sequence: { sequencer: SharedLast },
     include: ["test/lab/*.test.ts"],
     globalSetup: ["test/lab/global-setup.ts"],

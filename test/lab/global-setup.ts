@@ -2,8 +2,9 @@
 // Takes the labs down after the tests. The suite fails if a lab cannot be created.
 
 import { join } from "node:path";
+import type { TestProject } from "vitest/node";
 import { cleanLab } from "./cluster.ts";
-import { TEST_LABS, testLab } from "./lab.ts";
+import { testLab } from "./lab.ts";
 import { runOrThrow } from "./run-command.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -13,9 +14,9 @@ export async function buildBinary(target: "linux-x64" | "linux-arm64"): Promise<
   await runOrThrow(build, { cwd: ROOT, timeoutMs: 300_000 });
 }
 
-export async function setup(): Promise<() => Promise<void>> {
+export async function setup({ config }: TestProject): Promise<() => Promise<void>> {
   await buildBinary("linux-x64");
-  const labs = Array.from({ length: TEST_LABS }, (_, at) => testLab(at + 1));
+  const labs = Array.from({ length: config.maxWorkers }, (_, at) => testLab(at + 1));
   for (const lab of labs) {
     await cleanLab(lab);
     await lab.prepare();

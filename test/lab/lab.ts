@@ -67,13 +67,7 @@ export const BENCH_PLACE: LabPlace = {
   subnet: "10.77.0.0/24",
 };
 
-/**
- * Number of lab test files that run in parallel, each in its own lab. They mostly wait for Docker, but two cores are
- * too few for a third.
- */
-export const TEST_LABS = 2;
-
-/** Returns the lab of a test worker (1 to TEST_LABS). The default is the current worker. */
+/** Returns the lab of a test worker (counted from 1). The default is the current worker. */
 export function testLab(worker?: number): Lab {
   return new Lab(testPlace(worker));
 }

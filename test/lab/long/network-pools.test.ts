@@ -4,11 +4,11 @@
 
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type Cluster, sharedCluster, waitUntil } from "./cluster.ts";
-import { testLab } from "./lab.ts";
-import { describeEntry, type Entry, LoadClient } from "./load-client.ts";
-import { originImage, pushOrigin } from "./network/origin-image.ts";
-import { LabStack, type ServiceText } from "./stack.ts";
+import { type Cluster, sharedCluster, waitUntil } from "../cluster.ts";
+import { testLab } from "../lab.ts";
+import { describeEntry, type Entry, LoadClient } from "../load-client.ts";
+import { originImage, pushOrigin } from "../network/origin-image.ts";
+import { LabStack, type ServiceText } from "../stack.ts";
 
 const UPDATES = Number(process.env["POOL_UPDATES"] ?? 1);
 const PORT = 8_120;
