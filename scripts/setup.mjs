@@ -126,7 +126,7 @@ function checkLabCanRun() {
   if (process.platform === "linux" && process.getuid() === 0) return;
   const need = process.platform === "linux" ? "root: run it again as root" : "root on Linux";
   fail(`this command starts virtual hosts, which need ${need}. These tests need no root:
-  npm run check              format, lint, types and nearly all unit tests
+  npm run check              format, lint, types and the quick unit tests
   npm run check -- FILE...   only these unit tests
   npm run sim                the simulator`);
 }

@@ -3,7 +3,7 @@
 // Usage: node scripts/test.mjs check|all|long|kernel|standby|swarm|tutorial [file…]   (files: only these of the tests, no tools)
 
 import { spawn } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import process from "node:process";
@@ -13,6 +13,7 @@ import { stripVTControlCharacters } from "node:util";
 const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 const BIN = join(ROOT, "node_modules", ".bin");
 const scratch = mkdtempSync(join(tmpdir(), "davit-test-"));
+const BACKGROUND_OUTPUT = join(scratch, "background.log");
 
 const TOOLS = [
   { name: "format", argv: ["oxfmt", "--check"] },
@@ -27,59 +28,118 @@ const TOOLS = [
 /** A file of tests belongs to the last one whose folder it is in. Each runs with the commands that it names. */
 const SUITES = [
   { name: "unit", config: "vitest.config.ts", folder: "", runsWith: ["check", "all"] },
-  { name: "browser", config: "vitest.browser.config.ts", folder: "test/browser", runsWith: ["all"] },
+  {
+    name: "browser",
+    config: "vitest.browser.config.ts",
+    folder: "test/browser",
+    runsWith: ["all"],
+    hasOwnNetwork: true,
+  },
   { name: "lab", config: "vitest.lab.config.ts", folder: "test/lab", runsWith: ["all"] },
-  { name: "simulation", config: "vitest.sim.config.ts", folder: "test/sim/long", runsWith: ["long"] },
+  {
+    name: "simulation",
+    config: "vitest.sim.config.ts",
+    folder: "test/sim/long",
+    runsWith: ["long"],
+    isBackground: true,
+  },
   { name: "long lab", config: "vitest.long-lab.config.ts", folder: "test/lab/long", runsWith: ["long"] },
   { name: "kernel", config: "vitest.kernel.config.ts", folder: "test/lab/kernel", runsWith: ["kernel"] },
   { name: "standby", config: "vitest.standby.config.ts", folder: "test/lab/standby", runsWith: ["standby"] },
   { name: "swarm", config: "vitest.swarm.config.ts", folder: "test/lab/swarm", runsWith: ["swarm"] },
   { name: "tutorial", config: "vitest.tutorial.config.ts", folder: "test/lab/tutorial", runsWith: ["tutorial"] },
 ];
-/** These unit tests mount file systems or change the owners of files. Other users than root run the rest. */
-const NEED_ROOT = [
+/**
+ * Unit tests that `check` leaves to `all`. They simulate whole clusters, try thousands of random inputs, or start other
+ * programs again and again. Those that need root are among them.
+ */
+const SLOW_UNIT_TESTS = [
+  "test/sim/*.test.ts",
+  "test/sim/pair/*.test.ts",
+  "test/compose/hostile.test.ts",
+  "test/{compose,kubernetes}/properties.test.ts",
+  "test/function/{programs,servers}.test.ts",
+  "test/cli/process.test.ts",
   "test/agent/volumes/transfer.test.ts",
   "test/coordinator/volumes/restic-client.test.ts",
   "test/store/durability.test.ts",
 ];
+/** Chromium aborts requests whenever a network interface changes, so it gets a network with nothing but loopback. */
+const IN_OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"];
+const WITH_IDLE_PRIORITY = ["chrt", "--idle", "0"];
 
-let running;
+const [what = "all", ...files] = process.argv.slice(2);
+/** Whether background steps get only the CPU time that other steps leave. Virtual hosts must not wait for them. */
+let isBackgroundIdle = what !== "check";
+/** The running children, each with its options. */
+const running = new Map();
 let interrupted = false;
-for (const signal of ["SIGINT", "SIGTERM"])
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
   process.on(signal, () => {
     interrupted = true;
-    // children of a terminal have their own SIGINT already
-    if (signal === "SIGTERM") running?.kill(signal);
+    for (const [child, { isBackground }] of running) {
+      if (isBackground) signalGroup(child, signal);
+      // children of a terminal have their own SIGINT already
+      else if (signal !== "SIGINT") child.kill(signal);
+    }
   });
 
-/** Runs a command to its end; its output goes through. */
-function run(argv, env = {}) {
+function signalGroup({ pid }, signal) {
+  try {
+    process.kill(-pid, signal);
+  } catch (error) {
+    if (error.code !== "ESRCH") throw error;
+  }
+}
+
+/** Linux may share CPU time between sessions first (autogroups), and a process's priority then counts only within its session. */
+function setSessionNice({ pid }, nice) {
+  try {
+    writeFileSync(`/proc/${pid}/autogroup`, String(nice));
+  } catch {
+    // this kernel has no autogroups, or the process has ended
+  }
+}
+
+function endIdlePriority() {
+  if (isBackgroundIdle) for (const child of running.keys()) setSessionNice(child, 0);
+  isBackgroundIdle = false;
+}
+
+/** Runs a command to its end. In the background it has a session of its own, and its output comes in one piece at the end. */
+function run([tool, ...args], { isBackground = false, wrapper = [] }) {
+  const isIdle = isBackground && isBackgroundIdle;
+  const [program, ...rest] = [...(isIdle ? WITH_IDLE_PRIORITY : []), ...wrapper, join(BIN, tool), ...args];
+  const output = isBackground ? openSync(BACKGROUND_OUTPUT, "w") : "inherit";
+  const child = spawn(program, rest, { cwd: ROOT, stdio: ["ignore", output, output], detached: isBackground });
+  running.set(child, { isBackground });
+  if (isIdle) setSessionNice(child, 19);
   return new Promise((resolve) => {
-    running = spawn(join(BIN, argv[0]), argv.slice(1), {
-      cwd: ROOT,
-      stdio: ["ignore", "inherit", "inherit"],
-      env: { ...process.env, ...env },
-    });
-    running.on("error", (error) => resolve(error.message));
-    running.on("close", (code, signal) => resolve(code ?? signal));
+    child.on("error", (error) => resolve(error.message));
+    child.on("close", (code, signal) => resolve(code ?? signal));
+  }).finally(() => {
+    running.delete(child);
+    if (!isBackground) return;
+    closeSync(output);
+    process.stdout.write(readFileSync(BACKGROUND_OUTPUT));
   });
 }
 
 async function runTool({ name, argv }) {
-  const status = await run(argv);
-  return status === 0 ? { name, passed: 1, failed: 0, skipped: 0 } : { name, passed: 0, failed: 1, skipped: 0 };
+  const status = await run(argv, { isBackground: true });
+  if (status === 0) return { name, passed: 1, failed: 0, skipped: 0 };
+  return { name, passed: 0, failed: 1, skipped: 0, failures: [`${argv.join(" ")} ended with ${status}`] };
 }
 
-async function runVitest({ name, config }, filters) {
+async function runVitest({ name, config, isBackground, hasOwnNetwork }, filters) {
   const report = join(scratch, `${name}.json`);
   const argv = ["bun", "--bun", "run", "vitest", "run", "--config", config, "--passWithNoTests=false"];
-  const status = await run([
-    ...argv,
-    "--reporter=default",
-    "--reporter=json",
-    `--outputFile.json=${report}`,
-    ...filters,
-  ]);
+  const reporters = ["--reporter=default", "--reporter=json", `--outputFile.json=${report}`];
+  const status = await run([...argv, ...reporters, ...filters], {
+    isBackground: isBackground && files.length === 0,
+    // `check` may run without root, which a network namespace needs
+    wrapper: hasOwnNetwork && what !== "check" ? IN_OWN_NETWORK : [],
+  });
   return { name, ...countOf(report, status) };
 }
 
@@ -124,21 +184,8 @@ function suiteOf(file) {
   return SUITES.findLast(({ folder }) => file.replace(/^\.\//, "").startsWith(folder));
 }
 
-async function main() {
-  const [what = "all", ...files] = process.argv.slice(2);
-  if (!["check", "all", "long", "kernel", "standby", "swarm", "tutorial"].includes(what)) {
-    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel|standby|swarm|tutorial [file…]\n");
-    return 2;
-  }
-  const leftOut = what === "check" && files.length === 0 && process.getuid() !== 0 ? NEED_ROOT : [];
-  const leftOutNotice = `These files need root, so this run leaves them out:\n  ${leftOut.join("\n  ")}\n`;
-  if (leftOut.length > 0) process.stdout.write(leftOutNotice);
-  const steps = files.length === 0 && ["check", "all"].includes(what) ? TOOLS.map((tool) => () => runTool(tool)) : [];
-  for (const suite of SUITES) {
-    const own = files.filter((file) => suiteOf(file) === suite);
-    const isWanted = files.length === 0 ? suite.runsWith.includes(what) : own.length > 0;
-    if (isWanted) steps.push(() => runVitest(suite, [...own, ...leftOut.map((file) => `--exclude=${file}`)]));
-  }
+/** Runs steps one after the other, and adds the duration to each result. */
+async function runInTurn(steps) {
   const results = [];
   for (const step of steps) {
     if (interrupted) break;
@@ -146,8 +193,35 @@ async function main() {
     const result = await step();
     results.push({ ...result, seconds: (Date.now() - started) / 1000 });
   }
-  if (leftOut.length > 0) process.stdout.write(`\n${leftOutNotice}`);
-  return summarise(results);
+  return results;
+}
+
+/** Runs the suites of the given files. */
+function runFiles() {
+  const filesOf = (suite) => files.filter((file) => suiteOf(file) === suite);
+  const suites = SUITES.filter((suite) => filesOf(suite).length > 0);
+  return runInTurn(suites.map((suite) => () => runVitest(suite, filesOf(suite))));
+}
+
+/** Runs all that the command includes: the tools and the simulations in the background, beside the other suites. */
+async function runEverything() {
+  const filters = what === "check" ? SLOW_UNIT_TESTS.map((pattern) => `--exclude=${pattern}`) : [];
+  const stepOf = (suite) => () => runVitest(suite, filters);
+  const suites = SUITES.filter(({ runsWith }) => runsWith.includes(what));
+  const tools = ["check", "all"].includes(what) ? TOOLS.map((tool) => () => runTool(tool)) : [];
+  const results = await Promise.all([
+    runInTurn([...tools, ...suites.filter(({ isBackground }) => isBackground).map(stepOf)]),
+    runInTurn(suites.filter(({ isBackground }) => !isBackground).map(stepOf)).finally(endIdlePriority),
+  ]);
+  return results.flat();
+}
+
+async function main() {
+  if (!["check", "all", "long", "kernel", "standby", "swarm", "tutorial"].includes(what)) {
+    process.stderr.write("usage: node scripts/test.mjs check|all|long|kernel|standby|swarm|tutorial [file…]\n");
+    return 2;
+  }
+  return summarise(await (files.length > 0 ? runFiles() : runEverything()));
 }
 
 function summarise(results) {

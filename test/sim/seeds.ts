@@ -3,8 +3,6 @@
 import { runSeed } from "./run-seed.ts";
 
 const SEEDS_PER_BLOCK = 20;
-/** A block takes a few seconds, or more on a busy machine. Only a block that hangs reaches this timeout. */
-export const BLOCK_TIMEOUT_MS = 300_000;
 
 /** Returns the first and last seed of each block. */
 export function seedBlocks(first: number, last: number): readonly (readonly [number, number])[] {

@@ -10,8 +10,6 @@ import { template } from "../../fakes/world-model.ts";
 import { Cluster } from "../world/cluster.ts";
 
 const HOUR_MS = 3_600_000;
-/** A simulated day takes a few seconds of CPU time, so only a hanging test reaches this limit. */
-const TIMEOUT_MS = 600_000;
 
 function running(seed: string, nodes = 3): Cluster {
   const cluster = new Cluster({ seed, nodes, drift: 0.002 });
@@ -39,7 +37,7 @@ function started(cluster: Cluster): readonly string[] {
   return cluster.nodes.flatMap((host) => host.engine.running.map((container) => container.name)).sort();
 }
 
-describe("a cluster without faults", { timeout: TIMEOUT_MS }, () => {
+describe("a cluster without faults", () => {
   test("in a cluster without faults, no container is restarted or replaced during a simulated day", () => {
     const cluster = running("calm");
     const before = started(cluster);
@@ -65,7 +63,7 @@ describe("a cluster without faults", { timeout: TIMEOUT_MS }, () => {
   });
 });
 
-describe("node capacity", { timeout: TIMEOUT_MS }, () => {
+describe("node capacity", () => {
   test("a drain empties a node, and a task that waits for capacity is placed when the node is activated again", () => {
     const cluster = running("room", 2);
     const [first, second] = cluster.nodes;

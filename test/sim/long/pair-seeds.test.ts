@@ -1,12 +1,11 @@
 // Runs the simulation of a primary and its standby with seeds 1 to 6.
 
 import { expect, test } from "vitest";
-import { BLOCK_TIMEOUT_MS, seedBlocks, violationsOf } from "../seeds.ts";
+import { seedBlocks, violationsOf } from "../seeds.ts";
 
 test.each(seedBlocks(1, 6))(
   "under random faults on both members and the witness, no commit is lost and one coordinator acts (seeds %i to %i)",
   (first, last) => {
     expect(violationsOf(first, last, "pair")).toEqual([]);
   },
-  BLOCK_TIMEOUT_MS,
 );

@@ -2,7 +2,7 @@
 // next hundred seeds are in seeds-b.test.ts, so that another worker can run them.
 
 import { describe, expect, test } from "vitest";
-import { BLOCK_TIMEOUT_MS, seedBlocks, violationsOf } from "../seeds.ts";
+import { seedBlocks, violationsOf } from "../seeds.ts";
 
 describe("a simulated cluster under random faults", () => {
   test.each(seedBlocks(1, 100))(
@@ -10,6 +10,5 @@ describe("a simulated cluster under random faults", () => {
     (first, last) => {
       expect(violationsOf(first, last)).toEqual([]);
     },
-    BLOCK_TIMEOUT_MS,
   );
 });

@@ -1,12 +1,11 @@
 // Runs the simulation of volumes with seeds 1 to 40: a user works with data among faults, and no write may be lost.
 
 import { expect, test } from "vitest";
-import { BLOCK_TIMEOUT_MS, seedBlocks, violationsOf } from "../seeds.ts";
+import { seedBlocks, violationsOf } from "../seeds.ts";
 
 test.each(seedBlocks(1, 40))(
   "under random commands and faults, no write is lost and no task starts from outdated data (seeds %i to %i)",
   (first, last) => {
     expect(violationsOf(first, last, "volumes")).toEqual([]);
   },
-  BLOCK_TIMEOUT_MS,
 );
