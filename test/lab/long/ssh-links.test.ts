@@ -91,8 +91,8 @@ test("the control stream to a node closes within 7.5 s after the node's link is 
   const stream = await links.openControlStream(nodeAt(1));
   stream.onFrame(() => undefined);
   const ended = new Promise<string>((resolve) => stream.onClose(resolve));
-  const startMs = performance.now();
   await lab.cut("linkb", "all");
+  const startMs = performance.now();
   expect(await ended).toBe("the host stopped answering");
   expect(performance.now() - startMs).toBeLessThan(7_500);
   await lab.heal();
