@@ -46,6 +46,7 @@ import { ViewCache } from "./view-cache.ts";
 import { volumeBackupHandlers } from "./volumes/volume-backups.ts";
 import { volumeHandlers } from "./volumes/volumes.ts";
 import { watchHandlers } from "./watch.ts";
+import { ipv6Handlers } from "./ipv6.ts";
 import { logRetentionHandlers } from "./logs/log-retention.ts";
 
 const SOCKET_OWNER: Actor = { id: "socket", name: "socket", scopes: ["api:read", "api:deploy", "api:admin"] };
@@ -109,6 +110,7 @@ function createHandlers(deps: ApiDependencies): Handlers<Contract> {
     ...taskHandlers(deps),
     ...taskStreamHandlers(deps),
     ...logRetentionHandlers(deps),
+    ...ipv6Handlers(deps),
     ...limitHandlers(deps),
     ...stackHandlers(deps),
     ...accessHandlers(deps),

@@ -16,6 +16,7 @@ import { helpFlags } from "./help.ts";
 import { IMAGE_COMMANDS } from "./image/commands.ts";
 import { INGRESS_COMMANDS } from "./ingress.ts";
 import { JOB_COMMANDS } from "./job.ts";
+import { IPV6_COMMANDS } from "./ipv6.ts";
 import { limits } from "./limits.ts";
 import { logRetentionCommand } from "./logs/retention.ts";
 import { NODE_COMMANDS } from "./node/commands.ts";
@@ -142,6 +143,7 @@ function rootRoutes() {
       volume: commandGroup("manage volumes: list, move, import, export", VOLUME_COMMANDS),
       secret: commandGroup("manage secrets that stacks share", SECRET_COMMANDS),
       ingress: commandGroup("show HTTP routes, their traffic and access logs", INGRESS_COMMANDS),
+      ipv6: commandGroup("answer clients over IPv6: enable, disable, status", IPV6_COMMANDS),
       certificate: commandGroup("manage TLS certificates", CERTIFICATE_COMMANDS),
       image: commandGroup("send images to the cluster, without a registry", IMAGE_COMMANDS),
       registry: commandGroup("manage logins to image registries", REGISTRY_COMMANDS),

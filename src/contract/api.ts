@@ -9,6 +9,7 @@ import type { AnyEndpoint, ParamsOf } from "./endpoint.ts";
 import * as grants from "./grants.ts";
 import * as images from "./images.ts";
 import * as ingress from "./ingress.ts";
+import * as ipv6 from "./ipv6.ts";
 import * as jobs from "./jobs.ts";
 import * as limits from "./limits.ts";
 import * as logRetention from "./log-retention.ts";
@@ -40,6 +41,7 @@ const CONTRACT = {
   ...tasks,
   ...taskStreams,
   ...logRetention,
+  ...ipv6,
   ...limits,
   ...stacks,
   ...access,

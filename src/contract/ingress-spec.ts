@@ -42,7 +42,7 @@ export const ingressSpecSchema = z.strictObject({
   responseHeaders: optional(textMap),
   /** Maximum requests per client address within `perMs`. Further requests get 429. */
   rateLimit: optional(z.strictObject({ requests: count, perMs: durationMs })),
-  /** If set, only these IPv4 addresses or networks have access. */
+  /** If set, only these IP addresses or networks have access. */
   allow: optional(texts),
   deny: optional(texts),
   /** HTML that is shown while maintenance is on. */

@@ -121,6 +121,8 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["DELETE", "/v1/registries/registry.test"],
     ["PATCH", "/v1/log-retention", { maxBytes: 1_000_000 }],
     ["GET", "/v1/log-retention"],
+    ["PUT", "/v1/ipv6", { enabled: true }],
+    ["GET", "/v1/ipv6"],
     ["PATCH", "/v1/limits?stack=shop", { tasks: 3_000 }],
     ["GET", "/v1/limits"],
     ["PATCH", "/v1/grants/shop", { add: ["port=8080"] }],

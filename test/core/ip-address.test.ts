@@ -3,7 +3,7 @@
 import { isIPv4, isIPv6 } from "node:net";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { isAddressOrNetwork, isIpv4, isIpv6, overlaps } from "../../src/core/model/ip-address.ts";
+import { clientKeyOf, isAddressOrNetwork, isIpv4, isIpv6, overlaps } from "../../src/core/model/ip-address.ts";
 
 test("a text counts as an IPv4 or IPv6 address exactly when Node.js says so", () => {
   const part = fc.constantFrom(":", ":", "::", "0", "1:", "fD00:", "12345", "g", ".", "1.2.3.4", "01.2.3.4", "256");
@@ -33,4 +33,14 @@ test.each([
   ["::/0", "192.0.2.1", false],
 ])("whether the networks %s and %s overlap is %s", (left, right, expected) => {
   expect(overlaps(left, right)).toBe(expected);
+});
+
+test("all IPv6 addresses of a /64 network count as one client, and each IPv4 address as its own", () => {
+  const addresses = ["2001:db8:0:1::7", "2001:DB8::1:a:b:c:d", "2001:db8:0:2::7", "192.0.2.1"];
+  expect(addresses.map((address) => clientKeyOf(address))).toEqual([
+    "2001:db8:0:1::/64",
+    "2001:db8:0:1::/64",
+    "2001:db8:0:2::/64",
+    "192.0.2.1",
+  ]);
 });

@@ -57,7 +57,7 @@ export const INGRESS_KEYS: KeyTable = {
     "{requests: 100, per: 10s} for each client address; more requests are refused with status 429",
   ),
   ...rowsForChildKeys(`${INGRESS_KEY_PATTERN}.rate_limit`, keyRow("davit"), "requests per"),
-  ...rowsForChildKeys(INGRESS_KEY_PATTERN, keyRow("davit", "IPv4 addresses or networks"), "allow deny"),
+  ...rowsForChildKeys(INGRESS_KEY_PATTERN, keyRow("davit", "IPv4 or IPv6 addresses or networks"), "allow deny"),
   [`${INGRESS_KEY_PATTERN}.maintenance_page`]: keyRow(
     "davit",
     "HTML page that is shown after 'davit service maintenance on'",

@@ -1,6 +1,7 @@
 // Logs browsers in to the dashboard that the ingress serves, with a token or an invitation (a link that works
 // once). Failed logins are rate-limited for each client address, and written to the audit log.
 
+import { clientKeyOf } from "../../core/model/ip-address.ts";
 import type { Backend } from "../../api/backend.ts";
 import { LoginThrottle } from "../../auth/login-throttle.ts";
 import { issueUserToken, UserTokenCache } from "../../auth/user-tokens.ts";
@@ -44,14 +45,15 @@ export class DashboardSessions {
   async logIn(credential: string, address: string): Promise<Session> {
     const secret = credential.split("#invitation=").at(-1) ?? "";
     const { backend, hasher } = this.#input;
-    this.#checkThrottle(this.#addressThrottle, address, address, "too many failed logins from this address");
+    const client = clientKeyOf(address);
+    this.#checkThrottle(this.#addressThrottle, client, address, "too many failed logins from this address");
     const invitationDigest = isToken(secret) ? undefined : hasher.hash(secret);
     const token =
       invitationDigest === undefined
         ? await this.#verify(secret)
         : findTokenByInvitation(backend.world().state, invitationDigest, backend.nowMs());
     if (token === undefined) throw this.#auditDeniedLogin(address, invalidSecretError(secret));
-    this.#addressThrottle.uncountAttempt(address);
+    this.#addressThrottle.uncountAttempt(client);
     this.#checkThrottle(this.#tokenThrottle, token.id, address, `too many logins with the token '${token.name}'`);
     const session = createSession();
     const command = startSession({ tokenId: token.id, digest: sessionDigest(session), invitationDigest });

@@ -47,6 +47,7 @@ export async function initialRecords(
       name: "default",
       createdAtMs: nowMs,
       addressPool: input.addressPool,
+      ipv6: true,
       ...(input.encryption === undefined ? {} : { encryption: input.encryption }),
       ...(input.meshPort === undefined ? {} : { meshPort: input.meshPort }),
     };

@@ -1,7 +1,7 @@
 // Validates and inspects ingress routes, which map a host and path to a port of a service's containers. Routes are not
 // part of the task template, so a changed route replaces no task. Absent options have their default value. Pure.
 
-import { isAddressOrNetwork } from "./ip-address.ts";
+import { isAddressOrNetwork, overlaps } from "./ip-address.ts";
 import type { IngressOptions, IngressSpec } from "../../contract/ingress-spec.ts";
 
 export type { IngressOptions, IngressSpec, IngressTls } from "../../contract/ingress-spec.ts";
@@ -66,6 +66,8 @@ export function pathProblem(path: string): string | undefined {
     : `'${truncated}' is not a valid path: use letters, digits and -._~!$&()+,;=:@ without a query`;
 }
 
+/** HAProxy compares an IPv4 client with IPv6 networks as an address in this network. */
+const IPV4_MAPPED_NETWORK = "::ffff:0:0/96";
 const HEADER_NAME = /^[A-Za-z0-9_-]{1,128}$/;
 /** Headers that the proxy depends on, so users may not set them. */
 const RESERVED_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;
@@ -139,9 +141,16 @@ function toComposeKey(key: string): string {
 function addressProblems(key: string, addresses: readonly string[] | undefined): readonly string[] {
   if (addresses !== undefined && (addresses.length === 0 || addresses.length > 200))
     return [`${key}: needs 1 to 200 addresses`];
-  return (addresses ?? [])
-    .filter((text) => !isAddressOrNetwork(text) || text.includes(":"))
-    .map((text) => `${key}: '${text.slice(0, 60)}' is not an IPv4 address or network: write 10.0.0.7 or 10.0.0.0/8`);
+  return (addresses ?? []).flatMap((text) => {
+    const subject = `${key}: '${text.slice(0, 60)}'`;
+    if (!isAddressOrNetwork(text))
+      return [`${subject} is not an IP address or network: write 10.0.0.7, 10.0.0.0/8 or 2001:db8::/32`];
+    return overlaps(text, IPV4_MAPPED_NETWORK)
+      ? [
+          `${subject} would also match IPv4 clients: write 2000::/3 for all public IPv6 addresses, and 10.0.0.7 for IPv4`,
+        ]
+      : [];
+  });
 }
 
 function headerProblems(key: string, headers: Readonly<Record<string, string>> | undefined): readonly string[] {

@@ -109,3 +109,14 @@ export function renderCidr(cidr: Cidr): string {
 export function isNetwork(text: string): boolean {
   return text.includes("/") && parseNetwork(text) !== undefined;
 }
+
+/**
+ * Returns what identifies the client at an address: the /64 network for IPv6, because a client can use every address
+ * in it. Any other text is returned as it is.
+ */
+export function clientKeyOf(address: string): string {
+  const value = parseIpv6(address);
+  if (value === undefined) return address;
+  const groups = [112n, 96n, 80n, 64n].map((shift) => ((value >> shift) & 0xffffn).toString(16));
+  return `${groups.join(":")}::/64`;
+}

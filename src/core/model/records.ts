@@ -54,6 +54,8 @@ export type Cluster = {
   readonly encryption?: "wireguard" | "off";
   /** UDP port of the mesh, the network between nodes (default: DEFAULT_MESH_PORT). Cannot be changed later. */
   readonly meshPort?: number;
+  /** Whether the ingress and published ports answer over IPv6. Absent, and so off, in clusters made before 0.3.0. */
+  readonly ipv6?: boolean;
   /** The limits on the logs of removed containers (default: DEFAULT_LOG_RETENTION). */
   readonly logRetention?: LogRetention;
   /** The limits of stacks and tokens that an admin has changed. */

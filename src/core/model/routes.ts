@@ -23,6 +23,8 @@ export type MeshRoutes = {
   readonly encryption: "wireguard" | "off";
   /** UDP port that WireGuard listens on, on every node. */
   readonly port: number;
+  /** Set if the ingress and published ports answer on the hosts' IPv6 addresses. Older agents ignore it. */
+  readonly ipv6?: true;
   /** All nodes of the cluster, including the receiving one, sorted by id. */
   readonly nodes: readonly MeshNode[];
 };

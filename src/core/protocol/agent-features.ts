@@ -55,6 +55,9 @@ const FIRST_PROTOCOL_WITH_SIDECARS = 7;
 
 export const FIRST_PROTOCOL_WITH_PROGRAMS = 7;
 
+/** The first protocol version whose agents answer clients over IPv6. */
+export const FIRST_PROTOCOL_WITH_IPV6 = 7;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>

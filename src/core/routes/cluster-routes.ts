@@ -26,6 +26,7 @@ export function buildMeshSection(state: State): MeshRoutes | undefined {
     servicePool: renderCidr(servicePool(pool)),
     encryption: cluster.encryption ?? "wireguard",
     port: cluster.meshPort ?? DEFAULT_MESH_PORT,
+    ...(cluster.ipv6 === true ? { ipv6: true } : {}),
     nodes: nodes.map((node) => meshNode(state, cluster, pool, node)),
   };
 }

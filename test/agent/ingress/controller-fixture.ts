@@ -29,6 +29,8 @@ export class IngressHost {
   readonly proxy = new FakeProxy(this.files);
   readonly clock = new FakeClock();
   owners: Record<string, string> = {};
+  ipv6Owners: Record<string, string> = {};
+  isIpv6Available = true;
 
   /** Creates an ingress controller. A second controller on the same host simulates an agent restart. */
   newController(): IngressController {
@@ -42,6 +44,8 @@ export class IngressHost {
       log: SILENT,
       hash: (text) => hasher.hash(text),
       portOwners: () => (port) => this.owners[port],
+      ipv6PortOwners: () => (port) => this.ipv6Owners[port],
+      isIpv6Available: () => this.isIpv6Available,
     });
   }
 }
@@ -78,6 +82,7 @@ export function view(services: Readonly<Record<string, IngressService>>, more: P
       maintenance,
       routes,
     })),
+    mesh: {},
     certificates: [],
     challenges: [],
     ...more,

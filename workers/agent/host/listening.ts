@@ -49,9 +49,9 @@ export function isLoopback(address: string): boolean {
   return address.startsWith("127.") || address === "00000000000000000000000001000000";
 }
 
-/** Reads all listening sockets. This takes milliseconds, because the kernel walks its whole connection table. */
-export function readListeners(): readonly ListeningSocket[] {
-  return TABLES.flatMap(({ file, protocol }) => {
+/** Reads the listening sockets. This takes milliseconds, because the kernel walks its whole connection table. */
+export function readListeners(which: "all" | "ipv6" = "all"): readonly ListeningSocket[] {
+  return TABLES.filter(({ file }) => which === "all" || file.endsWith("6")).flatMap(({ file, protocol }) => {
     try {
       return parseListeners(readFileSync(file, "utf8"), protocol);
     } catch {
@@ -154,8 +154,10 @@ function toPortBinding(port: string, address: string | undefined): HostPortBindi
  * Reads the listening sockets once and returns a lookup function. For a given port, that function returns the name of
  * the process using it, or undefined if the port is free.
  */
-export function createPortOwnerLookup(): (port: string, hostIp?: string) => string | undefined {
-  const listeners = readListeners().map(({ port, address, inode }) => ({ ...toPortBinding(port, address), inode }));
+export function createPortOwnerLookup(
+  sockets = readListeners(),
+): (port: string, hostIp?: string) => string | undefined {
+  const listeners = sockets.map(({ port, address, inode }) => ({ ...toPortBinding(port, address), inode }));
   return (port, hostIp) => {
     const owner = findConflictingBinding(toPortBinding(port, hostIp), listeners);
     return owner === undefined ? undefined : (processOf(owner.inode) ?? "another process");

@@ -23,6 +23,8 @@ export type GlobalSettings = {
   readonly hasTcp: boolean;
   /** A route has access logging enabled. */
   readonly isLogged: boolean;
+  /** The proxy also listens on IPv6. Unlike the other settings, this one never stays on for longer than it is wanted. */
+  readonly hasIpv6?: boolean;
 };
 
 export type BackendPool = {
@@ -94,8 +96,8 @@ export function planBackendPool(
   return { next, backends: [...assignedBackends, ...spares], frame: nextSettings };
 }
 
-function mergeSettings(a: GlobalSettings, b: GlobalSettings): GlobalSettings {
-  return { hasTcp: a.hasTcp || b.hasTcp, isLogged: a.isLogged || b.isLogged };
+function mergeSettings(previous: GlobalSettings, wanted: GlobalSettings): GlobalSettings {
+  return { ...wanted, hasTcp: previous.hasTcp || wanted.hasTcp, isLogged: previous.isLogged || wanted.isLogged };
 }
 
 /** Creates a backend. Its name identifies its whole configuration except its servers. */

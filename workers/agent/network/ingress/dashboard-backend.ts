@@ -4,6 +4,7 @@
 import { DASHBOARD_SERVICE_ID } from "../../../../src/core/model/dashboard.ts";
 import type { BackendPool } from "./backend-pool.ts";
 import type { ProxyRoute } from "./proxy-config.ts";
+import { renderRateLimit } from "./render-backend.ts";
 
 export const DASHBOARD_BACKEND = "davit-dashboard";
 /**
@@ -24,9 +25,7 @@ export const DASHBOARD_BACKEND_SECTION = `backend ${DASHBOARD_BACKEND}
   option http-buffer-request
   option http-server-close
   retries 0
-  stick-table type ip size 100k expire 20s store http_req_rate(10s)
-  http-request track-sc0 src
-  http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${MAX_REQUESTS_PER_ADDRESS} }
+  ${renderRateLimit(MAX_REQUESTS_PER_ADDRESS, 10_000).join("\n  ")}
   http-error status 503 content-type text/html string "${UNAVAILABLE_PAGE}"
   timeout tunnel 1h
   server agent unix@${DASHBOARD_SOCKET}`;

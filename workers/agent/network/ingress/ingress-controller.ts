@@ -75,6 +75,10 @@ export type IngressContext = {
   readonly hash: (text: string) => string;
   /** Takes a snapshot of the host's listening ports. The returned function names the process that uses a port. */
   readonly portOwners: () => (port: string) => string | undefined;
+  /** The same for IPv6 sockets alone. */
+  readonly ipv6PortOwners: () => (port: string) => string | undefined;
+  /** Whether IPv6 is switched on in the host's kernel. */
+  readonly isIpv6Available: () => boolean;
 };
 
 export class IngressController implements NetworkController {
@@ -88,6 +92,8 @@ export class IngressController implements NetworkController {
   #servicesAwaitingReload: readonly ServiceId[] = [];
   #pool: BackendPool | undefined;
   #reloadedAtMs: number | undefined;
+  /** Whether the proxy is to listen on IPv6. */
+  #hasIpv6 = false;
   #portsOpenedAtMs = Number.NEGATIVE_INFINITY;
   /** Why the host's firewall may be blocking clients. */
   #firewallProblem: string | undefined;
@@ -226,6 +232,7 @@ export class IngressController implements NetworkController {
     try {
       if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
+      await this.#decideIpv6(view);
       await this.#applyConfig(fullConfig);
       await this.#openPorts();
       this.#appliedView = view;
@@ -238,6 +245,23 @@ export class IngressController implements NetworkController {
       );
       if (workers !== undefined) await this.#proxy.disableAllExcept(workers, new Set(inUse));
     }
+  }
+
+  /**
+   * Decides whether the proxy listens on IPv6. It does not begin to while another program has one of its ports there,
+   * because every later reload would fail.
+   */
+  async #decideIpv6({ mesh }: NetworkView): Promise<void> {
+    const hadIpv6 = (await this.#loadPool()).frame.hasIpv6 === true;
+    const isWanted = mesh.ipv6 === true && this.#context.isIpv6Available();
+    const conflicts = isWanted && !hadIpv6 ? describeConflicts(this.#context.ipv6PortOwners()) : [];
+    if (conflicts.length > 0)
+      this.#addProblem(
+        `HTTP routes are not served over IPv6 on this node: ${conflicts.join(", ")}; stop that program, or move it to another port`,
+      );
+    this.#hasIpv6 = isWanted && conflicts.length === 0;
+    // Ports that the user has closed must not stay open until the next reload is due.
+    if (this.#hasIpv6 !== hadIpv6) this.#reloadedAtMs = undefined;
   }
 
   /**
@@ -333,13 +357,10 @@ export class IngressController implements NetworkController {
         serverCount: route.servers.length,
       }));
     const signatureOf = (input: typeof DEFAULT_BACKEND_INPUT): string => backendSignature(input, hash);
-    return planBackendPool(
-      await this.#loadPool(),
-      requests,
-      signatureOf(DEFAULT_BACKEND_INPUT),
-      signatureOf,
-      globalSettingsFor(config.routes),
-    );
+    return planBackendPool(await this.#loadPool(), requests, signatureOf(DEFAULT_BACKEND_INPUT), signatureOf, {
+      ...globalSettingsFor(config.routes),
+      hasIpv6: this.#hasIpv6,
+    });
   }
 
   async #loadPool(): Promise<BackendPool> {
@@ -397,11 +418,7 @@ export class IngressController implements NetworkController {
    * sends no requests to deregistered tasks.
    */
   async #start(): Promise<void> {
-    const ownerOf = this.#context.portOwners();
-    const conflicts = PORTS.flatMap((port) => {
-      const processName = ownerOf(port);
-      return processName === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${processName}`];
-    });
+    const conflicts = describeConflicts(this.#context.portOwners());
     // If davit's own proxy is running, then the ports are taken by that proxy and not by another program.
     if (conflicts.length > 0 && (await this.#context.unit.isActive())) {
       this.#startError = "the ingress proxy does not answer on its control socket (systemctl restart davit-ingress)";
@@ -488,4 +505,12 @@ export class IngressController implements NetworkController {
     this.#addProblem(problem);
     this.#context.log.error("ingress", { reason: problem });
   }
+}
+
+/** Returns a message for each of the proxy's ports that a program uses. */
+function describeConflicts(ownerOf: (port: string) => string | undefined): readonly string[] {
+  return PORTS.flatMap((port) => {
+    const processName = ownerOf(port);
+    return processName === undefined ? [] : [`port ${port.replace("/tcp", "")} is taken by ${processName}`];
+  });
 }

@@ -131,15 +131,21 @@ function renderAccessRules({ allow, deny, users }: IngressOptions): readonly str
   ];
 }
 
+/**
+ * Renders a limit on the requests of each client. A table of the type ipv6 also takes IPv4 addresses. An IPv6 client
+ * counts by its /64 network, because it can use every address in it.
+ */
+export function renderRateLimit(requests: number, perMs: number): readonly string[] {
+  return [
+    `stick-table type ipv6 size 100k expire ${perMs * 2}ms store http_req_rate(${perMs}ms)`,
+    "http-request track-sc0 src,ipmask(32,64)",
+    `http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${requests} }`,
+  ];
+}
+
 function renderLimits({ rateLimit, maxBodyBytes }: IngressOptions): readonly string[] {
   return [
-    ...(rateLimit === undefined
-      ? []
-      : [
-          `stick-table type ip size 100k expire ${toInteger(rateLimit.perMs) * 2}ms store http_req_rate(${toInteger(rateLimit.perMs)}ms)`,
-          "http-request track-sc0 src",
-          `http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${rateLimit.requests} }`,
-        ]),
+    ...(rateLimit === undefined ? [] : renderRateLimit(rateLimit.requests, toInteger(rateLimit.perMs))),
     ...(maxBodyBytes === undefined
       ? []
       : [

@@ -71,7 +71,7 @@ export function globalSettingsFor(routes: readonly Pick<ProxyRoute, "spec">[]): 
  */
 export function renderGlobalSections(
   { directory, runtimeDirectory }: IngressPaths,
-  { hasTcp, isLogged }: GlobalSettings,
+  { hasTcp, isLogged, hasIpv6 = false }: GlobalSettings,
   signature?: string,
 ): string {
   const routesMapPath = `${directory}/${ROUTES_MAP}`;
@@ -106,8 +106,8 @@ defaults
   timeout queue 5s
 
 frontend davit
-  bind :80
-${hasTcp ? "" : `  bind :443 ${tls}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
+${renderBinds(80, hasIpv6)}
+${hasTcp ? "" : `${renderBinds(443, hasIpv6, ` ${tls}`)}\n`}  bind ${internalSocket} mode 600 user haproxy accept-proxy ${tls}
 ${isLogged ? LOG_FORMAT : "  no log"}
   http-request return status 200 content-type text/plain lf-string "%[path,map_str(${challengesMapPath})]" if { path_beg ${CHALLENGE_PATH} } { path,map_str(${challengesMapPath}) -m found }
 ${renderRouteLookup(routesMapPath, isLogged)}
@@ -126,7 +126,7 @@ ${hasTcp ? `  http-request return status 404 content-type text/plain string "thi
 ${isLogged ? "  http-request set-log-level silent if is_write !is_direct\n" : ""}  use_backend ${WRITES_BACKEND} if is_write !is_direct
   use_backend %[var(txn.route),field(1,|)]
 
-${renderWritesHop(routesMapPath, `unix@${runtimeDirectory}/writes.sock`, isLogged)}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket)}` : ""}`;
+${renderWritesHop(routesMapPath, `unix@${runtimeDirectory}/writes.sock`, isLogged)}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket, hasIpv6)}` : ""}`;
 }
 
 /**
@@ -155,6 +155,11 @@ ${isLogged ? `  http-request set-log-level silent unless { ${ROUTE_HAS_FLAG} +l 
 `;
 }
 
+/** IPv6 has a socket of its own. On a shared one, IPv4 clients would appear with addresses such as ::ffff:192.0.2.1. */
+function renderBinds(port: number, hasIpv6: boolean, options = ""): string {
+  return `  bind :${port}${options}${hasIpv6 ? `\n  bind :::${port} v6only${options}` : ""}`;
+}
+
 /**
  * Renders the rules that find a request's route. The literal host and path are tried first, because they nearly always
  * match; normalised forms are tried only after a miss. Other spellings of a path must match the same route, or they
@@ -174,11 +179,11 @@ function renderRouteLookup(routesMapPath: string, hasAccessLog: boolean): string
 }
 
 /** Renders the TLS passthrough frontend. It routes by SNI and passes all other connections on to the HTTPS frontend. */
-function renderPassthroughFrontend(routesMapPath: string, internalSocket: string): string {
+function renderPassthroughFrontend(routesMapPath: string, internalSocket: string, hasIpv6: boolean): string {
   return `frontend davit-tcp
   mode tcp
   no log
-  bind :443
+${renderBinds(443, hasIpv6)}
   tcp-request inspect-delay 5s
   tcp-request content set-var(txn.host) req.ssl_sni,lower
   tcp-request content set-var(txn.route) var(txn.host),concat(/),map_str(${routesMapPath})

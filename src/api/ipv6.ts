@@ -1,0 +1,27 @@
+// Handles the API endpoints that show and set whether the cluster answers clients over IPv6.
+
+import type * as contract from "../contract/ipv6.ts";
+import { setIpv6 } from "../core/commands/ipv6.ts";
+import { clusterOf } from "../core/facts/nodes.ts";
+import type { State } from "../core/model/world.ts";
+import { FIRST_PROTOCOL_WITH_IPV6 } from "../core/protocol/agent-features.ts";
+import { type Handlers, mutate } from "./bind.ts";
+import type { ApiDependencies } from "./dependencies.ts";
+
+export function ipv6Handlers(deps: ApiDependencies): Handlers<typeof contract> {
+  return {
+    "GET /v1/ipv6": () => ipv6View(deps.backend.world().state),
+    "PUT /v1/ipv6": async ({ body: { enabled }, actor }) => {
+      await mutate(deps, actor, enabled ? "ipv6.enable" : "ipv6.disable", setIpv6(enabled));
+      return ipv6View(deps.backend.world().state);
+    },
+  };
+}
+
+function ipv6View(state: State): contract.Ipv6View {
+  const olderNodes = [...state.node.values()].filter(({ id }) => {
+    const status = state.nodeStatus.get(id);
+    return status !== undefined && (status.protocol ?? 1) < FIRST_PROTOCOL_WITH_IPV6;
+  });
+  return { enabled: clusterOf(state).ipv6 === true, olderNodes: olderNodes.map(({ name }) => name).sort() };
+}
