@@ -34,6 +34,7 @@ import type { NodeImages } from "./images/node-images.ts";
 import { createProbeRunner } from "./tasks/probes.ts";
 import { startDiskRecovery } from "./host/disk-recovery.ts";
 import { HostReporter } from "./host/host-reporter.ts";
+import { readIpv6Addresses } from "./host/ipv6-addresses.ts";
 import { createPortOwnerLookup } from "./host/listening.ts";
 import { liveContainers } from "./host/live-containers.ts";
 import { NodeInfoReader } from "./host/node-info.ts";
@@ -50,6 +51,7 @@ import { ServiceActivityReporter } from "./network/activator/service-activity.ts
 import { createIngress } from "./network/ingress/create-ingress.ts";
 import { DASHBOARD_SOCKET } from "./network/ingress/dashboard-backend.ts";
 import type { IngressController } from "./network/ingress/ingress-controller.ts";
+import { Ipv6RelayController } from "./network/ipv6/relay-controller.ts";
 import { ensureMeshKey } from "./network/mesh-key.ts";
 import { DnsController } from "./network/dns/dns-controller.ts";
 import { Conntrack } from "./network/firewall/conntrack.ts";
@@ -233,9 +235,9 @@ async function createComponents(
   const issuerKeys = await IssuerKeys.load(disk, config.issuerKeys);
   const { nodeId, clusterId } = config;
   const bootId = readBootId();
-  const facts = new NodeInfoReader(engine, clock, staticNodeInfo(paths, bootId), () => publishedPorts(core));
+  const facts = new NodeInfoReader(engine, clock, staticNodeInfo(paths, bootId), () => publishedPorts(core, relay));
   const conntrack = new Conntrack(runOnHost);
-  const { controllers, ingress } = createNetworkControllers(paths, engine, () => core.isConnected);
+  const { controllers, ingress, relay } = createNetworkControllers(paths, engine, () => core.isConnected);
   const signer = await loadAgentSigner(`${paths.configDir}/agent.key`);
   const folders = await loadNodeFolders(paths.stateDir, clock, createHasher(), () => core);
   const core: AgentCore = await AgentCore.load(
@@ -358,7 +360,11 @@ function createNetworkControllers(
   paths: AgentPaths,
   engine: DockerEngine,
   isCoordinatorConnected: () => boolean,
-): { readonly controllers: readonly NetworkController[]; readonly ingress: IngressController } {
+): {
+  readonly controllers: readonly NetworkController[];
+  readonly ingress: IngressController;
+  readonly relay: Ipv6RelayController;
+} {
   const runCommand = runOnHost;
   const endpointResolver = new EndpointResolver(resolveHostName, createLog("firewall"));
   const clock = createSystemClock();
@@ -369,6 +375,7 @@ function createNetworkControllers(
     log: createLog("ingress"),
     stateDir: paths.stateDir,
   });
+  const relay = new Ipv6RelayController({ clock, log: createLog("ipv6"), readAddresses: readIpv6Addresses });
   const bridgePorts = new LinuxBridgePorts(runCommand, engine, createLog("resolver"));
   const controllers = [
     new MeshController({
@@ -400,9 +407,11 @@ function createNetworkControllers(
       directory: resolvConfDirectory(paths),
       hostResolvConf: "/etc/resolv.conf",
     }),
+    // The relay comes first, so that it frees ports 80 and 443 before the ingress needs them.
+    relay,
     ingress,
   ];
-  return { controllers, ingress };
+  return { controllers, ingress, relay };
 }
 
 function meshKeyPath(paths: AgentPaths): string {
@@ -426,9 +435,10 @@ function poolLimits(cores: number): ConcurrencyLimits {
   return { inspect: 8, change: 8, pull: 3, start: Math.min(16, Math.max(2, cores * 2)), hook: 16, stop: 64 };
 }
 
-function publishedPorts(core: AgentCore): ReadonlySet<string> {
+function publishedPorts(core: AgentCore, relay: Ipv6RelayController): ReadonlySet<string> {
   const running = core.engineView.containers.filter((container) => container.state === "running");
-  return new Set(running.flatMap((container) => (container.labels["davit.ports"] ?? "").split(",")));
+  const hostPorts = running.flatMap((container) => (container.labels["davit.ports"] ?? "").split(","));
+  return new Set([...hostPorts, ...relay.openPorts]);
 }
 
 /** Notifies systemd's watchdog from a timer on the event loop, so that the notifications stop if the loop hangs. */

@@ -275,7 +275,10 @@ export const SERVICE_KEYS: KeyTable = {
   [`${SERVICE_PATH}.networks.*.link_local_ips`]: keyRow("refused", singleInterfaceNote, { merge: "texts" }),
   [`${SERVICE_PATH}.networks.*.mac_address`]: keyRow("refused", "davit assigns the addresses"),
   ...rowsForChildKeys(`${SERVICE_PATH}.ports`, handledByDavit, "target published protocol"),
-  [`${SERVICE_PATH}.ports.host_ip`]: keyRow("davit", "an IPv4 address; `::` means every address"),
+  [`${SERVICE_PATH}.ports.host_ip`]: keyRow(
+    "davit",
+    "an IPv4 address; `0.0.0.0` means all IPv4 addresses, and `::` also the IPv6 ones",
+  ),
   [`${SERVICE_PATH}.ports.mode`]: keyRow(
     "davit",
     "ingress (default): published on every node; host: published on the task's node only",

@@ -46,8 +46,7 @@ export function portUnlessRange({ target, published, protocol, hostIp }: PortSpe
 }
 
 /**
- * Whether the host address means all addresses. Published ports are IPv4 only, so the IPv6 wildcard means the same as
- * 0.0.0.0.
+ * Whether the host address includes all IPv4 addresses. `::` means every address of both versions.
  */
 export function isAnyAddress(ip: string | undefined): boolean {
   return ip === undefined || ip === "" || ip === "0.0.0.0" || ip === "::";
@@ -58,7 +57,7 @@ export function hostIpProblem(ip: string | undefined): string | undefined {
   if (ip === undefined || isAnyAddress(ip) || isIpv4(ip)) return undefined;
   const truncated = ip.length > 60 ? `${ip.slice(0, 60)}…` : ip;
   return ip.includes(":")
-    ? `host address '${truncated}' is IPv6, and ports are published on IPv4 only: write 127.0.0.1 for the host itself, or leave the address out`
+    ? `host address '${truncated}' is IPv6, and a port cannot be bound to one IPv6 address: write 127.0.0.1 for the host itself, or leave the address out`
     : `host address '${truncated}' is not an IPv4 address: write one such as 127.0.0.1, or leave it out`;
 }
 
@@ -71,6 +70,12 @@ export function bindablePorts<Port extends { readonly hostIp?: string }>(ports: 
   return ports
     .filter(({ hostIp }) => hostIpProblem(hostIp) === undefined)
     .map((port) => (port.hostIp === "::" ? { ...port, hostIp: "0.0.0.0" } : port));
+}
+
+/** Removes the host address `::`. For nodes, only a port without an address also answers over IPv6. */
+export function withoutIpv6Wildcard(port: PublishedPort): PublishedPort {
+  const { hostIp, ...onAllAddresses } = port;
+  return hostIp === "::" ? onAllAddresses : port;
 }
 
 /** Whether the number is a valid port. */

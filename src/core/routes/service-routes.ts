@@ -4,7 +4,7 @@
 
 import type { ServiceId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
-import { bindablePorts, isPort, publishedPortsOf } from "../model/published-port.ts";
+import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/published-port.ts";
 import type { Endpoint, PolicyRule, ServiceRoutes } from "../model/routes.ts";
 import {
   type AllowedCaller,
@@ -53,7 +53,10 @@ export function buildServiceSection(
     networks: networksOf(versions),
     ...additionalNames(spec),
     ...(spec.links === undefined ? {} : { links: spec.links }),
-    ports: service === undefined ? [] : bindablePorts(publishedPortsOf(spec.template.ports, service.ports ?? [])),
+    ports:
+      service === undefined
+        ? []
+        : bindablePorts(publishedPortsOf(spec.template.ports, service.ports ?? []).map(withoutIpv6Wildcard)),
     namedPorts: namedPortsOf(spec.template.ports),
     ...(spec.scale === undefined || service === undefined || service.stopped === true
       ? {}

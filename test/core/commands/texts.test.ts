@@ -110,9 +110,7 @@ describe("values stored by an earlier release", () => {
     ]);
     const [service] = state.service.values();
     if (service === undefined) throw new Error("nothing was deployed");
-    expect(buildServiceSection(state, service.id, [])?.ports).toEqual([
-      { published: 81, target: 80, protocol: "tcp", hostIp: "0.0.0.0" },
-    ]);
+    expect(buildServiceSection(state, service.id, [])?.ports).toEqual([{ published: 81, target: 80, protocol: "tcp" }]);
     expect(buildIngressSection(state, service.id)?.routes).toEqual([
       { ...ROUTE, errorPages: { "503": "<p>sorry</p>" } },
     ]);

@@ -24,7 +24,7 @@ export class NodeInfoReader {
 
   /**
    * `staticInfo` does not change while the agent runs. `getDavitPorts` returns the host ports ("8080/tcp") of davit's
-   * running containers.
+   * running containers and of the IPv6 relay.
    */
   constructor(
     engine: ContainerEngine,

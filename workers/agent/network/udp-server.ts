@@ -2,7 +2,7 @@
 // an error on the server's socket. Bun ends the process for such an error, unless it is handled.
 
 /** Handles one packet. `bytes` is valid only during the call, but `reply` may be called later. */
-type PacketHandler = (bytes: Uint8Array, from: string, reply: (answer: Uint8Array) => void) => void;
+type PacketHandler = (bytes: Uint8Array, from: string, reply: (answer: Uint8Array) => void, fromPort: number) => void;
 
 /** Starts the server. Rejects with the system's error if the address does not exist or the port is in use. */
 export function listenOnUdp(
@@ -15,11 +15,12 @@ export function listenOnUdp(
     port,
     socket: {
       data(socket, bytes, fromPort, from) {
-        onPacket(bytes, from, (answer) => {
+        const reply = (answer: Uint8Array): void => {
           const send = (): boolean => trySend(() => socket.send(answer, fromPort, from));
           // The error that an earlier reply has caused fails the next send, whichever client that is for.
           if (!send()) send();
-        });
+        };
+        onPacket(bytes, from, reply, fromPort);
       },
       // A rejected reply counts as a lost packet.
       error() {},

@@ -9,6 +9,7 @@ import { setElements, hex, type HostNetworkInfo, type NodeAddresses, nodeAddress
 import { verdictChains, isolationChains } from "./isolation-rules.ts";
 import { planNetworkAccess } from "./membership.ts";
 import { FIREWALL_TABLE } from "./names.ts";
+import { relayChains } from "./relay-chains.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";
 import { natChains } from "./translation.ts";
 
@@ -25,6 +26,7 @@ export function planFirewall(view: NetworkView, hostInfo: HostNetworkInfo): Rule
       ...serviceChains.chains,
       ...membership.chains,
       ...natChains(addresses),
+      ...relayChains(view),
       ...isolationChains(addresses, view.wakeListeners),
     ]),
   };
