@@ -253,6 +253,12 @@ export class Lab {
     return this.gateway.replace(/\d+$/, String(10 + number));
   }
 
+  /** Returns the address that `lab ipv6` gives to a host or, without a host, to this machine. */
+  ipv6(host?: string): string {
+    const [, second, third, last] = (host === undefined ? this.gateway : this.ip(host)).split(".");
+    return new URL(`http://[fd79:${second}:${third}::${last}]`).hostname.slice(1, -1);
+  }
+
   /** Returns the PID of the host's init process as seen from this machine, or undefined while the host is off. */
   #initPid(host: string): number | undefined {
     try {

@@ -71,10 +71,12 @@ describe("network preflight checks", () => {
     expect(checkPreflight(member, { ...context, published }).filter(({ where }) => where === "ports")).toEqual([]);
   });
 
-  test("the checks before a join report a problem when a host is added by its IPv6 address, because nodes connect over IPv4", () => {
-    expect(checkPreflight(factsOf(), { ...context, host: "2001:db8::11" })[0]).toMatchObject({
-      where: "mesh",
-      message: "2001:db8::11 is an IPv6 address, but nodes connect to each other with IPv4",
+  test("a host can join by its IPv6 address, unless the cluster has no encryption", () => {
+    const byIpv6 = { ...context, host: "2001:db8::11" };
+    expect(checkPreflight(factsOf(), byIpv6)).toEqual([]);
+    expect(checkPreflight(factsOf(), { ...byIpv6, mesh: { ...context.mesh, encryption: "off" } })[0]).toMatchObject({
+      isBlocking: true,
+      message: "2001:db8::11 is an IPv6 address, but nodes without encryption connect to each other with IPv4",
     });
   });
 

@@ -17,7 +17,7 @@ import { nodesAtSameAddress } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { asId, ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
 import { type AuditDraft, DEFAULT_MESH_PORT, type Node } from "../../core/model/records.ts";
-import { parseCidr } from "../../core/model/ip-address.ts";
+import { parseCidr, withBrackets } from "../../core/model/ip-address.ts";
 import { nextSubnet } from "../../core/model/subnets.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -395,6 +395,6 @@ function servicesByPublishedPort({ service: services }: State): ReadonlyMap<stri
 }
 
 function auditEntryOf({ user, host, port }: JoinRequest, subject: string, actor: string): AuditDraft {
-  const address = isIP(host) === 0 ? host : `${host}:${port}`;
+  const address = isIP(host) === 0 ? host : `${withBrackets(host)}:${port}`;
   return { actor, action: "node.add", subject, outcome: "ok", message: `joined ${user}@${address}` };
 }

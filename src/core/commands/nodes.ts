@@ -1,6 +1,7 @@
 // Defines the commands for nodes: update settings, confirm a node as dead, and remove it. A node that was confirmed
 // dead gets no tasks until it is activated, because its tasks were replaced elsewhere. Pure.
 
+import { withBrackets } from "../model/ip-address.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -324,7 +325,7 @@ function describeNodeChange(before: Node, after: Node, nowMs: number): string {
 }
 
 function describeEndpoint({ host, port }: MeshEndpoint): string {
-  return port === undefined ? host : `${host}:${port}`;
+  return port === undefined ? host : `${withBrackets(host)}:${port}`;
 }
 
 function nodeEvent(

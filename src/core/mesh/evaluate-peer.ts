@@ -1,5 +1,7 @@
 // Evaluates a node's measurements of its mesh connection to another node, and gives a hint for each problem. Pure.
 
+import { withoutBrackets } from "../model/ip-address.ts";
+
 /** One agent's measurements of its connection to one peer. */
 export type PeerMeasurement = {
   readonly nodeId: string;
@@ -49,7 +51,7 @@ export function evaluatePeer(sourceName: string, measurement: PeerMeasurement): 
     return {
       verdict: "poor",
       problem: `${Math.round(lossRate * 100)} % of the packets from ${sourceName} to ${name} are lost`,
-      hint: `check the connection between them: ping -f ${measurement.endpoint.replace(/:\d+$/, "")} on ${sourceName}`,
+      hint: `check the connection between them: ping -f ${withoutBrackets(measurement.endpoint.replace(/:\d+$/, ""))} on ${sourceName}`,
     };
   return GOOD;
 }

@@ -120,3 +120,12 @@ export function clientKeyOf(address: string): string {
   const groups = [112n, 96n, 80n, 64n].map((shift) => ((value >> shift) & 0xffffn).toString(16));
   return `${groups.join(":")}::/64`;
 }
+
+/** Puts an IPv6 address in brackets, as it is written before a port. Any other host is returned as it is. */
+export function withBrackets(host: string): string {
+  return isIpv6(host) ? `[${host}]` : host;
+}
+
+export function withoutBrackets(host: string): string {
+  return host.replace(/^\[(.*)\]$/, "$1");
+}

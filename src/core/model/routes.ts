@@ -39,7 +39,10 @@ export type MeshNode = {
   readonly number: number;
   readonly subnet: string;
   readonly meshAddress: string;
-  /** The IPv4 address or host name, and the port, that peers send to. */
+  /**
+   * The address or host name, and the port, that peers send to. An IPv6 address is in brackets. Older agents take that
+   * for a name that does not resolve; without brackets they would put it into their IPv4 rules, and those would fail.
+   */
   readonly endpoint: { readonly host: string; readonly port: number };
   /** The node's WireGuard public key in base64. Absent until its agent has reported it. */
   readonly meshKey?: string;

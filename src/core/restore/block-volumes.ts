@@ -3,6 +3,7 @@
 // `unreportedHosts` lists the hosts that joined after the backup was made. This file also cancels the volume operations
 // that were in progress at the time of the backup, and pauses the removal of old snapshots. Pure.
 
+import { withoutBrackets } from "../model/ip-address.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { unfinishedMovesOf } from "../facts/staging-volumes.ts";
 import type { Change } from "../model/records.ts";
@@ -20,7 +21,11 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
   const unreportedHosts = majorityRoutes(reports)
     .flatMap((section) => (section.kind === "mesh" ? section.nodes : []))
     .filter(({ nodeId }) => !state.node.has(nodeId))
-    .map(({ name, endpoint }): UnreportedHost => ({ name, host: endpoint.host, hasJoinedAfterBackup: true }));
+    .map(({ name, endpoint }): UnreportedHost => ({
+      name,
+      host: withoutBrackets(endpoint.host),
+      hasJoinedAfterBackup: true,
+    }));
   const nodesUnreportedSinceRestore = nodes.map(({ name }) => name).sort();
   const deadInBackupNodeIds = nodes.flatMap(({ id, confirmedDeadAtMs }) => (confirmedDeadAtMs === undefined ? [] : id));
   // The source of a move may have been lost together with the coordinator, so the data that has arrived must stay.

@@ -3,7 +3,7 @@
 
 import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
 import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";
-import { type Cidr, parseCidr, renderCidr } from "../model/ip-address.ts";
+import { type Cidr, parseCidr, renderCidr, withBrackets } from "../model/ip-address.ts";
 import { meshAddress, nodeNumber, servicePool } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
 
@@ -47,7 +47,7 @@ function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshN
     subnet: node.subnet,
     meshAddress: meshAddress(pool, node.subnet),
     endpoint: {
-      host: meshEndpoint?.host ?? node.address.host,
+      host: withBrackets(meshEndpoint?.host ?? node.address.host),
       port: meshEndpoint?.port ?? cluster.meshPort ?? DEFAULT_MESH_PORT,
     },
     ...(meshKey === undefined ? {} : { meshKey }),

@@ -1,7 +1,7 @@
 // Checks whether a host meets the requirements of the cluster network: ports, addresses, tools and firewall. Has no
 // side effects.
 
-import { isIPv6 } from "node:net";
+import { unencryptedHostProblem } from "../../core/model/mesh-endpoint.ts";
 import type { HostFacts } from "./facts.ts";
 import type { Finding, PreflightContext } from "./findings.ts";
 import { DAVIT_INTERFACES } from "./leftovers.ts";
@@ -79,13 +79,14 @@ function checkPublishedPorts(
   });
 }
 
-function checkEndpoint({ host }: PreflightContext): readonly Finding[] {
-  if (!isIPv6(host)) return [];
+function checkEndpoint({ host, mesh }: PreflightContext): readonly Finding[] {
+  const message = mesh.encryption === "off" ? unencryptedHostProblem(host) : undefined;
+  if (message === undefined) return [];
   return [
     {
       where: "mesh",
       isBlocking: true,
-      message: `${host} is an IPv6 address, but nodes connect to each other with IPv4`,
+      message,
       hint: "use the host's IPv4 address or a name that resolves to it, or set the address with --endpoint",
     },
   ];

@@ -2,6 +2,7 @@
 // mesh (the network between nodes), measures TCP throughput, and reads the age of the last WireGuard handshake. If no
 // echo arrives, also pings the peer's host without using the mesh.
 
+import { withoutBrackets } from "../../../../src/core/model/ip-address.ts";
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
@@ -157,6 +158,6 @@ async function secondsSinceHandshake(run: RunHostCommand, peer: MeshNode): Promi
 
 /** Whether the host responds to ping. Returns undefined if `ping` is not installed. */
 async function respondsToPing(run: RunHostCommand, host: string): Promise<boolean | undefined> {
-  const result = await run(["ping", "-n", "-q", "-c", "2", "-i", "0.3", "-W", "1", host]);
+  const result = await run(["ping", "-n", "-q", "-c", "2", "-i", "0.3", "-W", "1", withoutBrackets(host)]);
   return result.exitCode === 127 ? undefined : result.exitCode === 0;
 }

@@ -53,7 +53,7 @@ export type FirewallDeps = {
   readonly conntrack: Conntrack;
   readonly antiSpoofing: AntiSpoofing;
   readonly bridgeRepair: Pick<BridgeRepair, "fault" | "reconcile">;
-  /** Resolves each node's IPv4 address outside the mesh, by node id. */
+  /** Resolves each node's address outside the mesh, by node id. */
   readonly resolveUnderlayAddresses: (nodes: readonly MeshNode[]) => Promise<ReadonlyMap<string, string>>;
 };
 

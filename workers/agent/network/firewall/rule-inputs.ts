@@ -2,7 +2,7 @@
 
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
-import { parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
+import { isIpv4, isIpv6, parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
@@ -14,7 +14,7 @@ export const CLUSTER_LINKS = `{ "lo", "${BRIDGE}", "${WIREGUARD_LINK}", "${VXLAN
 /** Information from the host that the network view does not contain. */
 export type HostNetworkInfo = {
   /**
-   * Each node's IPv4 address on the hosts' own network (not its mesh address), by node ID. A node whose host name did
+   * Each node's address on the hosts' own network (not its mesh address), by node ID. A node whose host name did
    * not resolve has no entry.
    */
   readonly underlayAddresses: ReadonlyMap<string, string>;
@@ -35,8 +35,10 @@ export type NodeAddresses = {
   readonly gateways: readonly string[];
   /** The node numbers of the other nodes. */
   readonly peerNumbers: readonly number[];
-  /** The nodes' addresses on the hosts' own network. */
+  /** The nodes' IPv4 addresses on the hosts' own network. */
   readonly underlay: readonly string[];
+  /** Whether other nodes reach this one over IPv6. It may then have no IPv4 routes. */
+  readonly isIpv6Node: boolean;
   readonly isEncrypted: boolean;
 };
 
@@ -71,7 +73,8 @@ export function nodeAddresses(view: NetworkView, facts: HostNetworkInfo): NodeAd
     meshAndGatewayAddresses: [...nodes.map((node) => node.meshAddress), ...gateways],
     gateways,
     peerNumbers: nodes.filter((node) => node !== self).map(({ number }) => number),
-    underlay: [...new Set(nodes.flatMap((node) => facts.underlayAddresses.get(node.nodeId) ?? []))],
+    underlay: [...new Set(nodes.flatMap((node) => facts.underlayAddresses.get(node.nodeId) ?? []))].filter(isIpv4),
+    isIpv6Node: isIpv6(facts.underlayAddresses.get(self.nodeId) ?? ""),
     isEncrypted: view.mesh.encryption === "wireguard",
   };
 }

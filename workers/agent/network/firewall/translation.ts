@@ -37,6 +37,8 @@ export function natChains(addresses: NodeAddresses): readonly (readonly [string,
         hook: "type filter hook prerouting priority mangle; policy accept;",
         rules: [
           `${matchFromTunnel} ct state new ct mark set ether saddr map @entries`,
+          // The reverse path filter needs this mark: see plan-mesh.ts.
+          ...(addresses.isIpv6Node ? [`${matchFromTunnel} ${peerMark} != 0 meta mark set ${peerMark}`] : []),
           `iifname "${BRIDGE}" ct direction reply ${peerMark} != 0 meta mark set ${peerMark}`,
         ],
       },

@@ -3,6 +3,7 @@
 // setup script, with which the mesh's systemd unit can restore everything without the agent.
 
 import { readFile, rm, writeFile } from "node:fs/promises";
+import { isIpv6 } from "../../../../src/core/model/ip-address.ts";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import { deepEqual } from "../../../../src/core/model/canonical.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
@@ -22,7 +23,7 @@ import { WIREGUARD_LINK, MESH_NFT_TABLE } from "./names.ts";
 import { renderPacketRules } from "./packet-rules.ts";
 import { type MeshPlan, planMesh, renderWireguardConfig, type Underlay } from "./plan-mesh.ts";
 import { EMPTY_STATE, type HostState, type MeshState, readMeshState } from "./read-state.ts";
-import { EndpointResolver, findUplinks, type Lookup, smallestMtu } from "./underlay.ts";
+import { EndpointResolver, findUplinks, type Lookup, smallestMtu, usableEndpoints } from "./underlay.ts";
 import { renderSetupFiles, renderUnit, WIREGUARD_UNIT_NAME } from "./wireguard-unit.ts";
 
 export type MeshControllerDeps = {
@@ -110,7 +111,7 @@ export class MeshController implements NetworkController {
   async #reconcile(mesh: MeshView["mesh"], node: MeshView["node"]): Promise<void> {
     const { run } = this.#deps;
     let state = await readMeshState(run);
-    const { underlay, uplinks } = await this.#readUnderlay(mesh, state);
+    const { underlay, uplinks } = await this.#readUnderlay(mesh, node.nodeId, state);
     const plan = planMesh(mesh, node.nodeId, underlay);
     if (plan === undefined) return;
     await this.#throwIfClone(state, uplinks);
@@ -172,10 +173,14 @@ export class MeshController implements NetworkController {
    */
   async #readUnderlay(
     mesh: MeshRoutes,
+    nodeId: string,
     state: HostState,
   ): Promise<{ readonly underlay: Underlay; readonly uplinks: readonly string[] }> {
-    const endpoints = await this.#endpointResolver.resolveAll(mesh.nodes);
-    const addresses = [...endpoints.values()].filter((address) => !state.hostAddresses.has(address));
+    const resolved = await this.#endpointResolver.resolveAll(mesh.nodes);
+    const endpoints = await usableEndpoints(this.#deps.run, resolved, mesh, nodeId);
+    const isOwn = (address: string): boolean =>
+      isIpv6(address) ? address === endpoints.get(nodeId) : state.hostAddresses.has(address);
+    const addresses = [...endpoints.values()].filter((address) => !isOwn(address));
     const rpFilter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
     const uplinks = await findUplinks(this.#deps.run, addresses);
     const underlay = { endpoints, smallestMtu: smallestMtu(uplinks, state.mtuOf), reversePathFilter: Number(rpFilter) };

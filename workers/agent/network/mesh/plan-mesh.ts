@@ -4,7 +4,7 @@
 // encryption off, all traffic uses the tunnel directly on the hosts' network. Pure.
 
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
-import { parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
+import { isIpv6, parseCidr, renderAddress, withBrackets } from "../../../../src/core/model/ip-address.ts";
 import {
   FIRST_RULE_PRIORITY,
   FIRST_ROUTING_TABLE,
@@ -21,7 +21,7 @@ import {
 export type Underlay = {
   /** The smallest MTU of the interfaces that route to the peers. */
   readonly smallestMtu: number;
-  /** The IPv4 address of each peer's endpoint, by node id. A peer whose name did not resolve has no entry. */
+  /** The address of each node's endpoint, by node id. A peer whose name did not resolve, or without a route, has none. */
   readonly endpoints: ReadonlyMap<string, string>;
   /** The value of net.ipv4.conf.all.rp_filter. The kernel uses the larger of this and the interface's own value. */
   readonly reversePathFilter: number;
@@ -59,8 +59,8 @@ export type MeshPlan = {
 };
 
 /**
- * The bytes reserved for WireGuard. It adds 60 bytes over IPv4. Reserving 80, like the common MTU of 1420, leaves room
- * for providers' encapsulation.
+ * The bytes reserved for WireGuard. It adds 60 bytes over IPv4 and 80 over IPv6. Over IPv4 the rest leaves room for
+ * providers' encapsulation.
  */
 const WIREGUARD_OVERHEAD_BYTES = 80;
 const VXLAN_OVERHEAD_BYTES = 50;
@@ -90,6 +90,10 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
   const isEncrypted = mesh.encryption === "wireguard";
   const mtu = bridgeMtu(underlay.smallestMtu);
   const reachablePeers = isEncrypted ? peers : peers.filter((peer) => underlay.endpoints.has(peer.nodeId));
+  // A host that has only IPv6 has no route to IPv4 clients, so the reverse path filter would drop their packets from the
+  // tunnel. There, the filter looks in the table of the node at which the client entered, by the packet's mark. An
+  // earlier rule keeps the same mark from sending the packet back.
+  const isIpv6Node = isIpv6(underlay.endpoints.get(nodeId) ?? "");
   const tunnelDestination = (peer: MeshNode): string =>
     isEncrypted ? peer.meshAddress : (underlay.endpoints.get(peer.nodeId) ?? "");
   return {
@@ -102,10 +106,16 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
     // address.
     addresses: [...(isEncrypted ? [WIREGUARD_LINK] : []), VXLAN_LINK].map((link) => `${link} ${self.meshAddress}/32`),
     routes: reachablePeers.flatMap((peer) => routesTo(peer, self, isEncrypted)),
-    rules: planRules(mesh, reachablePeers, tunnelDestination),
+    rules: [
+      ...(isIpv6Node ? [`pref ${FIRST_RULE_PRIORITY} to ${self.subnet} lookup main`] : []),
+      ...planRules(mesh, reachablePeers, tunnelDestination),
+    ],
     neighbours: reachablePeers.map((peer) => `${peer.meshAddress} lladdr ${tunnelMacAddress(peer.number)}`),
     fdbEntries: reachablePeers.map((peer) => `${tunnelMacAddress(peer.number)} dst ${tunnelDestination(peer)}`),
-    sysctls: planSysctls(underlay, isEncrypted),
+    sysctls: {
+      ...planSysctls(underlay, isEncrypted),
+      ...(isIpv6Node ? { [`net/ipv4/conf/${VXLAN_LINK}/src_valid_mark`]: "1" } : {}),
+    },
   };
 }
 
@@ -121,7 +131,7 @@ function planWireguard(
       if (peer.meshKey === undefined) return [];
       const address = underlay.endpoints.get(peer.nodeId);
       const allowedIps = [`${peer.meshAddress}/32`, peer.subnet];
-      const endpoint = address === undefined ? {} : { endpoint: `${address}:${peer.endpoint.port}` };
+      const endpoint = address === undefined ? {} : { endpoint: `${withBrackets(address)}:${peer.endpoint.port}` };
       return [{ publicKey: peer.meshKey, allowedIps, ...endpoint }];
     }),
   };

@@ -3,7 +3,7 @@
 // lookup fails, the last known address is used.
 
 import { lookup } from "node:dns/promises";
-import { isIPv4 } from "node:net";
+import { isIpv4, isIpv6, withoutBrackets } from "../../../../src/core/model/ip-address.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { RunHostCommand } from "../run-command.ts";
@@ -12,7 +12,7 @@ const LOOKUP_TIMEOUT_MS = 2_000;
 /** The Ethernet MTU, used if no route gives one. */
 const DEFAULT_MTU = 1_500;
 
-/** Resolves a name to an IPv4 address. Returns undefined on failure or timeout. */
+/** Resolves a name to an IPv4 address or, if it has none, to an IPv6 address. Returns undefined on failure or timeout. */
 export type Lookup = (name: string) => Promise<string | undefined>;
 
 /** Resolves a name with the host's resolver. */
@@ -20,7 +20,10 @@ export const resolveHostName: Lookup = async (name) => {
   const { promise: timeout, resolve } = Promise.withResolvers<undefined>();
   const timer = setTimeout(() => resolve(undefined), LOOKUP_TIMEOUT_MS);
   try {
-    const resolved = await Promise.race([lookup(name, { family: 4 }), timeout]);
+    const resolved = await Promise.race([
+      lookup(name, { family: 4 }).catch(() => lookup(name, { family: 6 })),
+      timeout,
+    ]);
     return resolved?.address;
   } catch {
     return undefined;
@@ -40,13 +43,13 @@ export class EndpointResolver {
   }
 
   /**
-   * Returns the addresses by node id. A node is included if its endpoint is an IPv4 address or has resolved at least
+   * Returns the addresses by node id. A node is included if its endpoint is an IP address or has resolved at least
    * once.
    */
   async resolveAll(nodes: MeshRoutes["nodes"]): Promise<ReadonlyMap<string, string>> {
     const resolved = await Promise.all(
       nodes.map(async ({ nodeId, name, endpoint }): Promise<readonly [string, string] | undefined> => {
-        const address = await this.#addressOf(name, endpoint.host);
+        const address = await this.#addressOf(name, withoutBrackets(endpoint.host));
         return address === undefined ? undefined : [nodeId, address];
       }),
     );
@@ -54,11 +57,11 @@ export class EndpointResolver {
   }
 
   async #addressOf(node: string, host: string): Promise<string | undefined> {
-    if (isIPv4(host)) return host;
+    if (isIpv4(host) || isIpv6(host)) return host;
     const address = await this.#lookup(host);
     if (address !== undefined) this.#lastAddresses.set(host, address);
     else
-      this.#log.warn("a node's endpoint does not resolve to an IPv4 address", {
+      this.#log.warn("a node's endpoint does not resolve to an address", {
         node,
         host,
         lastAddress: this.#lastAddresses.get(host) ?? "none",
@@ -67,11 +70,35 @@ export class EndpointResolver {
   }
 }
 
+/**
+ * Returns the endpoints that the node can send to. With IPv6 at either end, that needs a route. A peer that is left out
+ * can still connect to this node, and WireGuard then uses the address that the peer's packets come from. The mesh
+ * without encryption uses only IPv4.
+ */
+export async function usableEndpoints(
+  run: RunHostCommand,
+  endpoints: ReadonlyMap<string, string>,
+  { encryption }: MeshRoutes,
+  nodeId: string,
+): Promise<ReadonlyMap<string, string>> {
+  if (encryption === "off") return new Map([...endpoints].filter(([, address]) => isIpv4(address)));
+  const isSelfIpv6 = isIpv6(endpoints.get(nodeId) ?? "");
+  const usable = new Map(endpoints);
+  for (const [id, address] of endpoints) {
+    if (id === nodeId || !(isSelfIpv6 || isIpv6(address))) continue;
+    if ((await run(["ip", "-j", "route", "get", address])).exitCode !== 0) usable.delete(id);
+  }
+  return usable;
+}
+
 /** Returns the interfaces that route to these addresses. Without addresses, it uses the default route. */
 export async function findUplinks(run: RunHostCommand, addresses: readonly string[]): Promise<readonly string[]> {
-  const targets = addresses.length === 0 ? ["192.0.2.1"] : addresses;
+  if (addresses.length === 0) {
+    const ipv4Links = await findUplinks(run, ["192.0.2.1"]);
+    return ipv4Links.length > 0 ? ipv4Links : await findUplinks(run, ["2001:db8::1"]);
+  }
   const links = await Promise.all(
-    targets.map(async (address) => parseRouteDevice(await run(["ip", "-j", "route", "get", address]))),
+    addresses.map(async (address) => parseRouteDevice(await run(["ip", "-j", "route", "get", address]))),
   );
   return [...new Set(links.filter((link) => link !== undefined))];
 }
