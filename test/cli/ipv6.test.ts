@@ -22,7 +22,7 @@ test("a cluster of an earlier release has IPv6 off until an admin turns it on, a
 test("`davit ipv6 enable` names the nodes whose agents are too old for IPv6", async () => {
   const { backend, client } = await serve();
   backend.model.node("new");
-  backend.model.node("old", { protocol: 4 });
+  backend.model.useOldAgent(backend.model.node("old"));
   const cli = new Harness({ client });
   await cli.run("ipv6", "enable");
   expect(cli.stderr).toContain("the agent on old is too old for IPv6: run davit upgrade");

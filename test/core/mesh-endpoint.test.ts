@@ -3,15 +3,18 @@
 import { expect, test } from "vitest";
 import { parseMeshEndpoint } from "../../src/core/model/mesh-endpoint.ts";
 
-test("a mesh endpoint is an IPv4 address or a host name, with an optional port", () => {
+test("a mesh endpoint is an IP address or a host name, with an optional port", () => {
   expect(parseMeshEndpoint("203.0.113.7")).toEqual({ host: "203.0.113.7" });
   expect(parseMeshEndpoint("n2.example.com:51821")).toEqual({ host: "n2.example.com", port: 51_821 });
+  expect(parseMeshEndpoint("2001:db8::1")).toEqual({ host: "2001:db8::1" });
+  expect(parseMeshEndpoint("[2001:db8::1]:51821")).toEqual({ host: "2001:db8::1", port: 51_821 });
 });
 
 test.each([
   "",
-  "::1",
-  "[2001:db8::1]:51820",
+  "[2001:db8::g]:51820",
+  "[n2.example.com]",
+  "fe80::1%eth0",
   "203.0.113",
   "203.0.113.999",
   "a b",

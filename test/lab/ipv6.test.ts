@@ -1,8 +1,11 @@
 // Tests IPv6 on two hosts: n1 has both versions, and n2 has only IPv6. The tasks run on n2.
 
+import { createSocket } from "node:dgram";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { AGENT_BINARY } from "../../src/ssh/paths.ts";
 import { type Cluster, startCluster, waitUntil } from "./cluster.ts";
 import { testLab } from "./lab.ts";
+import { originImage, pushOrigin } from "./network/origin-image.ts";
 import { runCommand } from "./run-command.ts";
 import { fetchPage, LabStack } from "./stack.ts";
 
@@ -14,9 +17,11 @@ beforeAll(async () => {
   cluster = await startCluster({ lab, nodes: 1 });
   stack = new LabStack(cluster, "six");
   await lab.add("n2", "ready");
-  await lab.copy(lab.pathOf("n1", "/usr/local/bin/davit"), "n2", "/usr/local/bin/davit");
+  await lab.copy(lab.pathOf("n1", AGENT_BINARY), "n2", AGENT_BINARY);
   await lab.run("ipv6", "n1", "n2");
-  await lab.on("n2", `docker pull -q ${stack.image("v1")} && systemctl stop systemd-networkd.socket systemd-networkd`);
+  await pushOrigin(lab);
+  for (const image of [stack.image("v1"), originImage(lab)]) await lab.on("n2", `docker pull -q ${image}`);
+  await lab.on("n2", "systemctl stop systemd-networkd.socket systemd-networkd");
   // Ubuntu switches the reverse path filter on in this way.
   await lab.on("n2", "ip -4 addr flush dev host0 && sysctl -qw net.ipv4.conf.all.rp_filter=2");
   const access = ["--identity", lab.identityPath, "--accept-host-key"];
@@ -26,11 +31,13 @@ beforeAll(async () => {
     { host: "deny.test", deny: [lab.ipv6()] },
     { host: "limit.test", rate_limit: { requests: 1, per: "1h" } },
   ].map((route) => ({ ...route, port: 8080, tls: "off" }));
+  const deploy = { placement: { constraints: [`node.ip == ${lab.ipv6("n2")}/128`] } };
   await stack.mustDeploy({
+    udp: { image: originImage(lab), ports: ["9000:9000/udp"], deploy },
     web: {
       image: stack.image("v1"),
       ports: ["8080:8080", "0.0.0.0:8081:8080", "127.0.0.1:8082:8080"],
-      deploy: { placement: { constraints: [`node.ip == ${lab.ipv6("n2")}/128`] } },
+      deploy,
       "x-davit": { ingress },
     },
   });
@@ -61,6 +68,16 @@ test("a published port answers over IPv6 on every node, and the task sees the sa
   expect(clients).toEqual([expect.stringMatching(/^240\./), clients[0]]);
 });
 
+test.each(["n1", "n2"])("a published UDP port answers over IPv6 on %s", async (node) => {
+  const answers: string[] = [];
+  const socket = createSocket("udp6").on("message", (bytes) => answers.push(String(bytes)));
+  await waitUntil("the task answers", 30_000, () => {
+    socket.send("?", 9000, lab.ipv6(node));
+    return answers.length > 0;
+  }).finally(() => socket.close());
+  expect(answers[0]).toContain("client=240.");
+});
+
 test("an IPv4 client reaches a task on a node that has only IPv6, and keeps its address", async () => {
   expect(await fetchPage(cluster, "n1", 8080)).toContain(`client=${lab.gateway}`);
 });
@@ -76,7 +93,7 @@ test("the ingress tells the task a client's IPv6 address, and applies allow list
 });
 
 test("only the ingress and ports without a host address listen on IPv6, and `davit ipv6 disable` closes them", async () => {
-  expect(await ipv6Ports("n1")).toEqual(["443", "80", "8080"]);
+  expect(await ipv6Ports("n1")).toEqual(["443", "80", "8080", "9000"]);
   await cluster.coordinator.must(["ipv6", "disable"]);
   await waitUntil("n1 has closed its IPv6 ports", 60_000, async () => (await ipv6Ports("n1")).length === 0);
   expect(await get(lab.ip("n1"), 80, "deny.test")).toMatch(/200$/);

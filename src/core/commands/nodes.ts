@@ -5,7 +5,7 @@ import { withBrackets } from "../model/ip-address.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
-import { type MeshEndpoint, meshEndpointProblem } from "../model/mesh-endpoint.ts";
+import { type MeshEndpoint, meshEndpointProblem, unencryptedHostProblem } from "../model/mesh-endpoint.ts";
 import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
@@ -71,6 +71,7 @@ export function updateNode(input: {
     };
     const { index: _before, ...before } = node;
     if (deepEqual(before, next)) return unchanged(node);
+    checkMeshHost(state, node, next);
     const changeSet = new ChangeSet();
     const record = changeSet.replace("node", node, next);
     changeSet.addEvent(nodeEvent("node.updated", record, describeNodeChange(node, record, nowMs)));
@@ -118,6 +119,17 @@ function unmarkDefaultManager(changeSet: ChangeSet, state: State, exceptId: Node
     const { defaultManager, ...rest } = node;
     if (defaultManager !== undefined && node.id !== exceptId) changeSet.replace("node", node, rest);
   }
+}
+
+/** Throws `invalid_input` if the node gets an address that the other nodes cannot send to. */
+function checkMeshHost(state: State, before: Node, after: Unindexed<"node">): void {
+  const [previousHost, host = ""] = [before, after].map((node) => node.meshEndpoint?.host ?? node.address.host);
+  const [cluster] = state.cluster.values();
+  const problem = cluster?.encryption === "off" && host !== previousHost ? unencryptedHostProblem(host) : undefined;
+  if (problem === undefined) return;
+  throw new DavitError("invalid_input", `cannot update ${before.name}: ${problem}`, {
+    hint: "give the node's IPv4 address with --endpoint",
+  });
 }
 
 function patchedMeshEndpoint(

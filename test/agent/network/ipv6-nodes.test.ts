@@ -1,0 +1,52 @@
+// Tests how a node with an IPv6 address appears in the routes, and in the mesh and the packet rules of each node.
+
+import { expect, test } from "vitest";
+import { clusterOf } from "../../../src/core/facts/nodes.ts";
+import { buildMeshSection } from "../../../src/core/routes/cluster-routes.ts";
+import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
+import { planMesh } from "../../../workers/agent/network/mesh/plan-mesh.ts";
+import { usableEndpoints } from "../../../workers/agent/network/mesh/underlay.ts";
+import type { RunHostCommand } from "../../../workers/agent/network/run-command.ts";
+import { serve } from "../../api/serving.ts";
+import { viewOf } from "../firewall/views.ts";
+import { meshOf } from "./network-fixtures.ts";
+
+const ENDPOINTS = new Map([
+  ["n1", "192.0.2.1"],
+  ["n2", "2001:db8::2"],
+  ["n3", "2001:db8::3"],
+]);
+
+test("a node's IPv6 address is sent in brackets, and is refused in a cluster without encryption", async () => {
+  const { backend, client } = await serve();
+  backend.model.node("n1");
+  const setHost = (host: string) => client("PATCH /v1/nodes/{ref}", { ref: "n1", body: { meshEndpoint: { host } } });
+  await setHost("2001:db8::1");
+  const { state } = backend.model;
+  const cluster = clusterOf(state);
+  expect(buildMeshSection(state)?.nodes[0]?.endpoint.host).toBe("[2001:db8::1]");
+  state.cluster.set(cluster.id, { ...cluster, encryption: "off" });
+  await expect(setHost("2001:db8::2")).rejects.toThrow("nodes without encryption connect to each other with IPv4");
+});
+
+test("WireGuard gets a peer's IPv6 address, and the IPv4 packet rules do not", () => {
+  const plan = planMesh(meshOf(3), "n1", { smallestMtu: 1_500, endpoints: ENDPOINTS, reversePathFilter: 0 });
+  expect(plan?.wireguard?.peers[0]?.endpoint).toBe("[2001:db8::2]:51820");
+  const underlay = planFirewall(viewOf([]), { underlayAddresses: ENDPOINTS }).sets.get("underlay");
+  expect([...(underlay?.elements.keys() ?? [])]).toEqual(["192.0.2.1"]);
+});
+
+test.each([
+  { nodeId: "n1", routesTo: /\./, encryption: "wireguard", expected: ["n1"] },
+  { nodeId: "n1", routesTo: /./, encryption: "wireguard", expected: ["n1", "n2", "n3"] },
+  { nodeId: "n1", routesTo: /./, encryption: "off", expected: ["n1"] },
+  { nodeId: "n2", routesTo: /:/, encryption: "wireguard", expected: ["n2", "n3"] },
+] as const)(
+  "node $nodeId with routes to $routesTo and the encryption $encryption uses the endpoints of $expected",
+  async ({ nodeId, routesTo, encryption, expected }) => {
+    const run: RunHostCommand = (argv) =>
+      Promise.resolve({ exitCode: routesTo.test(argv.at(-1) ?? "") ? 0 : 2, stdout: "", stderr: "" });
+    const usable = await usableEndpoints(run, ENDPOINTS, { ...meshOf(3), encryption }, nodeId);
+    expect([...usable.keys()]).toEqual(expected);
+  },
+);
