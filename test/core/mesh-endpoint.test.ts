@@ -13,6 +13,7 @@ test("a mesh endpoint is an IP address or a host name, with an optional port", (
 test.each([
   "",
   "[2001:db8::g]:51820",
+  "[2001:db8::1]:0",
   "[n2.example.com]",
   "fe80::1%eth0",
   "203.0.113",

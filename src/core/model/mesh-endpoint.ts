@@ -10,7 +10,7 @@ const HOST_PATTERN = /^(?=.{1,253}$)[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?$/;
 
 /** Parses HOST or HOST:PORT. An IPv6 address needs brackets before a port. Throws `invalid_input`. */
 export function parseMeshEndpoint(text: string): MeshEndpoint {
-  const match = /^([^:\s]+|\[[^\]]*:[^\]]*\])(?::(\d{1,5}))?$/.exec(withBrackets(text));
+  const match = /^([^:\s[]+|\[[^\]]*:[^\]]*\])(?::(\d{1,5}))?$/.exec(withBrackets(text));
   const [host, port] = [withoutBrackets(match?.[1] ?? ""), match?.[2]];
   const endpoint = { host, ...(port === undefined ? {} : { port: Number(port) }) };
   const problem = match === null ? `'${text}' is not an IP address or a name` : meshEndpointProblem(endpoint);

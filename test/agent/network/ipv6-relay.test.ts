@@ -157,10 +157,12 @@ async function udpClient(port: number): Promise<() => Promise<string>> {
 }
 
 /** Whether no socket is bound to "ADDRESS:PORT". */
-function isFree(endpoint: string): Promise<boolean> {
+async function isFree(endpoint: string): Promise<boolean> {
   const [address = "", port] = endpoint.split(":");
-  return listenOnUdp(address, Number(port), () => undefined).then(
-    (socket) => (socket.close(), true),
-    () => false,
-  );
+  try {
+    (await listenOnUdp(address, Number(port), () => undefined)).close();
+    return true;
+  } catch {
+    return false;
+  }
 }

@@ -232,7 +232,7 @@ export class IngressController implements NetworkController {
     try {
       if (fullConfig.routes.length === 0 && fullConfig.challenges.length === 0) return await this.#stop();
       await this.#queueSample(); // Sample before backends are reassigned.
-      await this.#decideIpv6(view);
+      this.#decideIpv6(view, this.#pool ?? (await this.#loadPool()));
       await this.#applyConfig(fullConfig);
       await this.#openPorts();
       this.#appliedView = view;
@@ -251,8 +251,8 @@ export class IngressController implements NetworkController {
    * Decides whether the proxy listens on IPv6. It does not begin to while another program has one of its ports there,
    * because every later reload would fail.
    */
-  async #decideIpv6({ mesh }: NetworkView): Promise<void> {
-    const hadIpv6 = (await this.#loadPool()).frame.hasIpv6 === true;
+  #decideIpv6({ mesh }: NetworkView, pool: BackendPool): void {
+    const hadIpv6 = pool.frame.hasIpv6 === true;
     const isWanted = mesh.ipv6 === true && this.#context.isIpv6Available();
     const conflicts = isWanted && !hadIpv6 ? describeConflicts(this.#context.ipv6PortOwners()) : [];
     if (conflicts.length > 0)

@@ -50,18 +50,21 @@ export class UdpRelay {
   #openFlow(key: string, client: string, port: number, reply: Reply): Flow {
     const [oldestKey = ""] = this.#flows.keys();
     if (this.#flows.size >= this.#maxFlows) this.#forget(oldestKey);
-    const socket = Bun.udpSocket({
-      hostname: relaySourceOf(client),
-      connect: { hostname: RELAY_ADDRESS, port },
-      socket: {
-        data: (_socket, bytes) => {
-          if (this.#flows.get(key) === flow) this.#markUsed(key, flow);
-          reply(bytes);
+    // Bun throws at once if it cannot open a socket, for example without free descriptors.
+    const socket = Promise.try(() =>
+      Bun.udpSocket({
+        hostname: relaySourceOf(client),
+        connect: { hostname: RELAY_ADDRESS, port },
+        socket: {
+          data: (_socket, bytes) => {
+            if (this.#flows.get(key) === flow) this.#markUsed(key, flow);
+            reply(bytes);
+          },
+          // A packet that no task takes counts as lost.
+          error() {},
         },
-        // A packet that no task takes counts as lost.
-        error() {},
-      },
-    }).catch(() => void this.#flows.delete(key));
+      }),
+    ).catch(() => void this.#flows.delete(key));
     const flow: Flow = { socket, usedAtMs: 0 };
     return flow;
   }
