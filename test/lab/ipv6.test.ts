@@ -41,6 +41,8 @@ beforeAll(async () => {
       "x-davit": { ingress },
     },
   });
+  // Only n1 can begin the WireGuard handshake, and its first attempt may come before n2 is ready.
+  await waitUntil("n1 reaches the task", 60_000, async () => (await get(lab.ip("n1"), 8080)).endsWith("200"));
 });
 afterAll(async () => {
   await cluster.down();
