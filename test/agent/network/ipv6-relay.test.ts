@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import type { PublishedPort } from "../../../src/core/model/published-port.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
-import { parseIpv6Addresses, readIpv6Addresses } from "../../../workers/agent/host/ipv6-addresses.ts";
+import { parseIpv6Addresses } from "../../../workers/agent/host/ipv6-addresses.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
 import { Ipv6RelayController } from "../../../workers/agent/network/ipv6/relay-controller.ts";
 import { RELAY_ADDRESS, relayedPorts, relaySourceOf } from "../../../workers/agent/network/ipv6/relay-plan.ts";
@@ -82,7 +82,7 @@ function newController(isReachable = true): Ipv6RelayController {
   return controller;
 }
 
-describe.skipIf(readIpv6Addresses().length === 0)("on a machine with IPv6", () => {
+describe("the sockets of the IPv6 relay", () => {
   test("the relay passes on a large request and its answer from the client's own source address, until IPv6 is off", async () => {
     const [{ port }, controller] = [await startCounter(), newController()];
     await controller.apply(viewWith([tcp(port)]));
