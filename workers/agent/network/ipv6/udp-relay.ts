@@ -1,7 +1,7 @@
 // Receives UDP packets over IPv6 and passes them on over IPv4. Each client's address and port is a flow with a socket of
 // its own, so that the task's replies find their way back.
 
-import type { Clock, Timer } from "../../../../src/ports/clock.ts";
+import type { Clock } from "../../../../src/ports/clock.ts";
 import { listenOnUdp, trySend } from "../udp-server.ts";
 import { RELAY_ADDRESS, relaySourceOf } from "./relay-plan.ts";
 
@@ -19,7 +19,7 @@ export class UdpRelay {
   readonly #maxFlows: number;
   /** In the order of their last packet. */
   readonly #flows = new Map<string, Flow>();
-  #timer: Timer | undefined;
+  #isCleanupPlanned = false;
 
   constructor(clock: Clock, maxFlows = MAX_FLOWS) {
     this.#clock = clock;
@@ -73,14 +73,20 @@ export class UdpRelay {
     flow.usedAtMs = this.#clock.bootMs();
     this.#flows.delete(key);
     this.#flows.set(key, flow);
-    this.#timer ??= this.#clock.after(FLOW_TIMEOUT_MS, () => this.#forgetSilentFlows());
+    this.#planCleanup();
+  }
+
+  #planCleanup(): void {
+    if (this.#isCleanupPlanned || this.#flows.size === 0) return;
+    this.#isCleanupPlanned = true;
+    this.#clock.after(FLOW_TIMEOUT_MS, () => this.#forgetSilentFlows());
   }
 
   #forgetSilentFlows(): void {
     const silentSinceMs = this.#clock.bootMs() - FLOW_TIMEOUT_MS;
     for (const [key, { usedAtMs }] of this.#flows) if (usedAtMs <= silentSinceMs) this.#forget(key);
-    this.#timer =
-      this.#flows.size === 0 ? undefined : this.#clock.after(FLOW_TIMEOUT_MS, () => this.#forgetSilentFlows());
+    this.#isCleanupPlanned = false;
+    this.#planCleanup();
   }
 
   #forget(key: string): void {
