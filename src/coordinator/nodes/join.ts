@@ -372,17 +372,23 @@ export function describeReplacedNodes(state: State, id: NodeId): readonly string
   );
 }
 
-const NO_RECOVERED_DATA: ReassignedVolumeData = { changes: [], found: [], missing: [] };
+const NO_RECOVERED_DATA: ReassignedVolumeData = { changes: [], found: [], missing: [], awaitingDeletion: [] };
 
 /**
  * Describes which volume data a rejoining host still has, and which it has lost. Empty if no volume needs data from
  * this host.
  */
-function describeRecoveredData({ found, missing }: ReassignedVolumeData): string {
+function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedVolumeData): string {
   const missingMessages = missing.map(
     (name) => `it no longer has volume ${name} (to continue with an empty volume, run 'davit volume forget ${name}')`,
   );
-  return [...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]), ...missingMessages].join("; ");
+  return [
+    ...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]),
+    ...missingMessages,
+    ...(awaitingDeletion.length === 0
+      ? []
+      : [`the deletion of ${awaitingDeletion.join(", ")} has waited for it, and goes on now`]),
+  ].join("; ");
 }
 
 /** Maps each published port, such as "tcp/8100", to the name of its service. */

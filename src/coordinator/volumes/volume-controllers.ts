@@ -42,7 +42,7 @@ export function createVolumeControllers(
     onRestoreEnded: (nodeId) => stagingCleanup.checkAgain(nodeId),
   });
   const all = [
-    new VolumeDeletionController(context, { deleteOnNode }),
+    new VolumeDeletionController(context, { deleteOnNode, store }),
     transfers,
     backups,
     new VolumeReplicaController(context, { client: replicas, store }),

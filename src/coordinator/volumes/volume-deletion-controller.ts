@@ -1,18 +1,24 @@
 // Deletes the data of removed volumes from nodes. A deletion waits until no task uses the data and the node is
 // reachable. Failures are retried with backoff for as long as the node exists. An outdated copy of a volume is kept
-// if it has meanwhile become the only copy.
+// if it has meanwhile become the only copy. The nodes are asked right before a deletion, because the coordinator's records
+// can be half a minute old.
 
 import {
   recordDataDeleted,
   recordDeletionFailure,
   deletionBlocker,
   cancelDeletionOfLastCopy,
+  keepNewVolume,
+  mayBeNewVolume,
+  pinOfCurrentData,
 } from "../../core/commands/volumes/volume-deletions.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
+import { type Inventory, withoutRecreatedVolumes } from "../../core/volume-history/inventory.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
+import type { VolumeStoreClient } from "./volume-store-client.ts";
 
 export type VolumeDeletionControllerInput = {
   /**
@@ -21,6 +27,7 @@ export type VolumeDeletionControllerInput = {
    * if the data could not be deleted.
    */
   readonly deleteOnNode: (nodeId: NodeId, volume: string, wasUsed: boolean) => Promise<boolean>;
+  readonly store: Pick<VolumeStoreClient, "list">;
 };
 
 export class VolumeDeletionController extends Controller {
@@ -46,18 +53,42 @@ export class VolumeDeletionController extends Controller {
     return undefined;
   }
 
-  async #keepLastCopy(volume: string, nodeId: NodeId): Promise<undefined> {
+  async #keepLastCopy(volume: string, nodeId: NodeId, nodesWithoutData?: readonly NodeId[]): Promise<undefined> {
     const { queue, worldOf } = this.context;
-    await queue.commit((state) => cancelDeletionOfLastCopy(worldOf(state), volume, nodeId));
+    await queue.commit((state) => cancelDeletionOfLastCopy(worldOf(state), volume, nodeId, nodesWithoutData));
     return undefined;
   }
 
-  async #delete(
-    volume: string,
-    { nodeId, isKnownToHaveData, requiresClusterOwnership }: PendingDataDeletion,
-  ): Promise<Retry | undefined> {
-    const { queue, log } = this.context;
+  async #list(nodeId: NodeId): Promise<Inventory> {
+    const node = this.context.queue.state.node.get(nodeId);
+    return node && (await this.#input.store.list(node));
+  }
+
+  /** If old data is to be deleted, asks the nodes of the current data. Returns these nodes if none has that data. */
+  async #nodesThatLostCurrentData(volume: string, targetNodeId: NodeId): Promise<readonly NodeId[]> {
+    const { queue, worldOf } = this.context;
+    const pin = pinOfCurrentData(queue.state, volume, targetNodeId);
+    const name = queue.state.volume.get(pin?.id ?? "")?.name;
+    if (pin?.createdOnNodeIds === undefined || name === undefined) return [];
+    for (const nodeId of pin.nodeIds.filter((id) => worldOf(queue.state).presence.get(id) === "ready")) {
+      const inventory = await this.#list(nodeId);
+      if (withoutRecreatedVolumes(queue.state, nodeId, inventory)?.has(name) !== false) return [];
+    }
+    return pin.nodeIds;
+  }
+
+  async #delete(volume: string, target: PendingDataDeletion): Promise<Retry | undefined> {
+    const { queue, log, worldOf } = this.context;
+    const { nodeId, isKnownToHaveData, requiresClusterOwnership, wasHostAway } = target;
     try {
+      const stored = wasHostAway === true ? (await this.#list(nodeId))?.get(volume) : undefined;
+      if (stored !== undefined && mayBeNewVolume(queue.state, stored))
+        return void (await queue.commit(keepNewVolume(volume, nodeId)));
+      const nodesWithoutData = await this.#nodesThatLostCurrentData(volume, nodeId);
+      if (nodesWithoutData.length > 0) return await this.#keepLastCopy(volume, nodeId, nodesWithoutData);
+      const isStillWanted = queue.state.volumeDeletion.get(volume)?.targets.some((other) => other.nodeId === nodeId);
+      if (isStillWanted !== true || deletionBlocker(worldOf(queue.state), volume, target) !== undefined)
+        return undefined;
       const hadData = await this.#input.deleteOnNode(
         nodeId,
         volume,

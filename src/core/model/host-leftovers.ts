@@ -46,6 +46,8 @@ export type VolumeDeletion = {
   readonly requestedAtMs: number;
   /** The version of the volume's current data at the time of the request (`VolumePin.lineage`). */
   readonly generation?: string;
+  /** For replaced data: the volume that it belonged to. The deletion is cancelled if that volume's data is lost first. */
+  readonly originalName?: string;
 };
 
 /** A node on which the data of a removed volume must be deleted, if it exists. */
@@ -55,6 +57,8 @@ export type PendingDataDeletion = {
   readonly isKnownToHaveData?: true;
   /** If set, the Docker volume is deleted only if this cluster created it. Use by a task is then not enough. */
   readonly requiresClusterOwnership?: true;
+  /** Set if the node's host has been out of reach since the request. Somebody may have made a new volume of that name. */
+  readonly wasHostAway?: true;
   /** The error of the last attempt. */
   readonly failure?: string;
 };

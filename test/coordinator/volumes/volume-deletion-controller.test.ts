@@ -3,8 +3,10 @@
 
 import { expect, test } from "vitest";
 import { VolumeDeletionController } from "../../../src/coordinator/volumes/volume-deletion-controller.ts";
-import { removeStaleData } from "../../../src/core/commands/volumes/volumes.ts";
+import { removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
+import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { asId } from "../../../src/core/model/ids.ts";
+import type { StoredVolume } from "../../../src/core/protocol/volume-store-calls.ts";
 import { Shop } from "../../core/commands/shop-with-data.ts";
 import { controllerContext } from "../../fakes/controller-context.ts";
 import { FakeClock, settle } from "../../fakes/fake-clock.ts";
@@ -21,6 +23,7 @@ function startDeletions(answer: (node: string) => boolean | Error) {
   const tries: string[] = [];
   const context = controllerContext(clock, model);
   const deletions = new VolumeDeletionController(context, {
+    store: { list: async () => new Map() },
     deleteOnNode: async (id) => {
       tries.push(id);
       const answered = answer(id);
@@ -71,7 +74,10 @@ test("a pending deletion of a volume's outdated copy is cancelled if the copy's 
   shop.world.lose(shop.other);
   shop.world.reconnect(shop.dataNode);
   const context = controllerContext(new FakeClock(), shop.world);
-  const deletions = new VolumeDeletionController(context, { deleteOnNode: () => expect.fail("the copy is deleted") });
+  const deletions = new VolumeDeletionController(context, {
+    store: { list: async () => new Map() },
+    deleteOnNode: () => expect.fail("the copy is deleted"),
+  });
   deletions.start();
   await settle();
   expect(context.events.map(({ message }) => message)).toEqual([expect.stringContaining("is not deleted")]);
@@ -89,9 +95,56 @@ test("a pruned old copy is not deleted if its node returns after the volume has 
   shop.forget();
   shop.world.reconnect(shop.dataNode);
   const context = controllerContext(new FakeClock(), shop.world);
-  const deletions = new VolumeDeletionController(context, { deleteOnNode: () => expect.fail("the copy is deleted") });
+  const deletions = new VolumeDeletionController(context, {
+    store: { list: async () => new Map() },
+    deleteOnNode: () => expect.fail("the copy is deleted"),
+  });
   deletions.start();
   await settle();
   expect(shop.pin?.staleNodeIds).toContain(shop.dataNode);
   deletions.stop();
+});
+
+/** Runs the pending deletions on nodes that all list `stored`. Returns the deleted names and the events. */
+async function runDeletions(model: WorldModel, stored: readonly StoredVolume[]) {
+  const context = controllerContext(new FakeClock(), model);
+  const deleted = new Set<string>();
+  const controller = new VolumeDeletionController(context, {
+    store: { list: async () => new Map(stored.map((volume) => [volume.name, volume])) },
+    deleteOnNode: async (_node, name, wasUsed) => wasUsed && deleted.add(name).size > 0,
+  });
+  controller.start();
+  await settle();
+  controller.stop();
+  return { deleted: [...deleted], events: context.events.map(({ message }) => message).join() };
+}
+
+test.each(["data", "data.replaced-1"])(
+  "old data (%s) is deleted only if the volume's node still lists the current data at that moment",
+  async (name) => {
+    for (const hasCurrentData of [true, false]) {
+      const shop = new Shop();
+      const { volume, volumePin } = shop.world.state;
+      const [pin = expect.fail("no pin"), [data = expect.fail("no volume")]] = [shop.pin, volume.values()];
+      const id = asId<"volume">("replaced");
+      volumePin.set(pin.id, { ...pin, staleNodeIds: [shop.other] });
+      volume.set(id, { ...data, id, name: "data.replaced-1", originalName: "data" });
+      volumePin.set(id, { id, nodeIds: [shop.other], createdOnNodeIds: [shop.other] });
+      shop.run(name === "data" ? removeStaleData(name) : removeVolume(id, true));
+      const { deleted, events } = await runDeletions(shop.world, hasCurrentData ? [{ name: "data", labels: {} }] : []);
+      expect([deleted, events.includes("is not deleted")]).toEqual([hasCurrentData ? [name] : [], !hasCurrentData]);
+    }
+  },
+);
+
+test("a deletion that has waited for its host keeps a volume of that name which this cluster has not created", async () => {
+  for (const creator of ["this cluster", "another cluster", "a user"]) {
+    const { world, dataNode } = new Shop();
+    const targets = [{ nodeId: dataNode, isKnownToHaveData: true, wasHostAway: true } as const];
+    world.state.volumeDeletion.set("logs", { id: "logs", targets, requestedAtMs: 0 });
+    const labels = { "davit.cluster": creator === "this cluster" ? clusterOf(world.state).id : "other" };
+    const marks = creator === "a user" ? { labels: {}, unmarked: { isEmpty: false } } : { labels };
+    const { deleted } = await runDeletions(world, [{ name: "logs", ...marks }]);
+    expect([deleted, world.state.volumeDeletion.size]).toEqual([creator === "this cluster" ? ["logs"] : [], 0]);
+  }
 });

@@ -244,6 +244,8 @@ export type ReassignedVolumeData = {
   readonly found: readonly string[];
   /** The names of the volumes that are pinned to the host, although it no longer has their data. */
   readonly missing: readonly string[];
+  /** The names of the volumes on the host whose deletion has waited for it. */
+  readonly awaitingDeletion: readonly string[];
 };
 
 /**
@@ -259,6 +261,7 @@ export function reassignVolumeData(
   const changes: Change[] = [];
   const found: string[] = [];
   const missing: string[] = [];
+  const awaitingDeletion: string[] = [];
   const withNewId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
     ids.map((nodeId) => (nodeId === removedNode.id ? newNodeId : nodeId));
   const withoutOldId = (ids: readonly NodeId[] = []): readonly NodeId[] =>
@@ -285,8 +288,11 @@ export function reassignVolumeData(
   for (const deletion of state.volumeDeletion.values()) {
     const targets = deletion.targets.flatMap((target) => {
       if (target.nodeId !== removedNode.id) return [target];
-      return existsByVolumeName.get(deletion.id) === false ? [] : [{ ...target, nodeId: newNodeId }];
+      return existsByVolumeName.get(deletion.id) === false
+        ? []
+        : [{ ...target, nodeId: newNodeId, wasHostAway: true as const }];
     });
+    if (targets.some(({ nodeId }) => nodeId === newNodeId)) awaitingDeletion.push(deletion.id);
     if (deletion.targets.some(({ nodeId }) => nodeId === removedNode.id))
       changes.push(...putDeletion({ ...deletion, targets }));
   }
@@ -298,7 +304,7 @@ export function reassignVolumeData(
       ? { op: "put", kind: "removedNode", record }
       : { op: "delete", kind: "removedNode", id: removedNode.id },
   );
-  return { changes, found: found.sort(), missing: missing.sort() };
+  return { changes, found: found.sort(), missing: missing.sort(), awaitingDeletion: awaitingDeletion.sort() };
 }
 
 /** Returns the volume pins and pending deletions as they will be after these changes. */

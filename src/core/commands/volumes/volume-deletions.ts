@@ -2,12 +2,14 @@
 // Deletions that are not possible now are retried later. A volume's pin is the record of which nodes have its data. An
 // old (stale) copy is data on a node that is no longer the volume's current data. Pure.
 
+import { clusterOf } from "../../facts/nodes.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { PendingDataDeletion, VolumeDeletion } from "../../model/host-leftovers.ts";
 import type { Change, Volume } from "../../model/records.ts";
 import type { VolumePin } from "../../model/volume-pin.ts";
 import type { State, World } from "../../model/world.ts";
+import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 
@@ -48,6 +50,17 @@ function isNodeRemoved(state: State, id: NodeId): boolean {
   return !state.node.has(id) && state.removedNode.has(id);
 }
 
+function isNodeAway(state: State, id: NodeId): boolean {
+  return !state.node.has(id) || state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
+}
+
+/** For replaced data, returns the volume that it belonged to, unless that volume's data is already unavailable. */
+function availableOriginalOf(state: State, { originalName }: Volume): Volume | undefined {
+  const original = [...state.volume.values()].find(({ name }) => name === originalName);
+  const { nodeIds = [], isMissing } = state.volumePin.get(original?.id ?? "") ?? {};
+  return isMissing !== true && nodeIds.some((id) => !isNodeAway(state, id)) ? original : undefined;
+}
+
 /**
  * Marks the volume's data for deletion on `nodesWithData`. These nodes get the flag `isKnownToHaveData`.
  * On `otherNodeIds`, the volume is deleted only if davit created it.
@@ -70,18 +83,22 @@ export function planDeletionOn(
     const canDelete =
       isNodeRemoved(state, nodeId) ||
       (state.nodeStatus.get(nodeId)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
-    if (canDelete) targets.push({ nodeId, ...(isKnownToHaveData ? { isKnownToHaveData } : {}) });
+    const wasHostAway = isKnownToHaveData && isNodeAway(state, nodeId);
+    if (canDelete)
+      targets.push({ nodeId, ...(isKnownToHaveData && { isKnownToHaveData }), ...(wasHostAway && { wasHostAway }) });
     else if (isKnownToHaveData) outdatedNodeNames.push(nodeName(state, nodeId));
   }
   const deletingNodeNames = targets
     .filter(({ isKnownToHaveData }) => isKnownToHaveData === true)
     .map(({ nodeId }) => nodeName(state, nodeId));
   const { name, stack } = volume;
-  const generation = state.volumePin.get(volume.id)?.lineage?.generation;
+  const original = availableOriginalOf(state, volume);
+  const generation = state.volumePin.get((original ?? volume).id)?.lineage?.generation;
   const record: VolumeDeletion = {
     id: name,
     targets,
     requestedAtMs: nowMs,
+    ...(original && { originalName: original.name }),
     ...(generation === undefined ? {} : { generation }),
     ...(stack === undefined ? {} : { stack }),
   };
@@ -128,6 +145,31 @@ export function recordDataDeleted(
         subject: { kind: "volume", id: volume, name: volume },
         message: `${describeData(state, volume)} deleted on ${nodeName(state, nodeId)}`,
       });
+    return changeSet.finish(undefined);
+  };
+}
+
+/**
+ * Whether a Docker volume may have been created after its deletion was requested, by hand or by another cluster. The
+ * user has not named such data.
+ */
+export function mayBeNewVolume(state: State, { unmarked, labels }: StoredVolume): boolean {
+  const clusterId = labels["davit.cluster"] ?? "";
+  return unmarked !== undefined || (clusterId !== "" && clusterId !== clusterOf(state).id);
+}
+
+/** Ends the deletion on a node without deleting anything, because the volume there may be a new one. */
+export function keepNewVolume(volume: string, nodeId: NodeId): (state: State) => CommandOutcome<void> {
+  return (state) => {
+    const deletion = state.volumeDeletion.get(volume);
+    if (deletion === undefined) return unchanged(undefined);
+    const changeSet = new ChangeSet();
+    for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
+    changeSet.addEvent({
+      type: "volume.data_kept",
+      subject: { kind: "volume", id: volume, name: volume },
+      message: `the Docker volume ${volume} on ${nodeName(state, nodeId)} is not deleted, because this cluster has not created it, and it may be newer than the request. To delete it, run docker volume rm ${volume} on that host`,
+    });
     return changeSet.finish(undefined);
   };
 }
@@ -180,21 +222,27 @@ export function deletionBlocker(
 }
 
 /**
- * Returns the volume's pin if an old copy on the node is to be deleted, and the current data is gone, replaced or only
- * on unavailable nodes. Ignores a volume created after the deletion request: the copy is of an earlier volume.
+ * If old data on the node is to be deleted, returns the pin of the volume whose current data makes it unnecessary.
+ * Ignores a volume created after the deletion request: the old data is of an earlier volume.
  */
+export function pinOfCurrentData(state: State, name: string, nodeId: NodeId): VolumePin | undefined {
+  const deletion = state.volumeDeletion.get(name);
+  if (deletion?.targets.some((target) => target.nodeId === nodeId && target.isKnownToHaveData === true) !== true)
+    return undefined;
+  const volume = [...state.volume.values()].find((candidate) => candidate.name === (deletion.originalName ?? name));
+  const pin = volume && volume.createdAtMs < deletion.requestedAtMs ? state.volumePin.get(volume.id) : undefined;
+  return deletion.originalName === undefined && pin?.nodeIds.includes(nodeId) === true ? undefined : pin;
+}
+
+/** Returns the pin of the current data if that data is gone, replaced or only on unavailable nodes. */
 function pinIfDeletingLastCopy(
   state: State,
   name: string,
   nodeId: NodeId,
   isNodeUnavailable: (id: NodeId) => boolean,
 ): VolumePin | undefined {
-  const deletion = state.volumeDeletion.get(name);
-  if (deletion?.targets.some((target) => target.nodeId === nodeId && target.isKnownToHaveData === true) !== true)
-    return undefined;
-  const volume = [...state.volume.values()].find((candidate) => candidate.name === name);
-  const pin = volume && volume.createdAtMs < deletion.requestedAtMs ? state.volumePin.get(volume.id) : undefined;
-  if (pin === undefined || pin.nodeIds.includes(nodeId)) return undefined;
+  const [deletion, pin] = [state.volumeDeletion.get(name), pinOfCurrentData(state, name, nodeId)];
+  if (deletion === undefined || pin === undefined) return undefined;
   // The user has compared the old copy with data that is no longer in use, for example because it was forgotten.
   if (deletion.generation !== undefined && pin.lineage !== undefined && pin.lineage.generation !== deletion.generation)
     return pin;
@@ -204,21 +252,26 @@ function pinIfDeletingLastCopy(
 
 /**
  * Cancels the deletion of an old copy if the volume's current data has been lost since the request. That happens when
- * a deletion waits for a node that is down. The data is then listed as an old copy again.
+ * a deletion waits for a node that is down. The data is then listed as an old copy again. `nodesWithoutData` have
+ * just answered that the current data is gone.
  */
 export function cancelDeletionOfLastCopy(
   { state, presence }: Pick<World, "state" | "presence">,
   volume: string,
   nodeId: NodeId,
+  nodesWithoutData: readonly NodeId[] = [],
 ): CommandOutcome<void> {
-  const isLost = (id: NodeId): boolean => !state.node.has(id) || presence.get(id) === "lost";
+  const isLost = (id: NodeId): boolean =>
+    !state.node.has(id) || presence.get(id) === "lost" || nodesWithoutData.includes(id);
   const pin = pinIfDeletingLastCopy(state, volume, nodeId, isLost);
   const deletion = state.volumeDeletion.get(volume);
   if (pin === undefined || deletion === undefined) return unchanged(undefined);
   const changeSet = new ChangeSet();
   for (const change of removeNodeFromDeletion(deletion, nodeId)) changeSet.addChange(change);
   const staleNodeIds = [...new Set([...(pin.staleNodeIds ?? []), nodeId])];
-  changeSet.addChange({ op: "put", kind: "volumePin", record: { ...pin, staleNodeIds } });
+  // Replaced data gets its record again when its node next lists its volumes.
+  if (deletion.originalName === undefined)
+    changeSet.addChange({ op: "put", kind: "volumePin", record: { ...pin, staleNodeIds } });
   changeSet.addEvent({
     type: "volume.data_kept",
     subject: { kind: "volume", id: pin.id, name: volume },

@@ -71,7 +71,7 @@ describe("stack removal with volumes", () => {
     const removed = state.removedNode.get(shop.dataNode) ?? expect.fail("the node is forgotten");
     const id = shop.join("back");
     applyChanges(state, reassignVolumeData(state, removed, id, new Map([["data", true]])).changes);
-    expect(copiesOf(shop)).toContainEqual({ nodeId: id, isKnownToHaveData: true });
+    expect(copiesOf(shop)).toContainEqual({ nodeId: id, isKnownToHaveData: true, wasHostAway: true });
     expect(state.removedNode.size).toBe(0);
   });
 
@@ -125,7 +125,7 @@ describe("stale volume data", () => {
     shop.forget();
     expect(shop.pin).toMatchObject({ nodeIds: [], staleNodeIds: [shop.dataNode] });
     shop.run(removeStaleData("data"));
-    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, isKnownToHaveData: true }]);
+    expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, isKnownToHaveData: true, wasHostAway: true }]);
     shop.run(recordDataDeleted("data", shop.dataNode, true));
     shop.world.reconnect(shop.dataNode);
     shop.settle();
