@@ -68,8 +68,9 @@ function fileMode(mode: number): readonly RequiredGrant[] {
 }
 
 function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
-  // A program leaves its sandbox only with `privileged`, which needs a grant.
-  if (isServerlessFunction({ image }) || isProgram({ image })) return [];
+  if (isServerlessFunction({ image })) return [];
+  // Even in its sandbox a program reads the node's /etc and /opt. To leave the sandbox, it also needs `privileged`.
+  if (isProgram({ image })) return requireGrant("is a program, which can read files of its node", "program");
   if (IMAGE_ID.test(image)) return refused(`names its image by the ID ${image}`);
   const stored = isClusterImage(image);
   const name = normalizeImageName(splitDigest(shortReference(image)).name).replace(/:[^:/]*$/, "");

@@ -49,6 +49,7 @@ const GRANT_RULES = {
   dns: { example: "dns=9.9.9.9", isValid: isWord },
   priority: { example: "priority" },
   gpu: { example: "gpu" },
+  program: { example: "program" },
   ulimit: { example: "ulimit=memlock", isValid: isWord },
   sysctl: { example: "sysctl=net.core.somaxconn", isValid: isWord },
   bind: {

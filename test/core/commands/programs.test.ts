@@ -63,13 +63,13 @@ test("a program's volume may have backups, but neither a second copy nor command
   ]);
 });
 
-test("a confined token needs a grant only for a program outside its sandbox", () => {
+test("a confined token needs one grant for a program, and another to leave the sandbox", () => {
   const grantsOf = (keys: object): readonly unknown[] =>
     serviceRule(loadProgram({ ...keys, network_mode: "none" }).spec, new StackScope(initialState(), "shop")).map(
       ({ grant }) => grant,
     );
-  expect(grantsOf({})).toEqual([]);
-  expect(grantsOf({ privileged: true })).toEqual(["privileged"]);
+  expect(grantsOf({})).toEqual(["program"]);
+  expect(grantsOf({ privileged: true })).toEqual(["program", "privileged"]);
 });
 
 test("a program is not given to an older agent, and no registry is asked for its image", () => {
