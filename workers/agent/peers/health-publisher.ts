@@ -16,7 +16,7 @@ const FIRST_RECONNECT_MS = 200;
 const MAX_RECONNECT_MS = 2_000;
 /** The minimum time between reports, so that a burst of changes causes only a few reports. */
 const MIN_REPORT_INTERVAL_MS = 50;
-/** A stream counts as dead after this many intervals without a response. */
+/** A stream counts as dead after this many times `intervalMs` without a response. */
 const TIMEOUT_INTERVALS = 6;
 /** The longest time between full reports. Only reports are acknowledged, so only a report shows that a stream works. */
 const FULL_REPORT_INTERVAL_MS = 30_000;
@@ -121,7 +121,7 @@ class PeerConnection {
   #stream: PeerStream | undefined;
   #isAuthenticated = false;
   #isStopped = false;
-  /** From the peer's last challenge. */
+  /** Whether the peer understands heartbeats, as stated in its last `challenge` frame. */
   #acceptsHeartbeats = true;
   /** The last time at which the stream was known or assumed to work. */
   #lastResponseMs = 0;

@@ -7,7 +7,9 @@
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Endpoint, EndpointState } from "../../../src/core/model/routes.ts";
 
-/** A peer sends a heartbeat after this many intervals. A heartbeat counts as a report. */
+/**
+ * A peer sends a heartbeat after this many intervals (`intervalMs` in the constructor). A heartbeat counts as a report.
+ */
 export const HEARTBEAT_INTERVALS = 2;
 /** A peer counts as silent after this many intervals without a report. TCP can resend a lost heartbeat in that time. */
 const SILENCE_INTERVALS = HEARTBEAT_INTERVALS + 1.5;

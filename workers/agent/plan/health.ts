@@ -33,8 +33,9 @@ export function probeOf(assignment: TaskAssignment, container: ObservedContainer
 }
 
 /**
- * Returns the task's health check if it uses the network, and therefore works while Docker is down. A sidecar's does
- * not, because only Docker has the label with its address.
+ * Returns the task's health check if it uses the network, and therefore works while Docker is down. Returns undefined
+ * for a sidecar, which shares another container's network, because its address is in a container label that only Docker
+ * can provide.
  */
 export function networkProbeOf(assignment: TaskAssignment, containerId: string): ProbeTarget | undefined {
   return isProbedByAgent(assignment) && "port" in assignment.health.probe && assignment.mainService === undefined

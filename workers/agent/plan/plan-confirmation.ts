@@ -18,10 +18,12 @@ export function confirmationWaitReason(
   { uptimeMs, leaseLeftMs }: Pick<PlanInput, "uptimeMs" | "leaseLeftMs">,
   { volumes }: TaskAssignment,
 ): string | undefined {
+  // `lineage` identifies the version of the data that the task must get.
   const volume = volumes.find(({ lineage, mustExist }) => mustExist && lineage !== undefined);
   if (volume === undefined || uptimeMs >= MAX_CONFIRMATION_WAIT_MS) return undefined;
-  // Each confirmation renews the task leases. A lease of the length below therefore has time left only if a
-  // confirmation arrived after the agent's start, or less than `CONFIRMATION_LOOKBACK_MS` before it.
+  // `leaseLeftMs(length)` returns how much of `length` is left, counted from the last confirmation. The result below is
+  // therefore positive only if a confirmation arrived after the agent's start, or less than `CONFIRMATION_LOOKBACK_MS`
+  // before it.
   if (leaseLeftMs(uptimeMs + CONFIRMATION_LOOKBACK_MS) > 0) return undefined;
   return `waits up to ${MAX_CONFIRMATION_WAIT_MS / 1_000} s for a coordinator to confirm that ${volume.name} still has its current data on this node`;
 }

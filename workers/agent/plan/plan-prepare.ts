@@ -122,7 +122,7 @@ function isMismatchTolerated({
 }
 
 /**
- * Waits until the node's network is configured for the task. It sets no timer, because applying the network
+ * Waits until the node's network is configured for the task. No timer is set, because applying the network
  * configuration triggers planning again.
  */
 function prepareNetwork({ network, node }: PlanInput, { taskId }: TaskAssignment): Preparation {
@@ -145,7 +145,10 @@ function prepareAddress(input: PlanInput, { address, taskId }: TaskAssignment): 
   return { kind: "waiting", reason, wakeAtMs: input.nowMs + IN_USE_RETRY_MS };
 }
 
-/** A sidecar waits for its main container. It sets no timer, because that container's start triggers planning again. */
+/**
+ * A sidecar (`network_mode: service:NAME`) waits for the main container, whose network it uses. No timer is set,
+ * because the main container's start triggers planning again.
+ */
 function prepareSharedNetwork(input: PlanInput, assignment: TaskAssignment): Preparation {
   const { mainService, slot } = assignment;
   if (mainService === undefined || findMain(input, assignment) !== undefined) return { kind: "ready" };

@@ -271,7 +271,10 @@ function planAttempt(
   }
 }
 
-/** Ends the attempt of a sidecar whose main container has ended. The next attempt joins the next main container. */
+/**
+ * Ends the attempt of a sidecar (`network_mode: service:NAME`) if the main container, whose network it uses, has ended.
+ * The next attempt joins the next main container.
+ */
 function planLostNetwork(
   input: PlanInput,
   assignment: TaskAssignment,

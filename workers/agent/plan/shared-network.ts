@@ -1,5 +1,6 @@
-// Finds the container whose network a sidecar (`network_mode: service:NAME`) uses. The node decides that itself, so a
-// sidecar follows each restart of its main task without the coordinator. Has no side effects.
+// Finds the container whose network a sidecar (`network_mode: service:NAME`) uses. That container is called the main
+// container. The agent looks it up locally, so a sidecar can join a restarted main container without the coordinator's
+// help. Has no side effects.
 
 import { mountSharedWithSidecars } from "../../../src/core/facts/sidecars.ts";
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
@@ -21,8 +22,8 @@ function runningMains({ tasks, containers }: Input): readonly Main[] {
 }
 
 /**
- * Returns the container that a new container of the sidecar joins, if one runs. A name alone does not select it: that
- * could open the network of another stack, or of the host.
+ * Returns the container that a new container of the sidecar joins, if one runs. The service name alone is not enough to
+ * select the container, because the sidecar could then join the network of another stack, or of the host.
  */
 export function findMain(input: Input, { mainService, stack, slot }: TaskAssignment): Main | undefined {
   if (mainService === undefined) return undefined;
@@ -51,7 +52,10 @@ export function lostNetworkReason(
   return `the container of ${task.mainService}.${task.slot} has ended, and its network with it`;
 }
 
-/** Whether the main container is shutting down. Its last connections may need the sidecar, which therefore stops later. */
+/**
+ * Whether the main container is shutting down. Its last connections may need the sidecar, so the sidecar stops after
+ * it.
+ */
 export function isMainShuttingDown(input: Input, task: TaskAssignment, container: ObservedContainer): boolean {
   return task.mainService !== undefined && joinedMain(input, container)?.task.desired === "shutdown";
 }

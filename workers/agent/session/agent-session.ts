@@ -196,8 +196,8 @@ export class AgentSession implements OpenSession {
   }
 
   /**
-   * Answers a request that comes instead of `open`: from a coordinator that is being restored, or from a member of a
-   * pair. Each such request restarts the handshake's timeout.
+   * Answers a request that comes instead of `open`: from a coordinator that is being restored, or from a primary or
+   * standby coordinator that asks for a vote. Each such request restarts the handshake's timeout.
    */
   async #answerWithoutSession(answer: () => Promise<AgentFrame | undefined>): Promise<void> {
     if (this.#isOpen) return this.refuse("protocol", "the session is open already");

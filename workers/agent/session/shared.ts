@@ -32,7 +32,7 @@ export interface OpenSession {
    * `unavailable`.
    */
   fetchConfig(config: string): Promise<Uint8Array>;
-  /** Ends the fetch of a config whose contents have arrived as a blob. */
+  /** Ends the fetch of a config whose contents have arrived over a separate connection for bulk data. */
   completeConfigFetch(config: string, bytes: Uint8Array): void;
   refuse(code: RefuseFrame["code"], message: string): void;
   close(reason: string): void;
@@ -93,8 +93,9 @@ export interface AgentStream {
 }
 
 /**
- * An open connection is not enough, because a connection to a machine that has lost power looks open for a while. So
- * the node's lease, which the coordinator renews after each heartbeat, must be valid too.
+ * Returns whether a coordinator is in contact with this node. An open connection is not enough, because a connection to
+ * a machine that has lost power looks open for a while. So the node's lease, which the coordinator renews after each
+ * heartbeat, must be valid too.
  */
 export function hasCoordinator({ isConnected, lease }: SharedSessionState): boolean {
   return isConnected && lease.isValid;

@@ -23,8 +23,8 @@ export class StateReporter {
   }
 
   /**
-   * Returns the part of the report at `offset`. Rejects with `unauthenticated` or `forbidden` unless the token is from
-   * the issuer and for this node.
+   * Returns the part of the report at `offset`. Rejects with `unauthenticated` or `forbidden` unless the token is
+   * signed with the cluster's key and meant for this node.
    */
   async readPart(token: string, offset: number): Promise<StoredStatePart> {
     const { verifier, nodeId } = this.#shared;
@@ -42,8 +42,8 @@ export class StateReporter {
 }
 
 /**
- * Builds the report. `epochHistory` lists the epochs that this node has seen. An epoch identifies one run of the coordinator
- * process.
+ * Builds the report. `epochHistory` lists the epochs that this node has seen. An epoch identifies one run of the
+ * coordinator process.
  */
 async function buildReport(shared: SharedSessionState): Promise<NodeStateReport> {
   const { assignments, routes, epochs } = shared;

@@ -1,6 +1,7 @@
-// Watches a container's link for new TCP connections, with a packet socket (packet(7)). A filter in the kernel passes
-// only the first packet of a connection, so a watch costs nothing while none arrives. The link lies behind the packet
-// rules, so a client that may not connect wakes nothing. It calls libc, because Bun cannot open such a socket.
+// Watches a container's network interface on the host for new TCP connections, with a packet socket (packet(7)). A
+// filter in the kernel passes only the first packet of a connection, so a watch costs nothing while none arrives.
+// Packets reach the interface only after they have passed the firewall, so a blocked client cannot wake a frozen
+// container. This module calls libc, because Bun cannot open such a socket.
 
 import { dlopen, ptr } from "bun:ffi";
 import { close } from "node:fs";
@@ -16,7 +17,10 @@ const SO_ATTACH_FILTER = 26;
 const F_DUPFD_CLOEXEC = 1_030;
 const PROGRAM_HEAD_BYTES = 16;
 
-/** Classic BPF: operation, operand, and for a comparison the result on which the packet is dropped. */
+/**
+ * One instruction of the kernel's packet filter (classic BPF). If the instruction is a comparison, the packet is
+ * dropped when the comparison's result equals `dropsOn`.
+ */
 type Instruction = readonly [operation: number, operand: number, dropsOn?: boolean];
 
 function filterFor(address: string): readonly Instruction[] {
@@ -50,8 +54,8 @@ function openLibc() {
 let libc: ReturnType<typeof openLibc> | undefined;
 
 /**
- * Calls the listener when a connection to `address` goes out through the host's interface with this index, or when the interface
- * disappears. Resolves with the function that ends the watch.
+ * Calls `onConnection` when a connection to `address` goes out through the host's interface with this index, or when
+ * the interface disappears. Resolves with the function that ends the watch.
  */
 export async function watchInterface(
   interfaceIndex: number,
@@ -62,7 +66,8 @@ export async function watchInterface(
   // With the protocol 0, the socket gets no packet until it has its filter and its interface.
   const fd = libc.socket(AF_PACKET, SOCKET_TYPE, 0);
   if (fd < 0) throw new Error("the kernel refuses a packet socket");
-  // The last close of a packet socket takes about 20 ms. Bun gets a duplicate, so that another thread can do that one.
+  // The last close of a packet socket takes about 20 ms. Bun would close it on the main thread, so Bun gets a duplicate
+  // of the descriptor. The original is closed last, by `close` on another thread.
   const release = (): void => close(fd, () => undefined);
   try {
     const [program, link] = [filterProgram(filterFor(address)), linkAddress(interfaceIndex)];

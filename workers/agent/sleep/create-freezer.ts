@@ -1,4 +1,5 @@
-// Puts together the freezer of a real host.
+// Creates the Freezer for a real host. It pauses the containers of idle services through their cgroups, and watches for
+// the connections that should resume them.
 
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";

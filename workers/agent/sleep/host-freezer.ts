@@ -1,5 +1,6 @@
-// Freezes and thaws a container through its cgroup, which takes microseconds, while `docker unpause` starts a program.
-// Docker does not know of it. A file on tmpfs names each frozen cgroup, so that the next agent process can thaw it.
+// Freezes (pauses) and thaws (resumes) a container by writing to its cgroup. The write takes microseconds, whereas
+// `docker unpause` has to start a program. Docker does not know that the container is frozen. A file on tmpfs names
+// each frozen cgroup, so that the next agent process can thaw it.
 
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -7,7 +8,7 @@ import type { Log } from "../../../src/ports/log.ts";
 import { parseCgroups } from "../host/usage.ts";
 import type { Freezer, RunningContainer } from "./light-sleep.ts";
 
-/** The codes of /proc/net/tcp. */
+/** The code of the TCP state LISTEN in /proc/net/tcp. */
 const LISTEN_STATE = "0A";
 /** ESTABLISHED, SYN_RECV and CLOSE_WAIT: the client may be waiting for an answer. */
 const CLIENT_STATES: ReadonlySet<string> = new Set(["01", "03", "08"]);

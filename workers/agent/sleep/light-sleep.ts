@@ -1,6 +1,7 @@
-// Freezes the tasks of services that sleep lightly, and thaws a task when a connection arrives. A frozen task stays in
-// load balancing: its kernel accepts the connection and keeps the request until the program runs again. So waking needs
-// neither the coordinator, nor Docker, nor a change of the packet rules. The coordinator is told afterwards.
+// Implements light sleep: instead of being stopped, the tasks of an idle service are frozen (paused in memory), and a
+// task is thawed (resumed) when a connection arrives. A frozen task stays in load balancing: the kernel accepts the
+// connection and keeps the request until the program runs again. So waking needs neither the coordinator, nor Docker,
+// nor a change of the firewall rules. The coordinator is told afterwards.
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
@@ -12,22 +13,28 @@ import type { ProbeRunner } from "../tasks/prober.ts";
 
 /** Time between attempts to freeze a task that is in use, and between reports of a woken service. */
 const RETRY_MS = 2_000;
-/** The report starts other tasks and changes the routes. That work must not compete with the first answer. */
+/**
+ * The delay before a woken service is reported to the coordinator. The coordinator then starts other tasks and changes
+ * the network configuration, and that work must not slow down the response to the first request.
+ */
 const REPORT_DELAY_MS = 100;
 const FAILURE_RETRY_MS = 60_000;
 
 export type RunningContainer = { readonly id: string; readonly pid: number; readonly address: string };
 
-/** The host's means to freeze a container. */
+/** The host operations that freeze and thaw a container. */
 export interface Freezer {
   /** Whether a client is connected to a port of the container. */
   hasClients(container: RunningContainer): boolean;
-  /** Calls the listener when a connection arrives, or if the watch fails. Resolves with the function that ends it. */
+  /**
+   * Calls `onConnection` when a connection arrives, or if the watch fails. Resolves with a function that ends the
+   * watch.
+   */
   watchConnections(container: RunningContainer, onConnection: () => void): Promise<() => void>;
   freeze(container: RunningContainer): void;
   /** Does nothing if the container is gone, or was not frozen. */
   thaw(container: RunningContainer): void;
-  /** Thaws what an earlier agent process has left frozen. */
+  /** Thaws the containers that an earlier agent process has left frozen. */
   thawLeftovers(): void;
 }
 
@@ -48,11 +55,14 @@ type Sleeper = Candidate & { stopWatching?: () => void };
 export class LightSleep {
   readonly #context: LightSleepContext;
   #asleep: ReadonlySet<ServiceId> = new Set();
-  /** The services that a connection has woken here, until the routes say so too. Their tasks are not frozen again. */
+  /**
+   * The services that a connection has woken on this node, but that the coordinator's network configuration (the
+   * routes) still lists as frozen. Their tasks are not frozen again.
+   */
   #woken = new Set<ServiceId>();
   readonly #sleepers = new Map<string, Sleeper>();
-  /** The commands and health checks that run in tasks. */
-  readonly #uses = new Set<{ readonly taskId: string }>();
+  /** One entry for each command or health check that is running in a task. Such a task is not frozen. */
+  readonly #activeCommands = new Set<{ readonly taskId: string }>();
   #timer: Timer | undefined;
   #isStopped = false;
 
@@ -81,7 +91,10 @@ export class LightSleep {
     this.update();
   }
 
-  /** Call it when tasks have changed. It thaws at once, so that Docker can stop or change the container. */
+  /**
+   * Call this when tasks have changed. A frozen task that has changed or must stop is thawed at once, so that Docker
+   * can stop or change the container.
+   */
   update(): void {
     const candidates = this.#candidates();
     for (const sleeper of this.#sleepers.values())
@@ -92,22 +105,22 @@ export class LightSleep {
 
   /** Keeps a task thawed while `work` runs. Its service stays asleep. */
   async whileThawed<Result>(taskId: string, work: () => Promise<Result>): Promise<Result> {
-    const [use, sleeper] = [{ taskId }, this.#sleepers.get(taskId)];
+    const [command, sleeper] = [{ taskId }, this.#sleepers.get(taskId)];
     if (sleeper !== undefined) this.#thaw(sleeper);
-    this.#uses.add(use);
+    this.#activeCommands.add(command);
     try {
       return await work();
     } finally {
-      this.#uses.delete(use);
+      this.#activeCommands.delete(command);
       if (sleeper !== undefined) this.update();
     }
   }
 
-  /** Returns a runner that skips the health checks of frozen tasks. They would fail, or wake the task. */
+  /** Returns a runner that skips the health checks of frozen tasks. Such checks would fail, or wake the task. */
   guardProbes(runner: ProbeRunner): ProbeRunner {
     return {
       probe: async (target) => {
-        // This kind only reads the kernel's list of sockets.
+        // A `listen` probe only reads the kernel's list of sockets, so it also works on a frozen task.
         if (target.health.probe.kind === "listen") return await runner.probe(target);
         if (this.#sleepers.has(target.taskId)) return { ok: true, output: "", isSkipped: true };
         return await this.whileThawed(target.taskId, () => runner.probe(target));
@@ -138,12 +151,14 @@ export class LightSleep {
   async #tryToFreeze(sleeper: Sleeper): Promise<void> {
     const { freezer, log } = this.#context;
     const { task, container } = sleeper;
-    if (this.#sleepers.has(task.taskId) || [...this.#uses].some(({ taskId }) => taskId === task.taskId)) return;
+    if (this.#sleepers.has(task.taskId) || [...this.#activeCommands].some(({ taskId }) => taskId === task.taskId))
+      return;
     try {
       if (freezer.hasClients(container)) return;
       this.#sleepers.set(task.taskId, sleeper);
       sleeper.stopWatching = await freezer.watchConnections(container, () => this.#wake(sleeper));
-      // The watch sees only new connections, so one from just before it would wait for ever.
+      // Check for clients again. The watch sees only new connections, so a client that connected just before the watch
+      // began would never wake the task.
       if (this.#sleepers.get(task.taskId) !== sleeper || freezer.hasClients(container)) {
         this.#thaw(sleeper);
         return this.update();
@@ -176,7 +191,10 @@ export class LightSleep {
   }
 }
 
-/** A new version of the same task changes the limits of its container. */
+/**
+ * A task with a new spec version counts as different, because Docker may have to change its container's resource
+ * limits.
+ */
 function isSameTask(a: Candidate, b: Candidate): boolean {
   return (
     a.container.id === b.container.id &&

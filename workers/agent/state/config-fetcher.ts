@@ -18,7 +18,7 @@ type PendingFetch = {
   text: string;
   /** Absent while the fetch is queued. */
   timer?: Timer;
-  /** The contents have arrived in another way. */
+  /** True if the contents have arrived over the separate connection for bulk data (see `complete`). */
   isComplete?: boolean;
   readonly resolve: (bytes: Uint8Array) => void;
   readonly reject: (error: DavitError) => void;
@@ -70,8 +70,8 @@ export class ConfigFetcher {
   }
 
   /**
-   * Ends a fetch with contents that have arrived in another way. The next fetch still waits for the requested chunk, so
-   * that only one is under way.
+   * Ends a fetch with contents that have arrived over the separate connection for bulk data. If a chunk was already
+   * requested, the next fetch still waits for it, so that only one chunk is in transit.
    */
   complete(configId: string, bytes: Uint8Array): void {
     const fetch = this.#fetches.get(configId);

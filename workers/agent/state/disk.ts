@@ -37,6 +37,7 @@ export interface AgentDisk {
   removeVolatile(name: string): Promise<void>;
 }
 
+/** Returns the disk space that the agent sets aside, so that it can still save its state when the disk is full. */
 export function diskReserveOf(stateDir: string): DiskReserve {
   return new DiskReserve(join(stateDir, "reserve"));
 }

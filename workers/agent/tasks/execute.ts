@@ -23,7 +23,9 @@ import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
 import { registryOf } from "../../../src/core/model/registry-key.ts";
 
-/** The node's large folders, by the references of their stored images. */
+/**
+ * The large folders that tasks on this node mount. Each is stored like an image, and identified by an image reference.
+ */
 export type StoredFolders = {
   readonly references: ReadonlySet<string>;
   /** Resolves when the node has the folder. Rejects with a DavitError. */
@@ -253,9 +255,10 @@ async function prepareMounts(
   request: ContainerRequest,
 ): Promise<HostPathsByTarget> {
   const { task, main } = request;
-  // Docker would give a sidecar the main container's file anyway, but writable.
-  const hasOwnFile = task.container.mounts.some(({ target }) => target === RESOLV_CONF);
-  const resolvConfPath = containerNetwork.findResolvConfPath(main === undefined || hasOwnFile ? task : main.task);
+  // A sidecar shares the network of a main container, and mounts that container's resolv.conf. Without this mount,
+  // Docker would give the sidecar the same file, but writable.
+  const hasOwnResolvConf = task.container.mounts.some(({ target }) => target === RESOLV_CONF);
+  const resolvConfPath = containerNetwork.findResolvConfPath(main === undefined || hasOwnResolvConf ? task : main.task);
   const paths: Record<string, string> = resolvConfPath === undefined ? {} : { [RESOLV_CONF]: resolvConfPath };
   for (const mount of request.task.container.mounts)
     if (mount.kind === "folder" && mount.image !== undefined)

@@ -1,7 +1,7 @@
 // Runs the agent's reconcile loop: plans, starts operations within the concurrency limits, and plans again whenever an
-// operation ends or something changes. Only one operation runs at a time for each subject (the task, image or other
-// resource that it acts on). Operations are grouped into pools with separate limits, so that slow stops never delay
-// starts.
+// operation ends or something changes. Only one operation runs at a time for each resource key (which names the task,
+// image or other resource that the operation acts on). Operations are grouped into pools with separate limits, so that
+// slow stops never delay starts.
 
 import { DavitError, reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
@@ -68,7 +68,9 @@ export type ReconcilerContext = {
    * may run only until the lease expires.
    */
   readonly leaseLeftMs: (leaseMs: number) => number;
+  /** Kills the containers of tasks whose lease has expired, even if the agent cannot. */
   readonly watchdog: Watchdog;
+  /** Gives each task with a lease its own cgroup, which the watchdog monitors. */
   readonly fence: TaskFence;
   readonly containerNetwork: ContainerNetwork;
   readonly fetchImage?: ExecuteContext["fetchImage"];
@@ -88,7 +90,7 @@ export class Reconciler {
   readonly #context: ReconcilerContext;
   readonly #recorder: StatusRecorder;
   readonly #logSaver: LogSaver | undefined;
-  readonly #operationsBySubject = new Map<string, Operation>();
+  readonly #operationsByResourceKey = new Map<string, Operation>();
   readonly #runningByPool: Record<Pool, number> = { inspect: 0, change: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
   readonly #connectionCounts = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
@@ -110,7 +112,7 @@ export class Reconciler {
 
   /** Descriptions of the operations in progress. */
   get activeOperations(): readonly string[] {
-    return [...this.#operationsBySubject.values()].map(describeOperation);
+    return [...this.#operationsByResourceKey.values()].map(describeOperation);
   }
 
   /** Call this when Docker responds and the view has been fully refreshed. */
@@ -193,9 +195,9 @@ export class Reconciler {
       canCountConnections: this.#context.connections !== undefined,
       connections: this.#connectionCounts,
       healthResults: prober.verdicts,
-      busyResourceKeys: new Set(this.#operationsBySubject.keys()),
+      busyResourceKeys: new Set(this.#operationsByResourceKey.keys()),
       stoppingContainerIds: new Set(
-        [...this.#operationsBySubject.values()].flatMap((operation) =>
+        [...this.#operationsByResourceKey.values()].flatMap((operation) =>
           operation.kind === "stop" ? [operation.containerId] : [],
         ),
       ),
@@ -243,7 +245,7 @@ export class Reconciler {
 
   async #run(operation: Operation): Promise<void> {
     const { log, onEngineLost } = this.#context;
-    this.#operationsBySubject.set(operation.resourceKey, operation);
+    this.#operationsByResourceKey.set(operation.resourceKey, operation);
     this.#runningByPool[operation.pool]++;
     log.debug(describeOperation(operation));
     const outcome = await execute(
@@ -271,7 +273,7 @@ export class Reconciler {
     );
     if (operation.kind === "stop" && outcome.ok) this.#releaseTask(operation.taskId);
     this.#runningByPool[operation.pool]--;
-    this.#operationsBySubject.delete(operation.resourceKey);
+    this.#operationsByResourceKey.delete(operation.resourceKey);
     this.#applyOutcome(operation, outcome);
     if (!outcome.ok && outcome.errorKind === "unreachable") onEngineLost(outcome.reason);
     this.wake();

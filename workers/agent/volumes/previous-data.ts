@@ -23,7 +23,10 @@ export async function deletePreviousData(host: VolumeOperationDeps, volume: stri
   await runProgramOrThrow("cannot delete the previous data", argv);
 }
 
-/** The node records the deletion itself, because the coordinator may be killed before it hears of the deletion. */
+/**
+ * Records the deletion in the volume's history file on this node, because the coordinator may be killed before it hears
+ * of the deletion.
+ */
 async function markAsDeleted({ volumes }: VolumeOperationDeps, name: string): Promise<void> {
   const files = new HistoryFiles(createVolumeDisk());
   const volume = await volumes.inspect(name);

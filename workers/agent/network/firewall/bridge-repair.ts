@@ -12,8 +12,8 @@ import type { BridgePortHost } from "./anti-spoofing.ts";
 import { gatewayOf } from "./rule-inputs.ts";
 
 /**
- * How long a network without containers must lack its bridge. Docker may be removing such a network, and deletes the
- * bridge first.
+ * If a network has no containers, its bridge must be missing for this long before it is restored. Docker may be
+ * removing such a network, and deletes the bridge first.
  */
 const REMOVAL_GRACE_MS = 3_000;
 
@@ -36,7 +36,7 @@ export class BridgeRepair {
   readonly #host: BridgeRepairHost;
   readonly #clock: Clock;
   readonly #log: Log;
-  /** The index of the last bridge that had the links of all containers. */
+  /** The bridge's interface index at the last check that found all containers attached to it. */
   #completeIndex: string | undefined;
   #missingSinceMs: number | undefined;
   #fault: string | undefined;
@@ -54,8 +54,8 @@ export class BridgeRepair {
   }
 
   /**
-   * Repairs the bridge if necessary, and returns whether it tried to or `fault` has changed. While the bridge stays the
-   * same, this only reads one file. Never rejects.
+   * Repairs the bridge if necessary. Returns true if a repair was attempted, or if `fault` has changed. While the
+   * bridge stays the same, this only reads one file. Never rejects.
    */
   async reconcile(): Promise<boolean> {
     if (this.#isRunning) return false;
@@ -63,7 +63,8 @@ export class BridgeRepair {
     try {
       return await this.#reconcileOnce();
     } catch (error) {
-      // The node's condition `engine` reports a Docker that does not answer. The next call tries again.
+      // No warning is needed: if Docker does not answer, the agent already reports that as the node condition `engine`.
+      // The next call tries again.
       this.#log.debug(`cannot check the bridge ${BRIDGE}`, { reason: reasonOf(error) });
       return false;
     } finally {
@@ -89,7 +90,8 @@ export class BridgeRepair {
       this.#completeIndex = index;
       return false;
     }
-    // Docker deletes a bridge by the index that it remembers. After a failure, that index may be what is wrong.
+    // The new bridge gets the old interface index, because Docker deletes a bridge by the index that it remembers.
+    // After a failed repair the kernel chooses the index, because the old index may have caused the failure.
     const creation = index === undefined ? [planCreation(network, hadFault ? undefined : this.#completeIndex)] : [];
     await this.#repair([...creation, ...planAttachment(network, detached)], detached);
     return true;
@@ -121,7 +123,8 @@ export class BridgeRepair {
     } catch (error) {
       this.#fault = `the containers' bridge ${BRIDGE} was deleted, and the agent cannot restore it: ${reasonOf(error)} (run 'systemctl restart docker' on the host)`;
     }
-    // Containers would send to the deleted bridge's MAC address for up to a minute. That ends by itself if this fails.
+    // Without a flush, containers would send to the deleted bridge's MAC address for up to a minute. A failed flush is
+    // ignored, because the cached address expires anyway.
     await Promise.allSettled(detached.map(({ containerId }) => this.#host.flushNeighbours(containerId)));
   }
 }

@@ -41,7 +41,7 @@ const BULK_DELETE_THRESHOLD = 16;
 const ENTRY_PATTERN = /^(\w+)\s+\d+\s+(\d+)\s+(?:([A-Z_]+) )?.*?\bsrc=(\S+) dst=(\S+) .*?\bsrc=(\S+) dst=\S+/;
 /**
  * The TCP states of closed connections. The client's next connection from the same port replaces such an entry, so the
- * agent never deletes one. The entry expires within seconds (see `shortenClosedTimeouts`).
+ * agent never deletes one. The entry expires within seconds (see `shortenConntrackTimeouts` in linux-host.ts).
  */
 const CLOSED_STATES = new Set(["TIME_WAIT", "CLOSE"]);
 /** The TCP states in which an entry still forwards packets. */

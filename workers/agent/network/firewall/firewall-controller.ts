@@ -171,7 +171,10 @@ export class FirewallController implements NetworkController {
     await this.#checkForwarding();
   }
 
-  /** Switches forwarding on for davit's own interfaces, and reports those of the host. This starts no program. */
+  /**
+   * Switches forwarding on for davit's own interfaces, and reports the host's interfaces on which forwarding is off.
+   * The check only uses files in /proc, so it is cheap.
+   */
   async #checkLinkForwarding(nodeAddress: string | undefined): Promise<void> {
     const { host, log } = this.#deps;
     const ownLinks = [BRIDGE, WIREGUARD_LINK, VXLAN_LINK];

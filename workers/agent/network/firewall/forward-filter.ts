@@ -47,7 +47,7 @@ function mayAccept(rule: string): boolean {
 
 /**
  * Describes the FORWARD chain of iptables-legacy if its policy drops container traffic. nftables does not list that
- * chain. `table` is the output of `iptables-legacy -S`. As above, a rule that might accept is assumed to accept.
+ * chain. `table` is the output of `iptables-legacy -S`. A rule that might accept the traffic is assumed to accept it.
  */
 export function describeDroppingLegacyChain(table: string): string | undefined {
   const lines = table.split("\n");

@@ -1,6 +1,7 @@
-// Finds the host's interfaces that carry the containers' traffic but do not forward packets. The kernel has a setting
-// for each interface besides `net.ipv4.ip_forward`. The agent only reports it: with forwarding, the host may route
-// between its networks, and the administrator may have switched it off to prevent that. Pure.
+// Finds the host's interfaces that carry the containers' traffic but do not forward packets. Besides
+// `net.ipv4.ip_forward`, the kernel has a forwarding setting for each interface. The agent reports such interfaces but
+// does not change them, because the administrator may have switched forwarding off to keep the host from routing
+// between its networks. Pure.
 
 import { parseIpv4 } from "../../../../src/core/model/ip-address.ts";
 

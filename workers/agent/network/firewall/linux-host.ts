@@ -159,7 +159,8 @@ export class LinuxFirewallHost implements FirewallHost {
     const listChain = async (table: string, chain: string): Promise<Partial<Record<IptablesProgram, string>>> => {
       const shouldQuery = (program: string): boolean => program !== "iptables-legacy" || legacyTables.includes(table);
       const outputs = IPTABLES_PROGRAMS.filter(shouldQuery).map(async (program) => {
-        // One program lists both Docker's chain and the chain FORWARD, which nftables does not show.
+        // List the whole legacy table, so that one call returns both Docker's chain and the chain FORWARD. `nft` cannot
+        // list the chains of iptables-legacy.
         const isWholeTable = program === "iptables-legacy" && table === "filter";
         const result = await this.#run([program, "-w", "5", "-t", table, "-S", ...(isWholeTable ? [] : [chain])]);
         if (result.exitCode !== 0) return [];

@@ -8,11 +8,13 @@ import { renderRateLimit } from "./render-backend.ts";
 
 export const DASHBOARD_BACKEND = "davit-dashboard";
 /**
- * The socket is outside both runtime directories. The proxy cannot enter the agent's directory, and the proxy's
- * directory is deleted at each restart.
+ * The socket is outside the runtime directories of the agent and of the proxy. The proxy cannot enter the agent's
+ * directory, and the proxy's directory is deleted at each restart.
  */
 export const DASHBOARD_SOCKET = "/run/davit-dashboard.sock";
-/** The limit for each client address in ten seconds. Loading the page takes about ten requests. */
+/**
+ * The number of requests that each client address may send in ten seconds. Loading the page takes about ten requests.
+ */
 const MAX_REQUESTS_PER_ADDRESS = 300;
 const UNAVAILABLE_PAGE =
   "<!doctype html><meta http-equiv=refresh content=5><title>davit</title><p>The coordinator of this cluster is not connected. This page tries again every five seconds.";

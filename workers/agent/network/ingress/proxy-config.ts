@@ -29,7 +29,10 @@ export type ProxyRoute = {
   readonly serviceId: ServiceId;
   /** The service's full name. */
   readonly serviceName: string;
-  /** `sleepsLightly` counts as an option, so such a route gets a backend of its own. */
+  /**
+   * `sleepsLightly` is set if the service's tasks are frozen (paused) while it is idle. Like any route with options,
+   * such a route gets an HAProxy backend of its own.
+   */
   readonly spec: IngressSpec & { readonly sleepsLightly?: true };
   readonly isInMaintenance: boolean;
   /** Sorted by address. */

@@ -68,7 +68,10 @@ export function renderBackendBody(input: BackendInput, hash: (text: string) => s
   ];
 }
 
-/** A check would wake a frozen task, and an idle connection would keep the agent from freezing it. */
+/**
+ * With `sleepsLightly`, the service's tasks are frozen (paused) while it is idle. Its servers get no health checks,
+ * which would wake a frozen task, and no idle connections, which would keep the agent from freezing a task.
+ */
 function serverOptions({ sleepsLightly }: BackendOptions): string {
   return sleepsLightly ? "pool-max-conn 0" : HEALTH_CHECK_OPTIONS;
 }

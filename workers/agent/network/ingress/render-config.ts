@@ -40,7 +40,7 @@ export const HTTPS_BACKEND = "davit-https";
  * source address (PROXY protocol). The socket is therefore a file with permissions, not an abstract socket.
  */
 const httpsSocket = (runtimeDirectory: string): string => `unix@${runtimeDirectory}/https.sock`;
-/** The name of the backend that passes requests such as POST to `renderWritesHop`. */
+/** The name of the backend that sends requests such as POST through the proxy a second time (see `renderWritesHop`). */
 export const WRITES_BACKEND = "davit-writes";
 /** The largest timeout that HAProxy accepts, so the internal hop never closes an idle connection first. */
 const INTERNAL_HOP_TIMEOUT = "24d";
@@ -132,9 +132,9 @@ ${renderWritesHop(routesMapPath, `unix@${runtimeDirectory}/writes.sock`, isLogge
 /**
  * Renders a second pass through the proxy, which keeps clients from repeating a request that a task may have carried
  * out. If a task closes its connection without an answer, HAProxy answers 502 only to the first request of an HTTP/1
- * connection. Otherwise it closes the connection or sends REFUSED_STREAM, and clients repeat even a POST. No setting
- * changes that, so each such request becomes the first one of an internal connection. Routes with HTTP/2 to their
- * tasks are left out, because HTTP/1 cannot carry gRPC.
+ * connection. Otherwise it closes the connection or sends REFUSED_STREAM, and clients repeat even a POST. No HAProxy
+ * setting changes this behaviour, so each POST, PUT, PATCH or DELETE is forwarded as the first request of a new
+ * internal connection. Routes with HTTP/2 to their tasks are left out, because HTTP/1 cannot carry gRPC.
  */
 function renderWritesHop(routesMapPath: string, socket: string, isLogged: boolean): string {
   return `backend ${WRITES_BACKEND}

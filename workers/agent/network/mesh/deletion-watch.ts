@@ -1,6 +1,7 @@
-// Detects when another program deletes the mesh's routing rules, routes or nftables table. For example,
-// systemd-networkd deletes all foreign routing rules when it reconfigures an interface. Also counts all changes to the
-// host's interfaces, addresses, routes and forwarding settings. Forwarding that is switched off counts as a deletion.
+// Detects when another program deletes the routing rules, routes or nftables table of the mesh (the network between
+// nodes). For example, systemd-networkd deletes the routing rules of all other programs when it reconfigures an
+// interface. If a program switches IP forwarding off, that is reported like a deletion. The watcher also counts all
+// changes to the host's interfaces, addresses, routes and forwarding settings.
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { KernelWatch, type Monitor } from "../firewall/kernel-watch.ts";

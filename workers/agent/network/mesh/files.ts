@@ -1,4 +1,4 @@
-// Writes the small text files of the mesh.
+// Writes the small text files that configure the mesh (the network between nodes).
 
 import { mkdir, rename, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";

@@ -15,7 +15,7 @@ import {
 } from "../../../../src/core/protocol/restic-output.ts";
 import { dataPathOf } from "../transfer/volume-access.ts";
 import { withHooks } from "./hooks.ts";
-import { noteSnapshot } from "./known-snapshots.ts";
+import { recordSnapshotId } from "./known-snapshots.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
 import { ignoreMissingFile, walk } from "./walk.ts";
@@ -40,7 +40,7 @@ export async function backUp(
     },
   );
   await cacheSnapshotSize(restic, result.snapshot, result.bytes);
-  const earlierSnapshots = result.readFailure === undefined ? await noteSnapshot(path, result.snapshot) : undefined;
+  const earlierSnapshots = result.readFailure === undefined ? await recordSnapshotId(path, result.snapshot) : undefined;
   return {
     ...result,
     ...hookMessages,
@@ -49,7 +49,10 @@ export async function backUp(
   };
 }
 
-/** Returns no counts if a folder cannot be read, because the snapshot's `readFailure` reports that. */
+/**
+ * Counts the volume's files, and those that have not changed since the previous backup at `previousAtMs`. Returns no
+ * counts if a folder cannot be read; the snapshot's `readFailure` reports that error.
+ */
 async function countFiles(
   path: string,
   previousAtMs: number,

@@ -7,17 +7,17 @@ import { readIfExists, writeDurably } from "../../state/disk.ts";
 
 const FILE = "davit-snapshots";
 /** Several IDs are recorded, because the coordinator may not have learned of the latest snapshots. */
-const MAX_NOTED = 20;
+const MAX_RECORDED_IDS = 20;
 
 /**
  * Records the snapshot's ID, and returns the IDs recorded before. Returns undefined if the file cannot be written,
  * because a full disk must not fail a backup.
  */
-export async function noteSnapshot(dataPath: string, snapshot: string): Promise<readonly string[] | undefined> {
+export async function recordSnapshotId(dataPath: string, snapshot: string): Promise<readonly string[] | undefined> {
   const path = join(dirname(dataPath), FILE);
   try {
     const earlier = (await readIfExists(path))?.split("\n") ?? [];
-    await writeDurably(path, [snapshot, ...earlier].slice(0, MAX_NOTED).join("\n"));
+    await writeDurably(path, [snapshot, ...earlier].slice(0, MAX_RECORDED_IDS).join("\n"));
     return earlier;
   } catch {
     return undefined;

@@ -74,7 +74,10 @@ function withBackupLock<Input, Result>(operation: Operation<Input, Result>): Ope
     withOperationLock(context, `backups of ${request.access.volumeId}`, (inner) => operation(inner, request));
 }
 
-/** Aborts an import that still writes to the staging volume, so that imported and restored files do not mix. */
+/**
+ * Aborts an import that still writes to the staging volume (the temporary volume that receives new data), so that
+ * imported and restored files do not mix.
+ */
 function withStagingLock<Input, Result>(operation: Operation<Input, Result>): Operation<Input, Result> {
   return (context, request) =>
     withOperationLock(context, stagingName("incoming", request.access.volumeId as VolumeId), (inner) =>

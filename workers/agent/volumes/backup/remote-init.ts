@@ -1,6 +1,6 @@
 // Creates a restic repository on another node. In restic 0.14, `init` connects twice, but each connection between nodes
-// can be used only once. So the volume's node runs `init` locally (`createRepositoryFiles`), and the other node stores the
-// two resulting files (`storeRepository`). Both files are encrypted, so the other node needs neither restic nor the
+// can be used only once. So the volume's node runs `init` locally (`createRepositoryFiles`), and the other node stores
+// the two resulting files (`storeRepository`). Both files are encrypted, so the other node needs neither restic nor the
 // password.
 
 import { existsSync } from "node:fs";

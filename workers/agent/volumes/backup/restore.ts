@@ -44,7 +44,10 @@ export async function restoreSnapshot(restic: Restic, request: RestoreRequest): 
   }
 }
 
-/** Tells a function's runtime to replace its SQLite files with the consistent copies that the backup contains. */
+/**
+ * The backup of a function (code that runs in davit's own runtime) has a folder with consistent copies of its SQLite
+ * files. Renaming that folder tells the runtime to replace its SQLite files with these copies.
+ */
 async function markSnapshotAsRestored(path: string): Promise<void> {
   if (!(await readdir(path)).includes(SNAPSHOT_FOLDER)) return;
   await rm(join(path, RESTORED_SNAPSHOT_FOLDER), { recursive: true, force: true });
@@ -80,7 +83,7 @@ type Purpose = "restore" | "verify";
 async function restoreInto(restic: Restic, request: RestoreRequest, path: string, purpose: Purpose): Promise<void> {
   const { id } = request.snapshot;
   const supportsSparseFiles = await restic.isMinorVersionAtLeast(FIRST_MINOR_VERSION_WITH_SPARSE);
-  await ensureDiskSpace(restic, request, path, { purpose, keepsHoles: supportsSparseFiles });
+  await ensureDiskSpace(restic, request, path, { purpose, supportsSparseFiles });
   const flags = purpose === "verify" ? ["--verify"] : [];
   const parent = dirname(path);
   const expectedNames = await readdir(parent);
@@ -110,7 +113,7 @@ async function ensureDiskSpace(
   { host }: Restic,
   { volume, snapshot, mayDeletePrevious }: RestoreRequest,
   path: string,
-  { purpose, keepsHoles: supportsSparseFiles }: { readonly purpose: Purpose; readonly keepsHoles: boolean },
+  { purpose, supportsSparseFiles }: { readonly purpose: Purpose; readonly supportsSparseFiles: boolean },
 ): Promise<void> {
   const { bytes = 0 } = snapshot;
   const { bytes: availableBytes } = await availableSpace(path);

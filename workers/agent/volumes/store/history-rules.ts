@@ -18,7 +18,10 @@ import type { ActivateRequest, AssignRoleRequest } from "../../../../src/core/pr
 import type { VolumeData } from "./history-files.ts";
 import type { DataComparison, DataFolder } from "./volume-disk.ts";
 
-/** davit keeps the previous replica when a volume shrinks. Without a limit, a queue's volume would fill the disk. */
+/**
+ * davit keeps the previous replica when a volume loses most of its data. Without a limit, a volume that is emptied
+ * regularly, such as that of a message queue, would fill the disk with kept replicas.
+ */
 const MAX_KEPT_REPLICAS = 5;
 
 /**
@@ -109,7 +112,10 @@ function supersededError(volume: string, { role, supersededBy }: DataHistory): D
   });
 }
 
-/** Whether the data was deleted although its Docker volume still exists: by `--delete-previous`, or from a copy by hand. */
+/**
+ * Whether the data is gone although its Docker volume still exists. Either `--delete-previous` has deleted the data, or
+ * somebody has emptied a replica by hand.
+ */
 export function isDataGone({ folder, history }: VolumeData): boolean {
   return history?.isDeleted === true || (history?.role === "replica" && history.hadFiles === true && folder.isEmpty);
 }
@@ -175,7 +181,7 @@ export function mayDeleteExistingData(
  * Whether the source of a copy lacks writes that the existing replica has, although no command has changed the source's
  * data. In that case the source's disk was reset to an earlier state, or somebody has replaced its data folder.
  */
-export function hasSourceGoneBack({ history }: VolumeData, { content }: ActivateRequest): boolean {
+export function isSourceBehindReplica({ history }: VolumeData, { content }: ActivateRequest): boolean {
   if (content.kind !== "copy" || history?.role !== "replica") return false;
   const { dataId, lineage, copyCount = Infinity } = content.source;
   return history.dataId === dataId

@@ -19,7 +19,7 @@ import { HistoryFiles, type VolumeData } from "./history-files.ts";
 import {
   activatedHistory,
   checkReplaceable,
-  hasSourceGoneBack,
+  isSourceBehindReplica,
   historyWithRole,
   isDataGone,
   mayDeleteExistingData,
@@ -129,7 +129,7 @@ export class VolumeStore {
   }
 
   /**
-   * A volume has no data folder if an activation was killed after it had moved the old data away, and was not repeated.
+   * A volume has no data folder if `activate` was killed after it had moved the old data away, and was not run again.
    * Rejects with `conflict` if the task needs that data. Otherwise the volume gets an empty folder.
    */
   async #ensureDataFolder(request: AssignRoleRequest, mustExist: boolean): Promise<void> {
@@ -179,10 +179,10 @@ export class VolumeStore {
     const { disk } = this.#input;
     const [staged, existing] = [await this.#open(request.staging), await this.#open(request.volume)];
     if (staged === undefined || existing === undefined || existing.folder.isEmpty) return undefined;
-    const hasGoneBack = hasSourceGoneBack(existing, request);
-    if (!hasGoneBack && !mayDeleteExistingData(existing, request, false)) return undefined;
+    const isSourceBehind = isSourceBehindReplica(existing, request);
+    if (!isSourceBehind && !mayDeleteExistingData(existing, request, false)) return undefined;
     const comparison = await disk.compareData(existing.volume, staged.volume);
-    if (!hasGoneBack && !mustKeepReplica(comparison, await this.#keptReplicaSizes(request.volume))) return undefined;
+    if (!isSourceBehind && !mustKeepReplica(comparison, await this.#keptReplicaSizes(request.volume))) return undefined;
     await disk.breakHardLinks(existing.volume, staged.volume);
     return comparison.bytes;
   }
@@ -193,7 +193,7 @@ export class VolumeStore {
     return histories.flatMap((history) => (history?.volume === name ? (history.keptBytes ?? []) : []));
   }
 
-  /** With `keptBytes`, the existing data is kept even if it is an earlier replica. */
+  /** If `keptBytes` (the size of the existing replica) is given, that replica is kept instead of deleted. */
   async #replaceData(request: ActivateRequest, keptBytes: number | undefined): Promise<EngineVolume> {
     const { volumes, disk, clock, clusterId } = this.#input;
     const { volume: name, operationId } = request;

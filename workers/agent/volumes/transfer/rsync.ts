@@ -1,5 +1,6 @@
 // Runs `rsync` on the source and target nodes of a copy. On the target, `rsync` runs in daemon mode and is confined to
-// the staging volume. The two sides communicate over a pipe between the nodes.
+// the staging volume (the temporary volume that receives the copy). The two sides communicate over a pipe between the
+// nodes.
 
 import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import type { SendStep } from "../../../../src/core/protocol/volume-transfer-calls.ts";
