@@ -98,11 +98,11 @@ test("the API refuses to delete old copies if the volume's node no longer has th
   await expect(client("DELETE /v1/volumes/{ref}/old-copies", { ref: id })).rejects.toThrow("n2 no longer has");
 });
 
-test("`volume prune` needs the volume's name if a size is unknown, and --force if the current data is only an empty folder", async () => {
+test("`volume prune` needs --force if a size is unknown, or if the current data is only an empty folder", async () => {
   const { backend, cli, prune } = await serveMovedVolume();
   backend.volumeSizes = async () => new Map();
-  expect(await prune()).toEqual([]);
-  expect(cli.stderr).toContain("its size on n2, n1 is unknown");
+  expect(await prune("shop_data")).toEqual([]);
+  expect(cli.stderr).toContain("davit cannot measure and compare the data on n2, n1");
   backend.volumeSizes = async (node) => new Map([["shop_data", node === "n2" ? 4_096 : 8_192]]);
   expect(await prune("shop_data")).toEqual([]);
   expect(await prune("shop_data", "--force")).toEqual(["shop_data on n1"]);

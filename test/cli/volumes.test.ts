@@ -57,9 +57,9 @@ test("`volume ls` shows a volume's size on each node, and `volume prune` deletes
   const cli = new Harness({ client, answers: ["n", "y"] });
   expect(await cli.run("volume", "ls")).toBe(0);
   expect(cli.stdout).toMatch(/shop_data +local +n1, n2 \(old copy\) +3.0 MiB, \? +shop_store\n/);
-  expect(await cli.run("volume", "prune", "shop_data")).toBe(0);
+  expect(await cli.run("volume", "prune", "shop_data", "--force")).toBe(0);
   expect(cli.stderr).toContain("nothing was changed");
-  expect(await cli.run("volume", "prune", "shop_data", "--detach")).toBe(0);
+  expect(await cli.run("volume", "prune", "shop_data", "--force", "--detach")).toBe(0);
   expect(cli.stdout).toContain("old copy of shop_data on n2: ?\n");
   expect(backend.model.state.volumeDeletion.get("shop_data")?.targets).toEqual([
     { nodeId: other, isKnownToHaveData: true },

@@ -233,7 +233,7 @@ const volumePrune = buildCommand<PruneFlags, string[], CliContext>({
       force: {
         kind: "boolean",
         brief:
-          "also delete old data that may be the last copy, as of volumes that were emptied, forgotten or have shrunk to half",
+          "also delete old data that may be the last copy, as of volumes that were emptied, forgotten, have shrunk to half or cannot be measured",
         default: false,
       },
       yes: { kind: "boolean", brief: "do not ask", default: false },

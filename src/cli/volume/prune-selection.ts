@@ -84,14 +84,10 @@ export function nodesWithOwnWrites(input: PruneInput, { name, oldOn = [] }: Volu
   return oldOn.filter((node) => sizeOf(input, name, node)?.isUnchangedSinceMove !== true);
 }
 
-/** Returns a reason unless the current data began with all writes of the old copies, and all sizes could be compared. */
+/** Returns a reason unless the current data began with all writes of the old copies. */
 function unprovenCopyReason(input: PruneInput, volume: VolumeView): string | undefined {
-  const { name, nodes, tiedTo = nodes, oldOn = [] } = volume;
-  const withOwnWrites = nodesWithOwnWrites(input, volume);
-  if (withOwnWrites.length > 0) return ownWritesReason(`the copy on ${withOwnWrites.join(", ")}`, name);
-  const unmeasured = [...tiedTo, ...oldOn].filter((node) => sizeOf(input, name, node)?.bytes === undefined);
-  if (unmeasured.length === 0) return undefined;
-  return `its size on ${unmeasured.join(", ")} is unknown, so davit cannot compare the copies\n  to delete it: davit volume prune ${name}`;
+  const nodes = nodesWithOwnWrites(input, volume);
+  return nodes.length === 0 ? undefined : ownWritesReason(`the copy on ${nodes.join(", ")}`, volume.name);
 }
 
 function ownWritesReason(data: string, name: string): string {
@@ -129,15 +125,20 @@ export function unavailableDataReason(input: PruneInput, volume: VolumeView): st
   return `its current data ${cause}, so the old data may be all that is left\n  to use an old copy: davit volume use ${name} --node NODE`;
 }
 
-/** Returns a reason if the volume's current data lacks its earlier contents. */
+/** Returns a reason if the volume's current data may have lost its earlier contents. */
 function emptiedDataReason(input: PruneInput, volume: VolumeView): string | undefined {
   const { volumes, nowMs } = input;
+  const { name, nodes, tiedTo = nodes, oldOn = [] } = volume;
+  const measure = (data: string, node: string) => ({ node, ...sizeOf(input, data, node) });
   const oldSizes = [
-    ...(volume.oldOn ?? []).map((node) => sizeOf(input, volume.name, node)),
-    ...volumes.flatMap(
-      ({ name, nodes, replaced }) => (replaced?.volume === volume.name && sizeOf(input, name, nodes[0])) || [],
-    ),
+    ...oldOn.map((node) => measure(name, node)),
+    ...volumes
+      .filter(({ replaced }) => replaced?.volume === name)
+      .flatMap((other) => [...other.nodes, ...(other.removedNodes ?? [])].map((node) => measure(other.name, node))),
   ];
+  const unmeasuredNodes = [...tiedTo.map((node) => measure(name, node)), ...oldSizes]
+    .filter(({ bytes, isMissing }) => bytes === undefined && isMissing !== true)
+    .map(({ node }) => node);
   const hasKeptCopy = volumes.some(
     ({ replaced }) =>
       replaced?.volume === volume.name && replaced.isKeptCopy && nowMs - Date.parse(replaced.at) < KEPT_COPY_WARNING_MS,
@@ -147,7 +148,9 @@ function emptiedDataReason(input: PruneInput, volume: VolumeView): string | unde
     volume.isForgotten === true &&
       "it may have started empty after davit volume forget, davit volume rm --keep-data or davit node rm --volumes",
     hasKeptCopy && "it has lost most of its data during the last day",
-    describeShrinkage(input, volume.name, Math.max(0, ...oldSizes.map((size) => size?.bytes ?? 0))) ?? false,
+    describeShrinkage(input, volume.name, Math.max(0, ...oldSizes.map((size) => size.bytes ?? 0))) ?? false,
+    unmeasuredNodes.length > 0 &&
+      `davit cannot measure and compare the data on ${[...new Set(unmeasuredNodes)].join(", ")}`,
   ];
   const cause = causes.find((text) => text !== false);
   return (
