@@ -2,7 +2,7 @@
 // allowed if it affects only the container itself, or only restricts the container. Any other setting is refused, or
 // needs a grant, which is a permission that an admin gives to the stack. Pure.
 
-import { isServerlessFunction } from "../model/function.ts";
+import { isServerlessFunction, stopTimeoutMs } from "../model/function.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
 import { registryOf } from "../model/registry-key.ts";
 import type { BlockIoLimits, ContainerSpec, Hook, Labels, Mount, RuntimeOptions } from "../model/service-spec.ts";
@@ -23,6 +23,8 @@ const ORDINARY_TMPFS_OPTION = /^(rw|ro|(no)?exec|nosuid|nodev|(no|rel)atime|(siz
 const LOCAL_LOG_DRIVERS = /^(json-file|local|none)$/;
 const DEFAULT_CPU_SHARES = 1_024;
 const DEFAULT_BLOCK_IO_WEIGHT = 500;
+/** An hour, and the default grace period that a function gets after its request timeout. */
+const MAX_STOP_TIMEOUT_MS = 3_610_000;
 /** Docker reads such a name as the ID of any image on the node. */
 const IMAGE_ID = /^(sha256:.*|[0-9a-f]+)$/;
 
@@ -65,6 +67,12 @@ function namespace(name: string): Rule<string> {
 /** The agent writes these files as root, so a set-user-ID bit would make a program of the token's owner run as root. */
 function fileMode(mode: number): readonly RequiredGrant[] {
   return mode > 0o777 ? requireGrant(`mounts a file with the mode 0${mode.toString(8)}`, "privileged") : [];
+}
+
+/** A task that takes longer to stop would hold up an admin's drain or removal, and other stacks' preemption. */
+function stopTimeoutRule(timeoutMs: number): readonly RequiredGrant[] {
+  const what = "may take more than an hour to stop, because of its stop_grace_period or request timeout";
+  return timeoutMs > MAX_STOP_TIMEOUT_MS ? requireGrant(what, "priority") : [];
 }
 
 function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
@@ -232,7 +240,7 @@ export const containerRule = fields<ContainerSpec>({
   secretEnv: each(fields({ variable: "allowed", secret: own("secret"), value: "allowed" })),
   labels: labelRule,
   mounts: each(mountRule),
-  stopGraceMs: "allowed",
+  stopGraceMs: (_value, _scope, container) => stopTimeoutRule(stopTimeoutMs(container)),
   stopSignal: "allowed",
   workingDir: "allowed",
   user: "allowed",

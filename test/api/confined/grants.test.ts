@@ -37,6 +37,7 @@ const NEEDED: readonly Case[] = [
   ["gpu", { gpus: "all" }],
   ["priority", { oom_score_adj: -500 }],
   ["priority", { cpu_shares: 4_096 }],
+  ["priority", { stop_grace_period: "720h" }],
   ["priority", { "x-davit": { priority: 10, preempt: true } }],
   ["port=9000", { ports: ["9000:80"] }],
   ["port=53/udp", { ports: ["53:53/udp"] }],
