@@ -88,7 +88,7 @@ describe("readiness from a container's listening sockets", () => {
   });
 
   test.each([
-    [sockets("any:8081"), "nothing listens on ports 80 and 443 in the container"],
+    [sockets("any:8081"), "nothing listens on ports 80 and 443 in the container, only on port 8081"],
     [sockets("127.0.0.1:80"), "port 80 is open only on the container's loopback address"],
     [sockets("00000000000000000000000001000000:443"), "port 443 is open only on the container's loopback address"],
     [sockets("000080FE000000000000000001000000:80"), "port 80 is open only on an IPv6 address"],

@@ -111,7 +111,7 @@ function downProblem(
   if (needsUpgrade === true) return { kind: "node_needs_upgrade", ...commonFields, remedy: "Run davit upgrade." };
   const remedy =
     presence === "confirmed dead"
-      ? `If it works again, run davit node activate ${name}. Otherwise run davit node rm --force ${name}.`
+      ? `If it works again, run davit node activate ${name}. Otherwise recover the volumes that it had, as the services' problems say, and then run davit node rm --force ${name}.`
       : (connectionRemedy(name, connectionFailure) ??
         `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If the agent runs, journalctl -u davit-agent shows the cause, such as a read-only disk. If the host has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`);
   if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };

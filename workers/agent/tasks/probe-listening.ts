@@ -45,9 +45,16 @@ function explainMissingPorts(missingPorts: readonly number[], sockets: readonly 
     missingPorts.some((missingPort) => port === `${missingPort}/tcp`),
   );
   if (unreachableSocket === undefined)
-    return `nothing listens on ${formatPorts(missingPorts)} in the container: correct the published port, or the program's settings`;
+    return `nothing listens on ${formatPorts(missingPorts)} in the container${otherPortsNote(sockets)}: correct the published port, or the program's settings`;
   const location = isLoopback(unreachableSocket.address)
     ? "only on the container's loopback address"
     : "only on an IPv6 address";
   return `${formatPorts([Number.parseInt(unreachableSocket.port, 10)])} is open ${location}, which clients cannot reach: make the program listen on 0.0.0.0`;
+}
+
+/** Names the first few TCP ports that clients could reach, because one of them is probably the right one. */
+function otherPortsNote(sockets: readonly ListeningSocket[]): string {
+  const reachable = sockets.filter(({ address, port }) => isReachable(address) && port.endsWith("/tcp"));
+  const ports = [...new Set(reachable.map(({ port }) => Number.parseInt(port, 10)))].toSorted((a, b) => a - b);
+  return ports.length === 0 ? "" : `, only on ${formatPorts(ports.slice(0, 3))}`;
 }
