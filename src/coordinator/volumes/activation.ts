@@ -5,7 +5,7 @@
 // node.
 
 import { replacedDataName } from "../../core/commands/volumes/replaced-data.ts";
-import { checkNotBlocked, hadHistoryOn } from "../../core/facts/blocked-volumes.ts";
+import { checkNotBlocked, hadGenerationOn, hadHistoryOn } from "../../core/facts/blocked-volumes.ts";
 import { volumeReplicaOf } from "../../core/facts/volume-replicas.ts";
 import { type DataHistory, includesGeneration, nextLineage } from "../../core/model/data-history.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
@@ -41,6 +41,7 @@ export async function checkedSourceHistory(
     isCopied: true,
     ...(lineage && { lineage }),
     ...(hadHistory && { hadHistory }),
+    ...(hadGenerationOn(state.volumePin.get(volume.id), sourceNode.id) && { hadGeneration: true as const }),
   } as const;
   const history = await store.assignRole(sourceNode, { volume: volume.name, assignment });
   if (lineage === undefined || includesGeneration(history.lineage, lineage.generation)) return history;

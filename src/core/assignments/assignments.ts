@@ -1,7 +1,7 @@
 // Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
 // from committed records and are not stored. Pure.
 
-import { hadHistoryOn } from "../facts/blocked-volumes.ts";
+import { hadGenerationOn, hadHistoryOn } from "../facts/blocked-volumes.ts";
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
@@ -283,6 +283,7 @@ function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTem
       // volume that Docker has created again. `checksDriver` makes it refuse a volume with another driver or options.
       ...(lineage !== undefined && nodeIds.includes(nodeId) ? { lineage } : {}),
       ...(hadHistoryOn(state, volume, nodeId) && { hadHistory: true }),
+      ...(hadGenerationOn(state.volumePin.get(volume.id), nodeId) && { hadGeneration: true }),
       ...(volume.checksDriver && { checksDriver: true }),
     });
   }

@@ -4,6 +4,7 @@
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Volume } from "../model/records.ts";
+import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { isMountedByTyingService } from "./tied-nodes.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
@@ -23,6 +24,12 @@ export function tracksDataHistory(volume: Volume): boolean {
 export function hadHistoryOn(state: State, { id }: Volume, nodeId: NodeId): boolean {
   const { historyNodeIds = [], createdOnNodeIds = [] } = state.volumePin.get(id) ?? {};
   return historyNodeIds.includes(nodeId) && createdOnNodeIds.includes(nodeId);
+}
+
+/** Whether the node has reported that its data has the volume's current generation. */
+export function hadGenerationOn(pin: VolumePin | undefined, nodeId: NodeId): boolean {
+  const { reportedData, lineage } = pin ?? {};
+  return reportedData?.nodeId === nodeId && reportedData.generation === lineage?.generation;
 }
 
 /**

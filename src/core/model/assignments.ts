@@ -104,6 +104,8 @@ export type VolumeAssignment = {
   readonly lineage?: Lineage;
   /** Set if this node had stored such a history. The agent then refuses a volume that Docker has created again. */
   readonly hadHistory?: true;
+  /** Set if the node's data has had the generation in `lineage`. The agent then refuses data of an earlier generation. */
+  readonly hadGeneration?: true;
   /** Set if the agent must refuse an existing Docker volume with another driver or other options. */
   readonly checksDriver?: true;
 };

@@ -87,6 +87,11 @@ export function isNewGeneration(history: DataHistory, assigned: Lineage | undefi
   return assigned !== undefined && !lineagesOf(history).some((known) => includesGeneration(known, assigned.generation));
 }
 
+/** Whether the history is from before the generation `assigned`. */
+export function isBeforeGeneration(history: DataHistory | undefined, assigned: Lineage | undefined): boolean {
+  return history !== undefined && assigned?.supersedes.includes(history.lineage.generation) === true;
+}
+
 /**
  * Whether a task may use the data. Primary data may always be used. A replica or stale data may be used only if the
  * coordinator has assigned a generation that the history does not contain yet. So a coordinator that was restored from

@@ -30,6 +30,11 @@ export type VolumePin = {
    * while `generation` is the current one: any other change of the data starts a new generation.
    */
   readonly movedFrom?: { readonly generation: string; readonly nodeIds: readonly NodeId[] };
+  /**
+   * The history that a node last reported for the current data. If that node later has an earlier generation, its disk
+   * has gone back in time, as after the restore of a virtual machine's snapshot.
+   */
+  readonly reportedData?: { readonly nodeId: NodeId; readonly generation: string; readonly dataId: string };
   /** The nodes in `staleNodeIds` whose copy had no files when they last reported it. */
   readonly emptyNodeIds?: readonly NodeId[];
   /**

@@ -32,9 +32,16 @@ export type ListVolumesResponse = { readonly volumes: readonly StoredVolume[] };
 export type RoleAssignment =
   /**
    * `hadHistory` means that the data had a history before. The node then refuses a volume that was deleted and that
-   * Docker has created again. `isCopied` increments the history's `copyCount`.
+   * Docker has created again. `hadGeneration` means that the data had the generation in `lineage` before. The node then
+   * refuses data of an earlier generation. `isCopied` increments the history's `copyCount`.
    */
-  | { readonly role: "primary"; readonly lineage?: Lineage; readonly hadHistory?: true; readonly isCopied?: true }
+  | {
+      readonly role: "primary";
+      readonly lineage?: Lineage;
+      readonly hadHistory?: true;
+      readonly hadGeneration?: true;
+      readonly isCopied?: true;
+    }
   /**
    * Used only for a replica that has no history because davit 0.2.0 made it. `lineage` is the version of the data.
    * `dataId` identifies the primary data that the replica was copied from.

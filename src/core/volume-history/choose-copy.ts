@@ -3,7 +3,8 @@
 // each move, promotion or import. Normally the pin is right, and the histories can only reveal a conflict. After the
 // coordinator was restored from a backup, the pin may be out of date, so the histories decide. Pure.
 
-import { includesGeneration, type Lineage, lineagesOf, mayUseData } from "../model/data-history.ts";
+import { hadGenerationOn } from "../facts/blocked-volumes.ts";
+import { includesGeneration, isBeforeGeneration, type Lineage, lineagesOf, mayUseData } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { DataCopy } from "./inventory.ts";
@@ -31,10 +32,9 @@ export function reportedLineages(copies: readonly DataCopy[]): readonly Lineage[
  * generations) is new, or was written by davit 0.2.0. The pinned data then counts as current regardless of the
  * histories, because 0.2.0 does not update histories.
  */
-export function checkCopiesAgainstPin(
-  { nodeIds: [nodeId], staleNodeIds = [], lineage }: VolumePin,
-  copies: readonly DataCopy[],
-): CopyChoice {
+export function checkCopiesAgainstPin(pin: VolumePin, copies: readonly DataCopy[]): CopyChoice {
+  const { nodeIds, staleNodeIds = [], lineage } = pin;
+  const [nodeId] = nodeIds;
   const current = copies.find((copy) => copy.nodeId === nodeId);
   if (current === undefined) return UNCHANGED;
   if (lineage === undefined) return { kind: "use", nodeId: current.nodeId };
@@ -48,7 +48,8 @@ export function checkCopiesAgainstPin(
       .some((other) => !staleNodeIds.includes(copy.nodeId) || other.supersedes.includes(lineage.generation)),
   );
   const isPinnedCopyUnusable = current.history !== undefined && !mayUseData(current.history, lineage);
-  if (isPinnedCopyUnusable || conflictingCopies.length > 0)
+  const hasGoneBack = hadGenerationOn(pin, current.nodeId) && isBeforeGeneration(current.history, lineage);
+  if (isPinnedCopyUnusable || hasGoneBack || conflictingCopies.length > 0)
     return { kind: "diverged", nodeIds: [...new Set([current, ...conflictingCopies].map((copy) => copy.nodeId))] };
   return reportedLineages(copies).every(isInPinLineage) ? UNCHANGED : { kind: "use", nodeId: current.nodeId };
 }

@@ -10,7 +10,7 @@ import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
+import { hadGenerationOn, unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
 import { tiedNodesOf, tiesVolumes } from "../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
@@ -62,7 +62,7 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
     // A conflict between copies stays until a user resolves it.
     const choice = pin.conflict === undefined ? checkCopiesAgainstPin(pin, copies) : ({ kind: "unchanged" } as const);
     const checked = withChosenDataConfirmed(applyChoice(context, volume, pin, copies, choice), copies);
-    next = withReportedCopies(context, volume, checked, copies);
+    next = withReportedData(withReportedCopies(context, volume, checked, copies), copies);
     // The first generation only gives a name to the data that the volume already has.
     if (choice.kind === "use" && pin.lineage === undefined && next.lineage !== undefined)
       for (const change of updateLastBackupOrigin(state, volume.id, choice.nodeId, {
@@ -113,6 +113,20 @@ function withChosenDataConfirmed(pin: VolumePin, copies: readonly DataCopy[]): V
   const history = copies.find(({ nodeId }) => nodeIds.includes(nodeId))?.history;
   const isConfirmed = history?.role === "primary" && history.lineage.generation === lineage?.generation;
   return isConfirmed ? { ...pin, createdOnNodeIds: nodeIds } : pin;
+}
+
+/**
+ * Records the history of the current data once it has the pin's generation. If the data's ID has changed within a
+ * generation, somebody has replaced its folder. It may then lack the writes of the copies that moves have left.
+ */
+function withReportedData(pin: VolumePin, copies: readonly DataCopy[]): VolumePin {
+  const { nodeId, history } = copies.find((copy) => pin.nodeIds.includes(copy.nodeId)) ?? {};
+  if (nodeId === undefined || history?.role !== "primary" || history.lineage.generation !== pin.lineage?.generation)
+    return pin;
+  const { movedFrom: _movedFrom, ...withoutMoves } = pin;
+  const isReplaced = hadGenerationOn(pin, nodeId) && pin.reportedData?.dataId !== history.dataId;
+  const reportedData = { nodeId, generation: history.lineage.generation, dataId: history.dataId };
+  return { ...(isReplaced ? withoutMoves : pin), reportedData };
 }
 
 function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin {

@@ -460,6 +460,34 @@ test("a task refuses a volume that Docker has created again right after a move, 
   await expect(cluster.write("b")).rejects.toThrow("Docker has created another volume");
 });
 
+test("if a node's disk goes back to a state from before two moves, no task starts there, and the user can choose the newer copy", async () => {
+  const cluster = await started();
+  const entryOnN1 = () => cluster.disk("n1").entries.get("data") ?? expect.fail("no data");
+  const { files, data } = entryOnN1();
+  const snapshot = structuredClone({ files, data });
+  await cluster.move("n2");
+  await cluster.write("b");
+  await cluster.move("n1");
+  await cluster.write("c");
+  Object.assign(entryOnN1(), snapshot);
+  await expect(cluster.write("d")).rejects.toThrow("has gone back to an earlier state");
+  await cluster.wait(RENEWAL_TURN_MS);
+  await expect(cluster.run(removeStaleData("data"))).rejects.toThrow("the data there is not the current data");
+  await cluster.use("data", "n2");
+  expect(await cluster.write("d")).toEqual(["a", "b", "d"]);
+});
+
+test("the copy that a move has left no longer counts as contained in the current data once that data's folder was replaced", async () => {
+  const cluster = await started();
+  await cluster.move("n2");
+  await cluster.write("b");
+  expect(cluster.shop.pin?.movedFrom?.nodeIds).toEqual(["n1"]);
+  cluster.disk("n2").put("data", ["from a file backup"]);
+  await cluster.write("c");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.shop.pin?.movedFrom).toBeUndefined();
+});
+
 test("a second copy whose files were deleted by hand is neither recommended nor promoted", async () => {
   const cluster = await started(COPY);
   cluster.disk("n1").entries.delete("data");

@@ -7,6 +7,7 @@
 import {
   type DataHistory,
   includesGeneration,
+  isBeforeGeneration,
   isNewGeneration,
   type Lineage,
   mayUseData,
@@ -35,6 +36,8 @@ export function historyWithRole(
 ): DataHistory {
   switch (assignment.role) {
     case "primary":
+      if (assignment.hadGeneration === true && isBeforeGeneration(history, assignment.lineage))
+        throw goneBackError(volume);
       return primaryHistory(history, volume, assignment.lineage, newId);
     case "replica":
       return history ?? { volume, ...assignment };
@@ -78,6 +81,14 @@ function primaryHistory(
     lineage: nextLineage(assignedLineage.generation, assignedLineage, history.lineage, supersededBy?.lineage),
     role: "primary",
   };
+}
+
+function goneBackError(volume: string): DavitError {
+  return new DavitError(
+    "conflict",
+    `volume ${volume} on this node has gone back to an earlier state, as after the restore of a disk's snapshot`,
+    { hint: `see its copies with davit volume ls, and choose one with davit volume use ${volume} --node NODE` },
+  );
 }
 
 function deletedError(volume: string): DavitError {

@@ -90,8 +90,13 @@ export class VolumeStore {
 
   /** Call it before a task's container starts. Rejects with `conflict` if a volume's data is superseded or gone. */
   async admitTask(volumes: readonly VolumeAssignment[]): Promise<void> {
-    for (const { name, lineage, hadHistory, mustExist } of volumes) {
-      const assignment = { role: "primary", ...(lineage && { lineage }), ...(hadHistory && { hadHistory }) } as const;
+    for (const { name, lineage, hadHistory, hadGeneration, mustExist } of volumes) {
+      const assignment = {
+        role: "primary",
+        ...(lineage && { lineage }),
+        ...(hadHistory && { hadHistory }),
+        ...(hadGeneration && { hadGeneration }),
+      } as const;
       const history = await this.#assignRole({ volume: name, assignment });
       // The last-used time is only informational, so the task does not wait for it to be saved.
       if (history !== undefined) void this.#saveLastUsed(name);
