@@ -247,7 +247,10 @@ function neededNetworks(
   return networks.filter(({ name }) => usedNetworkNames.has(name) || name !== `${stack}_default`);
 }
 
-/** Programs and functions have no image of their own, so davit adds keys for them. */
+/**
+ * Adds default keys, such as `image`, to services that have no image of their own: programs (which run under systemd)
+ * and functions (which run a source file).
+ */
 function withDefaults(reader: ComposeReader, serviceName: string, map: MapNode): MapNode {
   return withFunctionDefaults(reader, serviceName, withProgramImage(reader, serviceName, map));
 }

@@ -1,5 +1,5 @@
-// Defines the API schemas and endpoints for volumes and networks. A volume's `index` is its version counter, which is
-// used as its ETag.
+// Defines the API schemas and endpoints for volumes. A volume's `index` is its version counter, which is used as its
+// ETag.
 
 import { z } from "@hono/zod-openapi";
 import { optional, text } from "./response-fields.ts";

@@ -74,7 +74,10 @@ export function recoveryHandlers(deps: ApiDependencies) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
-/** Imports an empty archive if the volume's services could not start otherwise. The stale data is kept separately. */
+/**
+ * Imports an empty archive if every node that could run the volume's services has stale (outdated) data of it, because
+ * no task starts on such a node. The stale data is kept separately.
+ */
 async function replaceStaleDataWithEmpty(deps: ApiDependencies, actor: Actor, volume: Volume): Promise<void> {
   const { backend } = deps;
   const { nodeId, volumesWithOldCopy = [] } = planEmptyStart(backend.world(), backend.nowMs(), volume) ?? {};

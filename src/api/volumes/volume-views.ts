@@ -1,4 +1,4 @@
-// Builds the API views of volumes and networks.
+// Builds the API views of volumes.
 
 import { mountsVolume } from "../../core/commands/volumes/volume-users.ts";
 import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
@@ -187,8 +187,8 @@ function wasMovedFrom(state: State, volume: Volume, nodeId: NodeId): boolean {
 }
 
 /**
- * Lists the pending deletions of volume data. A node is listed only if it is known to have data (`isKnownToHaveData`) or the
- * deletion failed although the node answers. `isKept` means that the volume itself still exists.
+ * Lists the pending deletions of volume data. A node is listed only if it is known to have data (`isKnownToHaveData`)
+ * or the deletion failed although the node answers. `isKept` means that the volume itself still exists.
  */
 export function volumeDeletionViews(world: World): readonly VolumeDeletionView[] {
   const deletions = [...world.state.volumeDeletion.values()].flatMap(

@@ -1,4 +1,4 @@
-// Handles the API endpoints for volumes and networks.
+// Handles the API endpoints for volumes.
 
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
@@ -29,8 +29,9 @@ export function volumeViews(state: State): readonly contract.VolumeView[] {
 }
 
 /**
- * Throws `conflict` unless the nodes confirm that they have the volume's current data. A node that has just failed still
- * counts as ready for some seconds, so the coordinator's records do not prove that.
+ * Throws `conflict` unless the nodes confirm that they have the volume's current data. A node that has just failed
+ * still counts as ready for some seconds, so the coordinator's records do not prove that the data exists. `volumePin`
+ * is the record of which nodes have a volume's data.
  */
 async function checkCurrentDataExists({ backend }: ApiDependencies, { id, name }: Volume): Promise<void> {
   const { state } = backend.world();

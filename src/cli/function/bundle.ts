@@ -23,7 +23,10 @@ import { findUnsupported, mayServe, messageAt, type SourceText } from "./unsuppo
 /** `sources` lists the absolute paths of the files that were read. It may be incomplete. */
 export type BundleResult = Bundle & {
   readonly sources: readonly string[];
-  /** davit 0.2.0 could deploy it too. */
+  /**
+   * True if davit 0.2.0 could also deploy this function: it is a single file with a default export, and it fits into
+   * one bundle.
+   */
   readonly isEarlierForm?: boolean;
   /** Absent if there are problems. */
   readonly analysis?: BundleAnalysis;
@@ -31,14 +34,17 @@ export type BundleResult = Bundle & {
 
 /** What the bundler has learned about the program. All paths are absolute. */
 export type BundleAnalysis = {
-  /** The files that the server imports, without the scripts of its pages. */
+  /** The files that the server code imports. The browser scripts of imported HTML pages are left out. */
   readonly inputs: readonly string[];
-  /** Those of them that have code in the bundle. */
+  /** The `inputs` that have code in the bundle. */
   readonly usedInputs: readonly string[];
   readonly usesPathAliases: boolean;
   /** Whether `import.meta.main` is true for the entry. */
   readonly isMain: boolean;
-  /** Why this bundle cannot be deployed. One without the packages may be. */
+  /**
+   * Why this bundle cannot be deployed: it is too large, or needs a native addon. A second bundle that leaves out the
+   * packages may still be deployable.
+   */
   readonly obstacle: string | undefined;
 };
 
@@ -192,7 +198,7 @@ function build(entry: string, plugin: Bun.BunPlugin, paths: ModulePaths | undefi
     format: "esm",
     sourcemap: "external",
     plugins: [plugin],
-    // Imported pages are entries too. Their names must be unique, because a bundle has no folders.
+    // Imported HTML pages are entry points too. Their names must be unique, because a bundle has no folders.
     naming: { entry: "[name]-[hash].[ext]" },
     // Without these definitions, the bundler would inline this machine's values.
     define: {
@@ -220,7 +226,7 @@ async function collectOutputFiles(
   const bundled = importersOfFiles === undefined ? built : withLenientImports(built);
   const text = paths?.rewrite(bundled, Object.keys(metafile?.inputs ?? {})) ?? bundled;
   const { code, map: sourceMapJson } = await makePortable(
-    // The bundler has replaced it in all other files. The length stays, so that the source map still fits.
+    // The bundler has replaced `import.meta.main` in all files but the entry. The padding keeps the source map valid.
     isMain ? text.replaceAll("import.meta.main", (name) => "true".padEnd(name.length)) : text,
     sourceMap,
     Object.keys(metafile?.inputs ?? {}),
@@ -230,8 +236,8 @@ async function collectOutputFiles(
   const others = outputs.filter((output) => output !== main && output.kind !== "sourcemap");
   const names = new Set(others.map(({ path }) => basename(path)));
   for (const output of others) {
-    const isOfPage = output.kind !== "asset" && /\.(?:html|js)$/.test(output.path);
-    const bytes = isOfPage
+    const isPageOrScript = output.kind !== "asset" && /\.(?:html|js)$/.test(output.path);
+    const bytes = isPageOrScript
       ? Buffer.from(withRootUrls(await output.text(), names))
       : new Uint8Array(await output.arrayBuffer());
     files.set(basename(output.path), bytes);
@@ -239,7 +245,10 @@ async function collectOutputFiles(
   return { code, files, sourceMapJson };
 }
 
-/** Bun serves the scripts, styles and pictures of a page at the root, and the page at any route, such as `/shop/*`. */
+/**
+ * Makes a page's relative URLs absolute. Bun serves the page's scripts, styles and pictures at the root, but the page
+ * itself may be at any route, such as `/shop/*`.
+ */
 function withRootUrls(text: string, names: ReadonlySet<string>): string {
   return text.replaceAll(/"(?:\.\.?\/)+([^"/]+)"/g, (url, name: string) => (names.has(name) ? `"/${name}"` : url));
 }

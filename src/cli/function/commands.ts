@@ -47,7 +47,7 @@ const deploy = buildCommand<DeployFlags, [string], CliContext>({
   },
   async func(flags, file) {
     const path = resolve(this.cwd, file);
-    // A folder gives its name, as it does to its index file.
+    // A function that is given as a folder is named after the folder, as if the user had given the folder's index file.
     const sourcePath = isFolder(path) ? join(path, "index.ts") : path;
     const name = resolveFunctionName(sourcePath, flags.name);
     const loadResult = await loadForDeployment(this, { name, path, flags });
@@ -85,7 +85,8 @@ async function checkSafeToDeploy(
     );
   if ((flags.host ?? flags.publish ?? flags.network ?? flags.schedule) !== undefined) return;
   const hasSchedule = spec.services.some(({ job }) => job !== undefined);
-  // A Wrangler file may bring the schedule. It must not hide a forgotten --host of a function that has one.
+  // The schedule may come from a Wrangler file (the configuration of a Cloudflare Worker). It is enough only if the
+  // deployed function has no address, because otherwise the user has probably forgotten --host or --publish.
   if (hasSchedule && !(await hasAddress(client, services))) return;
   throw new DavitError("invalid_input", `cannot deploy ${name}: nothing could call it`, {
     hint: `add --host ${name}.example.org, --publish, --network or --schedule. An update needs all its flags again`,

@@ -21,7 +21,7 @@ const POLL_INTERVAL_MS = 150;
 const STOP_TIMEOUT_MS = 500;
 
 type Variables = Readonly<Record<string, string>>;
-/** `mounts` changes with the files that come along. */
+/** `mounts` is only compared: it changes whenever one of the project files that are deployed with the code changes. */
 type FunctionVersion = {
   readonly files: BundleResult["files"];
   readonly env: Variables;

@@ -1,6 +1,7 @@
-// Joins a function's code and its files. A folder with index.html and no code gets a bundle that only serves it. Code
-// that asks for its own path, or whose packages come along as files, gets a second bundle: the first one stays byte for
-// byte what earlier releases made, so that an unchanged function keeps its tasks.
+// Bundles a function's code, and collects the project files that are uploaded with it. A folder with index.html and no
+// code gets a bundle that only serves the folder. Code is bundled a second time if it uses its own path (`__dirname`),
+// or if its packages are uploaded as files. The first bundle is identical to that of earlier releases, and is used if
+// no files are uploaded, so that an unchanged function keeps its tasks.
 
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -39,7 +40,7 @@ export async function bundleWithFiles(path: string, cwd: string): Promise<Bundle
   );
   const writes = { places: texts.flatMap(findProjectWrites), areOutsideData: writesOutsideData(texts) };
   const settings = { assets, writes, isEarlierForm: bundle.isEarlierForm === true };
-  // Without the packages, only the first bundle can run.
+  // If the packages are not uploaded as files, only the first bundle can run, because it contains them.
   const collect = (request: FileRequest): Collection => {
     const files = collectFiles(project, request);
     if (request.findsFiles || project.unbundled === undefined) return { files, code: withFiles.files };
@@ -50,7 +51,9 @@ export async function bundleWithFiles(path: string, cwd: string): Promise<Bundle
   return { ...bundle, project: functionProject(root, settings, collect) };
 }
 
-/** Returns the bundle for the case that files come along. */
+/**
+ * Returns the bundle to use if the project's files are uploaded too. That is `first`, unless a second one is needed.
+ */
 async function bundleForFiles(
   { path, cwd, entry }: { readonly path: string; readonly cwd: string; readonly entry: string },
   project: Project,
@@ -70,7 +73,7 @@ async function bundleForFiles(
   return message === undefined ? bundle : { files: new Map(), problems: [{ message }] };
 }
 
-/** Returns a program that runs the entry from its file. */
+/** Returns the code of a small loader, which imports the uploaded entry file at run time. */
 function loaderCode(entry: string, isMain: boolean): string {
   return `const path = require("node:fs").realpathSync(${JSON.stringify(entry)});
 ${isMain ? "Bun.main = process.argv[1] = path;" : ""}

@@ -10,8 +10,9 @@ import { type FunctionSource, loadFunction } from "./load.ts";
 import { isFolder } from "./project.ts";
 
 /**
- * A function that runs without files, in a form that davit 0.2.0 knew, gets none unless a flag asks for them. Errors in
- * the sources are reported before the coordinator is asked. Throws `conflict` if --data was forgotten.
+ * Loads a function. If it is given as a single file and its deployed version has no uploaded project files, the new
+ * version gets none either, unless a flag asks for them. Errors in the sources are reported before the coordinator is
+ * asked. Throws `conflict` if the deployed version has a data volume and --data is missing.
  */
 export async function loadForDeployment(context: CliContext, source: FunctionSource): ReturnType<typeof loadFunction> {
   const { name, path, flags } = source;

@@ -1,5 +1,6 @@
-// Gives `davit function dev` the files that the cluster would get, as a read-only copy. So a file that does not come
-// along is missing here too, and the function cannot change the project. Its data is the project's folder `data`.
+// Gives `davit function dev` a read-only copy of the project files that a deployment would upload. So a file that would
+// not be uploaded is missing here too, and the function cannot change the project. In place of a data volume, the
+// function uses the project's folder `data`.
 
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +12,10 @@ import type { LocalEntry } from "../../core/model/stored-folder.ts";
 
 type Variables = Readonly<Record<string, string>>;
 
-/** Returns the bundle's files that a function with these variables gets in the cluster. */
+/**
+ * Returns the bundled code that the function would get in the cluster. `env` shows whether the function has uploaded
+ * files or a data volume, in which case the code may be bundled differently.
+ */
 export function codeOf(bundle: Bundle | undefined, env: Variables): Bundle["files"] {
   const hasFilesOrData = FILE_VARIABLES.files in env || FILE_VARIABLES.data in env;
   return (hasFilesOrData ? bundle?.project?.collectedCode() : bundle?.files) ?? new Map();
@@ -28,7 +32,7 @@ export class LocalFiles {
     this.#folder = folder;
   }
 
-  /** Takes the result of a successful load. Returns the paths to watch. */
+  /** Remembers which files to copy, after the function has loaded successfully. Returns the paths to watch. */
   update(project: FunctionProject | undefined): readonly string[] {
     this.#entries = project?.collectedEntries() ?? [];
     this.#root = project?.root ?? "";

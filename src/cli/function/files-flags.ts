@@ -28,7 +28,10 @@ export const BACKUP_FLAGS = {
 } as const;
 
 export type FileFlags = {
-  /** An empty list stands for a function that was deployed without files, and stays so. */
+  /**
+   * An empty list does not come from the user. It means that the deployed version has no files, and that the new
+   * version gets none either.
+   */
   readonly files?: readonly string[];
   readonly assets?: string;
   readonly fallback?: string;

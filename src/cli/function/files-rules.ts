@@ -1,5 +1,5 @@
-// Holds the rules for a function's files that need no disk: which strings of a source may be paths, which names are
-// never sent, and how a module learns its own folder after bundling. Pure.
+// Holds the rules for the project files that are uploaded with a function: which strings of a source may be paths,
+// which names are never sent, and how a module learns its own folder after bundling. Pure.
 
 import { relative } from "node:path";
 import { BUNDLE_FOLDER, BUNDLE_MAIN } from "../../core/model/function.ts";
@@ -10,7 +10,7 @@ export const FILES_PROBLEM = "cannot send its files";
 /** Hidden files, packages, and files that describe a deployment and may contain its passwords. */
 const PRIVATE_NAME =
   /^\.(?!well-known$)|^node_modules$|\.env$|^(docker-)?compose(\..+)?\.ya?ml$|^wrangler\.(toml|jsonc?)$/i;
-/** Each kind of quote is searched separately, so that an apostrophe in a comment hides nothing. */
+/** Each kind of quote is searched separately, so that an apostrophe in a comment does not hide the strings after it. */
 const STRING_PATTERNS = [/"([^"\n]*)"/g, /'([^'\n]*)'/g, /`([^`\n]*)`/g];
 const IMPORTS = /\b(?:from|import|require)\s*\(?\s*(["'])[^"'\n]*\1/g;
 const FILE_API =
@@ -80,7 +80,10 @@ export function withModulePaths(code: string, folders: ReadonlyMap<string, strin
   return lines.join("\n");
 }
 
-/** The bundle runs in the project's folder, so its own path is the base. */
+/**
+ * Returns the code that replaces a path expression. The bundle runs from the project's root folder, so a module's
+ * folder is appended to the bundle's own folder.
+ */
 function pathCode(expression: string, folder: string | undefined): string {
   if (folder === undefined && expression === "__dirname") return JSON.stringify(BUNDLE_FOLDER);
   if (folder === undefined && expression === "__filename") return JSON.stringify(`${BUNDLE_FOLDER}/${BUNDLE_MAIN}`);

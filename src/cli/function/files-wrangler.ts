@@ -1,4 +1,5 @@
-// Reads `assets` of a Wrangler file. A setting that would change the answers at Cloudflare, and not here, is refused.
+// Reads the `assets` key (static files) of a Wrangler file, which configures a Cloudflare Worker. A setting is refused
+// if it changes the responses at Cloudflare but would have no effect in davit.
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -13,7 +14,7 @@ const SUPPORTED_VALUES: Readonly<Record<string, readonly unknown[]>> = {
 /** Cloudflare reads these files of the folder, and does not serve them. */
 const RULE_FILES = ["_headers", "_redirects", ".assetsignore"];
 
-/** `project` is the folder of the Wrangler file. Each problem continues a sentence about the key. */
+/** `project` is the folder of the Wrangler file. Each problem is the rest of a message that starts with `'assets'`. */
 export function readWranglerAssets(
   project: string,
   value: unknown,

@@ -1,5 +1,6 @@
-// Decides which files of a project come along with a function: `public/`, what the sources name by a relative path,
-// the assets, and what the user lists. It reads the sources as text and runs none of them.
+// Decides which files of a project are uploaded with a function: `public/`, the files that the sources name by a
+// relative path, the static files to serve ("assets"), and the paths that the user lists. It reads the sources as text
+// and runs none of them.
 
 import { readdirSync, readFileSync, realpathSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
@@ -24,7 +25,7 @@ export type Project = {
 const CODE_FOLDER = /^(src|dist|build|out|lib|bin|app|api|server|backend|functions|worker)$/;
 /** A database that the code opens by name is most likely the developer's own, and would be read-only in the cluster. */
 const DATABASE_FILE = /\.(db|sqlite3?)(-wal|-shm|-journal)?$/i;
-/** The place of assets that lie outside the project. */
+/** The folder in the upload for assets that lie outside the project. */
 const OUTSIDE_ASSETS = "davit-assets";
 const MAX_KEY_FILE_BYTES = 64 * 1024;
 
@@ -43,7 +44,7 @@ export function ownSourcesOf({ root, sources }: Project): readonly string[] {
   );
 }
 
-/** Never throws: what cannot be read or is too large is among the problems. */
+/** Never throws: a file that cannot be read, or an exceeded size limit, is returned in `problems`. */
 export function collectFiles(project: Project, request: FileRequest): CollectedFiles {
   const collector = new Collector(project.root, request.hasData);
   try {
@@ -85,7 +86,7 @@ class Collector {
   readonly #entries = new Map<string, LocalEntry>();
   readonly #names = new Set<string>();
   readonly #warnings = new Set<string>();
-  /** Folders that must exist if any file comes along, so that `${__dirname}/../public` can be followed. */
+  /** Folders that must exist if any file is uploaded, so that a path such as `${__dirname}/../public` resolves. */
   readonly #keptFolders = new Set<string>();
   #bytes = 0;
 
@@ -148,7 +149,7 @@ class Collector {
     };
   }
 
-  #addUnlessExcluded(path: string, target: string, walk: Walk): void {
+  #addUnlessExcluded(path: string, target: string, walk: WalkOptions): void {
     if (this.#entries.get(target)?.kind === "file") return;
     if (path !== walk.boundary && this.#isPrivate(path, walk.boundary)) {
       if (!isPrivateName(basename(path)) && !target.split("/").some(isPrivateName))
@@ -160,7 +161,7 @@ class Collector {
     else this.#add(path, target, walk);
   }
 
-  #add(path: string, target: string, walk: Walk): void {
+  #add(path: string, target: string, walk: WalkOptions): void {
     const stats = statOf(path);
     if (stats?.isFile() === true) this.#addFile(path, target, stats);
     else if (stats?.isDirectory() === true) {
@@ -208,7 +209,7 @@ class Collector {
       throw new Error(`with ${entry.path} there are more than ${MAX_STORED_FOLDER_ENTRIES} files and folders`);
   }
 
-  /** Links are followed, so the name of their target counts too. */
+  /** Whether a file must not be uploaded. For a symbolic link, the link's target is checked too. */
   #isPrivate(path: string, boundary: string): boolean {
     const stats = statOf(path);
     if (stats === undefined) return false;
@@ -229,7 +230,7 @@ class Collector {
 }
 
 /** Links may not leave `boundary`. `parents` are the real paths of the folders that are being read. */
-type Walk = { readonly boundary: string; readonly isNamedByUser: boolean; readonly parents?: readonly string[] };
+type WalkOptions = { readonly boundary: string; readonly isNamedByUser: boolean; readonly parents?: readonly string[] };
 
 /** Returns undefined also for a text that cannot be a path, because any string of a source is tried. */
 function statOf(path: string): Stats | undefined {

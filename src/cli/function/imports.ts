@@ -1,6 +1,6 @@
-// Teaches the bundler the imports of other runtimes: Deno's `npm:` and `jsr:`, `cloudflare:workers`, and the forms in
-// which Cloudflare imports HTML, WebAssembly and binary files. It also bundles Express's view engine. Packages come only
-// from node_modules: nothing is downloaded.
+// Defines a bundler plugin for the import forms of other runtimes: Deno's `npm:` and `jsr:`, `cloudflare:workers`, and
+// the forms in which Cloudflare imports HTML, WebAssembly and binary files. It also bundles Express's view engine.
+// Packages come only from node_modules: nothing is downloaded.
 
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -8,7 +8,7 @@ import { RUNTIME_GLOBAL } from "../../core/model/function.ts";
 import { EXPRESS_VIEW_FILE, isInPackage, packageNameOf } from "./packages-rules.ts";
 import { findPackage, readManifest } from "./packages.ts";
 
-/** An import that cannot work. `text` occurs in the file, and gives the line. */
+/** An import that cannot work. `text` is searched in the file to find the line for the message. */
 type ImportProblem = { readonly file: string; readonly text: string; readonly message: string };
 
 export const VIRTUAL_NAMESPACE = "davit";
@@ -26,13 +26,16 @@ type Findings = {
   readonly pages: Set<string>;
   /** The names of the installed view engines that the program sets in Express. */
   readonly viewEngines: Set<string>;
-  /** The specifiers that packages load only if they are installed, and that are not. */
+  /** The specifiers of optional packages that another package tries to load, but that are not installed. */
   readonly missingOptionals: Set<string>;
   /** The types that are imported as if they were values, each with the file that declares it. */
   readonly types: { readonly file: string; readonly name: string }[];
 };
 
-/** `importersOfFiles` are the sources whose packages are not bundled, because they come along as files. */
+/**
+ * `isWorker` is true for a Cloudflare Worker. `importersOfFiles` lists the source files whose imported packages are
+ * left out of the bundle, because those packages are uploaded as files.
+ */
 export type ImportOptions = { readonly isWorker: boolean; readonly importersOfFiles?: ReadonlySet<string> | undefined };
 
 /** Runs `build` with the plugin for these imports. */
@@ -49,7 +52,9 @@ export async function buildWithImports(
   };
   const countFindings = (): number =>
     findings.pages.size + findings.viewEngines.size + findings.missingOptionals.size + findings.types.length;
-  // Bun bundles a page only if no plugin has seen its import, and the other findings are known only after a build.
+  // Build again until a build finds nothing new. Bun bundles an HTML page only if no plugin handles its import, so the
+  // next build's plugin must skip the pages that were found. The other findings also take effect only in the next
+  // build.
   for (;;) {
     const countBefore = countFindings();
     const output = await build(createPlugin(options, findings));
@@ -72,8 +77,9 @@ function isMissingOptional(log: BuildMessage | ResolveMessage): log is ResolveMe
 }
 
 /**
- * With `emitDecoratorMetadata`, as in NestJS, the type of a decorated parameter is used as a value. TypeScript writes
- * `Object` for an interface, and so does the bundler if the value is undefined.
+ * Finds types that the build has reported as missing exports. With `emitDecoratorMetadata`, as in NestJS, the type of a
+ * decorated parameter is used as a value, but an interface has no value. The next build exports `undefined` under that
+ * name. The bundled code then uses `Object`, as TypeScript's output would.
  */
 function findImportedTypes(logs: Bun.BuildOutput["logs"], { types }: Findings): void {
   for (const { message } of logs) {
@@ -86,17 +92,21 @@ function findImportedTypes(logs: Bun.BuildOutput["logs"], { types }: Findings): 
 }
 
 function defineImportedTypes(builder: Bun.PluginBuilder, { types }: Findings): void {
-  for (const [path, ofFile] of Map.groupBy(types, ({ file }) => file))
+  for (const [path, typesOfFile] of Map.groupBy(types, ({ file }) => file))
     builder.onLoad({ filter: new RegExp(`^${RegExp.escape(path)}$`) }, () => ({
-      contents: [readFileSync(path, "utf8"), ...ofFile.map(({ name }) => `export const ${name} = undefined;`)].join(
-        "\n",
-      ),
+      contents: [
+        readFileSync(path, "utf8"),
+        ...typesOfFile.map(({ name }) => `export const ${name} = undefined;`),
+      ].join("\n"),
       loader: "ts",
     }));
 }
 
-/** Leaves imports for the runtime to resolve. Packages of a workspace stay bundled, because they are sources. */
-function keepImportsOut(
+/**
+ * Marks imports of packages as external, so that they are resolved at run time. Packages of the same npm workspace stay
+ * in the bundle, because they are the user's own source code.
+ */
+function markExternalImports(
   builder: Bun.PluginBuilder,
   { importersOfFiles }: ImportOptions,
   { missingOptionals }: Findings,
@@ -128,7 +138,7 @@ function createPlugin(options: ImportOptions, findings: Findings): Bun.BunPlugin
   return {
     name: "imports of other runtimes",
     setup(builder) {
-      keepImportsOut(builder, options, findings);
+      markExternalImports(builder, options, findings);
       defineImportedTypes(builder, findings);
       const refuse = ({ path, importer }: Bun.OnResolveArgs, message: string): Bun.OnResolveResult => {
         problems.push({ file: importer, text: path, message });
@@ -174,7 +184,8 @@ function createPlugin(options: ImportOptions, findings: Findings): Bun.BunPlugin
 
 /**
  * Whether the importer serves an HTML file as one of Bun's `routes`. Bun then bundles the page's scripts and styles.
- * Anywhere else that object would become "[object Object]", so the import is the file's text.
+ * Such an import gives an object, which would become "[object Object]" in any other use. So in all other cases the file
+ * is imported as text.
  */
 function isUsedAsPage(specifier: string, source: string): boolean {
   const name = new RegExp(`import\\s+([\\w$]+)\\s+from\\s*["']${RegExp.escape(specifier)}["']`).exec(source)?.[1];

@@ -1,5 +1,5 @@
-// Recognises code that does not survive bundling, because it finds or loads files at run time. A wrong "yes" costs
-// only a larger upload, so the patterns are generous. Pure.
+// Recognises code that would break if it were bundled, because it finds or loads files at run time. A false positive
+// only makes the upload larger, so the patterns are broad. Pure.
 
 const USES_OWN_FILES =
   /\b__dirname\b|\b__filename\b|\bimport\.meta\.(?:url|dir|path|filename|resolve)|\brequire\.resolve\(|\bcreateRequire\(/;
@@ -7,7 +7,7 @@ const USES_OWN_FILES =
 const COMPUTED_LOAD = /(?<![\w$.])(?:require|import)\(\s*(?!\)|\s|(["'`])[^"'`$\n]*\1\s*[,)])/;
 const COMMENT_LINES = /^\s*(?:\/\/|\/?\*).*$/gm;
 const STARTS_THREAD = /\bnew (?:Worker|Piscina|Tinypool)\(/;
-/** imports.ts bundles the view engine that this file loads. */
+/** Matches the file of Express that loads a view engine by name. It can be bundled, because imports.ts rewrites it. */
 export const EXPRESS_VIEW_FILE = /node_modules\/express\/lib\/view\.js$/;
 const PACKAGE_NAME = /["'`](?:npm:)?((?:@[\w.-]+\/)?\w[\w.-]*)(?=["'`/@])/g;
 
@@ -28,7 +28,7 @@ export function loadsCodeAtRunTime(source: string): boolean {
   return hasComputedLoad(source) || STARTS_THREAD.test(source);
 }
 
-/** Whether a file of a package works only among the package's other files. */
+/** Whether a package's file cannot be bundled, because it needs the package's other files on disk. */
 export function needsOwnFolder(path: string, source: string): boolean {
   if (path.endsWith(".node")) return true;
   return !EXPRESS_VIEW_FILE.test(path) && (USES_OWN_FILES.test(withoutCommentLines(source)) || hasComputedLoad(source));
@@ -47,7 +47,8 @@ export function packageNameOf(path: string): string {
 
 /**
  * With `emitDecoratorMetadata`, the import of a type stays in the code. A named import fails if the package does not
- * export that name, so it becomes a property of the package. All lines keep their numbers.
+ * export that name, so this function rewrites named imports to `import * as` and a destructuring, which gives undefined
+ * instead. All lines keep their numbers.
  */
 export function withLenientImports(code: string): string {
   if (!code.includes("__legacyMetadataTS(")) return code;

@@ -1,5 +1,5 @@
 // Lists the files of installed packages and of all that they depend on, laid out as one node_modules folder. It also
-// finds the architectures on which their native addons run. It runs no code of theirs.
+// finds the architectures on which their native addons run. It never runs the packages' code.
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -24,8 +24,11 @@ type Manifest = {
   readonly os?: readonly string[];
   readonly libc?: readonly string[];
 };
-/** `parents` are the places of the packages in whose node_modules this one may lie, the nearest first. */
-type Request = InstalledPackage & { readonly parents: readonly string[]; readonly isOptional: boolean };
+/**
+ * A package that still has to be added to the upload. `parents` are the paths, in the upload, of the packages whose
+ * node_modules may hold it, the nearest first.
+ */
+type PendingPackage = InstalledPackage & { readonly parents: readonly string[]; readonly isOptional: boolean };
 
 const ARCHITECTURES: readonly Architecture[] = ["amd64", "arm64"];
 /** The values of `e_machine` in the header of an ELF file. */
@@ -49,15 +52,18 @@ export function readManifest(folder: string): Manifest {
   return existsSync(path) ? (Bun.JSONC.parse(readFileSync(path, "utf8")) as Manifest) : {};
 }
 
-/** `projectFolder` has the package.json that says which optional peers are wanted. Throws if a package cannot run. */
+/**
+ * `projectFolder` has the package.json that lists the optional peer dependencies to include. Throws if a package cannot
+ * run.
+ */
 export function listPackageFiles(roots: readonly InstalledPackage[], projectFolder: string): PackageFiles {
   const wantedPeers = readManifest(projectFolder).dependencies ?? {};
   const placed = new Map<string, string>();
   const files: PackageFile[] = [];
   let architectures = ARCHITECTURES;
-  const queue = roots.map((root): Request => ({ ...root, parents: [], isOptional: false }));
+  const queue = roots.map((root): PendingPackage => ({ ...root, parents: [], isOptional: false }));
   for (const request of queue) {
-    const place = choosePlace(request, placed);
+    const place = chooseUploadPath(request, placed);
     if (place === undefined) continue;
     const manifest = readManifest(request.folder);
     const paths = listFiles(request.folder, "");
@@ -79,8 +85,14 @@ export function listPackageFiles(roots: readonly InstalledPackage[], projectFold
   return { files, architectures: architectures.length === ARCHITECTURES.length ? undefined : architectures };
 }
 
-/** Returns undefined if the package that asks already finds this one. */
-function choosePlace({ name, folder, parents }: Request, placed: ReadonlyMap<string, string>): string | undefined {
+/**
+ * Chooses a package's path in the upload. `placed` maps the paths chosen so far to their local folders. Returns
+ * undefined if the dependent package can already import this package from one of those paths.
+ */
+function chooseUploadPath(
+  { name, folder, parents }: PendingPackage,
+  placed: ReadonlyMap<string, string>,
+): string | undefined {
   const places = [...parents.map((parent) => `${parent}/node_modules/${name}`), `node_modules/${name}`];
   const nearest = places.find((place) => placed.has(place));
   if (nearest === undefined) return places.at(-1);
@@ -90,7 +102,11 @@ function choosePlace({ name, folder, parents }: Request, placed: ReadonlyMap<str
   return places[0];
 }
 
-function dependenciesOf(folder: string, manifest: Manifest, wantedPeers: Names): readonly Omit<Request, "parents">[] {
+function dependenciesOf(
+  folder: string,
+  manifest: Manifest,
+  wantedPeers: Names,
+): readonly Omit<PendingPackage, "parents">[] {
   const { dependencies = {}, optionalDependencies = {}, peerDependencies, peerDependenciesMeta = {} } = manifest;
   const peers = Object.keys({ ...peerDependencies, ...peerDependenciesMeta }).filter(
     (name) => peerDependenciesMeta[name]?.optional !== true || name in wantedPeers,
@@ -117,7 +133,10 @@ function listFiles(folder: string, prefix: string): readonly string[] {
   });
 }
 
-/** A package has its addon among its own files, or in one optional package for each platform. */
+/**
+ * Returns the architectures on which a package runs. Its native addon is either among its own files, or in a separate
+ * optional package for each platform.
+ */
 function architecturesOf(folder: string, manifest: Manifest, paths: readonly string[]): readonly Architecture[] {
   const builds = Object.keys(manifest.optionalDependencies ?? {}).filter((name) => LINUX_BUILD.test(name));
   const addons = paths.filter((path) => path.endsWith(".node"));

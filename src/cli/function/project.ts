@@ -1,5 +1,5 @@
-// Finds the entry file of a serverless function that is given as a folder, and reads the folder's Wrangler file. For a
-// function that is given as a file, nothing beside the file is read.
+// Finds the entry file of a serverless function that is given as a folder, and reads the folder's Wrangler file (the
+// configuration of a Cloudflare Worker). For a function that is given as a file, a Wrangler file only causes a warning.
 
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -8,12 +8,12 @@ import { reasonOf } from "../../core/model/errors.ts";
 import { findWranglerFile, readWranglerFile, WRANGLER_FILES, type WranglerFile } from "./wrangler.ts";
 
 export type Project = {
-  /** Undefined if the folder has none. */
+  /** The path of the entry file. Undefined if the folder has none. */
   readonly entry: string | undefined;
   readonly wrangler?: WranglerFile;
   readonly problems: readonly BundleMessage[];
   readonly warnings: readonly BundleMessage[];
-  /** The files that decide all this, also those that do not exist. */
+  /** The paths that this result depends on, including those that do not exist yet. */
   readonly sources: readonly string[];
 };
 
@@ -89,7 +89,7 @@ function findEntry(folder: string, cwd: string): string | undefined {
   const programOf = (script: unknown): readonly string[] => filesOf(String(script).split(/[\s"']+/)).slice(-1);
   const [started] = programOf(scripts["start"]);
   if (started !== undefined) return started;
-  // Such a file may also be a library, or a script for the browser.
+  // A candidate may also be a library or a script for the browser, so prefer one whose text looks like a server.
   const ownFiles = filesOf(readdirSync(folder));
   const candidates = [
     ...filesOf([npm?.module, npm?.main]),

@@ -1,6 +1,7 @@
-// Decides what of a program cannot be bundled. If one package needs its own files, all packages come along as files. If
-// the program loads its own code at run time, its sources do too. Never only a part: a module that is both in the
-// bundle and in a file would exist twice, each with its own state.
+// Decides which parts of a function cannot be bundled, and must be uploaded as files. If one package needs its own
+// files on disk, all packages are uploaded as files. If the function loads its own code at run time, its sources are
+// uploaded too. Where possible, no module is both bundled and uploaded, because it would then be loaded twice, each
+// time with its own state.
 
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -20,9 +21,9 @@ import { isFolder, SOURCE_FILE_PATTERN } from "./project.ts";
 export type Unbundled = {
   /** The packages that the project's code names. */
   readonly packages: readonly InstalledPackage[];
-  /** The project's code that comes along as files, with the files that it needs to load. */
+  /** The project's source files that are uploaded, with the files that they need in order to load. */
   readonly sources: readonly string[];
-  /** Whether the entry is among `sources`, and runs from there. */
+  /** True if the entry file is among `sources`, and runs from that uploaded file instead of from the bundle. */
   readonly runsFromSources: boolean;
   readonly warnings: readonly string[];
 };
@@ -31,7 +32,7 @@ export type Unbundled = {
 const BROWSER_FOLDER = /^(?:public|static|assets)(?:\/|$)/;
 const READS_OWN_FOLDER = /\breaddir(?:Sync)?\(\s*(?:__dirname|import\.meta\.dir(?:name)?)\s*[,)]/;
 const COMPUTED_PREFIX = /\b(?:require|import)\(\s*["'](\.[^"'\n]*\/)[^"'/\n]*["']\s*\+/g;
-/** Decorators, and the features that the bundler takes from other runtimes. */
+/** Matches code that works only if it is bundled: decorators, `Deno.`, and the imports of other runtimes. */
 const NEEDS_BUNDLER = /^\s*@[A-Z]\w*\(|\bDeno\.|["'](?:npm|jsr|cloudflare):/m;
 
 /** Returns undefined if the bundle is all that the program needs. */
@@ -129,7 +130,7 @@ function resolveIfPossible(specifier: string, folder: string): string | undefine
   }
 }
 
-/** The nearest package.json says whether a file is an ES module. */
+/** Adds the package.json files above these paths, because the nearest one says whether a file is an ES module. */
 function withManifests(root: string, paths: readonly string[]): readonly string[] {
   const folders = new Set(paths.map((path) => dirname(path)));
   for (const folder of folders) if (folder !== root) folders.add(dirname(folder));

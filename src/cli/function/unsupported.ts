@@ -10,7 +10,7 @@ export type SourceText = { readonly file: string; readonly text: string };
 type Rule = {
   readonly pattern: RegExp;
   readonly message: (match: string) => string;
-  /** A file that matches this tests for the feature before it uses it. */
+  /** The rule is skipped for a file that matches this pattern, because the file checks whether the feature exists. */
   readonly unless?: RegExp;
   /** Set if the function may work all the same. */
   readonly isWarning?: true;

@@ -1,5 +1,5 @@
-// Reads the Wrangler file of a Cloudflare Worker: its entry, variables, crons and assets. Each other key either does
-// not change the Worker's answers, or is reported.
+// Reads the Wrangler file of a Cloudflare Worker: its entry, variables, crons and assets. Any other key is reported,
+// unless it has no effect on the Worker's responses.
 
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";

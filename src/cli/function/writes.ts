@@ -1,5 +1,6 @@
-// Finds where a function's sources write to a file of their project. Without a data volume that cannot work, and the
-// deployment says so. The runtime catches what this misses, because its working directory is read-only. Pure.
+// Finds where a function's sources write to a file in the project's folder. Such a write needs a data volume, so the
+// deployment reports it if there is none. A write that this search misses fails at run time, because the working
+// directory is read-only. Pure.
 
 import type { BundleMessage } from "../../compose/x-davit/function.ts";
 import { withoutCommentLines } from "./packages-rules.ts";
@@ -11,7 +12,7 @@ const WRITE =
 /** Matches a string that is a relative path, and the expressions that start in the project's folder. */
 const PROJECT_PATH =
   /^(?:(?:path\.)?(?:join|resolve)\(\s*|new URL\(\s*|`\$\{)?(?:__dirname|import\.meta\.dir|process\.cwd\(\)|["'`](?:\.\.?\/|[\w.-]+[/.]|[\w-]+["'`]))/;
-/** Matches the folder `data` in a path, but not the event of streams. */
+/** Matches the folder `data` in a path, but not the event name in `stream.on("data")`. */
 const NAMES_DATA = /\bDATA_DIR\b|(?<!\bon(?:ce)?\()(?:["'`](?:\.*\/)*|\}\/)data["'`/]/;
 const FIRST_NAME = /^(?:(?:path\.)?(?:join|resolve)\(\s*|`\$\{)?([\w$]+)\s*[,)}+]/;
 
@@ -24,8 +25,9 @@ export function findProjectWrites(source: SourceText): readonly BundleMessage[] 
 }
 
 /**
- * Whether the working directory must be on the data volume. It would be one more entry in the folder `data`, so a
- * program that uses that folder, and is not seen to write elsewhere, does without.
+ * Whether the function may write outside its folder `data`, so that its working directory must be on the data volume
+ * too. The working directory would then show up as an extra entry in `data`. To avoid that, returns false if the
+ * sources use `data` and no write to another path was found.
  */
 export function writesOutsideData(sources: readonly SourceText[]): boolean {
   const texts = sources.map(({ text }) => withoutCommentLines(text));
@@ -44,7 +46,10 @@ function projectWritesOf(source: string): readonly { readonly code: string; read
   });
 }
 
-/** Follows a name to its constant, and that one to the next. Returns the code of the path, with what follows it. */
+/**
+ * If the expression is a path in the project, returns its source text up to the end of the statement. A variable is
+ * replaced with the value of its `const` declaration, at most `stepsLeft` times.
+ */
 function projectPathOf(expression: string, text: string, stepsLeft = 2): string | undefined {
   if (PROJECT_PATH.test(expression)) return expression.split(";")[0];
   const name = FIRST_NAME.exec(expression)?.[1];

@@ -9,8 +9,9 @@ type BoundVolume = { readonly volume: VolumeView; readonly services: readonly st
 
 /**
  * Returns the volumes that are in use and have their data only on this node. Each comes with the services that use it
- * there. Some services count although they have no task now: stopped services, idle services that are scaled to zero
- * (`asleep`), and scheduled jobs.
+ * there. If a global service also mounts the volume, `tiedTo` lists the nodes whose data the other services use. Some
+ * services count although they have no task now: stopped services, idle services that are scaled to zero (`asleep`),
+ * and scheduled jobs.
  */
 export async function findBoundVolumes(context: CliContext, { id, name }: NodeView): Promise<readonly BoundVolume[]> {
   const client = await context.client();

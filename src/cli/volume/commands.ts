@@ -91,8 +91,9 @@ function renderVolumes(volumes: readonly VolumeView[], sizes: readonly VolumeSiz
 type CopyLabel = { readonly node: string; readonly label: string };
 
 /**
- * Lists the current data, the second copy, and the old copies, newest first. While the volume is on hold, davit does not
- * know which data is current. No copy is called old then, and the one that was used last comes first.
+ * Lists the current data, the second copy, and the old copies, newest first. While the volume is on hold, davit does
+ * not know which data is current. No copy is called old then, and the one that was used last comes first. If a global
+ * service also mounts the volume, `tiedTo` lists the nodes whose data the other services use.
  */
 function describeCopies(volume: VolumeView, nowMs: number): readonly CopyLabel[] {
   const { nodes, removedNodes = [], copy, oldOn = [], lastUsed, isMissing, tiedTo, emptyOn, hold } = volume;

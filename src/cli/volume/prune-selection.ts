@@ -1,7 +1,7 @@
 // Selects the data that `davit volume prune` deletes. Old data means outdated copies (`oldOn`), and volumes that hold
 // another volume's previous data (`replaced`). Old data stays unless davit knows that the current data has all of its
-// writes, or the user names it. Signs that the current data has lost its contents also need `--force`. Nothing is
-// deleted while the current data is unavailable.
+// writes, or the user names it. If there are signs that the current data has lost its contents, the deletion also needs
+// `--force`. Nothing is deleted while the current data is unavailable.
 
 import type { NodeView } from "../../contract/nodes.ts";
 import type { VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
@@ -53,7 +53,7 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
 
   const withOldCopies = remaining.filter((volume) => volume.oldOn !== undefined);
   const keptCopies = withOldCopies.filter((volume) => {
-    const reason = lastCopyReason(volume) ?? (needsName ? unprovenCopyReason(input, volume) : undefined);
+    const reason = lastCopyReason(volume) ?? (needsName ? copyWithOwnWritesReason(input, volume) : undefined);
     return isConsidered(volume) ? isKept(volume.name, reason) : reason !== undefined;
   });
   const withStaleData = withOldCopies.filter(
@@ -70,13 +70,14 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
     const nameReason = needsName ? ownWritesReason(name, name) : undefined;
     return !isKept(replaced.volume, (original && lastCopyReason(original)) ?? nameReason);
   });
-  // `isForgotten` is set by `davit volume forget`. Pruning the last old data clears the flag, even if that is no old copy.
-  const withFlagOnly = remaining.filter(({ name, oldOn, isForgotten }) => {
+  // `davit volume forget` sets `isForgotten`, and deleting a volume's old copies clears it. So a forgotten volume
+  // without old copies is included too if all of its replaced data is deleted, only to clear that flag.
+  const forgottenWithoutCopies = remaining.filter(({ name, oldOn, isForgotten }) => {
     const replacedData = input.volumes.filter(({ replaced }) => replaced?.volume === name);
     const losesAll = replacedData.length > 0 && replacedData.every((volume) => unused.includes(volume));
     return isForgotten === true && oldOn === undefined && losesAll;
   });
-  return { unused, withStaleData: [...withStaleData, ...withFlagOnly], notes: [...notes] };
+  return { unused, withStaleData: [...withStaleData, ...forgottenWithoutCopies], notes: [...notes] };
 }
 
 /** Returns the nodes whose old copy may have writes that the current data lacks. */
@@ -84,8 +85,8 @@ export function nodesWithOwnWrites(input: PruneInput, { name, oldOn = [] }: Volu
   return oldOn.filter((node) => sizeOf(input, name, node)?.isUnchangedSinceMove !== true);
 }
 
-/** Returns a reason unless the current data began with all writes of the old copies. */
-function unprovenCopyReason(input: PruneInput, volume: VolumeView): string | undefined {
+/** Returns a reason to keep the old copies if one of them may have writes that the current data lacks. */
+function copyWithOwnWritesReason(input: PruneInput, volume: VolumeView): string | undefined {
   const nodes = nodesWithOwnWrites(input, volume);
   return nodes.length === 0 ? undefined : ownWritesReason(`the copy on ${nodes.join(", ")}`, volume.name);
 }
@@ -111,7 +112,10 @@ export function isSameSelection(listed: PruneSelection, selection: PruneSelectio
   return keyOf(listed) === keyOf(selection);
 }
 
-/** Returns a reason if the volume's current data is in doubt, in transfer, missing or unreachable. */
+/**
+ * Returns a reason if the volume's current data is in doubt, in transfer, missing or unreachable. The current data is
+ * on `nodes`, or on `tiedTo` if a global service has separate data on further nodes.
+ */
 export function unavailableDataReason(input: PruneInput, volume: VolumeView): string | undefined {
   const { name, nodes, tiedTo = nodes, removedNodes = [], hold } = volume;
   if (hold !== undefined) return `${hold.reason}\n  ${hold.hint}`;

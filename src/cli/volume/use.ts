@@ -1,5 +1,6 @@
 // Defines `davit volume use`, which switches a volume back to earlier data: an old copy on another node, or data that
-// an import or a restore replaced.
+// an import or a restore replaced. A volume's current data is on its `nodes`, or on `tiedTo` if a global service has
+// separate data on further nodes.
 
 import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../../contract/volumes.ts";

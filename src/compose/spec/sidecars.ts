@@ -1,5 +1,5 @@
-// Checks the services with `network_mode: service:NAME` against the file's other services, and gives each the number of
-// replicas of its main service. Pure.
+// Validates sidecars: services with `network_mode: service:NAME`, which share the network of the "main" service NAME.
+// Gives each sidecar as many replicas as its main service has. Pure.
 
 import { mainServiceOf } from "../../core/facts/sidecars.ts";
 import type { ServiceSpec } from "../../core/model/service-spec.ts";

@@ -28,7 +28,7 @@ export type FolderContents<Entry = FolderEntry> =
     }
   /**
    * The folder is too large for configs. `reason` names the exceeded limit: "more than 200 files". `listLarge` tries
-   * again with the limits of a stored folder.
+   * again with the higher limits of a folder that is uploaded as an image.
    */
   | { readonly kind: "tooLarge"; readonly reason: string; readonly listLarge?: () => FolderContents<LocalEntry> }
   /** `path` is the unreadable entry. It is empty if the folder itself is unreadable. */

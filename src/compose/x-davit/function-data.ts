@@ -11,7 +11,10 @@ export const FUNCTION_DATA_KEYS: KeyTable = {
   "services.*.x-davit.function.data": keyRow("davit", `the volume for the function's state, at ${DATA_FOLDER}`),
 };
 
-/** `node` is the value of the key, or undefined if the function has none. */
+/**
+ * Adds the data volume's mount and variables to a function. `node` is the value of the key `data`, or undefined if the
+ * key is absent.
+ */
 export function withData(
   { reader, volumes }: ServiceContext,
   spec: ServiceSpec,
@@ -42,7 +45,9 @@ export function withData(
   };
 }
 
-/** Adds the commands for SQLite files to the backups of a function's data, unless the user has written own ones. */
+/**
+ * Adds the commands for SQLite files to the backups of a function's data, unless the user has set `before` or `after`.
+ */
 export function withSnapshots(volumes: readonly VolumeSpec[], services: readonly ServiceSpec[]): readonly VolumeSpec[] {
   return volumes.map((volume) => withSnapshotCommands(volume, services));
 }

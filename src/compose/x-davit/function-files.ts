@@ -1,5 +1,6 @@
-// Reads `files` and `assets` of `x-davit.function`, and adds the mount and the variables for them. Which files come
-// along is decided by the caller of the loader, who has the disk. Pure except for reading files.
+// Reads `files` and `assets` of `x-davit.function`, and adds the mount and the variables for them. The loader's caller
+// reads the disk, so it decides which project files are uploaded with the function (`FunctionProject.collect`). Assets
+// are static files that are served without calling the function. Pure except for reading files.
 
 import { posix } from "node:path";
 import { FILE_VARIABLES, FILES_FOLDER } from "../../core/model/function-files.ts";
@@ -26,7 +27,7 @@ export const FUNCTION_FILE_KEYS: KeyTable = {
 
 /** All paths are absolute. */
 export type FileRequest = {
-  /** Whether `public/` and the files that the sources name come along. */
+  /** Whether `public/` and the files that the sources name are uploaded. */
   readonly findsFiles: boolean;
   readonly paths: readonly string[];
   readonly assets?: string | undefined;
@@ -36,11 +37,14 @@ export type FileRequest = {
 
 export type CollectedFiles = {
   readonly entries: readonly LocalEntry[];
-  /** The outermost paths that come along, for messages. */
+  /** The outermost paths that are uploaded, for messages. */
   readonly names: readonly string[];
   /** The path of the assets among the entries. */
   readonly assets?: string;
-  /** Set if packages come along as files. `architectures` is undefined unless native addons limit them. */
+  /**
+   * Set if packages are uploaded as files instead of being bundled. `architectures` is undefined unless native addons
+   * limit them.
+   */
   readonly packages?: { readonly architectures: readonly string[] | undefined };
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
@@ -54,17 +58,20 @@ export type FunctionProject = {
   readonly collect: (request: FileRequest) => CollectedFiles;
   /** Returns the entries of the last call of `collect`. */
   readonly collectedEntries: () => readonly LocalEntry[];
-  /** Returns the bundle's files that go with these entries. */
+  /** Returns the bundled code for the last call of `collect`. The code can depend on which files are uploaded. */
   readonly collectedCode: () => ReadonlyMap<string, Uint8Array>;
   /** The places where the sources write to the project's folder, and whether they may write outside its `data`. */
   readonly writes: { readonly places: readonly BundleMessage[]; readonly areOutsideData: boolean };
   /** The assets of a static site or of a Wrangler file. */
   readonly assets: AssetDefaults | undefined;
-  /** davit 0.2.0 could deploy the function too, and sent no files. */
+  /** True if davit 0.2.0, which uploaded no files, could also deploy this function. */
   readonly isEarlierForm: boolean;
 };
 
-/** Returns undefined if no file comes along. `node` is the value of `x-davit.function`. */
+/**
+ * Adds the mount and the variables for the function's files. Returns undefined if no file is uploaded. `node` is the
+ * value of `x-davit.function`.
+ */
 export function withFiles(
   context: ServiceContext,
   spec: ServiceSpec,
@@ -75,7 +82,7 @@ export function withFiles(
   const map = node.kind === "map" ? node : undefined;
   const { fallback, ...request } = readRequest(context, map, path, project.assets);
   const { entries, names, assets, packages, problems, warnings } = project.collect(request);
-  // Without one of these keys the function may be from a release that sent no files, and must stay as it is.
+  // Without these keys, an old release may have deployed the function. Uploading files would replace its tasks.
   if (project.isEarlierForm && !["files", "assets", "data"].some((key) => nonNull(get(map, key)) !== undefined)) {
     if (names.length > 0 || problems.length > 0)
       reader.reportWarning(
@@ -101,7 +108,7 @@ export function withFiles(
   if (contents === undefined) return undefined;
   const { container } = spec.template;
   const env = {
-    // The bundler defines it only for the code that it bundles.
+    // The bundler sets NODE_ENV only in bundled code, so packages that are uploaded as files need the variable.
     ...(packages === undefined ? {} : { NODE_ENV: "production" }),
     ...container.env,
     [FILE_VARIABLES.files]: FILES_FOLDER,

@@ -1,5 +1,5 @@
-// Applies the `vars` and crons of a Wrangler file to a serverless function. What the Compose file or a flag sets takes
-// precedence. Pure.
+// Applies the `vars` and crons of a Wrangler file (the configuration of a Cloudflare Worker) to a serverless function.
+// What the Compose file or a flag sets takes precedence. Pure.
 
 import { RUNTIME_VARIABLES, type WorkerSettings } from "../../core/model/function.ts";
 import type { ContainerSpec } from "../../core/model/service-spec.ts";
@@ -29,7 +29,7 @@ export function workerVariables(
   return { ...Object.fromEntries(texts), [RUNTIME_VARIABLES.worker]: JSON.stringify(settings) };
 }
 
-/** Adds the Worker's cron to a service's `x-davit`, unless that has its own trigger. */
+/** Adds the Worker's cron to a service's `x-davit`, unless the service already has `schedule` or `after`. */
 export function withWorkerSchedule(
   reader: ComposeReader,
   extension: MapNode,

@@ -144,7 +144,10 @@ function withCode(context: Context, spec: ServiceSpec, node: ComposeNode, path: 
   );
 }
 
-/** Returns the variables that say what becomes of writes to the working directory, and reports those that would be lost. */
+/**
+ * Returns the variables that tell the runtime whether the working directory is writable. If the function has no data
+ * volume, also reports each place where its sources write to that directory.
+ */
 function writeVariables(
   { reader }: Context,
   { writes, isEarlierForm }: FunctionProject,
@@ -195,7 +198,9 @@ function textAt(root: ComposeNode, path: string): string | undefined {
   return node?.kind === "scalar" ? node.text : undefined;
 }
 
-/** `code` replaces the bundle's files. */
+/**
+ * Stores the bundled code and returns its mount. If `code` is given, it is stored instead of the bundle's own files.
+ */
 function bundleMount(
   context: Context,
   file: string,

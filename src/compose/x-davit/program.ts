@@ -1,5 +1,6 @@
-// Reads `x-davit.program`, which makes a service run under systemd instead of in a container. The service gets the
-// reserved image, and its file or folder becomes a mount. Pure except for reading files.
+// Reads `x-davit.program`, which makes a service run under systemd instead of in a container. The service gets a
+// reserved image name, which marks it as a program, and its file or folder becomes a mount. Pure except for reading
+// files.
 
 import { posix } from "node:path";
 import { FOLDER_ROOT, type FolderEntry } from "../../core/model/folder-contents.ts";
@@ -15,12 +16,12 @@ import { nodeAt } from "./function-defaults.ts";
 
 const KEY = "x-davit.program";
 const CONFLICTING_KEYS = ["image", "build", "pull_policy", "x-davit.function"];
-/** The program's user owns none of its files, so all may read them. */
+/** The program runs as a user who does not own its files, so the files must be readable by everyone. */
 const READABLE_MODE = 0o444;
 const EXECUTABLE_MODE = 0o555;
 const EXECUTE_BITS = 0o111;
 
-/** `problem` continues a sentence that begins with the path. */
+/** `problem` is the rest of an error message that starts with the program's path. */
 type ProgramFiles = { readonly entries: readonly LocalEntry[] } | { readonly problem: string };
 
 /** Gives a program its image. Other services are returned unchanged. */
@@ -132,7 +133,9 @@ function toLocalEntry(entry: FolderEntry): LocalEntry {
   return { kind: "file", path, mode, sizeBytes: bytes.length, read: () => bytes };
 }
 
-/** Keeps only whether a file is executable, so that another owner or umask replaces no task. */
+/**
+ * Normalizes a file's mode to read-only or executable, so that deploying with another umask does not replace the tasks.
+ */
 function withProgramMode(entry: LocalEntry): LocalEntry {
   if (entry.kind === "link") return entry;
   const isExecutable = entry.kind === "directory" || (entry.mode & EXECUTE_BITS) !== 0;

@@ -37,7 +37,9 @@ type ScaleContext = {
   readonly ports: readonly number[];
 };
 
-/** Returns the fields of the specification that the key sets. With `max`, these include the first number of replicas. */
+/**
+ * Returns the fields of the specification that the key sets. With `max`, these include the initial number of replicas.
+ */
 export function readScale(
   reader: ComposeReader,
   node: ComposeNode | undefined,

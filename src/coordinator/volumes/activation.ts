@@ -89,7 +89,7 @@ export async function keepUnfinishedMove(
 ): Promise<readonly string[]> {
   const names: string[] = [];
   for (const volume of volumes) {
-    // The move itself may already have used the usual name, for an old copy on the target.
+    // Add a suffix, because the move may already have saved an old copy on the target under the name without it.
     const name = `${replacedDataName(volume, id)}-unfinished`;
     try {
       await store.swapInStagedData(to, {

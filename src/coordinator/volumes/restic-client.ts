@@ -36,7 +36,10 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   readonly minBytesForRetention: number;
   /** If fewer files than this are unchanged since the previous backup, all snapshots are kept too. */
   readonly minUnchangedFiles?: number;
-  /** If the node has not recorded this snapshot as an earlier backup of its data, all snapshots are kept too. */
+  /**
+   * The ID of an earlier snapshot. Unless the node's own records show that this snapshot was made from the node's
+   * current data, all snapshots are kept too.
+   */
   readonly requiredSnapshot?: string | undefined;
   /** Snapshots up to this time are kept, whatever the policy says. */
   readonly keepsAllUntilMs?: number | undefined;

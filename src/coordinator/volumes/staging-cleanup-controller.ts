@@ -24,7 +24,10 @@ export type StagingCleanupControllerInput = {
 
 export class StagingCleanupController extends Controller {
   readonly #input: StagingCleanupControllerInput;
-  /** For each connected node: its boot ID, its count of requested checks and the names of the staging volumes in use, at its last check. */
+  /**
+   * For each connected node, a fingerprint from its last check: the boot ID, the number of `checkAgain` calls, and the
+   * names of the staging volumes in use. The node is checked again when its fingerprint changes.
+   */
   readonly #lastCheckFingerprints = new Map<NodeId, string>();
   /** The staging volumes that operations have used on each node, until they are deleted or recorded as leftovers. */
   readonly #trackedNames = new Map<NodeId, readonly string[]>();
@@ -40,7 +43,10 @@ export class StagingCleanupController extends Controller {
     this.#input = input;
   }
 
-  /** Checks the node once more. An operation can outlive its record, and write its staging volume after the last check. */
+  /**
+   * Requests another check of the node. An operation can outlive its record, and write its staging volume after the
+   * last check.
+   */
   checkAgain(nodeId: NodeId): void {
     this.#requestedCheckCounts.set(nodeId, (this.#requestedCheckCounts.get(nodeId) ?? 0) + 1);
   }

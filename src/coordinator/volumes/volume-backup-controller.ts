@@ -284,14 +284,16 @@ export class VolumeBackupController extends Controller {
     const description = [describeNewData(outcome), ...notes].join("; ");
     const usedSettings = repositoryAccess(target.repositoryAsWritten, volume);
     const finished = { id: volume.id, runId: run.id, nowMs: clock.nowMs() };
-    const isRetentionHeld = suggestsDataLoss(outcome, limits);
+    const isDataLossSuspected = suggestsDataLoss(outcome, limits);
     // After a data loss, the removal of old backups stays paused until the user resumes it. The pause also continues
     // after a backup that has no old backups to remove, such as a backup to another repository.
-    const heldBackup = run.isForced === true ? undefined : record.lastBackupBeforeDataLoss;
-    const lastBackupBeforeDataLoss = heldBackup ?? (isRetentionHeld ? previous : undefined);
+    const backupBeforeEarlierLoss = run.isForced === true ? undefined : record.lastBackupBeforeDataLoss;
+    const lastBackupBeforeDataLoss = backupBeforeEarlierLoss ?? (isDataLossSuspected ? previous : undefined);
     const warnings = [
       ...outcome.warnings,
-      ...(isRetentionHeld && lastBackupBeforeDataLoss ? [dataLossWarning(volume.name, lastBackupBeforeDataLoss)] : []),
+      ...(isDataLossSuspected && lastBackupBeforeDataLoss
+        ? [dataLossWarning(volume.name, lastBackupBeforeDataLoss)]
+        : []),
       ...(isRetentionPaused ? [unconfirmedRetentionWarning(volume.name)] : []),
     ];
     const protection = {
@@ -303,7 +305,10 @@ export class VolumeBackupController extends Controller {
     await queue.commit(recordBackup({ ...finished, ...outcome, ...protection, usedSettings, description, warnings }));
   }
 
-  /** Returns the derived default password if the repository's own password could be lost. */
+  /**
+   * Returns a second password to add to the repository if its own password was generated at random, and so could be
+   * lost. The second password is the default password, which a restored coordinator can derive again.
+   */
   #secondPasswordFor(volume: Volume, { secrets, hasOldAgent }: Target): string | undefined {
     const { decrypt, newPassword } = this.#input;
     const derived = decrypt(newPassword(PASSWORD_SECRET).sealed);

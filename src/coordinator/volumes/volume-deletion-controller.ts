@@ -64,7 +64,10 @@ export class VolumeDeletionController extends Controller {
     return node && (await this.#input.store.list(node));
   }
 
-  /** If old data is to be deleted, asks the nodes of the current data. Returns these nodes if none has that data. */
+  /**
+   * Before an outdated copy is deleted, asks the nodes that should have the volume's current data (its `pin` lists
+   * them). Returns those nodes if none of them is found to have the data. Otherwise returns an empty list.
+   */
   async #nodesThatLostCurrentData(volume: string, targetNodeId: NodeId): Promise<readonly NodeId[]> {
     const { queue, worldOf } = this.context;
     const pin = pinOfCurrentData(queue.state, volume, targetNodeId);

@@ -13,17 +13,18 @@ import type { State } from "../model/world.ts";
  * Records that a volume exists on a node as soon as a task with that volume has started there. The volume's pin is the
  * record of where its data is. If the pin lists the node in `nodeIds`, the node is added to `createdOnNodeIds`. If the
  * volume's earlier data was abandoned or moved (`hasReplacedData`), only tasks whose desired state is "running" count.
+ * Also fills in a missing `tiedNodeIds` (see `findTiedNodes`).
  */
 export function recordCreatedVolumes(state: State): readonly Change[] {
   // This runs before every plan, so return early if no volume is pinned.
   if (state.volumePin.size === 0) return [];
   const startedOn = new Map<string, Set<NodeId>>();
   const runningOn = new Map<string, Set<NodeId>>();
-  const usedGlobally = new Set<string>();
+  const namesUsedByGlobalTasks = new Set<string>();
   for (const task of state.task.values()) {
     if (task.nodeId === undefined || task.volumes.length === 0) continue;
     if (task.boundNodeId !== undefined && task.desired === "running")
-      for (const name of task.volumes) usedGlobally.add(name);
+      for (const name of task.volumes) namesUsedByGlobalTasks.add(name);
     if (state.taskStatus.get(task.id)?.startedAtMs === undefined) continue;
     for (const name of task.volumes) {
       addNode(startedOn, name, task.nodeId);
@@ -35,16 +36,17 @@ export function recordCreatedVolumes(state: State): readonly Change[] {
     const pin = state.volumePin.get(volume.id);
     if (pin === undefined) continue;
     const nodes = (pin.hasReplacedData === true ? runningOn : startedOn).get(volume.name) ?? [];
-    const mayLackTie =
+    const needsTiedNodeIds =
       pin.tiedNodeIds === undefined &&
-      (usedGlobally.has(volume.name) || (pin.nodeIds.length > 1 && volumeBlockReason(state, volume) === undefined));
+      (namesUsedByGlobalTasks.has(volume.name) ||
+        (pin.nodeIds.length > 1 && volumeBlockReason(state, volume) === undefined));
     const recordedNodeIds = pin.createdOnNodeIds ?? [];
     const newNodeIds = [...nodes].filter((id) => pin.nodeIds.includes(id) && !recordedNodeIds.includes(id)).sort();
-    if (newNodeIds.length === 0 && !mayLackTie) continue;
+    if (newNodeIds.length === 0 && !needsTiedNodeIds) continue;
     const record = {
       ...pin,
       ...(newNodeIds.length > 0 && { createdOnNodeIds: [...recordedNodeIds, ...newNodeIds] }),
-      ...(mayLackTie && { tiedNodeIds: findTiedNodes(state, volume, pin) }),
+      ...(needsTiedNodeIds && { tiedNodeIds: findTiedNodes(state, volume, pin) }),
     };
     changes.push({ op: "put", kind: "volumePin", record });
   }

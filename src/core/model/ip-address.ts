@@ -6,7 +6,7 @@ import { DavitError } from "./errors.ts";
 
 export type Cidr = { readonly base: number; readonly prefixLength: number };
 
-/** An address has the longest prefix of its version. `value` still has the bits after the prefix. */
+/** A single address is a network whose prefix has all `bits`. In `value`, the bits after the prefix are not cleared. */
 type Network = { readonly bits: 32 | 128; readonly value: bigint; readonly prefixLength: number };
 
 const IPV4_PATTERN = /^(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})$/;

@@ -1,9 +1,13 @@
 // Defines programs: services that run under systemd on a node instead of in a container. A program is a service with a
-// reserved image name, and its files are a mounted folder, so versions, rollouts and uploads need nothing new. Pure.
+// reserved image name, and its files are a mounted folder, so versions, rollouts and uploads work as for any other
+// service. Pure.
 
 import type { ContainerSpec } from "./service-spec.ts";
 
-/** The reserved image name of programs. Nodes create this image themselves, for the containers that hold addresses. */
+/**
+ * The reserved image name of programs. Nodes create this image themselves. It is used for a placeholder container that
+ * holds a program's network address.
+ */
 export const PROGRAM_IMAGE = "davit:program";
 /** Where a program finds the files that were deployed with it. */
 export const PROGRAM_FOLDER = "/program";
@@ -22,7 +26,7 @@ export function isSandboxed({ runtime }: Pick<ContainerSpec, "runtime">): boolea
   return runtime.privileged !== true;
 }
 
-/** systemd drops variables with other names. */
+/** Whether systemd accepts this name for an environment variable. It drops variables with other names. */
 export function isVariableName(name: string): boolean {
   return /^[A-Za-z_]\w*$/.test(name);
 }

@@ -73,8 +73,11 @@ function keyFile(volumeId: string): string {
 }
 
 /**
- * The preamble of every restic script. `run` runs restic on the repository and saves its error output in the file
- * `said`. `tell` prints the last lines of that file and exits with a failure.
+ * The preamble of every restic script. The file `running` exists while a script runs. If it exists at the start, the
+ * previous script was killed and may have left a lock in the repository. `restic unlock` removes such a lock at once if
+ * it was taken on this host, and after half an hour if it was taken on another node. The shell function `run` runs
+ * restic on the repository and saves its error output in the file `said`. The shell function `tell` prints the last
+ * lines of that file and exits with a failure.
  */
 const RESTIC_PREAMBLE = `while IFS= read -r line && [ -n "$line" ]; do export "\${line%%=*}=$(printf %s "\${line#*=}" | base64 -d)"; done
 exec 3<&0 4>&1 </dev/null >&2

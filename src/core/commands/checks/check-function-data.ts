@@ -1,4 +1,5 @@
-// Checks that a serverless function with a data folder has one writer. Pure.
+// Checks that a serverless function with a data folder never runs two tasks at once, because only one task may write to
+// the data. Pure.
 
 import { functionHas } from "../../model/function-files.ts";
 import type { ServiceSpec } from "../../model/service-spec.ts";

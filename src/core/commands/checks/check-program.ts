@@ -1,31 +1,31 @@
-// Checks the specification of a program. Each setting of a container either works for a program or is refused here, so
-// that none is ignored in silence. Pure.
+// Checks the specification of a program: a service that runs under systemd instead of in a container. Each setting of a
+// container either works for a program or is refused here, so that none is ignored in silence. Pure.
 
 import { isInside, isPlainPath, isProgram, isSandboxed, isVariableName, PROGRAM_ULIMITS } from "../../model/program.ts";
 import type { ContainerSpec, Mount, RuntimeOptions, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
-const WORKS = undefined;
+const SUPPORTED = undefined;
 
-/** For each field: the Compose key under which it is refused. */
+/** For each field of a container: `SUPPORTED`, or else the Compose key to name in the error that refuses the field. */
 const CONTAINER_KEYS: Readonly<Record<keyof ContainerSpec, string | undefined>> = {
-  image: WORKS,
-  pullPolicy: WORKS,
-  entrypoint: WORKS,
-  command: WORKS,
-  env: WORKS,
-  secretEnv: WORKS,
-  labels: WORKS,
-  mounts: WORKS,
-  stopGraceMs: WORKS,
-  stopSignal: WORKS,
-  workingDir: WORKS,
-  user: WORKS,
-  logging: WORKS,
-  networkMode: WORKS,
-  postStart: WORKS,
-  preStop: WORKS,
-  runtime: WORKS,
+  image: SUPPORTED,
+  pullPolicy: SUPPORTED,
+  entrypoint: SUPPORTED,
+  command: SUPPORTED,
+  env: SUPPORTED,
+  secretEnv: SUPPORTED,
+  labels: SUPPORTED,
+  mounts: SUPPORTED,
+  stopGraceMs: SUPPORTED,
+  stopSignal: SUPPORTED,
+  workingDir: SUPPORTED,
+  user: SUPPORTED,
+  logging: SUPPORTED,
+  networkMode: SUPPORTED,
+  postStart: SUPPORTED,
+  preStop: SUPPORTED,
+  runtime: SUPPORTED,
   groups: "group_add",
   hostname: "hostname",
   domainname: "domainname",
@@ -36,13 +36,13 @@ const CONTAINER_KEYS: Readonly<Record<keyof ContainerSpec, string | undefined>> 
 };
 
 const RUNTIME_KEYS: Readonly<Record<keyof RuntimeOptions, string | undefined>> = {
-  privileged: WORKS,
-  sysctls: WORKS,
-  ulimits: WORKS,
-  extraHosts: WORKS,
-  dns: WORKS,
-  dnsSearch: WORKS,
-  dnsOptions: WORKS,
+  privileged: SUPPORTED,
+  sysctls: SUPPORTED,
+  ulimits: SUPPORTED,
+  extraHosts: SUPPORTED,
+  dns: SUPPORTED,
+  dnsSearch: SUPPORTED,
+  dnsOptions: SUPPORTED,
   capAdd: "cap_add",
   capDrop: "cap_drop",
   securityOpt: "security_opt",
@@ -72,7 +72,10 @@ const RUNTIME_KEYS: Readonly<Record<keyof RuntimeOptions, string | undefined>> =
   memorySwappiness: "mem_swappiness",
 };
 
-/** systemd mounts these itself, or may load libraries through them while it is still root. */
+/**
+ * Paths that a program may not mount over. systemd either mounts them itself, or may load libraries from them while it
+ * still runs as root.
+ */
 const RESERVED_PATHS = [
   "/lib",
   "/lib64",
@@ -111,7 +114,10 @@ export function validateProgram({ name, template }: ServiceSpec): readonly Valid
   return problems.map((problem) => validationError(name, `a program ${problem}`));
 }
 
-/** Docker pauses a volume's containers for a sync and runs the commands of a backup. It cannot reach a program. */
+/**
+ * Refuses volume settings that need a container. davit uses Docker to pause a volume's containers while it syncs the
+ * second copy, and to run the `before` and `after` commands of a backup. Docker can do neither for a program.
+ */
 export function validateProgramVolumes({ services, volumes }: StackSpec): readonly ValidationError[] {
   const programs = services.filter(({ template }) => isProgram(template.container));
   return volumes.flatMap(({ name, copy, backup }) => {
@@ -148,7 +154,10 @@ function refusedKeys(settings: object, keys: Readonly<Record<string, string | un
   );
 }
 
-/** A program shares the node's processes, so it could signal and read those of any user that it may choose. */
+/**
+ * Refuses a chosen user for a sandboxed program. A program has no PID namespace of its own, so it could signal and
+ * inspect all of that user's processes on the node. Also checks the working directories of hooks.
+ */
 function userProblems(container: ContainerSpec): readonly string[] {
   const hooks = [...(container.postStart ?? []), ...(container.preStop ?? [])];
   const problems = hooks.flatMap(({ workingDir = "/" }) => (isPlainPath(workingDir) ? [] : pathProblem(workingDir)));
@@ -167,8 +176,8 @@ function variableNames({ env, secretEnv = [], postStart = [], preStop = [] }: Co
 }
 
 /**
- * systemd creates mount points as root, and follows links. So no mount may lie inside another, whose links the program
- * may have written.
+ * systemd creates mount points as root, and follows links. So no mount may lie inside another mount, because the
+ * program could have put a symbolic link there.
  */
 function mountProblem(mount: Mount, mounts: readonly Mount[]): string | undefined {
   const { target } = mount;

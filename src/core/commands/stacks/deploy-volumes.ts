@@ -95,7 +95,10 @@ function createVolume(deploy: DeployContext, spec: VolumeSpec): void {
   );
 }
 
-/** Lets the volume's retention policy remove backups again after a restore of the coordinator. */
+/**
+ * After the coordinator is restored from a backup, the volume's retention policy is paused. This function resumes it,
+ * because the deployment confirms the policy.
+ */
 function confirmRetention({ state, changeSet }: DeployContext, volume: Volume): void {
   for (const { id } of [volume, ...perReplicaVolumesOf(state, volume)]) {
     const stored = state.volumeBackup.get(id);

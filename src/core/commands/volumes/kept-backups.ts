@@ -43,8 +43,9 @@ export function updateLastBackupOrigin(
 
 /**
  * Returns the backups that the next backup must not remove. `snapshots` lists the repository's complete snapshots, and
- * is undefined if the last backup had the same data and repository. `--force` lifts only a protection that the user
- * has already been told about, because users also pass that flag for other reasons.
+ * is undefined if the last backup had the same data and repository. `--force` ends a protection only if an earlier
+ * backup has recorded it (`keptBackups`) and told the user. It does not prevent a new protection, because users also
+ * pass that flag for other reasons.
  */
 export function backupsToKeep(
   { lastBackup, keptBackups, run }: VolumeBackup,
