@@ -4,6 +4,7 @@
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { ServiceDetailView } from "../../../src/contract/services.ts";
+import type { TaskView } from "../../../src/contract/tasks.ts";
 import { type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 import { runOrThrow, runCommand } from "../run-command.ts";
@@ -18,27 +19,22 @@ const SCALE = { min: 0, idle: "10s" };
 beforeAll(async () => {
   cluster = await startCluster({ lab, nodes: 3, newer: 1 });
   stack = new LabStack(cluster, "shop");
-  const image = stack.image("v1");
-  const quick = { stop_grace_period: "0s" };
-  await stack.mustDeploy({
-    api: {
-      image,
-      ...quick,
-      ports: ["8080:8080"],
-      deploy: { replicas: 2 },
-      "x-davit": {
-        health: HEALTH,
-        scale: SCALE,
-        drain: "0s",
-        ingress: [{ host: "api.lab.test", port: 8080, tls: "off" }],
-      },
-    },
-    caller: { image, ...quick, deploy: { mode: "global" } },
-  });
+  await stack.mustDeploy({ api: apiService() });
 });
 afterAll(async () => {
   await cluster.down();
 });
+
+function apiService() {
+  const ingress = [{ host: "api.lab.test", port: 8080, tls: "off" }];
+  return {
+    image: stack.image("v1"),
+    stop_grace_period: "0s",
+    ports: ["8080:8080"],
+    deploy: { replicas: 2 },
+    "x-davit": { health: HEALTH, scale: SCALE, drain: "0s", ingress },
+  };
+}
 
 function api(): Promise<ServiceDetailView> {
   return cluster.coordinator.get<ServiceDetailView>("/v1/services/shop_api");
@@ -68,12 +64,16 @@ async function pageFrom(node: string): Promise<string> {
 }
 
 describe("scale to zero", () => {
-  test("an idle service is scaled to zero, and the first request to its published port starts all its tasks again", async () => {
+  test("an idle service is scaled to zero, and the first request to a node that has never had a task starts all its tasks again", async () => {
+    const usedNodes = (await cluster.coordinator.get<TaskView[]>("/v1/tasks")).map(({ node }) => node);
+    const unusedNode = cluster.nodes.find((node) => !usedNodes.includes(node)) ?? expect.fail("each node has a task");
     await untilAsleep();
-    const { text, tookMs } = await page("n3");
+    const { text, tookMs } = await page(unusedNode);
     expect(text).toContain("version=v1");
     expect(tookMs).toBeLessThan(15_000);
     await waitUntil("both tasks are healthy", 20_000, async () => (await api()).healthy === 2);
+    const caller = { image: stack.image("v1"), stop_grace_period: "0s", deploy: { mode: "global" } };
+    await stack.mustDeploy({ api: apiService(), caller });
   });
 
   test("a service is not scaled to zero while a container keeps calling its service address", async () => {

@@ -96,9 +96,13 @@ class NetworkDriver {
     // Without controllers, tasks have nothing to wait for.
     if (this.#context.controllers.length === 0) return { isConfiguredFor: () => true, waitReason: "" };
     const readyTasks = this.#readyTasks;
-    const waitReason =
-      this.#context.input() === undefined ? "its routes have not arrived from the coordinator yet" : "being set up";
-    return { isConfiguredFor: (taskId) => readyTasks.has(taskId), waitReason: this.partialProblems ?? waitReason };
+    const view = this.#context.input()?.view;
+    const waitReason = view === undefined ? "its routes have not arrived from the coordinator yet" : "being set up";
+    return {
+      isConfiguredFor: (taskId) => readyTasks.has(taskId),
+      waitReason: this.partialProblems ?? waitReason,
+      needsBridge: view?.services.some(({ waking }) => waking !== undefined) === true,
+    };
   }
 
   /** Requests a pass even if the view has not changed, because the host's settings may have changed. */

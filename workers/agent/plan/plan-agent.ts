@@ -2,6 +2,7 @@
 // statuses). Once all operations are done and observed, planning again returns none. Has no side effects.
 
 import { asId, type TaskId } from "../../../src/core/model/ids.ts";
+import { prepareBridge } from "./plan-prepare.ts";
 import { planRemoval, planTask, type TaskPlan } from "./plan-task.ts";
 import type { AgentPlan, Operation, PlanInput, ProbeTarget, ObservedContainer, TaskRun } from "./types.ts";
 
@@ -17,6 +18,11 @@ export function planAgent(input: PlanInput): AgentPlan {
   const removedTaskIds: TaskId[] = [];
   const unconvergedTaskIds = new Set<TaskId>();
   let replanAtMs = Infinity;
+  // Two tasks can need the same image or volume, so operations are deduplicated by resource.
+  const addOperations = (planned: readonly Operation[]): void => {
+    for (const operation of planned)
+      if (!input.busyResourceKeys.has(operation.resourceKey)) operations.set(operation.resourceKey, operation);
+  };
   for (const taskId of taskIds(input, containersByTask)) {
     const run = input.runs.get(taskId);
     const plan = planTaskOrRemoval(input, taskId, run, containersByTask.get(taskId) ?? []);
@@ -24,11 +30,14 @@ export function planAgent(input: PlanInput): AgentPlan {
     if (plan.isRemoved === true) removedTaskIds.push(taskId);
     if (plan.probe !== undefined) probes.push(plan.probe);
     if (!plan.isConverged) unconvergedTaskIds.add(taskId);
-    // Two tasks can need the same image or volume, so operations are deduplicated by resource.
-    for (const operation of plan.operations)
-      if (!input.busyResourceKeys.has(operation.resourceKey)) operations.set(operation.resourceKey, operation);
+    addOperations(plan.operations);
     replanAtMs = Math.min(replanAtMs, plan.wakeAtMs ?? Infinity);
   }
+  // A bridge that exists is left alone. If it has wrong settings, the next task replaces it.
+  const bridge =
+    input.network.needsBridge === true && input.bridge?.kind !== "present" ? prepareBridge(input) : undefined;
+  if (bridge?.kind === "needsOperations") addOperations(bridge.operations);
+  if (bridge?.kind === "waiting") replanAtMs = Math.min(replanAtMs, bridge.wakeAtMs);
   return {
     runs,
     removedTaskIds,

@@ -72,7 +72,7 @@ function needsOperation(operation: Operation): Preparation {
   return { kind: "needsOperations", operations: [operation] };
 }
 
-function prepareBridge(input: PlanInput): Preparation {
+export function prepareBridge(input: PlanInput): Preparation {
   const { bridge, node, nowMs } = input;
   const resourceKey = "bridge";
   if (node === undefined)

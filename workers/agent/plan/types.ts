@@ -152,9 +152,14 @@ export type PlanInput = {
   readonly bridge: BridgeInspection | undefined;
   /**
    * A container starts only after the node's network has been configured for its task. `waitReason` explains why the
-   * network is not configured for a task yet.
+   * network is not configured for a task yet. `needsBridge` is set while a service of the cluster can sleep: every node
+   * holds that service's connections at the bridge's address, even a node that has never had a task.
    */
-  readonly network: { readonly isConfiguredFor: (taskId: TaskId) => boolean; readonly waitReason: string };
+  readonly network: {
+    readonly isConfiguredFor: (taskId: TaskId) => boolean;
+    readonly waitReason: string;
+    readonly needsBridge?: boolean;
+  };
   readonly storedConfigs: ReadonlySet<string>;
   /** The configs that could not be fetched. */
   readonly failedConfigs: ReadonlyMap<string, ConfigFetchFailure>;
