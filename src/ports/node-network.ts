@@ -83,6 +83,8 @@ export interface ConnectionCounter {
 export type NetworkState = {
   readonly isConfiguredFor: (taskId: TaskId) => boolean;
   readonly waitReason: string;
+  /** Set while a service of the cluster can sleep. Every node holds its connections at the bridge's address. */
+  readonly needsBridge?: boolean;
 };
 
 /** The host-side settings that containers need to join the cluster's network. */

@@ -17,6 +17,7 @@ import type {
   SentSignal,
   VolumeDriver,
 } from "../../../src/ports/container-engine.ts";
+import type { NetworkState } from "../../../src/ports/node-network.ts";
 import type { BridgeMismatch } from "../engine/bridge-options.ts";
 import type { Watchdog } from "../fence/task-fence.ts";
 
@@ -150,16 +151,8 @@ export type PlanInput = {
   readonly images: ReadonlyMap<string, ImageInspection>;
   readonly volumes: ReadonlyMap<string, VolumeInspection>;
   readonly bridge: BridgeInspection | undefined;
-  /**
-   * A container starts only after the node's network has been configured for its task. `waitReason` explains why the
-   * network is not configured for a task yet. `needsBridge` is set while a service of the cluster can sleep: every node
-   * holds that service's connections at the bridge's address, even a node that has never had a task.
-   */
-  readonly network: {
-    readonly isConfiguredFor: (taskId: TaskId) => boolean;
-    readonly waitReason: string;
-    readonly needsBridge?: boolean;
-  };
+  /** A container starts only after the node's network has been configured for its task. */
+  readonly network: NetworkState;
   readonly storedConfigs: ReadonlySet<string>;
   /** The configs that could not be fetched. */
   readonly failedConfigs: ReadonlyMap<string, ConfigFetchFailure>;
