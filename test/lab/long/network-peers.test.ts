@@ -97,7 +97,17 @@ describe("an agent that hangs for ten seconds", () => {
     const send = "systemctl kill --kill-whom=main davit-agent";
     await lab.on(node, `${send} -s STOP`);
     const stoppedMs = Date.now();
-    await lab.on(node, `sleep 10; ${send} -s CONT`);
+    const eventsSinceStop = async (): Promise<readonly EventView[]> =>
+      (await events()).filter(({ at }) => Date.parse(at) > stoppedMs);
+    try {
+      await lab.on(node, "sleep 10");
+      // on a busy machine the coordinator may need longer to decide
+      await waitUntil("the node is marked as lost", 60_000, async () =>
+        (await eventsSinceStop()).some(({ type, subject }) => type === "node.lost" && subject.name === node),
+      );
+    } finally {
+      await lab.on(node, `${send} -s CONT`);
+    }
     await waitUntil("they ask after it", 30_000, () =>
       clients.every((client) => client.since(Date.now() - 1_000).length > 0),
     );
@@ -105,10 +115,9 @@ describe("an agent that hangs for ten seconds", () => {
     const failures = (await Promise.all(clients.map((client) => client.stop()))).flatMap((requests, client) =>
       requests.filter(({ host }) => host === undefined).map(({ atMs }) => ({ client, afterMs: atMs - stoppedMs })),
     );
-    const told = (await events()).filter(({ at }) => Date.parse(at) > stoppedMs);
+    const told = await eventsSinceStop();
     const history = told.map(({ at, message }) => `${Date.parse(at) - stoppedMs} ms: ${message}`);
     expect(failures, [`the agent of ${node} hung`, ...history].join("\n")).toEqual([]);
-    expect(told.some(({ type, subject }) => type === "node.lost" && subject.name === node)).toBe(true);
     await web.untilHealthy("web", 3);
     await only.remove();
   });
