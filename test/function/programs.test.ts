@@ -66,6 +66,45 @@ test.each([
   expect(await running.ask()).toBe("200 3");
 });
 
+test("a (req, res) function gets Vercel's helpers for the query, cookies, the body and the answer", async () => {
+  const running = await start(`export default function handler(req, res) {
+      if (req.query.to) return res.redirect(req.query.to);
+      if (req.method === "PUT") return res.send("<p>" + req.body.length);
+      res.status(201).json([req.query, req.cookies, req.body]);
+    }`);
+  const post = (type: string, body: string, method = "POST") => ({
+    method,
+    body,
+    headers: { "content-type": type, cookie: "a=b%20c" },
+  });
+  expect(await running.ask("/?x=1&x=2", post("application/json", '{"kg":2}'))).toBe(
+    '201 [{"x":["1","2"]},{"a":"b c"},{"kg":2}]',
+  );
+  expect(await running.ask("/", post("application/json", ""))).toBe('201 [{},{"a":"b c"},{}]');
+  expect(await running.ask("/", post("application/x-www-form-urlencoded", "kg=2"))).toContain('{"kg":"2"}');
+  expect(await running.ask("/", post("application/json", "{"))).toMatch(/^500/);
+  const large = await running.fetch("/", post("text/plain", "x".repeat(900_000), "PUT"));
+  expect([large.headers.get("content-type"), await large.text()]).toEqual(["text/html; charset=utf-8", "<p>900000"]);
+  const moved = await running.fetch("/?to=/new", { redirect: "manual" });
+  expect([moved.status, moved.headers.get("location")]).toEqual([307, "/new"]);
+});
+
+test.each([
+  [
+    "with events",
+    `(req, res) => { let text = ""; req.on("data", (part) => (text += part)).on("end", () => res.end(text)); }`,
+  ],
+  ["with a loop", `async (req, res) => { let text = ""; for await (const part of req) text += part; res.end(text); }`],
+  [
+    "through Express",
+    `(req, res) => require("express")().use(require("express").text({ type: "*/*" }), (q, s) => s.send(q.body))(req, res)`,
+  ],
+])("a (req, res) function can still read the body's stream %s", async (_, listener) => {
+  const running = await start({ "index.js": `module.exports = ${listener};` });
+  expect(await running.ask("/", POST_FROM_INGRESS)).toBe('200 {"kg":2}');
+  expect(await running.ask("/", { ...POST_FROM_INGRESS, body: "" })).toBe("200 ");
+});
+
 test("an app of Elysia that listens and is exported checks bodies and sees its client", async () => {
   const running = await start(`import { Elysia, t } from "elysia";
     const handler = ({ server, request, body }) => [server.requestIP(request).address, body];

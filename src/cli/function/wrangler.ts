@@ -34,7 +34,7 @@ const WARNING_BY_KEY: Readonly<Record<string, string>> = {
   tail_consumers: "is not used: read the log with davit function logs",
   secrets: "is not used: pass each secret with --secret",
 };
-const USE_DATABASE = "Run a database as a service, and join its network with --network";
+const USE_DATABASE = "Run a database as a service, and join its network with --network, or use bun:sqlite with --data";
 const USE_FETCH = "Call the other service with fetch";
 const REPLACEMENT_BY_KEY: Readonly<Record<string, string>> = {
   kv_namespaces: USE_DATABASE,

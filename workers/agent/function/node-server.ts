@@ -10,6 +10,7 @@ import { bodyFailure, describeFailure, handlerFailure, type RequestFailure, time
 import { overrideProperties, withoutRecording } from "./own-servers.ts";
 import type { NodeApp } from "./program.ts";
 import { answerNodeRequest } from "./static-node.ts";
+import { withVercelHelpers } from "./vercel-helpers.ts";
 
 /** A server treats these events differently if it has a listener, so each is passed on only if the program has one. */
 const OPTIONAL_EVENTS = ["upgrade", "connect", "checkContinue", "checkExpectation", "clientError"];
@@ -29,7 +30,9 @@ export async function serveNodeApp(
   app: NodeApp,
   lateServer: Promise<Server | undefined>,
 ): Promise<FunctionServer> {
-  const server = new NodeServer(input, typeof app === "function" ? createServer(app) : app);
+  // An app of Express is a function too, but has its own helpers.
+  const ownServer = typeof app === "function" ? createServer("handle" in app ? app : withVercelHelpers(app)) : app;
+  const server = new NodeServer(input, ownServer);
   await server.listen();
   void lateServer.then((late) => {
     if (late === undefined || late === app) return;
@@ -155,7 +158,8 @@ class NodeServer {
     this.#connections.set(socket, { peer, request });
     const client = clientAddressOf(headers["x-forwarded-for"]?.toString(), peer, this.#input.addressPool) ?? peer;
     const { remoteAddress } = socket;
-    // The ingress uses one connection for many clients. Work that goes on after its response keeps its own client.
+    // The ingress uses one connection for many clients. Code that still runs for an earlier request must keep seeing
+    // that request's client.
     if (previous !== undefined && remoteAddress !== client.address)
       overrideProperties(previous.request, { socket: withAddress(socket, remoteAddress) });
     overrideProperties(socket, { remoteAddress: client.address, encrypted: headers["x-forwarded-proto"] === "https" });
