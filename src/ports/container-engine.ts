@@ -263,8 +263,9 @@ export interface ContainerEngine {
 }
 
 /**
- * The calls that depend on how a task runs. Docker implements them for containers, and systemd for programs. Each
- * program has a container that holds its address and its log, so all other calls are the same for both.
+ * The calls that depend on how a task runs. Docker implements them for containers, and systemd for programs (tasks that
+ * run directly on the host). Each program has a container that holds its address and its log, so all other calls are
+ * the same for both.
  */
 export type TaskDriver = Pick<
   ContainerEngine,

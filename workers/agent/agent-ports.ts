@@ -49,7 +49,7 @@ export type AgentPorts = {
    * pulls such images from a registry.
    */
   readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
-  /** Absent if the node cannot keep large folders. */
+  /** The uploaded folders that tasks mount and that are too large for configs. Absent if the node cannot store them. */
   readonly folders?: StoredFolders | undefined;
   /** Returns the references of the images from the cluster's own image store that Docker has. */
   readonly listStoredImages?: (() => Promise<readonly string[]>) | undefined;
@@ -76,7 +76,10 @@ export type AgentPorts = {
   readonly peers?: PeerDeps;
   /** Tracks requests to services that scale to zero. If absent, scale to zero is not supported. */
   readonly activity?: ServiceActivityReporter;
-  /** If absent, the task of a service that sleeps lightly keeps running. */
+  /**
+   * Freezes the processes of an idle task instead of stopping its container ("light sleep"). If absent, such a task
+   * keeps running.
+   */
   readonly freezer?: Freezer | undefined;
 };
 

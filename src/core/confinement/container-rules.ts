@@ -77,7 +77,8 @@ function stopTimeoutRule(timeoutMs: number): readonly RequiredGrant[] {
 
 function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   if (isServerlessFunction({ image })) return [];
-  // Even in its sandbox a program reads the node's /etc and /opt. To leave the sandbox, it also needs `privileged`.
+  // A program runs directly on the node. Even in its sandbox it can read the node's /etc and /opt. To leave the
+  // sandbox, it also needs `privileged`.
   if (isProgram({ image })) return requireGrant("is a program, which can read files of its node", "program");
   if (IMAGE_ID.test(image)) return refused(`names its image by the ID ${image}`);
   const stored = isClusterImage(image);
@@ -121,7 +122,7 @@ const mountRule = kinds<Mount>({
   },
   // The contents of configs and folders must be sent with the stack, so an ID cannot select those of another stack.
   config: { config: "allowed", name: "allowed", target: "allowed", mode: fileMode, uid: "allowed", gid: "allowed" },
-  // Whoever deploys, a folder's image must have been pushed for the same stack.
+  // `image` needs no rule: for every token, a folder's image must have been pushed for the same stack.
   folder: { name: "allowed", target: "allowed", parts: "allowed", image: "allowed" },
   // The coordinator overwrites `value` with the value of the named secret.
   secret: {

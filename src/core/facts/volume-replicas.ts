@@ -27,7 +27,10 @@ export function staleDataNodesOf(state: State, { id }: Pick<Volume, "id">): read
   return replica === undefined ? staleNodeIds : staleNodeIds.filter((nodeId) => nodeId !== replica.nodeId);
 }
 
-/** Returns the nodes whose stale data has no write that the current data did not get. Any other stale data may have some. */
+/**
+ * Returns the nodes whose stale data was left by a move, so that all its writes were copied to the current data. Stale
+ * data on other nodes may have writes that exist nowhere else.
+ */
 export function movedFromNodesOf({ movedFrom, lineage, staleNodeIds = [] }: VolumePin): readonly NodeId[] {
   if (movedFrom === undefined || movedFrom.generation !== lineage?.generation) return [];
   return movedFrom.nodeIds.filter((nodeId) => staleNodeIds.includes(nodeId));

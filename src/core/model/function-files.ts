@@ -2,16 +2,19 @@
 
 import { isServerlessFunction, RUNTIME_PATH, RUNTIME_SUBCOMMAND } from "./function.ts";
 
-/** The path of the files that come along, in the container. */
+/** The path in the container of the files that are deployed with the function's code. */
 export const FILES_FOLDER = "/function-files";
 /** The path of the data volume in the container. */
 export const DATA_FOLDER = "/data";
-/** The name under which the data is in the function's working directory. */
+/** The name of the link from the function's working directory to its data volume. */
 export const DATA_LINK = "data";
 
-/** In the data folder: the working directory of a function with data. Express refuses paths with a hidden folder. */
+/**
+ * The subfolder of the data volume that can serve as the working directory. Its name has no leading dot, because
+ * Express refuses to serve paths with a hidden folder.
+ */
 export const WORKING_DIRECTORY = "davit-working-directory";
-/** The folder among the files that has the packages, if they are not bundled. */
+/** The subfolder of the deployed files that has the npm packages, if they are not bundled. */
 export const PACKAGES_FOLDER = "node_modules";
 
 /** Environment variables that configure the runtime. */
@@ -22,15 +25,15 @@ export const FILE_VARIABLES = {
   /** The page for paths without a file, relative to the assets. */
   fallback: "DAVIT_FUNCTION_FALLBACK",
   data: "DAVIT_FUNCTION_DATA",
-  /** Set if the working directory is on the data volume, because the program does not write only to its `data`. */
+  /** Set if the working directory is on the data volume, because the program also writes outside `data`. */
   writesAnywhere: "DAVIT_FUNCTION_WRITES_ANYWHERE",
 } as const;
 
-/** In the data folder: consistent copies of its SQLite files. It exists while a backup runs. */
+/** The subfolder of the data volume with consistent copies of its SQLite files. It exists while a backup runs. */
 export const SNAPSHOT_FOLDER = ".davit-snapshot";
 /** A restore gives the snapshot this name. At its next start the runtime replaces the SQLite files with it. */
 export const RESTORED_SNAPSHOT_FOLDER = ".davit-restored-snapshot";
-/** Arguments of the runtime, in the place of a bundle's folder. */
+/** With one of these arguments instead of a bundle's folder, the runtime only creates or removes the snapshot. */
 export const SNAPSHOT_ARGUMENTS = { before: "--create-snapshot", after: "--remove-snapshot" } as const;
 
 export function snapshotCommand(step: keyof typeof SNAPSHOT_ARGUMENTS): readonly string[] {

@@ -11,7 +11,9 @@ export const FUNCTION_PORT = 8_080;
 export const BUNDLE_FOLDER = "/function";
 export const COMPRESSED_SUFFIX = ".zst";
 export const BUNDLE_MAIN = "function.mjs";
-/** If a program runs from its source files, the bundle only loads it, and has its exports under this name. */
+/**
+ * If a program runs from its source files, the bundle only imports the program, and exports its module under this name.
+ */
 export const LOADED_EXPORTS = "davitLoadedExports";
 /** Size limit for the code and its imported files, before compression and without the source map. */
 export const MAX_BUNDLE_BYTES = 5 * 1024 * 1024;
@@ -20,7 +22,7 @@ export const MAX_BUNDLE_BYTES = 5 * 1024 * 1024;
  * function's log.
  */
 export const DEFAULT_REQUEST_TIMEOUT_MS = 30_000;
-/** The default limit of a request's body. It is also Bun's. */
+/** The default limit of a request's body. It equals Bun's default. */
 export const DEFAULT_MAX_BODY_BYTES = 128 * 1024 * 1024;
 /** The job that calls the `scheduled` handler is named after the function, plus this suffix. */
 export const SCHEDULED_SUFFIX = "-scheduled";
@@ -50,7 +52,10 @@ export const RUNTIME_VARIABLES = {
   addressPool: "DAVIT_FUNCTION_ADDRESS_POOL",
   /** Set by the agent: the task's `stop_grace_period`. */
   stopGraceMs: "DAVIT_FUNCTION_STOP_GRACE_MS",
-  /** Set if davit 0.2.0 could not deploy the function: a working directory in memory is read-only. */
+  /**
+   * Makes a working directory in memory read-only. Not set for a function that davit 0.2.0 could deploy, because such a
+   * function may rely on writing there.
+   */
   isReadOnly: "DAVIT_FUNCTION_READ_ONLY",
   /** Set by `davit function dev`: the port to listen on, on the loopback address. */
   localPort: "DAVIT_FUNCTION_LOCAL_PORT",

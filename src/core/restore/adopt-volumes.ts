@@ -51,8 +51,8 @@ export function adoptVolumes(draft: AdoptionBuilder, service: Service, tasks: re
 }
 
 /**
- * Records the generation that a task was given, if the backup has none or an earlier one. If that data is deleted before
- * all nodes have answered, older data on another node must not count as the newest.
+ * Records the version (generation) of the data that a task was given, if the backup has none or an earlier one. If that
+ * data is deleted before all nodes have answered, older data on another node must not count as the newest.
  */
 function withNewerLineage(pin: VolumePin, { lineage }: VolumeAssignment): VolumePin {
   if (lineage === undefined) return pin;
@@ -60,8 +60,8 @@ function withNewerLineage(pin: VolumePin, { lineage }: VolumeAssignment): Volume
 }
 
 /**
- * Records that the volume's data has had a history on the node, which the backup may not know. Otherwise the task's next
- * assignment would let it start on a volume that was deleted and that Docker has created again.
+ * Records that the volume's data has had a history file on the node, which the backup may not know. Otherwise the
+ * task's next assignment would let it start on a volume that was deleted and that Docker has created again.
  */
 function withHistoryNode(pin: VolumePin, { hadHistory }: VolumeAssignment, nodeId: NodeId): VolumePin {
   if (hadHistory !== true) return pin;
@@ -112,7 +112,8 @@ function createVolumeRecord(
 
 /**
  * Pins a volume to `nodesInUse`, the nodes whose tasks use it now. The pin is the record of which nodes hold the
- * volume's data.
+ * volume's data. A global service has separate data on each node (`hasDataPerNode`). If one mounts the volume, the
+ * pin's `tiedNodeIds` says which of the pinned nodes have the data of the non-global services.
  */
 function pinVolume(
   draft: AdoptionBuilder,
@@ -137,13 +138,17 @@ function pinVolume(
   const allStaleNodeIds = [...new Set([...(existing?.staleNodeIds ?? []), ...staleNodeIds])].filter(
     (id) => !nodeIds.includes(id),
   );
-  const tie = keepsOtherNodes && (previousNodeIds.length < 2 || existing?.tiedNodeIds !== undefined) && { tiedNodeIds };
-  draft.apply(putPin({ ...existing, id: volume.id, nodeIds, ...tie, createdOnNodeIds, staleNodeIds: allStaleNodeIds }));
+  const tiedNodesField = keepsOtherNodes &&
+    (previousNodeIds.length < 2 || existing?.tiedNodeIds !== undefined) && { tiedNodeIds };
+  draft.apply(
+    putPin({ ...existing, id: volume.id, nodeIds, ...tiedNodesField, createdOnNodeIds, staleNodeIds: allStaleNodeIds }),
+  );
   // Stop the tasks on nodes with stale data. Otherwise a node that has not reported since the restore would start the
   // task that the backup assigns to it.
   const stopChanges = new ChangeSet();
-  const isLeft = (id: NodeId): boolean => !hasDataPerNode && expectedNodeIds.includes(id) && !nodesInUse.has(id);
-  stopTasksOnNodes(draft.state, stopChanges, volume, isLeft, draft.context.nowMs);
+  const isNoLongerUsedOn = (id: NodeId): boolean =>
+    !hasDataPerNode && expectedNodeIds.includes(id) && !nodesInUse.has(id);
+  stopTasksOnNodes(draft.state, stopChanges, volume, isNoLongerUsedOn, draft.context.nowMs);
   draft.apply(...stopChanges.finish(undefined).changes);
 }
 

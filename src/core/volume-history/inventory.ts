@@ -30,16 +30,16 @@ export function isMissingOnNode(inventories: Inventories, nodeId: NodeId, name: 
   return inventories.get(nodeId)?.has(name) === false;
 }
 
-/** Returns the nodes on which a task is running with the volume. `counts` selects the services whose tasks count. */
+/** Returns the nodes on which a task is running with the volume. `isIncluded` filters the tasks by service. */
 export function nodesUsingVolume(
   state: State,
   { name }: Volume,
-  counts?: (service: Service) => boolean,
+  isIncluded?: (service: Service) => boolean,
 ): readonly NodeId[] {
   return [...state.task.values()].flatMap(({ id, serviceId, nodeId, desired, volumes }) => {
     if (nodeId === undefined || desired !== "running" || !volumes.includes(name)) return [];
     const service = state.service.get(serviceId);
-    const isSelected = counts === undefined || (service !== undefined && counts(service));
+    const isSelected = isIncluded === undefined || (service !== undefined && isIncluded(service));
     return isSelected && state.taskStatus.get(id)?.state === "running" ? [nodeId] : [];
   });
 }

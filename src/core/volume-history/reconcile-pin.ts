@@ -98,7 +98,10 @@ function isPlacedOnLeftoverData(
 }
 
 /** Whether `davit volume rm --keep-data` left data on one node, and the new volume has started on a different node. */
-function hasPassedOverData({ nodeIds, staleNodeIds = [], lineage }: VolumePin, copies: readonly DataCopy[]): boolean {
+function hasUnusedDataOnOtherNode(
+  { nodeIds, staleNodeIds = [], lineage }: VolumePin,
+  copies: readonly DataCopy[],
+): boolean {
   const isUnlisted = ({ nodeId }: DataCopy): boolean => !nodeIds.includes(nodeId) && !staleNodeIds.includes(nodeId);
   return lineage === undefined && copies.some((copy) => copy.history?.role === "primary" && isUnlisted(copy));
 }
@@ -169,9 +172,9 @@ function withSeparateData(
 }
 
 /**
- * Checks the tie: which node has the data of the services that share a volume with a global service. Every node has
- * current data, so the history files cannot identify that node. If the tie is uncertain, these services wait until a
- * user names the node.
+ * Checks the pin's `tiedNodeIds`, called the tie. If a global service and other services mount the same volume, the tie
+ * says which node has the data of those other services. Every node has current data, so the history files cannot
+ * identify that node. If the tie is uncertain, these services wait until a user names the node.
  */
 function withTieChecked(
   context: PinReconcileContext,
@@ -257,7 +260,7 @@ function applyChoice(
       return {
         ...withoutConflict(pin),
         lineage: next.lineage,
-        ...(hasPassedOverData(pin, copies) && { wasResetToEmpty: true }),
+        ...(hasUnusedDataOnOtherNode(pin, copies) && { wasResetToEmpty: true }),
       };
     stopTasksOnOtherNodes(state, changeSet, volume, nodeId, nowMs);
     const message = `volume ${volume.name} is used on ${nodeName(state, nodeId)}, which has its newest data`;

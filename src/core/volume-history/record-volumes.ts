@@ -72,9 +72,9 @@ export function recordUnknownVolumes(context: PinReconcileContext, nodes: readon
  * without a pin get one. If the reported data is deleted during the wait, the pin shows that data is missing, so the
  * service does not start with an empty volume. Which copy is the newest is still decided when the last node answers.
  */
-export function recordEarlyAnswers(review: PinReconcileContext, nodes: readonly Node[]): void {
-  const { state, inventories, changeSet } = review;
-  for (const volume of [...state.volume.values(), ...recordUnknownVolumes(review, nodes)]) {
+export function recordEarlyAnswers(context: PinReconcileContext, nodes: readonly Node[]): void {
+  const { state, inventories, changeSet } = context;
+  for (const volume of [...state.volume.values(), ...recordUnknownVolumes(context, nodes)]) {
     const { id, name } = volume;
     if (state.volumePin.has(id) || state.volumeDeletion.has(name) || !tracksDataHistory(volume)) continue;
     const { nodeId, history } = copiesOf(inventories, name).find((copy) => copy.history?.role === "primary") ?? {};

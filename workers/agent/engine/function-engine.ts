@@ -1,7 +1,7 @@
 // Extends DockerEngine to run serverless functions. Their image is nearly empty, and is created locally instead of
 // pulled. Each container mounts the host's C libraries and the agent's binary, which contains the JavaScript runtime.
-// These mounts use no disk space, and all functions share the same memory pages. The holders of programs
-// get the same image.
+// These mounts use no disk space, and all functions share the same memory pages. The same image is used for the
+// container that provides the address and log of a program (a task that systemd runs on the host).
 
 import { existsSync } from "node:fs";
 import { chown, stat } from "node:fs/promises";
@@ -31,7 +31,7 @@ import { selinuxConfinesContainers, labelAsExecutable, labelForContainers } from
 import { isProgram } from "../../../src/core/model/program.ts";
 
 const NOBODY = 65_534;
-/** The libraries that prebuilt native addons expect on every Linux. They lie beside the C library. */
+/** The libraries that prebuilt native addons expect on every Linux. They are in the same folder as the C library. */
 const ADDON_LIBRARIES = [
   "libstdc++.so.6",
   "libgcc_s.so.1",

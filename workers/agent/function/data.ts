@@ -1,6 +1,7 @@
 // Keeps the SQLite files in a function's data folder consistent in backups. A backup copies file after file, so before
-// it a second process writes a snapshot of each database into the folder. After a restore, the runtime replaces the
-// databases with these snapshots. Only a restore renames the snapshot for that, so a restart never loses a write.
+// it starts, a second process writes a snapshot of each database into the folder. After a restore, the runtime replaces
+// the databases with these snapshots. The runtime does so only if a restore has renamed the snapshot folder, so an
+// ordinary restart never loses a write.
 
 import {
   closeSync,
@@ -141,14 +142,14 @@ async function requestCopy(copy: Copy): Promise<string> {
   return await promise;
 }
 
-/** It can be repeated after a crash at any point. */
+/** Replaces the databases with their restored snapshots. It is safe to call again after a crash at any point. */
 function applyRestoredSnapshot(folder: string): void {
   const snapshot = join(folder, RESTORED_SNAPSHOT_FOLDER);
   if (!existsSync(snapshot)) return;
   for (const path of listFiles(snapshot)) {
     const target = join(folder, path);
     mkdirSync(dirname(target), { recursive: true });
-    // These belong to the file that was copied while it changed.
+    // These files belong to the live database that the backup copied, and do not match the snapshot.
     for (const suffix of ["-wal", "-shm", "-journal"]) rmSync(`${target}${suffix}`, { force: true });
     syncFolder(dirname(target));
     renameSync(join(snapshot, path), target);
@@ -157,7 +158,7 @@ function applyRestoredSnapshot(folder: string): void {
   rmSync(snapshot, { recursive: true });
 }
 
-/** The option `recursive` would follow links, and the working directory has one to the data folder. */
+/** The option `recursive` would follow links, and the working directory has a link to the data folder. */
 function listFiles(folder: string, prefix = ""): readonly string[] {
   return readdirSync(join(folder, prefix), { withFileTypes: true }).flatMap((entry) => {
     const path = join(prefix, entry.name);

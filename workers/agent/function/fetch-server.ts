@@ -16,7 +16,7 @@ export type ServerInput = Omit<HandlerInput, "handlers"> & {
   readonly watchdog: WatchdogSharedState;
   /** Whether the program expects the request headers of Cloudflare. */
   readonly isWorker: boolean;
-  /** They answer before the program does. */
+  /** The function's static files. A request for one of them does not reach the program. */
   readonly assets: StaticFiles | undefined;
 };
 
@@ -156,7 +156,7 @@ class FetchServer {
       reusePort: false,
       // Only clients close idle connections. If the server closed one, it could lose a request that is in transit.
       idleTimeout: 0,
-      // The handler has the limit, because Bun would refuse a body without a log line.
+      // `createHandler` enforces the size limit instead, because Bun would reject a large request and log nothing.
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
       websocket: this.#trackWebSockets(handlers.websocket ?? { message: () => undefined }),
       routes: mapValues(routes ?? {}, (route) => wrapRoute(route, wrap)),

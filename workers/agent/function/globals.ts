@@ -55,8 +55,8 @@ function adaptFetch(wasmFiles: ReadonlyMap<unknown, string>): void {
 }
 
 /**
- * The import of a .wasm file is its path in Bun, and a compiled module in Cloudflare Workers. It stays a path, and
- * whatever takes a module takes that path too.
+ * The import of a .wasm file is its path in Bun, and a compiled module in Cloudflare Workers. To support both, the
+ * import stays a path, and the WebAssembly functions that expect a module are changed to accept that path too.
  */
 function adaptWebAssembly(wasmFiles: ReadonlyMap<unknown, string>): void {
   const { Module, Instance } = WebAssembly;

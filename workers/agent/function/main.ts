@@ -80,7 +80,8 @@ function loadProgram(folder: string, background: BackgroundTasks): Promise<Modul
     process.once(SERVING_FOREVER_EVENT, () => setImmediate(resolve, {}));
   });
   const loaded = loadBundle(folder);
-  // An error after that point becomes an unhandled rejection, and is logged.
+  // If loading fails after the program has begun to wait for its server, the error becomes an unhandled rejection, and
+  // is logged.
   void servingForever.then(() => loaded);
   return Promise.race([loaded, servingForever]);
 }
@@ -127,7 +128,8 @@ async function serve(folder: string, logError: LogError, stopped: Promise<void>)
   process.on("uncaughtException", (error) => logError("an error was not caught", error));
   watchdog.startHeartbeat(timeoutMs);
   process.send?.(port);
-  // Counted before the program's listeners run, because some remove themselves. One listener is the runtime's.
+  // Find out whether the program has its own SIGTERM listeners. Count them before they run, because some remove
+  // themselves. One listener is the runtime's.
   const cleanup = { isNeeded: false };
   process.prependOnceListener("SIGTERM", () => void (cleanup.isNeeded = process.listenerCount("SIGTERM") > 1));
   await stopped;

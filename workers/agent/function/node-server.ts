@@ -12,7 +12,10 @@ import type { NodeApp } from "./program.ts";
 import { answerNodeRequest } from "./static-node.ts";
 import { withVercelHelpers } from "./vercel-helpers.ts";
 
-/** A server treats these events differently if it has a listener, so each is passed on only if the program has one. */
+/**
+ * A server of node:http changes its behaviour when one of these events has a listener. So an event is forwarded only if
+ * the program listens for it.
+ */
 const OPTIONAL_EVENTS = ["upgrade", "connect", "checkContinue", "checkExpectation", "clientError"];
 const CLOSE_FRAME = Uint8Array.of(0x88, 2, GOING_AWAY >> 8, GOING_AWAY & 0xff);
 /** How long a WebSocket's client has to confirm the close frame. */
@@ -96,7 +99,7 @@ class NodeServer {
     while (this.#responses.size > 0) await Promise.all(this.#responses);
   }
 
-  /** Libraries write each frame at once, so the close frame cannot end up inside another one. */
+  /** WebSocket libraries write each frame in one piece, so the close frame cannot end up inside another one. */
   #closeWebSocket(socket: Socket): Promise<void> {
     return new Promise((resolve) => {
       socket.once("close", () => resolve());
@@ -114,7 +117,7 @@ class NodeServer {
   }
 
   #trackUpgrade(request: IncomingMessage, socket: Socket): void {
-    this.#showClient(request);
+    this.#setClientAddress(request);
     if (request.headers.upgrade?.toLowerCase() !== "websocket") return;
     this.#webSockets.add(socket);
     socket.once("close", () => this.#webSockets.delete(socket));
@@ -122,9 +125,9 @@ class NodeServer {
 
   #handle(request: IncomingMessage, response: ServerResponse): void {
     const { timeoutMs, maxBodyBytes, watchdog, setTimer, logError } = this.#input;
-    // frameworks change both
+    // Read the method and URL now, because frameworks may change them on the request.
     const { method = "", url = "" } = request;
-    const peer = this.#showClient(request);
+    const peer = this.#setClientAddress(request);
     const fail = (failure: RequestFailure, ...errors: readonly unknown[]): void => {
       logError(describeFailure(method, url, failure), ...errors);
       endWithFailure(request.socket, response, failure);
@@ -147,7 +150,7 @@ class NodeServer {
   }
 
   /** Gives the request's socket the client's address and protocol, which frameworks read there. Returns the peer. */
-  #showClient(request: IncomingMessage): Bun.SocketAddress {
+  #setClientAddress(request: IncomingMessage): Bun.SocketAddress {
     const { socket, headers } = request;
     const previous = this.#connections.get(socket);
     const peer = previous?.peer ?? {
@@ -204,8 +207,8 @@ function limitBody(request: IncomingMessage, maxBytes: number, onTooLarge: () =>
 }
 
 /**
- * Answers on the socket and closes it. The program may still use the response later, and would get errors if that had
- * been sent.
+ * Writes the error response directly to the socket and closes it. `response` is left untouched, because the program may
+ * still write to it, and would get errors if it had already been ended.
  */
 function endWithFailure(socket: Socket, response: ServerResponse, { status, body }: RequestFailure): void {
   if (response.writableEnded) return;

@@ -120,7 +120,7 @@ export class OwnServers {
       );
     if (requestedPort === this.#functionPort) {
       const server = onLoopback(0);
-      // The program logs its address, and the runtime will listen there.
+      // Report the requested address to the program, which may log it. The runtime will listen on that address.
       const address = { address: this.#isLocal ? "127.0.0.1" : "0.0.0.0", family: "IPv4", port: requestedPort };
       return overrideProperties(server, {
         port: requestedPort,
@@ -139,8 +139,8 @@ export class OwnServers {
   }
 
   /**
-   * Bun.serve does not learn which server of node:http calls it, so the next `listening` event tells. The module is not
-   * imported, because loading it would slow the start of all other functions.
+   * Bun.serve does not learn which server of node:http calls it, so this method takes the server that emits the next
+   * `listening` event. The module is not imported, because loading it would slow the start of all other functions.
    */
   #nextNodeServer(): Promise<NodeServer> {
     if (this.#nodeServerWaiters === undefined) {

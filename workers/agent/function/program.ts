@@ -21,7 +21,7 @@ export function findHandlers(exports: ModuleExports): Handlers {
   if (isWorkerClass(main)) return workerClassHandlers(main);
   // An app of a framework may have `routes` and `error` for its own purposes.
   const options = isPlainObject(main) ? main : {};
-  // Beside a default export, other exports may be the program's own parts.
+  // If there is a default export, named exports such as `routes` may have another purpose, so they are ignored.
   const { routes, websocket } =
     main === undefined ? exports : { routes: options["routes"], websocket: propertyOf(main, "websocket") };
   return {
@@ -70,8 +70,9 @@ function mainExportOf({ default: main }: ModuleExports): unknown {
 /** Some routers are a Proxy that returns a function for any name. Of those, only `fetch` and real properties count. */
 function propertyOf(value: unknown, name: string): unknown {
   if (value === null || (typeof value !== "object" && typeof value !== "function")) return undefined;
-  const isInvented = name !== "fetch" && !(name in value) && Reflect.get(value, "noSuchProperty") !== undefined;
-  return isInvented ? undefined : Reflect.get(value, name);
+  const isFromCatchAllProxy =
+    name !== "fetch" && !(name in value) && Reflect.get(value, "noSuchProperty") !== undefined;
+  return isFromCatchAllProxy ? undefined : Reflect.get(value, name);
 }
 
 function methodOf(value: unknown, name: string): Callable | undefined {

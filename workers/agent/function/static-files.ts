@@ -65,19 +65,22 @@ export class StaticFiles {
     return mayFallBack && this.#fallback !== undefined ? this.#send(request, `/${this.#fallback}`) : undefined;
   }
 
-  async #send({ headers: wanted }: Request, path: string): Promise<Response> {
+  async #send({ headers: requestHeaders }: Request, path: string): Promise<Response> {
     const file = Bun.file(join(this.#folder, path));
     const { size, type } = file;
     const isCompressible =
       COMPRESSIBLE_TYPE.test(type) && size >= COMPRESSED_FILE_BYTES.min && size <= COMPRESSED_FILE_BYTES.max;
-    const encoding = isCompressible && !wanted.has("range") ? chooseEncoding(wanted.get("accept-encoding")) : undefined;
+    const encoding =
+      isCompressible && !requestHeaders.has("range")
+        ? chooseEncoding(requestHeaders.get("accept-encoding"))
+        : undefined;
     const etag = `"${await this.#hashOf(path)}${encoding === undefined ? "" : `-${encoding}`}"`;
     const validators = {
       etag,
       "cache-control": "public, max-age=0, must-revalidate",
       ...(isCompressible ? { vary: "accept-encoding" } : {}),
     };
-    const knownTags = wanted.get("if-none-match")?.split(",") ?? [];
+    const knownTags = requestHeaders.get("if-none-match")?.split(",") ?? [];
     if (knownTags.some((tag) => [etag, `W/${etag}`, "*"].includes(tag.trim())))
       return new Response(null, { status: 304, headers: validators });
     const headers = {
@@ -90,8 +93,11 @@ export class StaticFiles {
       return new Response(await this.#compress(path, encoding), {
         headers: { ...headers, "content-encoding": encoding },
       });
-    if (!wanted.has("range")) return new Response(file, { headers });
-    const range = (wanted.get("if-range") ?? etag) === etag ? parseRange(wanted.get("range") ?? "", size) : undefined;
+    if (!requestHeaders.has("range")) return new Response(file, { headers });
+    const range =
+      (requestHeaders.get("if-range") ?? etag) === etag
+        ? parseRange(requestHeaders.get("range") ?? "", size)
+        : undefined;
     // Bun would apply the range to a body that it recognises as a file.
     if (range === undefined) return new Response(file.stream().pipeThrough(new TransformStream()), { headers });
     if (range.start >= range.end)

@@ -1,5 +1,5 @@
-// Lets a serverless function finish its work. While work that was passed to `waitUntil` goes on, a file tells the agent
-// that the function is not idle. When its task stops, open requests and that work get the time that the agent allows.
+// Lets a serverless function finish its open requests and its background work (promises passed to `waitUntil`) before
+// its container stops. While background work runs, a marker file tells the agent that the function is not idle.
 
 import { rmSync, writeFileSync } from "node:fs";
 import {
@@ -12,17 +12,20 @@ import { DEFAULT_STOP_GRACE_MS } from "../../../src/core/model/service-spec.ts";
 import type { FunctionServer, ServerInput } from "./fetch-server.ts";
 import { BackgroundTasks, type LogError } from "./handler.ts";
 
-/** Most work ends sooner and needs no file. A function sleeps after 10 s at the earliest. */
+/**
+ * How often the marker file is updated. Most background work ends within this time and needs no file. The delay is
+ * safe, because a function is scaled to zero only after at least 10 s without activity.
+ */
 const MARK_INTERVAL_MS = 1_000;
-/** The runtime ends this much before it would be killed, so that it can log what is lost. */
+/** The runtime exits this long before it would be killed, so that it can log that work is unfinished. */
 const EXIT_MARGIN_MS = 500;
-/** A request that times out needs a moment for its answer. */
+/** Extra time to send the error response of a request that has timed out. */
 const ANSWER_MARGIN_MS = 1_000;
 
 /** Creates the tracker of `waitUntil` for a function that serves requests. `isLocal` means that there is no agent. */
 export function createBackgroundTasks(logError: LogError, isLocal: boolean): BackgroundTasks {
   let timer: Timer | undefined;
-  const mark = (): void => {
+  const updateMarkerFile = (): void => {
     try {
       if (background.pendingCount > 0) return writeFileSync(BACKGROUND_WORK_FILE, "");
       rmSync(BACKGROUND_WORK_FILE, { force: true });
@@ -33,10 +36,10 @@ export function createBackgroundTasks(logError: LogError, isLocal: boolean): Bac
     timer = undefined;
   };
   const background = new BackgroundTasks(logError, () => {
-    if (!isLocal) timer ??= setInterval(mark, MARK_INTERVAL_MS).unref();
+    if (!isLocal) timer ??= setInterval(updateMarkerFile, MARK_INTERVAL_MS).unref();
   });
   // If /tmp is a volume, an earlier container may have left the file.
-  if (!isLocal) mark();
+  if (!isLocal) updateMarkerFile();
   process.once("exit", () => {
     if (background.pendingCount > 0)
       logError("the task ends before work passed to waitUntil has finished. A stop_grace_period gives it more time");
@@ -45,8 +48,8 @@ export function createBackgroundTasks(logError: LogError, isLocal: boolean): Bac
 }
 
 /**
- * Stops the server and waits for its work. A stream may never end, so requests get only the grace period, or the rest of
- * the request timeout.
+ * Stops the server and waits for its work. A stream may never end, so the wait for requests is limited to the grace
+ * period or the rest of the latest request's timeout, whichever is longer.
  */
 export async function finishWork(
   server: FunctionServer,

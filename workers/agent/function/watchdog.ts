@@ -13,26 +13,26 @@ const MEMORY_LIMIT_FILES = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/
 
 async function runWatchdog(input: WatchdogInput): Promise<void> {
   // The function's thread reports its heartbeats and waiting clients through this shared memory.
-  const vitals = new WatchdogSharedState(input.memory);
-  const killReason = waitForKillReason(vitals, input);
+  const sharedState = new WatchdogSharedState(input.memory);
+  const killReason = waitForKillReason(sharedState, input);
   writeSync(2, `davit: ${killReason.logLine}\n`);
-  respondToCallers(vitals, input.port, killReason);
+  respondToCallers(sharedState, input.port, killReason);
   // process.exit would end only this thread. SIGKILL has no effect on a container's PID 1, so _Exit is the fallback.
   process.kill(process.pid, "SIGKILL");
   const { dlopen } = await import("bun:ffi");
   dlopen("libc.so.6", { _Exit: { args: ["i32"] } }).symbols["_Exit"](1);
 }
 
-function waitForKillReason(vitals: WatchdogSharedState, input: WatchdogInput): KillReason {
+function waitForKillReason(sharedState: WatchdogSharedState, input: WatchdogInput): KillReason {
   const intervalMs = heartbeatIntervalMs(input.timeoutMs);
   let lastHeartbeatCount = 0;
   let unresponsiveMs = 0;
   let limitBytes = readMemoryLimit();
   for (;;) {
     const startMs = performance.now();
-    vitals.blockUntilRequest(intervalMs);
+    sharedState.blockUntilRequest(intervalMs);
     Bun.sleepSync(CHECK_INTERVAL_MS);
-    const { heartbeats } = vitals;
+    const { heartbeats } = sharedState;
     // The increment is capped, so that a pause of the whole container does not count as unresponsive time.
     unresponsiveMs =
       heartbeats === lastHeartbeatCount
@@ -57,13 +57,13 @@ function readUsedMemory(): number {
   return Number(/RssAnon:\s*(\d+)/.exec(readTextOrEmpty("/proc/self/status"))?.[1] ?? 0) * 1_024;
 }
 
-function respondToCallers(vitals: WatchdogSharedState, port: number, { status, body }: KillReason): void {
+function respondToCallers(sharedState: WatchdogSharedState, port: number, { status, body }: KillReason): void {
   const callers = parseCallers(readTextOrEmpty("/proc/self/net/tcp"), port);
   const response = `HTTP/1.1 ${status}\r\nContent-Type: text/plain\r\nContent-Length: ${body.length}\r\nConnection: close\r\n\r\n${body}`;
   for (const descriptor of callers.size === 0 ? [] : readdirSync("/proc/self/fd")) {
     try {
       const caller = callers.get(/^socket:\[(\d+)\]$/.exec(readlinkSync(`/proc/self/fd/${descriptor}`))?.[1] ?? "");
-      if (caller !== undefined && vitals.isWaiting(caller)) writeSync(Number(descriptor), response);
+      if (caller !== undefined && sharedState.isWaiting(caller)) writeSync(Number(descriptor), response);
     } catch {
       // the connection has been closed in the meantime
     }

@@ -1,6 +1,7 @@
-// Builds a function's working directory from its bundle, its files and its data. No write to it is lost in silence.
-// Either it lies on the data volume, and what the program writes stays. Or it lies in memory and is read-only,
-// or, for a function that davit 0.2.0 could deploy, the first write is logged.
+// Builds a function's working directory from its code bundle, its deployed files and its data volume. The directory is
+// either on the data volume, where writes persist, or in memory. In memory it is read-only, so that no write is lost
+// unnoticed. For compatibility it stays writable for a function that davit 0.2.0 could deploy, and the first write logs
+// a warning.
 
 import {
   chmodSync,
@@ -31,14 +32,17 @@ import type { LogError } from "./handler.ts";
 import type { Variables } from "./static-folder.ts";
 
 /** What the runtime has put into a working directory on a volume: the fingerprint of each file or link, by path. */
-type Placed = Readonly<Record<string, string>>;
+type FingerprintsByPath = Readonly<Record<string, string>>;
 type Placement = { readonly path: string; readonly source: string; readonly isCopy: boolean };
 
 const WRITE_REMEDY =
   "Add --data (x-davit.function.data) to keep the files that the function writes, or write temporary ones to /tmp";
 const PLACED_FILE = ".davit-placed.json";
 const UNFINISHED_FILE = ".davit-unfinished";
-/** Code is copied, because a module's folder is that of its real path. Data files are copied, so that they can change. */
+/**
+ * Matches the files that are copied instead of linked. Code is copied because a linked module would resolve paths from
+ * the link's target. Data files are copied so that the program can change them.
+ */
 const COPIED_FILE = /\.(?:[cm]?[jt]sx?|jsonl?|txt|csv|log|ya?ml|db|sqlite3?)$/i;
 
 /** `bundleFolder` is the unpacked bundle. Returns the working directory, which has the bundle's files too. */
@@ -46,7 +50,7 @@ export function createWorkingDirectory(bundleFolder: string, env: Variables, log
   const [files, data] = [env[FILE_VARIABLES.files], env[FILE_VARIABLES.data]];
   if (data !== undefined) {
     openData(data);
-    // What an earlier version has written there must stay in reach.
+    // Keep using a working directory that exists on the volume, so that the files of earlier versions stay available.
     if (FILE_VARIABLES.writesAnywhere in env || existsSync(join(data, WORKING_DIRECTORY)))
       return createOnVolume(bundleFolder, files, data, logError);
     symlinkSync(data, join(bundleFolder, DATA_LINK));
@@ -77,12 +81,15 @@ function logFirstWrite(folder: string, logError: LogError): void {
   }
 }
 
-/** Replaces what the last version has placed, unless the program has changed it. It can be repeated after a crash. */
+/**
+ * Builds the working directory on the data volume. Replaces the files and links of the previous deployment, except
+ * those that the program has changed. It is safe to call again after a crash.
+ */
 function createOnVolume(bundleFolder: string, files: string | undefined, data: string, logError: LogError): string {
   const folder = join(realpathSync(data), WORKING_DIRECTORY);
   mkdirSync(folder, { recursive: true });
   const list = join(folder, PLACED_FILE);
-  const placed = existsSync(list) ? (JSON.parse(readFileSync(list, "utf8")) as Placed) : {};
+  const placed = existsSync(list) ? (JSON.parse(readFileSync(list, "utf8")) as FingerprintsByPath) : {};
   for (const [path, fingerprint] of Object.entries(placed))
     if (fingerprintOf(join(folder, path)) === fingerprint) rmSync(join(folder, path));
   const { free = [], taken = [] } = Object.groupBy(
@@ -99,9 +106,9 @@ function createOnVolume(bundleFolder: string, files: string | undefined, data: s
   );
   for (const { path } of taken) logError(`${path} stays as the function has written it: the deployed file is not used`);
   const fingerprints = free.map(({ path, source, isCopy }) => [path, isCopy ? hashOf(source) : `link to ${source}`]);
-  writeWhole(folder, PLACED_FILE, JSON.stringify(Object.fromEntries(fingerprints)));
+  writeAtomically(folder, PLACED_FILE, JSON.stringify(Object.fromEntries(fingerprints)));
   for (const { path, source, isCopy } of free)
-    if (isCopy) writeWhole(folder, path, readFileSync(source));
+    if (isCopy) writeAtomically(folder, path, readFileSync(source));
     else symlinkSync(source, join(folder, path));
   rmSync(bundleFolder, { recursive: true });
   return folder;
@@ -126,7 +133,7 @@ function fingerprintOf(path: string): string | undefined {
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats === undefined) return undefined;
   if (stats.isSymbolicLink()) return `link to ${readlinkSync(path)}`;
-  // After a crash, the changes of an SQLite file may be only in its log.
+  // After a crash, the changes of an SQLite file may be only in its write-ahead log.
   return stats.isFile() && !existsSync(`${path}-wal`) ? hashOf(path) : "changed";
 }
 
@@ -134,8 +141,8 @@ function hashOf(path: string): string {
   return Bun.hash(readFileSync(path)).toString(16);
 }
 
-/** A file that is cut off by a crash would count as the program's own. */
-function writeWhole(folder: string, path: string, content: string | Uint8Array): void {
+/** A file that a crash has truncated would look as if the program had changed it, and would never be replaced. */
+function writeAtomically(folder: string, path: string, content: string | Uint8Array): void {
   writeFileSync(join(folder, UNFINISHED_FILE), content, { flush: true });
   renameSync(join(folder, UNFINISHED_FILE), join(folder, path));
 }

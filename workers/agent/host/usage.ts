@@ -65,7 +65,8 @@ export function containerCounters(
  */
 export function parseCgroups(text: string, containerId: string): ReadonlyMap<string, string> {
   const groups = new Map<string, string>();
-  // A host with both versions mounts v2 in a subfolder. There, systemd gives a program no cpuacct or freezer of v1.
+  // A host with both cgroup versions mounts v2 in a subfolder. On such a host, a task that systemd runs has no v1
+  // cgroup for cpuacct or freezer, so its v2 cgroup is needed.
   const v2Folder = /^\d+:memory:/m.test(text) ? "unified" : "";
   for (const [, controllers = "", path = ""] of text.matchAll(/^\d+:([^:\n]*):(.*)$/gm)) {
     const parts = path.split("/");

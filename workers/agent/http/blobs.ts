@@ -1,4 +1,6 @@
-// Serves the coordinator's requests that bring blobs to this node: the layers of stored folders, and large configs.
+// Serves the coordinator's requests that bring blobs to this node: large configs, and the layers of stored folders
+// (uploaded folders that tasks mount). The coordinator first offers the blobs, and then sends those that the node
+// lacks.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { digestHex } from "../../../src/core/model/image.ts";

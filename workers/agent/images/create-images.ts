@@ -61,7 +61,7 @@ export function createNodeImages(core: AgentCore, input: CreateImagesInput): Nod
   return images;
 }
 
-/** `core` is a function, because the core is created with the result. */
+/** `core` is a getter, because AgentCore needs the result of this function and so is created later. */
 export function loadNodeFolders(
   stateDir: string,
   clock: Clock,

@@ -1,6 +1,6 @@
-// Keeps the stored folders of this node's tasks. The coordinator offers a folder, sends the layers that the node lacks,
-// and offers it again. The node then unpacks it. Layers stay as long as their folder, so that a new version of the
-// folder needs only its changed layers.
+// Keeps the stored folders of this node's tasks: uploaded folders that tasks mount, split into layers like an image.
+// The coordinator offers a folder, sends the layers that the node lacks, and offers it again. The node then unpacks it.
+// Layers stay as long as their folder, so that a new version of the folder needs only its changed layers.
 
 import { mkdir, readdir, readFile, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
@@ -92,7 +92,10 @@ export class NodeFolders {
     }
   }
 
-  /** Returns the layers to send. If none is missing, unpacks the folder. No `layers`: the coordinator lacks them. */
+  /**
+   * Returns the layers to send. If none is missing, unpacks the folder. `layers` is undefined if the coordinator does
+   * not have the folder.
+   */
   offer(reference: string, layers: readonly ImageBlob[] | undefined): Promise<OfferBlobsResponse> {
     return this.#queue.run(async () => {
       if (this.#records.has(reference)) return { missing: [] };
@@ -125,8 +128,9 @@ export class NodeFolders {
   }
 
   /**
-   * Keeps the folders of this node's tasks, and of each name in `references` the version that was used last, for a
-   * service that sleeps. Returns false if a task still has a folder that the cluster no longer stores.
+   * Deletes unused folders and layers. Keeps the folders of this node's tasks. Also keeps the last used version of each
+   * folder in `references`, because a service that is scaled to zero may need it again. Returns false if a task still
+   * has a folder that the cluster no longer stores.
    */
   prune(references: readonly string[]): Promise<boolean> {
     return this.#queue.run(async () => {

@@ -1,5 +1,6 @@
-// Writes the files of a stored folder from its layers. The index comes from a user, so it is validated first. All
-// files belong to root, and links are created last, so that nothing is written through one.
+// Writes the files of an uploaded folder from its layers. The first layer is the index, which lists the files. It comes
+// from a user, so it is validated first. All files belong to root, and links are created last, so that nothing is
+// written through a link.
 
 import { chmod, mkdir, open, symlink } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,7 +16,9 @@ import { syncDirectory } from "../state/write-folder.ts";
 const FILES_AT_ONCE = 16;
 const DIRECTORY_MODE = 0o755;
 
-/** `root` must not exist. All is on the disk when this resolves. Throws `storage_failed` for a damaged layer. */
+/**
+ * `root` must not exist. All files are synced to disk when this resolves. Throws `storage_failed` for a damaged layer.
+ */
 export async function unpackFolder(root: string, layers: readonly ImageBlob[], store: BlobStore): Promise<void> {
   const [index] = layers;
   if (index === undefined || index.sizeBytes > MAX_INDEX_BYTES)

@@ -8,5 +8,5 @@ systemctl kill --signal=KILL "$slice" 2>/dev/null
 systemctl stop "$slice" || exit
 systemctl reset-failed "$unit" 2>/dev/null
 rm -rf "/run/systemd/system.control/$slice.d"
-# A full disk must not turn the end into a failure.
+# The cleanup has succeeded even if a full disk prevents writing this marker file.
 touch "$folder/ended" || true

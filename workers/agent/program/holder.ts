@@ -1,5 +1,6 @@
-// Describes a program's holder: a container whose only process is holder.sh. Docker gives it the task's address, ports,
-// volumes and log, and the program's unit uses them. So the agent sees a program as a container. Pure.
+// Describes the holder container of a program, which is a task that systemd runs directly on the host. The holder's
+// only process is holder.sh. Docker gives it the task's address, ports, volumes and log, and the program's systemd unit
+// uses them. So the agent sees a program as a container. Pure.
 
 import type { Mount } from "../../../src/core/model/mounts.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";

@@ -1,5 +1,6 @@
-// Keeps one folder for each attempt of a program, named after its holder container. It has all that is needed to start
-// the program and to run commands beside it, also after a restart of the agent. Only root can enter it.
+// Keeps one folder for each start of a program (a task that systemd runs on the host). The folder is named after the
+// holder, the container that provides the program's address and log. It has all that is needed to start the program and
+// to run commands beside it, also after a restart of the agent. Only root can enter the folder.
 
 import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";

@@ -10,7 +10,7 @@ import type { Bind } from "./units.ts";
 /** The permission for others to read or enter. */
 const PUBLIC_BITS = 0o005;
 
-/** Returns the mounts of the host's files. `targets` are those of the program's own mounts. */
+/** Returns the bind mounts for the host's files. `targets` are the paths of the program's own mounts. */
 export async function createSandboxRoot(root: string, targets: readonly string[]): Promise<Bind[]> {
   const paths = visibleHostPaths(readHostEntry, targets);
   await rm(root, { recursive: true, force: true });
@@ -22,7 +22,7 @@ export async function createSandboxRoot(root: string, targets: readonly string[]
   }
   // The agent's umask must not keep the program out.
   for (const folder of new Set(paths.map(({ path }) => dirname(path)))) await chmod(`${root}${folder}`, 0o755);
-  // With "-", systemd skips a path that the host has deleted since.
+  // The prefix "-" makes systemd skip a path that no longer exists on the host.
   return paths.flatMap(({ kind, path }) =>
     kind === "mount" ? { source: `-${path}`, target: path, readOnly: true } : [],
   );

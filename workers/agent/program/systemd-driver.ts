@@ -1,5 +1,7 @@
-// Implements the TaskDriver interface for programs. Each attempt is a holder container (holder.ts) and a transient unit
-// of systemd (units.ts). supervisor.sh ties the two together, so stopping, killing and logs need only Docker.
+// Implements the TaskDriver interface for programs: tasks that systemd runs directly on the host. Each start of a
+// program creates a transient systemd unit (units.ts) and a holder (holder.ts), which is a container that provides the
+// program's address, volumes and log. supervisor.sh ties the two together, so stopping, killing and logs need only
+// Docker.
 
 import { existsSync } from "node:fs";
 import { chown } from "node:fs/promises";
@@ -240,7 +242,7 @@ export class SystemdDriver implements TaskDriver {
     let hasExited = false;
     const exited = session.exited.finally(() => {
       hasExited = true;
-      // If this fails, the file goes with the program's folder.
+      // If this fails, the file is deleted later with the program's folder.
       this.#folders.remove(unit.name, unitName).catch(() => {});
     });
     const close = (): void => {
@@ -269,7 +271,10 @@ export class SystemdDriver implements TaskDriver {
   }
 }
 
-/** Docker has mounted the holder's volumes on the host, and written the files for name resolution. */
+/**
+ * Returns the program's bind mounts. Their sources include the host paths that Docker has prepared for the holder: its
+ * volumes, its hosts file and its resolv.conf.
+ */
 function bindsOf({ container: { mounts }, hostPaths }: ProgramTask, holder: HolderJson): readonly Bind[] {
   const sources = new Map(holder.Mounts.map(({ Source, Destination }) => [Destination, Source]));
   const own = mounts.map((mount, index) => ({
@@ -282,11 +287,11 @@ function bindsOf({ container: { mounts }, hostPaths }: ProgramTask, holder: Hold
     { source: hostPaths[RESOLV_CONF] ?? holder.ResolvConfPath, target: RESOLV_CONF, readOnly: true },
   ];
   const binds = [...own, ...names.filter(({ target }) => !own.some((bind) => bind.target === target))];
-  const odd = binds.find(({ source }) => !isPlainPath(source));
-  if (odd === undefined) return binds;
+  const invalidBind = binds.find(({ source }) => !isPlainPath(source));
+  if (invalidBind === undefined) return binds;
   throw new EngineError(
     "invalid",
-    `cannot mount ${odd.target} for a program: its path on this node is '${odd.source}'`,
+    `cannot mount ${invalidBind.target} for a program: its path on this node is '${invalidBind.source}'`,
   );
 }
 

@@ -1,5 +1,6 @@
-// Builds the command lines and files with which systemd runs a program. The program and the commands of `exec` are
-// transient units with the same settings. They share one slice, which has the task's limits. Pure.
+// Builds the command lines and files with which systemd runs a program (a task that runs directly on the host). The
+// program and the commands of `exec` are transient units with the same settings. They share one slice, which has the
+// task's limits. Pure.
 
 import { isSandboxed, PROGRAM_FOLDER } from "../../../src/core/model/program.ts";
 import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
@@ -8,11 +9,11 @@ import type { ExecRequest } from "../../../src/ports/container-engine.ts";
 /** A file or folder of the host, and the path at which the program sees it. */
 export type Bind = { readonly source: string; readonly target: string; readonly readOnly: boolean };
 
-/** What the units of one attempt have in common. */
+/** The settings that all units of one start of a program share. */
 export type ProgramUnit = {
-  /** The ID of the holder container. */
+  /** The ID of the holder: the container that provides the program's address, volumes and log. */
   readonly id: string;
-  /** The holder's name, which describes the units. */
+  /** The holder's name. It appears in the descriptions of the units. */
   readonly name: string;
   readonly folder: string;
   readonly container: ContainerSpec;
@@ -74,7 +75,10 @@ export function limitsCommand(id: string, { limits, reservations }: ResourceSpec
   ];
 }
 
-/** The supervisor writes to the holder's output and passes it on, so the program's log is the container's. */
+/**
+ * Returns the command that starts supervisor.sh, which runs the program. Both write to the holder's stdout and stderr,
+ * so the program's output appears in the holder's log.
+ */
 export function supervisorCommand({ id, name, folder, container, holderPid }: ProgramUnit): readonly string[] {
   const { program, supervisor, slice } = unitNames(id);
   return [
@@ -115,7 +119,7 @@ export function programCommand(unit: ProgramUnit): readonly string[] {
   ];
 }
 
-/** `name` is the new unit's name, and that of the file with the request's variables in the program's folder. */
+/** `name` names both the new unit and the file in the program's folder that has the request's variables. */
 export function execCommand(unit: ProgramUnit, name: string, request: ExecRequest): readonly string[] {
   // systemd reports an end by SIGTERM as a success. A shell in between turns it into an exit code.
   const shell = request.tty ? [] : ["/bin/sh", "-c", '/usr/bin/env -- "$@"; exit', "davit"];
@@ -154,7 +158,8 @@ function sharedSettings(unit: ProgramUnit, request: Pick<ExecRequest, "user" | "
   const limit = (value: number): string => (value < 0 ? "infinity" : String(value));
   return [
     `Slice=${unitNames(id).slice}`,
-    // The slice accounts for all its units. With cgroup v1 it sees kills for lack of memory only in this way.
+    // The slice accounts for all its units. With cgroup v1, the slice counts OOM kills only if its units have no memory
+    // accounting of their own.
     "MemoryAccounting=no",
     "TasksMax=infinity",
     "OOMPolicy=continue",
@@ -176,7 +181,10 @@ function stopSignalOf({ stopSignal = "SIGTERM" }: ContainerSpec): string {
   return stopSignal.toUpperCase();
 }
 
-/** `env` finds the command among the program's own files and PATH. systemd would expand a single `$`. */
+/**
+ * Runs the command through `env`, so that it is looked up in the program's own files and PATH. Each `$` is doubled,
+ * because systemd would otherwise expand it.
+ */
 function literalCommand(argv: readonly string[]): readonly string[] {
   return ["/usr/bin/env", "--", ...argv.map((word) => word.split("$").join("$$"))];
 }

@@ -1,5 +1,6 @@
-// Creates the host users of sandboxed programs, one for each stack. A user has the same ID on all nodes, so that a moved
-// or restored volume stays writable. systemd's dynamic users would get other IDs, which it also uses again.
+// Creates the host users of sandboxed programs, one for each stack. A user has the same ID on all nodes, so that a
+// moved or restored volume stays writable. systemd's dynamic users are not suitable: their IDs can differ between
+// nodes, and systemd reuses them.
 
 import { EngineError } from "../../../src/ports/container-engine.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
@@ -20,7 +21,8 @@ export async function ensureStackUser(run: RunHostCommand, stackHash: string): P
     const { exitCode, stderr } = await run(["systemd-sysusers", "--inline", `u ${name} ${uid} ${stackHash}`]);
     if (exitCode !== 0) throw new EngineError("failed", `cannot create the user ${name}: ${stderr.trim()}`);
   }
-  // Two stacks with one user could read each other's secrets. The comment tells which stack a user belongs to.
+  // Two stacks with one user could read each other's secrets. The comment field in passwd tells which stack a user
+  // belongs to.
   const [, , foundUid, , comment] = (await lookUp()).split(":");
   if (foundUid === String(uid) && comment === stackHash) return uid;
   throw new EngineError(

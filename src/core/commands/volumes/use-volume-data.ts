@@ -73,7 +73,8 @@ export function useVolumeData(input: UseVolumeDataInput): Command<Volume> {
       clusterOf(state).nodesUnreportedSinceRestore === undefined ? undefined : volumeBlockReason(state, volume);
     if (blockReason !== undefined)
       throw new DavitError("conflict", `${prefix}: ${blockReason.reason}`, { hint: blockReason.hint });
-    // The services cannot start beside the old copy of a forgotten volume, so that copy comes back too.
+    // If the services also mount a volume whose data was abandoned (`volume forget`), they cannot start on a node with
+    // its old copy. So that volume switches to its old copy too.
     const volumes = volumesToSwitch(state, volume, node.id, requestedVolume === volume);
     const [transfer] = [volume, ...volumes].flatMap(({ id }) => transferOf(state, id) ?? []);
     if (transfer !== undefined) throw transferInProgressError(prefix, state, transfer);

@@ -151,7 +151,7 @@ export function recordDataDeleted(
 
 /**
  * Whether a Docker volume may have been created after its deletion was requested, by hand or by another cluster. The
- * user has not named such data.
+ * user's request did not refer to such data.
  */
 export function mayBeNewVolume(state: State, { unmarked, labels }: StoredVolume): boolean {
   const clusterId = labels["davit.cluster"] ?? "";
@@ -243,7 +243,7 @@ function pinIfDeletingLastCopy(
 ): VolumePin | undefined {
   const [deletion, pin] = [state.volumeDeletion.get(name), pinOfCurrentData(state, name, nodeId)];
   if (deletion === undefined || pin === undefined) return undefined;
-  // The user has compared the old copy with data that is no longer in use, for example because it was forgotten.
+  // The volume has switched to other data since the user requested the deletion, for example by `volume forget`.
   if (deletion.generation !== undefined && pin.lineage !== undefined && pin.lineage.generation !== deletion.generation)
     return pin;
   if (pin.nodeIds.length === 0) return undefined;

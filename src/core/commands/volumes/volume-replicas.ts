@@ -265,7 +265,7 @@ export function recordReplicaSynced(replica: VolumeReplica, nowMs: number): Repl
         lastError,
         stagedAtMs,
         stagedHistories: _histories,
-        failedAttempts: _tries,
+        failedAttempts: _failedAttempts,
         gaveUpAtMs: _gaveUp,
         fullNodeIds: _full,
         ...existing
@@ -309,9 +309,9 @@ export function recordReplicaFailure(
   replica: VolumeReplica,
   { reason, isDiskFull, isSourceDown = false, nowMs }: SyncFailure,
 ): ReplicaCommand {
-  return updateReplica(replica, ({ failedAttempts: earlierTries = 0, ...existing }, changeSet, state) => {
+  return updateReplica(replica, ({ failedAttempts: earlierAttempts = 0, ...existing }, changeSet, state) => {
     const report = (text: string): void => addReplicaEvents(state, changeSet, existing, "volume.copy_failed", text);
-    const failedAttempts = earlierTries + 1;
+    const failedAttempts = earlierAttempts + 1;
     const keepsData = existing.stagedAtMs !== undefined || (isSourceDown && existing.snapshotAtMs === undefined);
     if (keepsData || (failedAttempts < MAX_FAILED_TRIES && !isDiskFull)) {
       if (existing.lastError === undefined) report(`could not be synced: ${reason}`);
@@ -356,7 +356,7 @@ export function recordActivationFailure(
       const {
         stagedAtMs: _staged,
         stagedHistories: _histories,
-        failedAttempts: _tries,
+        failedAttempts: _failedAttempts,
         snapshotAtMs,
         ...rest
       } = existing;

@@ -226,8 +226,8 @@ function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
 
 /**
  * Returns the volume and all volumes that must move with it because a service mounts both, sorted by name. Considers
- * only volumes whose data is on `dataNodeId`, or that have a stale or conflicting copy on `staleCopyNodeId`. Those
- * whose data was forgotten count only with `includesForgotten`.
+ * only volumes whose data is on `dataNodeId`, or that have a stale or conflicting copy on `staleCopyNodeId`. Volumes
+ * whose data was abandoned (`volume forget`) count only with `includesForgotten`.
  */
 export function volumeGroupOf(
   state: State,
@@ -531,7 +531,7 @@ export function completeTransfer(
           id: replica.id,
           volumeIds: replica.volumeIds,
           nodeId: from,
-          // So the source can be promoted even if no sync to it succeeds, as on a full disk.
+          // Mark the new replica as complete, so that it can be promoted even if no sync succeeds, as on a full disk.
           ...(replica.volumeIds.every((memberId) => volumeIds.includes(memberId)) && { snapshotAtMs: startedAtMs }),
         },
       });

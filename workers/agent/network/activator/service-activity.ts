@@ -23,7 +23,7 @@ export type ServiceActivityContext = {
    * down to those with traffic.
    */
   readonly trafficSources: readonly ((services: readonly ServiceRoutes[]) => Promise<readonly ServiceId[]>)[];
-  /** Whether the function that runs as this process has work that goes on after its answers. */
+  /** Whether the serverless function with this process ID still runs background work (`waitUntil`). */
   readonly hasBackgroundWork: (pid: number) => boolean;
 };
 
