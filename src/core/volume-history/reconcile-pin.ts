@@ -226,10 +226,17 @@ function rebuildPin(
   const mountingNodeIds = nodesUsingVolume(state, volume).filter((nodeId) => inventories.has(nodeId));
   const newest = findNewestCopy(pin, copies, mountingNodeIds);
   const awaitsUnknownNode = unknownNodes.length > 0 && mountingNodeIds.length === 0 && newest.kind !== "diverged";
-  const isAwaitingInventory = [...state.node.values()].some(
-    ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && !inventories.has(id),
-  );
-  if (isAwaitingInventory) return pin;
+  const awaitedNodes = [...state.node.values()]
+    .filter(({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && !inventories.has(id))
+    .map(({ name }) => name);
+  if (awaitedNodes.length > 0) {
+    if (pin.nodeIds.length > 0 || copies.length === 0) return pin;
+    // A volume that was just found on a host must not look new meanwhile. The conflict also makes davit decide again.
+    return {
+      ...pin,
+      conflict: pin.conflict ?? { kind: "missing", nodes: awaitedNodes.sort(), lineages: reportedLineages(copies) },
+    };
+  }
   // The data on a node that has not answered must not be marked as stale, because it may be newer than the pin says. It
   // is classified when the node answers.
   const answeredStaleNodeIds = (pin.staleNodeIds ?? []).filter(

@@ -5,7 +5,12 @@ import { expect, test } from "vitest";
 import { removeService, scaleService } from "../../../src/core/commands/services.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
-import { completeTransfer, importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import {
+  beginCutover,
+  completeTransfer,
+  importVolume,
+  moveVolume,
+} from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { restoreVolume } from "../../../src/core/commands/volumes/volume-backups.ts";
 import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
@@ -323,6 +328,29 @@ test.each([
     expect([await cluster.write("c"), cluster.view().oldOn]).toEqual([["a", "b", "c"], ["n1"]]);
   },
 );
+
+test("a volume that a joining host brings is on hold while another node has not answered, and is then used where its data is", async () => {
+  const cluster = await started();
+  const { state } = cluster.shop.world;
+  cluster.disk("n1").put("found", ["x"]);
+  await cluster.disk("n1").store.assignRole({ volume: "found", assignment: { role: "primary" } });
+  cluster.setReady("n2", false);
+  await cluster.wait(RENEWAL_TURN_MS);
+  const node = state.node.get("n1") ?? expect.fail("no node");
+  await cluster.run((current) => ({ ...unchanged(undefined), changes: [awaitVolumesOf(current, node)] }));
+  expect(cluster.view("found").hold?.reason).toBe("newer data may be on n2");
+  cluster.setReady("n2", true);
+  await cluster.wait();
+  expect([cluster.view("found").nodes, cluster.view("found").hold]).toEqual([["n1"], undefined]);
+});
+
+test("a move whose source node was removed during the copy does not stop the services", () => {
+  const { shop, worldOf } = new HistoryCluster();
+  shop.run(moveVolume({ ref: "data", node: "n2", worldOf }));
+  const [transfer = expect.fail("no move")] = shop.world.state.volumeTransfer.values();
+  shop.world.state.node.delete("n1");
+  expect(beginCutover(transfer.id, worldOf, shop.world.nowMs)(shop.world.state).changes).toEqual([]);
+});
 
 test("a volume continues the backup series of davit 0.2.0 when davit starts to track its data history, but not after a coordinator restore", async () => {
   const cluster = new HistoryCluster();

@@ -444,12 +444,14 @@ type TransferCommand = (state: State) => CommandOutcome<void>;
 
 /**
  * Stops the volumes' services for the final copy pass, after most of the data has been copied. Throws `conflict` if the
- * services would not be able to start on the new node.
+ * services would not be able to start on the new node. Does nothing if the move cannot go on any more, for example
+ * because a node was removed during the copy.
  */
 export function beginCutover(id: VolumeTransfer["id"], worldOf: WorldOf, nowMs: number): TransferCommand {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
-    if (transfer === undefined || transfer.isLocked === true) return unchanged(undefined);
+    if (transfer === undefined || nextTransferAction(worldOf(state), transfer).kind !== "copy")
+      return unchanged(undefined);
     const reason = targetNodeProblem(worldOf(state), nowMs, transfer.volumeIds, transfer.to);
     if (reason !== undefined) throw new DavitError("conflict", reason);
     const { lastError: _failure, ...rest } = transfer;
