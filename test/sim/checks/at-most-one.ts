@@ -172,7 +172,10 @@ export class OldWriterCheck extends BaseObserver {
     const isOldWriter = ({ request: old }: SimContainer): boolean =>
       old?.task.leaseMs !== undefined && old.task.volumes.some((volume) => volumes.has(volume.name));
     // A task without a lease may start again on old data, because its node cannot know that the data was given up.
-    if (this.#cluster.state.task.get(request?.task.taskId ?? "")?.desired !== "running") return;
+    // That includes the task of a removed service, which stays assigned until it has left the routes.
+    const { task: tasks, service: services } = this.#cluster.state;
+    const task = tasks.get(request?.task.taskId ?? "");
+    if (task?.desired !== "running" || !services.has(task.serviceId)) return;
     for (const other of this.#cluster.nodes) {
       const writer = other === host || this.#givenUp.has(other.id) ? undefined : other.engine.running.find(isOldWriter);
       if (writer !== undefined)
