@@ -99,6 +99,26 @@ test("a program's exit code and a kill at its memory limit are the reasons of it
   expect(await tasks()).toContain("out of memory");
 });
 
+test("a program that cannot be executed never counts as running, however short its settle time is", async () => {
+  const once = { restart: "no", "x-davit": { program: true, settle: "0s" } };
+  const services = {
+    missing: { ...once, command: ["not-installed"] },
+    script: { ...once, "x-davit": { ...once["x-davit"], program: "./script" } },
+  };
+  writeFileSync(join(cwd, "script"), "#!/usr/bin/env not-installed\n");
+  writeFileSync(join(cwd, "broken.yaml"), JSON.stringify({ name: "broken", services }));
+  await davit("deploy", "-f", "broken.yaml", "--detach");
+  const tasks = (): Promise<string> => davit("ps", "-f", "broken.yaml", "--all");
+  await waitUntil("both have failed", WAIT_MS, async () => (await tasks()).match(/exit code 127/g)?.length === 2);
+  const started = await davit("events", "--since", "1h", "--type", "task.running");
+  expect(started).toContain("plain_web");
+  expect(started).not.toContain("broken_");
+});
+
+test("davit cp refuses a program, and names another way", async () => {
+  await expect(davit("cp", "web:/program/server", "copy")).rejects.toThrow(/it is a program.*davit exec -T/s);
+});
+
 test("a program ends when its holder container is killed, and starts again", async () => {
   const pids = async (): Promise<string> => await lab.on("n1", "pgrep -fx 'sleep 987654' || true");
   const before = await pids();

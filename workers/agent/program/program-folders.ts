@@ -17,7 +17,7 @@ type Records = {
     readonly uid: number;
   };
   /** Written when the program has started. `pid` is absent if it had already ended by then. */
-  readonly started: { readonly unit: ProgramUnit; readonly pid?: number };
+  readonly started: { readonly unit: ProgramUnit; readonly pid?: number; readonly atMs: number };
 };
 
 export type ProgramTask = Records["task"];

@@ -16,9 +16,11 @@ forward_requests() {
 
 # Prints the exit code as Docker reports it: 128 plus the number for a signal.
 exit_code() {
-  local status
-  status=$(systemctl show --value --property=ExecMainStatus "$unit")
-  case $(systemctl show --value --property=ExecMainCode "$unit") in
+  local name value kind status
+  while IFS='=' read -r name value; do
+    if [ "$name" = ExecMainCode ]; then kind=$value; else status=$value; fi
+  done < <(systemctl show --property=ExecMainCode,ExecMainStatus "$unit")
+  case $kind in
   1) echo "$status" ;;
   2 | 3) echo $((128 + status)) ;;
   *) echo 125 ;;
@@ -29,10 +31,21 @@ exec 3<"$folder/stop" 4>"$folder/exit"
 forward_requests <&3 >/dev/null 2>&1 4>&- &
 mapfile -d '' command <"$folder/command"
 "${command[@]}" 3<&- 4>&-
-code=$(exit_code)
+code=$?
+# Docker reports the holder's exit only when nothing has its output open.
+exec >/dev/null 2>&1
+# systemd-run also exits with these codes for signals and for its own failures.
+case $code in 0 | 1 | 255) code=$(exit_code) ;; esac
 if [ "$code" = 137 ] && grep -qs '^oom_kill [1-9]' \
   "/sys/fs/cgroup/system.slice/$slice/memory.events" "/sys/fs/cgroup/memory/system.slice/$slice/memory.oom_control"; then
   touch "$folder/out-of-memory"
 fi
-bash "$folder/end.sh" "$folder" "$unit" "$slice" >/dev/null 2>&1
-echo "$code" >&4
+# A busy systemd needs many seconds for end.sh. The exit waits for that only if a command of exec is still running.
+if compgen -G "$folder/davit-exec-*"; then
+  bash "$folder/end.sh" "$folder" "$unit" "$slice"
+  echo "$code" >&4
+else
+  : >"$folder/exited"
+  echo "$code" >&4
+  bash "$folder/end.sh" "$folder" "$unit" "$slice"
+fi

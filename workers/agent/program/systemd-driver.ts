@@ -4,7 +4,7 @@
 // Docker.
 
 import { existsSync } from "node:fs";
-import { chown } from "node:fs/promises";
+import { chown, readFile, readlink } from "node:fs/promises";
 import { hostname } from "node:os";
 import { isPlainPath, isSandboxed, isVariableName } from "../../../src/core/model/program.ts";
 import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
@@ -30,6 +30,7 @@ import { createSandboxRoot } from "./sandbox-root.ts";
 import supervisorScript from "./supervisor.sh" with { type: "text" };
 import {
   type Bind,
+  ENV,
   execCommand,
   limitsCommand,
   programCommand,
@@ -45,7 +46,9 @@ const MIN_SYSTEMD_VERSION = 248;
 const SYSTEM_BUS = "/run/dbus/system_bus_socket";
 /** systemd answers slowly on a host that starts many tasks at once. */
 const SYSTEMD_TIMEOUT_MS = 60_000;
-const START_POLL_MS = 25;
+/** The pauses between the checks of a start grow, so that many starts at once do not slow systemd down further. */
+const FIRST_POLL_MS = 25;
+const LAST_POLL_MS = 400;
 
 export type SystemdDriverContext = {
   readonly engineSocket: string;
@@ -163,20 +166,31 @@ export class SystemdDriver implements TaskDriver {
     await this.#run(limitsCommand(id, resources));
     await this.#run(supervisorCommand(unit));
     const pid = await this.#waitForProcess(id, holderPid);
-    await this.#folders.save(name, "started", { unit, ...(pid !== undefined && { pid }) });
+    await this.#folders.save(name, "started", { unit, atMs: Date.now(), ...(pid !== undefined && { pid }) });
   }
 
-  /** Returns undefined if the program has already ended. */
+  /**
+   * Waits until the program's command has been executed, and returns its process ID. If the program ends first, waits
+   * until Docker reports the holder's exit and returns undefined. So a command that cannot be executed never counts as
+   * running.
+   */
   async #waitForProcess(id: string, holderPid: number): Promise<number | undefined> {
     const { program } = unitNames(id);
     const deadline = AbortSignal.timeout(SYSTEMD_TIMEOUT_MS);
-    while (existsSync(`/proc/${holderPid}/ns/net`)) {
-      const state = await this.#run(["systemctl", "show", "--property=MainPID,SubState", program]);
-      if (/^SubState=running$/m.test(state)) return Number(/^MainPID=(\d+)$/m.exec(state)?.[1]);
-      if (deadline.aborted) throw new EngineError("failed", `systemd did not start ${program} in time`);
-      await Bun.sleep(START_POLL_MS);
+    let pid: number | undefined;
+    for (let pauseMs = FIRST_POLL_MS; !deadline.aborted; pauseMs = Math.min(pauseMs * 1.5, LAST_POLL_MS)) {
+      if (existsSync(`/proc/${holderPid}/ns/net`)) {
+        pid ??= await this.#mainPidOf(program);
+        if (pid !== undefined && (await runsCommand(pid))) return pid;
+      } else if ((await this.#docker.inspectContainer(id))?.state !== "running") return undefined;
+      await Bun.sleep(pauseMs);
     }
-    return undefined;
+    throw new EngineError("failed", `systemd did not start ${program} in time`);
+  }
+
+  async #mainPidOf(unit: string): Promise<number | undefined> {
+    const state = await this.#run(["systemctl", "show", "--property=MainPID,SubState", unit]);
+    return /^SubState=running$/m.test(state) ? Number(/^MainPID=(\d+)$/m.exec(state)?.[1]) : undefined;
   }
 
   /** Also repairs what a killed agent or supervisor has left: a holder without a program, or the reverse. */
@@ -187,12 +201,13 @@ export class SystemdDriver implements TaskDriver {
     if (this.#starts.has(id)) return await this.inspectContainer(id);
     const { name, state } = holder;
     if (state === "exited" || state === "dead") {
-      await this.#end(id, name);
+      // With this file the supervisor says that no process is left. It is still removing the units.
+      if (!this.#folders.has(name, "exited")) await this.#end(id, name);
       return { ...holder, oomKilled: this.#folders.has(name, "out-of-memory") };
     }
     const started = await this.#folders.load(name, "started");
     if (started === undefined) await this.#docker.killContainer(id);
-    return started?.pid === undefined ? holder : { ...holder, pid: started.pid };
+    return started?.pid === undefined ? holder : { ...holder, pid: started.pid, startedAtMs: started.atMs };
   }
 
   async #end(id: string, name: string): Promise<void> {
@@ -268,6 +283,19 @@ export class SystemdDriver implements TaskDriver {
     const { exitCode, stdout, stderr } = await this.#context.run(argv, { timeoutMs: SYSTEMD_TIMEOUT_MS });
     if (exitCode !== 0) throw new EngineError("failed", `${argv[0]} failed for a program: ${stderr.trim()}`);
     return stdout;
+  }
+}
+
+/** Whether the process is alive and is no longer `env`, which scripts also use to find their interpreter. */
+async function runsCommand(pid: number): Promise<boolean> {
+  try {
+    const commandLine = await readFile(`/proc/${pid}/cmdline`, "latin1");
+    // This fails for a process that has exited.
+    await readlink(`/proc/${pid}/exe`);
+    return !commandLine.startsWith(`${ENV}\0`);
+  } catch (error) {
+    if (["ENOENT", "ESRCH"].includes((error as NodeJS.ErrnoException).code ?? "")) return false;
+    throw error;
   }
 }
 

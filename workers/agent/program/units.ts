@@ -23,6 +23,9 @@ export type ProgramUnit = {
   readonly binds: readonly Bind[];
 };
 
+/** Each unit starts as this program, which then replaces itself with the command. */
+export const ENV = "/usr/bin/env";
+
 const SANDBOX = [
   "ProtectSystem=strict",
   "PrivateTmp=yes",
@@ -186,7 +189,7 @@ function stopSignalOf({ stopSignal = "SIGTERM" }: ContainerSpec): string {
  * because systemd would otherwise expand it.
  */
 function literalCommand(argv: readonly string[]): readonly string[] {
-  return ["/usr/bin/env", "--", ...argv.map((word) => word.split("$").join("$$"))];
+  return [ENV, "--", ...argv.map((word) => word.split("$").join("$$"))];
 }
 
 /** Variables go into a file that only root can read, because every user of the host can read a unit's settings. */
