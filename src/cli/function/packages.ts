@@ -3,6 +3,7 @@
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { type ElfArchitecture as Architecture, elfArchitectureOf } from "../../core/model/elf.ts";
 
 /** `folder` is the package's real path. */
 export type InstalledPackage = { readonly name: string; readonly folder: string };
@@ -14,7 +15,6 @@ export type PackageFiles = {
   readonly architectures: readonly Architecture[] | undefined;
 };
 
-type Architecture = "amd64" | "arm64";
 type Names = Readonly<Record<string, unknown>>;
 type Manifest = {
   readonly dependencies?: Names;
@@ -31,8 +31,6 @@ type Manifest = {
 type PendingPackage = InstalledPackage & { readonly parents: readonly string[]; readonly isOptional: boolean };
 
 const ARCHITECTURES: readonly Architecture[] = ["amd64", "arm64"];
-/** The values of `e_machine` in the header of an ELF file. */
-const ELF_MACHINES: Readonly<Record<number, Architecture>> = { 62: "amd64", 183: "arm64" };
 /** Matches the packages that contain one platform's build of another package, such as @img/sharp-linux-x64. */
 const LINUX_BUILD = /linux-(x64|arm64)(?:-gnu|-glibc)?$/;
 /** Types, source maps and manuals are about half of all files. */
@@ -153,8 +151,7 @@ function architecturesOf(folder: string, manifest: Manifest, paths: readonly str
 /** An addon that does not use Node-API works only with the version of Node.js for which it was built. */
 function architectureOfAddon(path: string): Architecture | undefined {
   const bytes = readFileSync(path);
-  const isUsable = bytes.toString("latin1", 1, 4) === "ELF" && bytes.includes("napi_");
-  return isUsable ? ELF_MACHINES[bytes.readUInt16LE(18)] : undefined;
+  return bytes.includes("napi_") ? elfArchitectureOf(bytes) : undefined;
 }
 
 function describeMissingAddon(name: string): string {

@@ -181,7 +181,12 @@ type ServiceParts = {
 function readTemplate(context: ServiceContext, parts: ServiceParts, health: HealthSpec): TaskTemplate {
   const { reader } = context;
   const { map, deploy, extension, path, fullName, isJob } = parts;
-  const baseContainer = withProgramFiles(context, map, path, readContainer(context, map, path, fullName));
+  const { container: baseContainer, platform } = withProgramFiles(
+    context,
+    map,
+    path,
+    readContainer(context, map, path, fullName),
+  );
   const mainKey = mainServiceKeyOf(map);
   const secretEnv = get(extension, "secret_env");
   const container = {
@@ -194,11 +199,14 @@ function readTemplate(context: ServiceContext, parts: ServiceParts, health: Heal
       `${path}.x-davit.health`,
       "cannot be combined with 'network_mode: none', because nothing can reach the container",
     );
+  const resources = readResources(reader, map, deploy, path);
+  const placement = readPlacement(reader, map, deploy, path);
   return {
     container,
-    resources: readResources(reader, map, deploy, path),
+    resources,
     placement: {
-      ...readPlacement(reader, map, deploy, path),
+      ...placement,
+      ...(platform !== undefined && placement.platforms.length === 0 && { platforms: [platform] }),
       ...readPlacementOptions(reader, extension, `${path}.x-davit`, fullName, context.fullServiceNameOf),
       ...readExtensionFields(context, "placement", extension, path),
       ...(mainKey === undefined ? {} : { with: `${context.stack}_${mainKey}` }),

@@ -13,13 +13,13 @@ import type { FileContent, FolderContents } from "../tree/disk.ts";
 import { type MapNode, textNode, withEntry } from "../tree/node.ts";
 import { absolutePath } from "../tree/paths.ts";
 import { nodeAt } from "./function-defaults.ts";
+import { checkCommand, EXECUTE_BITS, linkProblem } from "./program-checks.ts";
 
 const KEY = "x-davit.program";
 const CONFLICTING_KEYS = ["image", "build", "pull_policy", "x-davit.function"];
 /** The program runs as a user who does not own its files, so the files must be readable by everyone. */
 const READABLE_MODE = 0o444;
 const EXECUTABLE_MODE = 0o555;
-const EXECUTE_BITS = 0o111;
 
 /** `problem` is the rest of an error message that starts with the program's path. */
 type ProgramFiles = { readonly entries: readonly LocalEntry[] } | { readonly problem: string };
@@ -44,50 +44,39 @@ function hasProgram(map: MapNode): boolean {
   return node !== undefined && !(node.kind === "scalar" && node.text === "false");
 }
 
-/** Adds the mount for a program's files. A single file is also the default command. */
+/** Adds the mount for a program's files. A single file is also the default command. `platform` is that of a binary. */
 export function withProgramFiles(
   { reader, configs, readFile, directory, environment }: ServiceContext,
   map: MapNode,
   servicePath: string,
   container: ContainerSpec,
-): ContainerSpec {
+): { readonly container: ContainerSpec; readonly platform?: string } {
   const node = nodeAt(map, KEY);
   const path = `${servicePath}.${KEY}`;
   const source = hasProgram(map) ? reader.text(node, path) : undefined;
-  if (node === undefined || source === undefined || source === "true") return container;
+  if (node === undefined || source === undefined || source === "true") return { container };
   const localPath = absolutePath(source, directory, environment["HOME"]);
   const name = posix.basename(localPath);
   const content = readFile(localPath);
   const files = source === "" ? { problem: "is empty: write a path, or true" } : readProgramFiles(content, name);
   if ("problem" in files) {
     reader.reportProblem(node.at, path, `'${source}' ${files.problem}`);
-    return container;
+    return { container };
   }
   if (files.entries.some((entry) => entry.path === ".env"))
     reader.reportWarning(node.at, path, `'${source}' contains .env, which is sent to the nodes with the other files`);
   const stored = configs.storeLocalFolder(node.at, path, name, files.entries.map(withProgramMode));
-  if (stored === undefined) return container;
+  if (stored === undefined) return { container };
   const mounts = [...container.mounts, { kind: "folder", name, target: PROGRAM_FOLDER, ...stored } as const];
   if (container.mounts.some(({ target }) => target === PROGRAM_FOLDER))
     reader.reportProblem(node.at, servicePath, `has two mounts at ${PROGRAM_FOLDER}`);
   const runsFile = content.kind !== "directory" && (container.entrypoint ?? container.command) === undefined;
   const result = { ...container, ...(runsFile && { command: [`${PROGRAM_FOLDER}/${name}`] }), mounts };
-  const problem = commandProblem(result, files.entries);
-  if (problem !== undefined) reader.reportProblem(node.at, path, problem);
-  return result;
-}
-
-/** If the command names one of the program's files, returns why Linux cannot execute that file. */
-function commandProblem(container: ContainerSpec, entries: readonly LocalEntry[]): string | undefined {
-  const { entrypoint = [], command = [], workingDir = PROGRAM_FOLDER } = container;
-  const [first = ""] = [...entrypoint, ...command];
-  const path = posix.relative(PROGRAM_FOLDER, posix.resolve("/", workingDir, first));
-  const file = first.includes("/") ? entries.find((entry) => entry.path === path) : undefined;
-  if (file?.kind !== "file") return undefined;
-  if ((file.mode & EXECUTE_BITS) === 0) return `'${path}' is not executable: run chmod +x on it`;
-  const start = Buffer.from(file.read().subarray(0, 4)).toString("latin1");
-  if (start === "\u007FELF" || start.startsWith("#!")) return undefined;
-  return `'${path}' is neither a program for Linux nor a script that starts with #!: build it for Linux, or name its interpreter in command`;
+  const { problem, warning, platform } = checkCommand(result, files.entries);
+  for (const message of [problem, linkProblem(result, files.entries)])
+    if (message !== undefined) reader.reportProblem(node.at, path, message);
+  if (warning !== undefined) reader.reportWarning(node.at, path, warning);
+  return { container: result, ...(platform !== undefined && { platform }) };
 }
 
 function readProgramFiles(content: FileContent, name: string): ProgramFiles {

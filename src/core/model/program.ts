@@ -12,6 +12,9 @@ export const PROGRAM_IMAGE = "davit:program";
 /** Where a program finds the files that were deployed with it. */
 export const PROGRAM_FOLDER = "/program";
 
+/** The folders of its node that a sandboxed program can read. */
+export const SANDBOX_HOST_FOLDERS = ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/opt", "/sbin", "/usr"];
+
 /** The Compose names of the limits that a program can have. systemd calls each `Limit` plus the name in capitals. */
 export const PROGRAM_ULIMITS: ReadonlySet<string> = new Set(
   "as core cpu data fsize locks memlock msgqueue nofile nproc rss rtprio rttime sigpending stack".split(" "),

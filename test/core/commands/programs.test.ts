@@ -30,6 +30,7 @@ test("a program may have limits, volumes, ports, name servers and, outside its s
 
 test.each([
   [{ command: [] }, "needs a command"],
+  [{ command: ["--port", "80"] }, "starts with '--port'"],
   [{ cap_add: ["NET_ADMIN"] }, "cannot have cap_add"],
   [{ hostname: "a" }, "cannot have hostname"],
   [{ sysctls: { "kernel.msgmax": "1" } }, "the sysctl kernel.msgmax"],
@@ -47,6 +48,16 @@ test.each([
   [{ volumes: [{ type: "volume", source: "data", target: "/a", volume: { subpath: "b" } }] }, "a subpath at /a"],
 ])("a program with %j is refused", (keys, message) => {
   expect(messagesOf(loadProgram(keys).spec)).toEqual([expect.stringContaining(message)]);
+});
+
+test.each(["secret", "config"])("a %s that the sandbox's user cannot read is refused", (kind) => {
+  const messagesFor = (mode: string, privileged: boolean): readonly string[] => {
+    const app = { "x-davit": { program: true }, command: ["a"], privileged, [`${kind}s`]: [{ source: "key", mode }] };
+    const text = JSON.stringify({ services: { app }, [`${kind}s`]: { key: { file: "./key" } } });
+    return Object.values(services(load(text, { files: { key: "text" } }))).flatMap(messagesOf);
+  };
+  expect(messagesFor("0440", false)).toEqual([expect.stringMatching(`cannot read the ${kind} at .* mode 0440`)]);
+  expect([...messagesFor("0444", false), ...messagesFor("0400", true)]).toEqual([]);
 });
 
 test("a program cannot have on_lease_lost: stop", () => {

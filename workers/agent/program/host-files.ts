@@ -1,7 +1,7 @@
 // Decides which files of the host a program sees in its sandbox: programs, libraries and settings, all read-only. The
 // sandbox starts as an empty folder, so data, home folders and the sockets in /run are absent. Pure.
 
-import { isInside, isPlainPath } from "../../../src/core/model/program.ts";
+import { isInside, isPlainPath, SANDBOX_HOST_FOLDERS } from "../../../src/core/model/program.ts";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 
 export type HostEntry =
@@ -17,7 +17,6 @@ export type VisiblePath =
   | { readonly kind: "mount" | "copy"; readonly path: string }
   | { readonly kind: "link"; readonly path: string; readonly to: string };
 
-const VISIBLE_FOLDERS = ["/bin", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/opt", "/sbin", "/usr"];
 const HIDDEN_PATHS: ReadonlySet<string> = new Set(["/etc/davit", "/etc/docker", "/etc/wireguard"]);
 
 /**
@@ -38,5 +37,5 @@ export function visibleHostPaths(read: ReadHostEntry, targets: readonly string[]
       `cannot mount ${target} for a program: ${path} is a ${entry.kind} on this node. Choose another target`,
     );
   };
-  return VISIBLE_FOLDERS.flatMap(visit);
+  return SANDBOX_HOST_FOLDERS.flatMap(visit);
 }

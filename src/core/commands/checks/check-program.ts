@@ -6,6 +6,7 @@ import type { ContainerSpec, Mount, RuntimeOptions, ServiceSpec, StackSpec } fro
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 const SUPPORTED = undefined;
+const READABLE_BY_ALL = 0o004;
 
 /** For each field of a container: `SUPPORTED`, or else the Compose key to name in the error that refuses the field. */
 const CONTAINER_KEYS: Readonly<Record<keyof ContainerSpec, string | undefined>> = {
@@ -99,13 +100,16 @@ export function validateProgram({ name, template }: ServiceSpec): readonly Valid
   const problems = [
     ...settingProblems(container),
     ...userProblems(container),
+    ...unreadableFileProblems(container),
     ...container.mounts.flatMap((mount) => mountProblem(mount, container.mounts) ?? []),
     ...variableNames(container)
       .filter((variable) => !isVariableName(variable))
       .map((variable) => `cannot have the variable '${variable}': systemd allows only letters, digits and _ in a name`),
   ];
-  if ([...(container.entrypoint ?? []), ...(container.command ?? [])].length === 0)
-    problems.push("needs a command, unless x-davit.program names a single file");
+  const [executable] = [...(container.entrypoint ?? []), ...(container.command ?? [])];
+  if (executable === undefined) problems.push("needs a command, unless x-davit.program names a single file");
+  if (executable?.startsWith("-") === true)
+    problems.push(`cannot have a command that starts with '${executable}': write the file to run before its arguments`);
   if (container.pullPolicy === "never") problems.push("has no image to pull: remove pull_policy");
   if (container.workingDir !== undefined && !isPlainPath(container.workingDir))
     problems.push(pathProblem(container.workingDir));
@@ -168,6 +172,16 @@ function userProblems(container: ContainerSpec): readonly string[] {
     ...problems,
     "in its sandbox runs as a user that davit chooses, and so do its hooks: remove user, or leave the sandbox with privileged: true",
   ];
+}
+
+/** The user of a sandbox owns no secret or config. */
+function unreadableFileProblems(container: ContainerSpec): readonly string[] {
+  if (!isSandboxed(container)) return [];
+  return container.mounts.flatMap((mount) =>
+    (mount.kind === "secret" || mount.kind === "config") && (mount.mode & READABLE_BY_ALL) === 0
+      ? `in its sandbox cannot read the ${mount.kind} at ${mount.target} with the mode 0${mount.mode.toString(8)}: remove mode, or write "0444"`
+      : [],
+  );
 }
 
 function variableNames({ env, secretEnv = [], postStart = [], preStop = [] }: ContainerSpec): readonly string[] {
