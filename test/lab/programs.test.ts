@@ -130,3 +130,18 @@ test("a program ends when its holder container is killed, and starts again", asy
   );
   expect(await pids()).not.toBe(before);
 });
+
+test("a program keeps running when D-Bus restarts, and its exit code is still reported", async () => {
+  const waiter = { "x-davit": { program: true }, restart: "no", command: ["sleep", "876543"] };
+  const services = { waiter: { ...waiter, deploy: { placement: { constraints: ["node.hostname==n2"] } } } };
+  writeFileSync(join(cwd, "bus.yaml"), JSON.stringify({ name: "bus", services }));
+  await davit("deploy", "-f", "bus.yaml");
+  await lab.on("n2", "systemctl restart dbus");
+  await waitUntil("the supervisor watches the process itself", WAIT_MS, async () =>
+    (await lab.on("n2", "ps -eo args")).includes("tail --pid"),
+  );
+  await lab.on("n2", "kill -USR1 $(pgrep -fx 'sleep 876543')");
+  const tasks = (): Promise<string> => davit("ps", "-f", "bus.yaml", "--all");
+  await waitUntil("it has failed", WAIT_MS, async () => (await tasks()).includes(" failed "));
+  expect(await tasks()).toContain("exit code 138");
+});

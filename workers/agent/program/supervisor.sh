@@ -14,13 +14,22 @@ forward_requests() {
   done
 }
 
-# Prints the exit code as Docker reports it: 128 plus the number for a signal.
+# Waits for the unit's end, and prints the exit code as Docker reports it: 128 plus the number for a signal.
+# systemd-run returns early when D-Bus stops. systemctl does not need D-Bus.
 exit_code() {
-  local name value kind status
-  while IFS='=' read -r name value; do
-    if [ "$name" = ExecMainCode ]; then kind=$value; else status=$value; fi
-  done < <(systemctl show --property=ExecMainCode,ExecMainStatus "$unit")
-  case $kind in
+  local name value
+  local -A state
+  while true; do
+    state=([ActiveState]=unknown [MainPID]=0)
+    while IFS='=' read -r name value; do
+      state[$name]=$value
+    done < <(systemctl show --property=ActiveState,MainPID,ExecMainCode,ExecMainStatus "$unit")
+    case ${state[ActiveState]} in inactive | failed) break ;; esac
+    sleep 0.2
+    [ "${state[MainPID]}" = 0 ] || tail --pid="${state[MainPID]}" --sleep-interval=0.2 --follow /dev/null
+  done
+  local status=${state[ExecMainStatus]}
+  case ${state[ExecMainCode]} in
   1) echo "$status" ;;
   2 | 3) echo $((128 + status)) ;;
   *) echo 125 ;;

@@ -281,7 +281,8 @@ export class SystemdDriver implements TaskDriver {
 
   async #run(argv: readonly string[]): Promise<string> {
     const { exitCode, stdout, stderr } = await this.#context.run(argv, { timeoutMs: SYSTEMD_TIMEOUT_MS });
-    if (exitCode !== 0) throw new EngineError("failed", `${argv[0]} failed for a program: ${stderr.trim()}`);
+    const reason = stderr.trim() || `exit code ${exitCode}`;
+    if (exitCode !== 0) throw new EngineError("failed", `${argv[0]} failed for a program: ${reason}`);
     return stdout;
   }
 }

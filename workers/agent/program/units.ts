@@ -87,7 +87,8 @@ export function supervisorCommand({ id, name, folder, container, holderPid }: Pr
   return [
     ...systemdRun(supervisor, `davit: supervisor of ${name}`, [
       "CollectMode=inactive-or-failed",
-      "After=docker.service",
+      // At a shutdown these stop after the supervisor, and so after the program.
+      "After=docker.service dbus.service",
       // This also keeps the program's unit loaded after its end, until the supervisor has read the exit code.
       `Before=${program}`,
       `StandardOutput=append:/proc/${holderPid}/fd/1`,
