@@ -7,6 +7,7 @@ import { type HostEntry, visibleHostPaths } from "../../workers/agent/program/ho
 import { execProblem } from "../../workers/agent/program/systemd-driver.ts";
 import { limitsCommand, programCommand, type ProgramUnit, unitNames } from "../../workers/agent/program/units.ts";
 import { ensureStackUser } from "../../workers/agent/program/users.ts";
+import { writeWarning } from "../../workers/agent/program/write-warning.ts";
 import { template } from "../fakes/world-model.ts";
 
 const ID = "ab".repeat(32);
@@ -68,6 +69,17 @@ test("a command in the sandbox cannot choose its user, and no command can have a
   expect(execProblem(UNSANDBOXED, { ...request, user: "root" })).toBeUndefined();
   expect(execProblem(container, { ...request, env: { "a-b": "" } })).toContain("'a-b'");
   expect(execProblem(container, { ...request, workingDir: "here" })).toContain("not an absolute path");
+});
+
+test("a program is warned of a mounted folder that its user cannot write to", () => {
+  const volume = { kind: "volume", volume: "a", target: "/data", readOnly: false } as const;
+  const bind = { kind: "bind", source: "/v", target: "/data", readOnly: false } as const;
+  const folder = { path: "/v", uid: 0, gid: 0, mode: 0o755 };
+  expect(writeWarning(volume, folder, 7)).toContain("run 'chown -R 7:7 /v'");
+  expect(writeWarning(bind, folder, 7)).toContain("let the user 7 write to /v");
+  expect(writeWarning({ ...volume, readOnly: true }, folder, 7)).toBeUndefined();
+  for (const writable of [{ uid: 7 }, { gid: 7, mode: 0o775 }, { mode: 0o777 }])
+    expect(writeWarning(volume, { ...folder, ...writable }, 7)).toBeUndefined();
 });
 
 test("a stack keeps its user, and another stack whose hash gives the same ID is refused", async () => {

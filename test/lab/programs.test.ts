@@ -115,6 +115,16 @@ test("a program that cannot be executed never counts as running, however short i
   expect(started).not.toContain("broken_");
 });
 
+test("a program's log names the command that makes a volume of another user writable", async () => {
+  await lab.on("n1", "cd /var/lib/docker/volumes/plain_data/_data && touch old && chown -R 0:0 .");
+  await davit("restart", "web");
+  const { stderr } = await cluster.coordinator.cli(["logs", "web"], { cwd });
+  const [, command = ""] = /cannot write to \/data.*'(chown .*)'/.exec(stderr) ?? [];
+  expect(command).toContain("plain_data");
+  await lab.on("n1", command);
+  await davit("exec", "-T", "web", "touch", "/data/old", "/data/newer");
+});
+
 test("davit cp refuses a program, and names another way", async () => {
   await expect(davit("cp", "web:/program/server", "copy")).rejects.toThrow(/it is a program.*davit exec -T/s);
 });

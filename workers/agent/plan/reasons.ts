@@ -20,7 +20,7 @@ const SIGNAL_NAMES: Readonly<Record<number, string>> = {
 
 /** The codes from 200 are those of systemd.exec(5). */
 const PROGRAM_EXIT_HINTS: Readonly<Record<number, string>> = {
-  127: "its command, a library, or the interpreter that its file names was not found on the node or among its files",
+  127: "its command, a library, or the interpreter that its file names was not found among its files or in the folders of the node that it can see",
   200: "systemd uses this code if working_dir does not exist",
   226: "systemd uses this code if it cannot mount the program's files; see journalctl on the node",
 };

@@ -4,7 +4,7 @@
 // Docker.
 
 import { existsSync } from "node:fs";
-import { chown, readFile, readlink } from "node:fs/promises";
+import { appendFile, chown, readFile, readlink, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { isPlainPath, isSandboxed, isVariableName } from "../../../src/core/model/program.ts";
 import type { ContainerSpec, ResourceSpec } from "../../../src/core/model/service-spec.ts";
@@ -34,11 +34,13 @@ import {
   execCommand,
   limitsCommand,
   programCommand,
+  type ProgramUnit,
   renderEnvironment,
   supervisorCommand,
   unitNames,
 } from "./units.ts";
 import { ensureStackUser } from "./users.ts";
+import { writeWarning } from "./write-warning.ts";
 
 /** The first version that knows all settings of the sandbox. */
 const MIN_SYSTEMD_VERSION = 248;
@@ -163,6 +165,7 @@ export class SystemdDriver implements TaskDriver {
     for (const [file, text] of Object.entries(files)) await this.#folders.write(name, file, text);
     // A program can open /dev/stdout only if its user owns the pipe.
     for (const descriptor of [1, 2]) await chown(`/proc/${holderPid}/fd/${descriptor}`, uid, 0);
+    if (isSandboxed(container)) await logWriteWarnings(unit);
     await this.#run(limitsCommand(id, resources));
     await this.#run(supervisorCommand(unit));
     const pid = await this.#waitForProcess(id, holderPid);
@@ -284,6 +287,18 @@ export class SystemdDriver implements TaskDriver {
     const reason = stderr.trim() || `exit code ${exitCode}`;
     if (exitCode !== 0) throw new EngineError("failed", `${argv[0]} failed for a program: ${reason}`);
     return stdout;
+  }
+}
+
+/** The warnings go to the program's log, where its own "Permission denied" will follow. */
+async function logWriteWarnings({ container, binds, uid, holderPid }: ProgramUnit): Promise<void> {
+  for (const { source, target, readOnly } of binds) {
+    const mount = container.mounts.find((candidate) => candidate.target === target);
+    if (mount === undefined || readOnly) continue;
+    const stats = await stat(source);
+    const folder = { path: source, uid: stats.uid, gid: stats.gid, mode: stats.mode };
+    const warning = stats.isDirectory() ? writeWarning(mount, folder, uid) : undefined;
+    if (warning !== undefined) await appendFile(`/proc/${holderPid}/fd/2`, warning);
   }
 }
 
