@@ -67,7 +67,7 @@ test.each([
 });
 
 test("a (req, res) function gets Vercel's helpers for the query, cookies, the body and the answer", async () => {
-  const running = await start(`export default function handler(req, res) {
+  const running = await start(`export default function handler(req, res: VercelResponse) {
       if (req.query.to) return res.redirect(req.query.to);
       if (req.method === "PUT") return res.send("<p>" + req.body.length);
       res.status(201).json([req.query, req.cookies, req.body]);

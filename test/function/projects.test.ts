@@ -90,7 +90,6 @@ test.each<[string, Files | string, RegExp]>([
   ["WebSocketPair", "export default () => new WebSocketPair();", /call env.upgrade/],
   ["Netlify's variables", 'export default () => Netlify.env.get("A");', /use process.env/],
   ["a service worker", "addEventListener('fetch', () => {});", /write export default/],
-  ["Vercel's helpers", "export default (req, res: VercelResponse) => res.json({});", /write export function GET/],
   ["only a handler for AWS Lambda", "export const handler = async () => ({});", /starts no HTTP server/],
 ])("`function deploy` refuses a folder with %s, and says what to do", async (_, files, message) => {
   const cli = new Harness({ cwd: writeProject(typeof files === "string" ? { "index.ts": files } : files) });

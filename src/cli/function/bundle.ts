@@ -63,7 +63,7 @@ export type ModulePaths = {
 const WITHOUT_MACROS = { macros: false } as const;
 
 const NO_ENTRY =
-  "has no entry file, such as index.ts or server.js: name the file, such as api/hello.js, or set main in package.json or in the Wrangler file";
+  "has no entry file, such as index.ts or server.js: name the file, also for one in api/, or set main in package.json or in the Wrangler file";
 const NO_HANDLER =
   'has no default export and starts no HTTP server: write export default { fetch: (request) => new Response("hello") }';
 

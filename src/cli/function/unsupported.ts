@@ -56,8 +56,6 @@ const RULES: readonly Rule[] = [
     message: (name) => `${name} is undefined: only Cloudflare has these data. env.requestIP(request) has the address`,
   },
 ];
-/** These types are gone after bundling, so they are not looked for in the bundle. */
-const VERCEL_TYPES = /\b(?:Vercel|NextApi)Response\b/;
 const STARTS_SERVER = /\.listen\(|\bserve\b|\bWebSocketServer\b|\bWebSocket\.Server\b/;
 /** The bundler does not list `module.exports` among the exports. */
 const COMMONJS_EXPORT = /^export default /m;
@@ -78,13 +76,8 @@ export function findUnsupported(
           .map((match) => messageAt(source, match, message(match)));
       }),
     );
-  const vercelProblems = sources.flatMap((source) => {
-    const name = VERCEL_TYPES.exec(source.text)?.[0];
-    const message = `the helpers of ${name} do not exist: write export function GET(request), and return a Response`;
-    return name === undefined ? [] : [messageAt(source, name, message)];
-  });
   return {
-    problems: [...messagesOf(RULES.filter(({ isWarning }) => isWarning !== true)), ...vercelProblems],
+    problems: messagesOf(RULES.filter(({ isWarning }) => isWarning !== true)),
     warnings: messagesOf(RULES.filter(({ isWarning }) => isWarning === true)),
   };
 }
