@@ -197,7 +197,7 @@ function otherTokenHint(actor: Actor, stack: string | undefined): string {
   const command = `davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}`}`;
   if (confinementOfScopes(actor.scopes) === undefined) return `use another token: ${command}`;
   if (stack === undefined) return "name your stack in the request, or ask an admin";
-  return `if that is only the folder's name, set 'name' in the Compose file, or use davit deploy --name. Otherwise ask an admin for another token: ${command} --confined`;
+  return `name your own stack, in a project's folder with 'name' in the Compose file or davit deploy --name. Otherwise ask an admin for another token: ${command} --confined`;
 }
 
 function auditAndCreateForbiddenError(

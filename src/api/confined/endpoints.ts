@@ -10,7 +10,7 @@ const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
 const REFUSED_SHARED_SECRET =
   "this command is for secrets that stacks share. To set one of the stack's own, declare it in the Compose file and deploy, or run: davit secret create --stack STACK STACK_NAME FILE";
 export const REFUSED_OTHER_BACKUPS =
-  "this request can read the backups of any stack. Without --from, it uses the volume's own repository";
+  "this request can read the backups of any stack. Without --from and --from-volume, it uses the volume's own repository";
 
 /** Either ALLOWED, or the end of the sentence that refuses the request. */
 const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {

@@ -25,6 +25,8 @@ const OTHER_OBJECT =
  * A confined token may not use `--from`, and that restore also works without the flag.
  */
 const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume restore \S+) --from \S+(?=\. )/;
+/** Matches why a hidden service cannot follow its volume to a node. The reason quotes that service's constraints. */
+const REASON_OF_HIDDEN_SERVICE = /\(hidden\) cannot run there:.*/s;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 const ADMIN_COMMAND =
   /davit (standby add|node (add|update)|secret create(?! --stack)|certificate add|upgrade)|--from PLACE/;
@@ -61,7 +63,8 @@ export function textFilter(state: State, pattern: string): TextFilter {
         .replaceAll(OTHER_OBJECT, (name) => (visibleNames.has(name) ? name : HIDDEN))
         .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
           isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,
-        ),
+        )
+        .replace(REASON_OF_HIDDEN_SERVICE, "a service of another stack needs the volume, and cannot run there"),
     ),
   );
 }
@@ -72,9 +75,11 @@ export function addressFilter(state: State, pattern: string): TextFilter {
 }
 
 /** Adds a note to each text that recommends a command which a confined token cannot run. */
-export const withAdminNotes: TextFilter = filterOf((text) =>
-  ADMIN_COMMAND.test(text) ? `${text} (ask an admin: a confined token cannot do this)` : text,
-);
+export const withAdminNotes: TextFilter = filterOf((text) => {
+  if (!ADMIN_COMMAND.test(text)) return text;
+  const exception = text.includes("davit secret create") ? ", except with --stack for a secret of its own" : "";
+  return `${text} (ask an admin: a confined token cannot do this${exception})`;
+});
 
 function grantsOfPattern(state: State, pattern: string): readonly string[] {
   return [...state.cluster.values()].flatMap((cluster) => visibleGrants(cluster, pattern)).flatMap((one) => one.grants);

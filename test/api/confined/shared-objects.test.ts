@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
-import { deploy } from "../serving.ts";
+import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, setUp, stack } from "./set-up.ts";
 
 const WITH_BACKUP = stack(MOUNTS_D, backup({ repository: "/b" }));
@@ -24,6 +24,19 @@ test("a confined token cannot take its volume away from the node where another s
   await client("DELETE /v1/services/{ref}", { ref: "blog_x" });
   backend.run(30_000);
   await ci("POST /v1/volumes/{ref}/forget", request);
+});
+
+test("a refused move does not show the constraints of another stack's service that mounts the volume", async () => {
+  const { ci, client, backend } = await setUp();
+  await deploy(ci, stack(MOUNTS_D, { volumes: { d: {} } }));
+  const placed = { ...MOUNTS_D, deploy: { placement: { constraints: ["node.hostname in (n1,private)"] } } };
+  await deploy(client, stack(placed, { volumes: { d: { name: "ci_d", external: true } } }, "blog"));
+  backend.run(30_000);
+  backend.model.node("n3");
+  const move = (caller: typeof ci) =>
+    refusal(caller("POST /v1/volumes/{ref}/move", { ref: "ci_d", body: { node: "n3" } }));
+  expect((await move(client)).message).toContain("private");
+  expect((await move(ci)).message).toMatch(/n3: a service of another stack needs the volume, and cannot run there$/);
 });
 
 test("a confined token deploys its stack again although another stack has kept using its network", async () => {
