@@ -155,3 +155,26 @@ test("a program keeps running when D-Bus restarts, and its exit code is still re
   await waitUntil("it has failed", WAIT_MS, async () => (await tasks()).includes(" failed "));
   expect(await tasks()).toContain("exit code 138");
 });
+
+test("a new agent continues a start that its predecessor left, before or after the program's launch", async () => {
+  const pid = (): Promise<string> => lab.on("n1", "pgrep -fx 'sleep 987654' || true");
+  const holder = await lab.on("n1", "docker ps --format '{{.Names}}' --filter name=plain_tool");
+  const folder = `/var/lib/davit/programs/${holder}`;
+  const killAgentAfter = async (script: string): Promise<void> => {
+    const agent = "systemctl kill --kill-who=main davit-agent --signal";
+    await lab.on("n1", `${agent}=STOP && ${script} && ${agent}=KILL`);
+    await waitUntil("the start is recorded", WAIT_MS, async () =>
+      (await lab.on("n1", `ls ${folder}`)).includes("started.json"),
+    );
+    expect(await lab.on("n1", "docker ps --format '{{.Names}}' --filter name=plain_tool")).toBe(holder);
+  };
+  const before = await pid();
+  await killAgentAfter(`rm ${folder}/started.json`);
+  expect(await pid()).toBe(before);
+  const stop = `docker stop ${holder} && systemctl stop 'davit-supervisor-'$(docker inspect -f '{{slice .Id 0 12}}' ${holder})'*'`;
+  await killAgentAfter(
+    `${stop} && (cd ${folder} && rm -f started.json prepared.json exited ended) && docker start ${holder}`,
+  );
+  expect(await pid()).toMatch(/^\d+$/);
+  await cluster.coordinator.untilConnected();
+});

@@ -16,6 +16,8 @@ type Records = {
     readonly hostPaths: HostPathsByTarget;
     readonly uid: number;
   };
+  /** Written when the program's files are ready, before its supervisor starts. */
+  readonly prepared: ProgramUnit;
   /** Written when the program has started. `pid` is absent if it had already ended by then. */
   readonly started: { readonly unit: ProgramUnit; readonly pid?: number; readonly atMs: number };
 };

@@ -129,26 +129,46 @@ export class SystemdDriver implements TaskDriver {
     return Number(stdout.split(":")[2]);
   }
 
-  async startContainer(id: string): Promise<void> {
-    const start = this.#start(id);
+  startContainer(id: string): Promise<void> {
+    return this.#trackStart(id, this.#start(id));
+  }
+
+  async #trackStart(id: string, start: Promise<void>): Promise<void> {
     this.#starts.set(id, Promise.allSettled([start]));
     await start.finally(() => this.#starts.delete(id));
   }
 
   async #start(id: string): Promise<void> {
     const name = await this.#nameOf(id);
-    const task = await this.#loadTask(name);
     await this.#docker.startContainer(id);
+    await this.#completeStart(id, name);
+  }
+
+  /** Starts the program beside its running holder. It also continues a start during which the agent was killed. */
+  async #completeStart(id: string, name: string): Promise<void> {
     try {
-      await this.#startUnit(id, name, task);
+      const task = await this.#loadTask(name);
+      const prepared = await this.#folders.load(name, "prepared");
+      const unit = prepared ?? (await this.#prepareUnit(id, name, task));
+      if (prepared === undefined || !(await this.#hasSupervisorStarted(unit))) {
+        await this.#run(limitsCommand(id, task.resources));
+        await this.#run(supervisorCommand(unit));
+      }
+      const pid = await this.#waitForProcess(id, unit.holderPid);
+      await this.#folders.save(name, "started", { unit, atMs: Date.now(), ...(pid !== undefined && { pid }) });
     } catch (error) {
       await this.#docker.killContainer(id);
       throw error;
     }
   }
 
-  async #startUnit(id: string, name: string, task: ProgramTask): Promise<void> {
-    const { container, resources, uid } = task;
+  async #hasSupervisorStarted({ id, name }: ProgramUnit): Promise<boolean> {
+    const { exitCode } = await this.#context.run(["systemctl", "is-active", unitNames(id).supervisor]);
+    return exitCode === 0 || this.#folders.has(name, "ended");
+  }
+
+  async #prepareUnit(id: string, name: string, task: ProgramTask): Promise<ProgramUnit> {
+    const { container, uid } = task;
     const folder = this.#folders.path(name);
     const holder = (await this.#http.json(`/containers/${id}/json`, { description: `inspect ${name}` })) as HolderJson;
     const holderPid = holder.State.Pid;
@@ -166,10 +186,8 @@ export class SystemdDriver implements TaskDriver {
     // A program can open /dev/stdout only if its user owns the pipe.
     for (const descriptor of [1, 2]) await chown(`/proc/${holderPid}/fd/${descriptor}`, uid, 0);
     if (isSandboxed(container)) await logWriteWarnings(unit);
-    await this.#run(limitsCommand(id, resources));
-    await this.#run(supervisorCommand(unit));
-    const pid = await this.#waitForProcess(id, holderPid);
-    await this.#folders.save(name, "started", { unit, atMs: Date.now(), ...(pid !== undefined && { pid }) });
+    await this.#folders.save(name, "prepared", unit);
+    return unit;
   }
 
   /**
@@ -209,8 +227,15 @@ export class SystemdDriver implements TaskDriver {
       return { ...holder, oomKilled: this.#folders.has(name, "out-of-memory") };
     }
     const started = await this.#folders.load(name, "started");
-    if (started === undefined) await this.#docker.killContainer(id);
-    return started?.pid === undefined ? holder : { ...holder, pid: started.pid, startedAtMs: started.atMs };
+    if (started === undefined) {
+      // If this fails, it kills the holder, and the agent sees that exit.
+      if (!this.#starts.has(id)) await Promise.allSettled([this.#trackStart(id, this.#completeStart(id, name))]);
+      await this.#starts.get(id);
+      return this.#folders.has(name, "started.json")
+        ? await this.inspectContainer(id)
+        : await this.#docker.inspectContainer(id);
+    }
+    return started.pid === undefined ? holder : { ...holder, pid: started.pid, startedAtMs: started.atMs };
   }
 
   async #end(id: string, name: string): Promise<void> {
