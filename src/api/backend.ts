@@ -197,8 +197,8 @@ export interface Backend {
    * omitted.
    */
   volumeSizes(id: NodeId, names: readonly string[]): Promise<ReadonlyMap<string, number>>;
-  /** Returns the old copies in `names` in which the node finds no file that has changed since they were superseded. */
-  unchangedOldCopies(id: NodeId, names: readonly string[]): Promise<readonly string[]>;
+  /** Returns the old copies in `names` that have not changed, and whose files the current data still mostly has. */
+  continuedOldCopies(oldNodeId: NodeId, currentNodeId: NodeId, names: readonly string[]): Promise<readonly string[]>;
   /** Returns the volumes in `names` that the node does not have. */
   missingVolumes(id: NodeId, names: readonly string[]): Promise<readonly string[]>;
   /** Reads the data of a volume on a node as a tar archive. */

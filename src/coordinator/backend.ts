@@ -56,7 +56,7 @@ export type BackendInput = {
   readonly calls: AgentCalls;
   readonly volumes: Pick<
     VolumeClient,
-    "sizes" | "findUnchanged" | "exportArchive" | "importArchive" | "discardStaging"
+    "sizes" | "findContinued" | "exportArchive" | "importArchive" | "discardStaging"
   >;
   readonly volumeStore: Pick<VolumeStoreClient, "list">;
   readonly transfers: Pick<VolumeTransferController, "checkMove">;
@@ -207,7 +207,7 @@ function encryptCertificate(
 type VolumeCalls = Pick<
   Backend,
   | "volumeSizes"
-  | "unchangedOldCopies"
+  | "continuedOldCopies"
   | "missingVolumes"
   | "volumeSnapshots"
   | "repositorySnapshots"
@@ -220,7 +220,8 @@ type VolumeCalls = Pick<
 function volumeCalls(input: BackendInput): VolumeCalls {
   return {
     volumeSizes: (id, names) => input.volumes.sizes(nodeOf(input, id), names),
-    unchangedOldCopies: (id, names) => input.volumes.findUnchanged(nodeOf(input, id), names),
+    continuedOldCopies: (oldId, currentId, names) =>
+      input.volumes.findContinued(nodeOf(input, oldId), nodeOf(input, currentId), names),
     missingVolumes: (id, names) => findMissingVolumes(input.volumeStore, nodeOf(input, id), names),
     repositorySnapshots: (source, viaNode) => input.backups.listSourceSnapshots(source, viaNode),
     volumeSnapshots: (volume, viaNode, options) => input.backups.listSnapshots(volume.id, viaNode, options),

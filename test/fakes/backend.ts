@@ -255,7 +255,8 @@ class FakeCluster {
         },
       },
       volumes: {
-        findUnchanged: async (_node, names) => names.filter((name) => !this.changedOldCopies.includes(name)),
+        findContinued: async (_oldNode, _currentNode, names) =>
+          names.filter((name) => !this.changedOldCopies.includes(name)),
         sizes: async (node, names) => new Map(names.map((name) => [name, this.sizeOf(node.name, name)])),
         exportArchive: async function* (this: void, node, { name }) {
           yield archives.get(`${node.name}/${name}`) ?? new Uint8Array(1_024);

@@ -158,8 +158,7 @@ export async function volumeSizes(
       const sizes = await ask(() => backend.volumeSizes(nodeId, names));
       const isComplete = names.every((name) => sizes.has(name));
       const missing = isComplete ? [] : await ask(() => backend.missingVolumes(nodeId, names));
-      const moved = volumes.filter((volume) => wasMovedFrom(state, volume, nodeId)).map(({ name }) => name);
-      const unchanged = moved.length === 0 ? [] : await ask(() => backend.unchangedOldCopies(nodeId, moved));
+      const continued = await ask(() => findContinuedCopies(backend, volumes, nodeId));
       return names.map((volume) => {
         if (missing.includes(volume)) return { volume, node, isMissing: true, message: "the node does not have it" };
         const size = sizes.get(volume);
@@ -167,7 +166,7 @@ export async function volumeSizes(
           volume,
           node,
           ...(size === undefined ? { message: "measuring its size timed out" } : { bytes: size }),
-          ...(unchanged.includes(volume) && { isUnchangedSinceMove: true }),
+          ...(continued.includes(volume) && { isContinued: true }),
         };
       });
     } catch (error) {
@@ -177,6 +176,24 @@ export async function volumeSizes(
   const compare = (a: VolumeSizeView, b: VolumeSizeView): number =>
     `${a.volume} ${a.node}` < `${b.volume} ${b.node}` ? -1 : 1;
   return (await Promise.all(queries)).flat().sort(compare);
+}
+
+/** Returns the old copies that moves have left on the node, and that the current data still continues. */
+async function findContinuedCopies(
+  backend: ApiDependencies["backend"],
+  volumes: readonly Volume[],
+  nodeId: NodeId,
+): Promise<readonly string[]> {
+  const { state } = backend.world();
+  const moved = volumes.filter((volume) => wasMovedFrom(state, volume, nodeId));
+  const byCurrentNode = Map.groupBy(moved, ({ id }) => state.volumePin.get(id)?.nodeIds[0]);
+  const queries = [...byCurrentNode].map(async ([currentNodeId, group]) => {
+    if (currentNodeId === undefined) return [];
+    const names = group.map(({ name }) => name);
+    // A failure of the other node must not hide this node's sizes. The copies then count as having their own writes.
+    return await backend.continuedOldCopies(nodeId, currentNodeId, names).catch(() => []);
+  });
+  return (await Promise.all(queries)).flat();
 }
 
 function wasMovedFrom(state: State, volume: Volume, nodeId: NodeId): boolean {

@@ -7,7 +7,7 @@ import { parseStagingName, stagingName } from "../../core/model/staging-volume.t
 import { withholdEndUntilSuccess } from "../../core/protocol/tar-validation.ts";
 import type { VolumeRequest } from "../../core/protocol/volume-operations.ts";
 import type { CopyNames, DeletePreviousOptions, ImportedArchive } from "../../core/protocol/volume-transfer-calls.ts";
-import { listVolumes, unchangedVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
+import { continuedOldCopies, listVolumes, volumeSizes } from "../../ssh/volumes/host-volumes.ts";
 import type { HostStream } from "../agent-client/host-stream.ts";
 import { runToCompletion } from "../agent-client/volume-operations.ts";
 import { type CopyTransports, runPass, verifyCopy } from "./copy-passes.ts";
@@ -19,8 +19,8 @@ export type VolumeClient = {
    * a few seconds.
    */
   readonly sizes: (node: Node, names: readonly string[]) => Promise<ReadonlyMap<string, number>>;
-  /** Returns the given old copies in which no file has changed since they were superseded. */
-  readonly findUnchanged: (node: Node, names: readonly string[]) => Promise<readonly string[]>;
+  /** Returns the given old copies that have not changed, and whose files the current data still mostly has. */
+  readonly findContinued: (oldNode: Node, currentNode: Node, names: readonly string[]) => Promise<readonly string[]>;
   /** Streams the data of a volume as a tar archive. */
   readonly exportArchive: (node: Node, volume: Volume) => AsyncGenerator<Uint8Array, void>;
   /**
@@ -84,7 +84,8 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
     void (await removeStaging(node, volumeAndStagingNames(volume).staging).catch(() => undefined));
   return {
     sizes: (node, names) => volumeSizes(shell(node), names),
-    findUnchanged: (node, names) => unchangedVolumes(shell(node), names),
+    findContinued: (oldNode, currentNode, names) =>
+      continuedOldCopies({ old: shell(oldNode), current: shell(currentNode) }, names),
     exportArchive: (node, { name }) =>
       withholdEndUntilSuccess(operations.stream(node, "exportArchive", { volume: name })),
     importArchive: async (node, volume, archive, deletePrevious) => {

@@ -5,6 +5,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { scriptArgv } from "../script.ts";
+import countOldFilesScript from "../scripts/count-old-files.sh" with { type: "text" };
 import unchangedScript from "../scripts/unchanged-volumes.sh" with { type: "text" };
 import sizesScript from "../scripts/volume-sizes.sh" with { type: "text" };
 
@@ -48,13 +49,31 @@ export async function volumeSizes(shell: HostCommands, names: readonly string[])
 }
 
 /**
- * Returns the volumes in which no file has changed since the agent wrote their history. For an old copy, that was when
- * it was superseded. Volumes that were not checked in time are omitted.
+ * Returns the old copies that the current data visibly continues. No file in such a copy has changed since it was
+ * superseded, and the current data has at least half as many files from that time. A volume that was emptied and filled
+ * again has none. Volumes that were not checked in time are omitted.
  */
-export async function unchangedVolumes(shell: HostCommands, names: readonly string[]): Promise<readonly string[]> {
-  const argv = scriptArgv("davit-unchanged", unchangedScript, ...names);
+export async function continuedOldCopies(
+  hosts: { readonly old: HostCommands; readonly current: HostCommands },
+  names: readonly string[],
+): Promise<readonly string[]> {
+  const unchanged = await readTable(hosts.old, scriptArgv("davit-unchanged", unchangedScript, ...names));
+  if (unchanged.length === 0) return [];
+  const namesAndTimes = unchanged.flatMap(([name = "", , time = ""]) => [name, time]);
+  const counts = await readTable(hosts.current, scriptArgv("davit-old-files", countOldFilesScript, ...namesAndTimes));
+  return unchanged.flatMap(([name = "", files]) => {
+    const remainingFiles = counts.find(([other]) => other === name)?.[1];
+    return Number(remainingFiles) >= Number(files) / 2 ? [name] : [];
+  });
+}
+
+/** Returns the words of each line that a script has finished in time. */
+async function readTable(shell: HostCommands, argv: readonly string[]): Promise<readonly (readonly string[])[]> {
   const { stdout } = await shell.exec(argv, { root: true, timeoutMs: SIZES_TIMEOUT_MS });
-  return names.filter((name) => `\n${stdout}`.includes(`\n${name}\n`));
+  return stdout
+    .split("\n")
+    .slice(0, -1)
+    .map((line) => line.split(" "));
 }
 
 export type DeletionRequest = {

@@ -203,6 +203,10 @@ test("a volume moves without data loss while its service writes to it, and the m
   await waitUntil("the unchanged old copy can be pruned", 30_000, async () =>
     (await listPrune()).includes(`old copy of moved_logs on ${left}`),
   );
+  await lab.on(home, `mv ${logs}/x /tmp/x; echo new > ${logs}/y`);
+  expect(await listPrune()).not.toContain("old copy of moved_logs");
+  await lab.on(home, `mv /tmp/x ${logs}/x`);
+  expect(await listPrune()).toContain("old copy of moved_logs");
   await lab.on(left, `echo late >> ${logs}/x`);
   expect(await listPrune()).not.toContain("old copy of moved_logs");
   await coordinator.must(["volume", "prune", "moved_data", "moved_logs", "--yes"]);

@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import type { ExecResult, HostCommands } from "../../../src/ports/host-shell.ts";
-import { deleteVolume, listVolumes, volumeSizes } from "../../../src/ssh/volumes/host-volumes.ts";
+import { continuedOldCopies, deleteVolume, listVolumes, volumeSizes } from "../../../src/ssh/volumes/host-volumes.ts";
 
 /**
  * A fake engine. `volumes` maps each volume to the cluster that created it, and `holders` maps volumes to the
@@ -57,6 +57,16 @@ test("when measuring volume sizes times out, the sizes measured so far are retur
     },
   };
   expect(await volumeSizes(engine, ["data", "logs"])).toEqual(new Map([["data", 8_192]]));
+});
+
+test("an old copy counts as continued only if the current data has at least half as many files from its time", async () => {
+  const hostOf = (stdout: string): HostCommands => ({
+    target: "n1",
+    exec: async () => ({ exitCode: 0, stdout, stderr: "" }),
+  });
+  const old = hostOf("kept 30 100\nwiped 30 100\nslow 2 100\n");
+  const current = hostOf("kept 15\nwiped 0\nslow 1");
+  expect(await continuedOldCopies({ old, current }, ["kept", "wiped", "slow", "changed"])).toEqual(["kept"]);
 });
 
 test("when Docker does not respond, deleting a volume fails instead of treating the volume as already deleted", async () => {
