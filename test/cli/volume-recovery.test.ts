@@ -652,3 +652,18 @@ test("`davit status` says how to cancel a move that waits for a lost node", asyn
   await cli.run("status");
   expect(cli.stdout).toMatch(/n2 does not answer.*davit volume move shop_data n1/s);
 });
+
+test("an import fails if the volume has changed to another node during the upload", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state } = backend.model;
+  const receiveVolume = backend.receiveVolume.bind(backend);
+  backend.receiveVolume = (...upload) => {
+    state.volumePin.set(id, { id, nodeIds: [N2], createdOnNodeIds: [N2], staleNodeIds: [N1] });
+    return receiveVolume(...upload);
+  };
+  const archive = (async function* () {
+    yield new Uint8Array(1_024);
+  })();
+  await expect(client.importVolume("shop_data", { allowEmpty: true }, archive)).rejects.toThrow("its data is on n2");
+  expect(state.volumeTransfer.size).toBe(0);
+});

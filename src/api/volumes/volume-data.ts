@@ -260,7 +260,8 @@ async function receiveVolume(
       `volume ${volume.name}`,
       ifMatch,
       (state) => state.volume.get(volume.id),
-      importVolume(input),
+      // The archive is on this node, even if the volume has changed to another one during the upload.
+      importVolume({ ...input, node: node.id }),
     );
     return { volume: (await mutate(deps, actor, "volume.import", command)).result, imported };
   } catch (error) {

@@ -299,7 +299,7 @@ export class DataOperator {
       const { node } = resolveImportTarget(cluster.state, input);
       const client = clients();
       await client?.upload(node, stagingName("incoming", id), [model.nextId("imported")], () =>
-        this.run(`import ${name}`, importVolume(input)),
+        this.run(`import ${name}`, importVolume({ ...input, node: node.id })),
       );
     } catch (error) {
       if (!(error instanceof DavitError)) throw error;
