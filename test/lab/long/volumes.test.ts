@@ -162,6 +162,8 @@ test("a volume moves without data loss while its service writes to it, and the m
   const first = await nodeWithData("moved_data");
   const [data, logs] = ["data", "logs"].map((name) => `/var/lib/docker/volumes/moved_${name}/_data`);
   await lab.on(first, `head -c 20000000 /dev/urandom > ${data}/fixed; echo x > ${logs}/x`);
+  // the service rewrites two files, and `volume prune` without a name needs half of the files to be unchanged
+  await lab.on(first, `echo y > ${data}/also-fixed`);
   const sum = await lab.on(first, `sha256sum ${data}/fixed`);
   let home = cluster.nodes.find((node) => node !== first) ?? "";
   // if the target has other data under one of the volume names, the move is refused and the service is not stopped
