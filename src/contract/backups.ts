@@ -17,6 +17,8 @@ export const volumeBackupSchema = z
      * if there is no backup.
      */
     lastAt: optional(timestamp),
+    /** Set if the volume's data has been replaced since the last backup, as by an import, a restore or a promotion. */
+    isOfEarlierData: optional(z.literal(true)),
     snapshot: optional(text),
     bytes: optional(integer),
     /** Warnings about backup settings that had no effect in the last backup. Absent if there are none. */

@@ -667,3 +667,15 @@ test("an import fails if the volume has changed to another node during the uploa
   await expect(client.importVolume("shop_data", { allowEmpty: true }, archive)).rejects.toThrow("its data is on n2");
   expect(state.volumeTransfer.size).toBe(0);
 });
+
+test("without a terminal, `node rm --volumes` does not count a backup of data that has been replaced since", async () => {
+  const { backend, client, id } = await serveShop();
+  const { state, nowMs } = backend.model;
+  const cli = new Harness({ client });
+  state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], lineage: nextLineage("imported") });
+  for (const generation of ["earlier", "imported"]) {
+    const lastBackup = { atMs: nowMs, snapshot: "a1", bytes: 1, origin: { nodeId: N1, generation } };
+    state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
+    expect((await cli.run("node", "rm", "n1", "--volumes")) === 0, cli.stderr).toBe(generation === "imported");
+  }
+});

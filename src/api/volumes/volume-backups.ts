@@ -7,6 +7,7 @@ import type { Command } from "../../core/commands/command.ts";
 import type { IfMatch } from "../../core/commands/change-set.ts";
 import { resolveBackupSource } from "../../core/commands/volumes/backup-sources.ts";
 import { chooseReaderNode } from "../../core/commands/volumes/due-backups.ts";
+import { hasSameOriginAsLastBackup } from "../../core/commands/volumes/kept-backups.ts";
 import { repositoryCheckFailure } from "../../core/commands/volumes/repository-checks.ts";
 import { ifUnchanged } from "../../core/commands/if-match.ts";
 import { findByNameOrId } from "../../core/commands/resolve.ts";
@@ -191,8 +192,11 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
     return { kind: kind as BackupRun["kind"], at: toIsoTime(failure.atMs), message: failure.message, ...cause };
   });
   const obstacles = [...backupSettingsErrors(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
+  const nodeIds = state.volumePin.get(volume.id)?.nodeIds ?? [];
+  const isOfCurrentData = nodeIds.some((nodeId) => hasSameOriginAsLastBackup(state, volume.id, nodeId));
   return {
     ...optionalField("repository", repositoryOf(volume, record)),
+    ...(lastBackup === undefined || isOfCurrentData ? {} : { isOfEarlierData: true as const }),
     ...(obstacles.length === 0 ? {} : { obstacles }),
     ...optionalField("warnings", repositoryOf(volume, record) === undefined ? undefined : lastBackup?.warnings),
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),

@@ -107,7 +107,10 @@ async function throwIfDataExistsOnlyOnNode(context: CliContext, { name }: NodeVi
     if (!external && nodesWithOwnWrites(input, volume).includes(name)) return true;
     const hasCopy = copy?.at !== undefined && isOtherReadyNode(copy.node) && !emptyOn.includes(copy.node);
     const hasBackup =
-      backup?.lastAt !== undefined && isForgotten !== true && isReachable(parseRepository(backup.repository ?? ""));
+      backup?.lastAt !== undefined &&
+      backup.isOfEarlierData !== true &&
+      isForgotten !== true &&
+      isReachable(parseRepository(backup.repository ?? ""));
     // A global service has separate data on each node, and the last backup may be that of another node.
     const isSavedElsewhere = nodes.length === 1 && (hasCopy || hasBackup);
     return nodes.includes(name) && !external && isMissing !== true && !isSavedElsewhere;

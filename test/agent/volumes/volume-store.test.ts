@@ -212,3 +212,13 @@ test("a node records the time when a task stops using a volume, but leaves that 
   nowMs = 9_000;
   expect(await usedAtMs()).toBe(9_000);
 });
+
+test("replaced data has the cluster's label only if the cluster has created the volume", async () => {
+  for (const labels of [{}, { "davit.cluster": "cluster" }]) {
+    const node = newNode();
+    node.put("data", ["old"], labels);
+    node.put("staging", ["new"]);
+    await node.store.activate(IMPORT);
+    expect(node.entries.get("data.replaced-op")?.volume.labels).toEqual(labels);
+  }
+});

@@ -243,9 +243,10 @@ export class VolumeStore {
     name: string,
     keptBytes: number | undefined,
   ): Promise<void> {
-    const { volumes, disk, clusterId, newId } = this.#input;
+    const { volumes, disk, newId } = this.#input;
     const isTaken = (await this.#open(name))?.folder.isEmpty === false;
-    const labels = { ...existing.volume.labels, "davit.cluster": clusterId };
+    // Data that this cluster has not created must not get its label, or the expiry of a preview would delete that data.
+    const { labels } = existing.volume;
     const oldDataVolume = await volumes.create(isTaken ? `${name}-${newId().slice(0, 4)}` : name, labels);
     const history = {
       ...replacedHistory(existing, successor, newId()),
