@@ -52,7 +52,7 @@ test("each reference to a service of another stack needs a grant", () => {
   const links = [{ name: "db", service: "blog_c" }];
   expect(
     requiredGrantsOf({ placement: { ...placement, antiAffinity: rules, with: "blog_b" } }, { links }).toSorted(),
-  ).toEqual(["service=blog_a", "service=blog_b", "service=blog_c"]);
+  ).toEqual(["priority", "service=blog_a", "service=blog_b", "service=blog_c"]);
 });
 
 test("when a backup is refused, a confined token gets the advice to run `volume restore` without --from", () => {
