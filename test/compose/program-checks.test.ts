@@ -65,3 +65,13 @@ test("a link is refused if the sandbox does not have its target", () => {
     expect(problemOf(to)).toBeUndefined();
   expect(problemOf("/home/me/tool", { privileged: true })).toBeUndefined();
 });
+
+test("a program's folder must not contain the file of a secret", () => {
+  const problemsWith = (file: string) => {
+    const app = { "x-davit": { program: "./dist" }, command: ["/bin/cat", "a.txt"] };
+    const text = JSON.stringify({ services: { app }, secrets: { pw: { file } } });
+    return problems(load(text, { files: { "dist/a.txt": "a", "dist/pw.txt": "x", "pw.txt": "x" } }));
+  };
+  expect(problemsWith("./dist/pw.txt")).toEqual([expect.stringContaining("contains pw.txt, a secret's file")]);
+  expect(problemsWith("./pw.txt")).toEqual([]);
+});

@@ -62,6 +62,18 @@ export class Secrets {
     return [...this.#sources.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
+  /** The absolute paths of the files that hold the value of a declared secret without encryption. */
+  plainFiles(): readonly string[] {
+    const { directory, environment, readFile } = this.#input;
+    return [...this.#declaredSecrets.values()].flatMap(({ map }) => {
+      const node = get(map, "file");
+      if (node?.kind !== "scalar") return [];
+      const path = absolutePath(node.text, directory, environment["HOME"]);
+      const content = readFile(path);
+      return content.kind === "file" && detectDecrypter(content.bytes) === undefined ? [path] : [];
+    });
+  }
+
   /** Reads the `secrets` key of a service. */
   readMounts(node: ComposeNode | undefined, path: string): readonly SecretMount[] {
     const { reader } = this.#input;

@@ -46,7 +46,7 @@ function hasProgram(map: MapNode): boolean {
 
 /** Adds the mount for a program's files. A single file is also the default command. `platform` is that of a binary. */
 export function withProgramFiles(
-  { reader, configs, readFile, directory, environment }: ServiceContext,
+  { reader, configs, secrets, readFile, directory, environment }: ServiceContext,
   map: MapNode,
   servicePath: string,
   container: ContainerSpec,
@@ -65,6 +65,13 @@ export function withProgramFiles(
   }
   if (files.entries.some((entry) => entry.path === ".env"))
     reader.reportWarning(node.at, path, `'${source}' contains .env, which is sent to the nodes with the other files`);
+  const secretFiles = secrets.plainFiles().map((file) => posix.relative(localPath, file));
+  for (const entry of files.entries.filter((one) => secretFiles.includes(one.path)))
+    reader.reportProblem(
+      node.at,
+      path,
+      `'${source}' contains ${entry.path}, a secret's file, which would reach the nodes in clear text: move it out of that folder`,
+    );
   const stored = configs.storeLocalFolder(node.at, path, name, files.entries.map(withProgramMode));
   if (stored === undefined) return { container };
   const mounts = [...container.mounts, { kind: "folder", name, target: PROGRAM_FOLDER, ...stored } as const];
