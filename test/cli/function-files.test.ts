@@ -221,3 +221,14 @@ test.each([
   const { deploy } = await cluster({ "a.ts": HELLO, "public/a.css": "" });
   expect(await deploy("a.ts", ...flags.split(" "))).toContain(message);
 });
+
+test("a static site under a path gets a warning, unless its files are in a folder of that name", async () => {
+  const said = async (files: Files) => {
+    const { client } = await serve();
+    const cli = new Harness({ client, cwd: project({ "index.html": "x", ...files }) });
+    await cli.run("function", "deploy", ".", "--host", "web.test/docs", "--dry-run");
+    return cli.stderr;
+  };
+  expect(await said({})).toContain("web.test/docs serves none of its assets");
+  expect(await said({ "docs/index.html": "x" })).not.toContain("serves none");
+});

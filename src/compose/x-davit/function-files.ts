@@ -92,7 +92,8 @@ export function withFiles(
       );
     return undefined;
   }
-  for (const warning of warnings) reader.reportWarning(node.at, path, warning);
+  for (const warning of [...warnings, ...unreachableAssetsWarnings(spec, assets, entries)])
+    reader.reportWarning(node.at, path, warning);
   for (const problem of problems) reader.reportProblem(node.at, path, problem);
   if (fallback !== undefined && problems.length === 0) {
     const page = posix.join(assets ?? "", fallback);
@@ -152,4 +153,20 @@ function readRequest(
     hasData: nonNull(get(map, "data")) !== undefined,
     fallback: fallback === undefined ? defaults?.fallback : posix.join(".", fallback),
   };
+}
+
+/** Assets are looked up by the request's whole path, so a route with a path reaches only the folder of that name. */
+function unreachableAssetsWarnings(
+  { ingress = [] }: ServiceSpec,
+  assets: string | undefined,
+  entries: readonly { readonly path: string }[],
+): readonly string[] {
+  if (assets === undefined) return [];
+  return ingress
+    .filter(({ path, stripPath }) => path !== "/" && stripPath !== true)
+    .filter(({ path }) => !entries.some((entry) => `${entry.path}/`.startsWith(`${posix.join(assets, path, "/")}`)))
+    .map(
+      ({ host, path }) =>
+        `${host}${path} serves none of its assets, because they have no folder ${path}: move them into one, or set strip_path for the route in a Compose file`,
+    );
 }
