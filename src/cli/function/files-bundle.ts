@@ -39,6 +39,7 @@ export async function bundleWithFiles(path: string, cwd: string): Promise<Bundle
     (source) => readSource(source, cwd),
   );
   const writes = { places: texts.flatMap(findProjectWrites), areOutsideData: writesOutsideData(texts) };
+  // `isEarlierForm` means that davit 0.2.0 could deploy this program, so files come along only on request.
   const settings = { assets, writes, isEarlierForm: bundle.isEarlierForm === true };
   // If the packages are not uploaded as files, only the first bundle can run, because it contains them.
   const collect = (request: FileRequest): Collection => {
@@ -66,6 +67,7 @@ async function bundleForFiles(
   const needsPaths = ownSourcesOf(project).some((source) => usesOwnPath(readFileSync(source, "utf8")));
   const options = {
     paths: needsPaths ? modulePathsOf(project) : undefined,
+    // The packages that these sources import are uploaded as files, and stay out of the bundle.
     importersOfFiles: unbundled && new Set(inputs.filter((input) => !isInPackage(input))),
   };
   const bundle = needsPaths || unbundled !== undefined ? await bundleFunction(path, cwd, options) : first;

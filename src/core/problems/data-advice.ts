@@ -52,11 +52,11 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
     recoveryOptions.length === 0
       ? `run ${emptyCommand} (an empty volume: davit knows of no other copy and no backup)`
       : `run ${recoveryOptions.join(", or ")}. As a last resort, run ${emptyCommand} (an empty volume)`;
-  return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${firstCopyAdvice(name, copy.node)}`;
+  return copy === undefined || copy.at !== undefined ? advice : `${advice}. ${unfinishedSyncAdvice(name, copy.node)}`;
 }
 
 /** Tells the user where davit keeps the partial data of a second copy whose first sync never finished. */
-export function firstCopyAdvice(volume: string, node: string): string {
+export function unfinishedSyncAdvice(volume: string, node: string): string {
   return `If a part of the first copy has arrived on ${node}, davit then keeps it as ${volume}.replaced-ID-unfinished`;
 }
 

@@ -74,7 +74,7 @@ test("a program's volume may have backups, but neither a second copy nor command
   ]);
 });
 
-test("a confined token needs one grant for a program, and another to leave the sandbox", () => {
+test("a confined token needs the grant program for x-davit.program, and also privileged to run it outside systemd's sandbox", () => {
   const grantsOf = (keys: object): readonly unknown[] =>
     serviceRule(loadProgram({ ...keys, network_mode: "none" }).spec, new StackScope(initialState(), "shop")).map(
       ({ grant }) => grant,

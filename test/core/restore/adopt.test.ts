@@ -294,7 +294,7 @@ describe("images after a restore", () => {
     return world;
   }
 
-  test("after a coordinator restore, redeploying the same Compose file lets a waiting task run on nodes other than the one where the restore found it", () => {
+  test("after a coordinator restore, a service whose node is drained starts on another node once its Compose file is deployed again", () => {
     const now = clusterOf(2);
     const backup = copyState(now.state);
     const stack = stackOf("shop", [serviceOf("shop", "web", { replicas: 1 })]);

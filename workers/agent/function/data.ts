@@ -158,7 +158,10 @@ function applyRestoredSnapshot(folder: string): void {
   rmSync(snapshot, { recursive: true });
 }
 
-/** The option `recursive` would follow links, and the working directory has a link to the data folder. */
+/**
+ * Lists the files below a folder without following links. The data folder may contain the function's working directory,
+ * which has a link back to the data folder, so following links would never end.
+ */
 function listFiles(folder: string, prefix = ""): readonly string[] {
   return readdirSync(join(folder, prefix), { withFileTypes: true }).flatMap((entry) => {
     const path = join(prefix, entry.name);

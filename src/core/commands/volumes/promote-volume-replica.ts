@@ -14,7 +14,7 @@ import { matchesStack } from "../../model/stack-name.ts";
 import type { VolumeReplica } from "../../model/volume-replica.ts";
 import type { State, World } from "../../model/world.ts";
 import { targetNodeProblem } from "../../place/volume-move.ts";
-import { firstCopyAdvice } from "../../problems/data-advice.ts";
+import { unfinishedSyncAdvice } from "../../problems/data-advice.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { putPin, repin } from "./node-data.ts";
@@ -48,7 +48,7 @@ export function promoteVolumeReplica(
       (id) => `use an old copy: davit volume use ${volume.name} --node ${nodeName(state, id)}, `,
     );
     const firstCopyNote =
-      replica === undefined ? "" : `. ${firstCopyAdvice(volume.name, nodeName(state, replica.nodeId))}`;
+      replica === undefined ? "" : `. ${unfinishedSyncAdvice(volume.name, nodeName(state, replica.nodeId))}`;
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
         hint: `wait for the volume's node, ${oldCopyHints.join("")}or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,

@@ -161,7 +161,8 @@ export function resolvConfPath(directory: string, task: Pick<TaskAssignment, "ta
 }
 
 /**
- * Returns input for `nft -f`. Its chain `lead_names` redirects port 53 on the bridge's address to the fallback port.
+ * Returns input for `nft -f`. It redirects DNS queries: port 53 on the bridge's address goes to the fallback port.
+ * The chain keeps the name `lead_names`, because earlier agents have created it under that name.
  */
 export function renderDnsRedirect(address: string): string {
   return `table ip ${DNS_REDIRECT_TABLE}
