@@ -93,7 +93,7 @@ describe("choosing the witness", () => {
     expect(stepOf("d", "cd", "cd", { preferredWitness: node("d") })).toBeUndefined();
   });
 
-  test("a witness whose vote has been used for a takeover gets a new vote, and of two nodes with a vote the earlier one loses it", () => {
+  test("a witness whose vote can no longer be used gets a new vote, and of two nodes with a vote the earlier one loses it", () => {
     expect(stepOf("c", "c", "c", {}, true)).toBe("c");
     expect(stepOf("cd", "d", "d")).toBe("dropOld");
   });

@@ -114,7 +114,8 @@ export function deletedFilesArgv(workDir: string): readonly string[] {
 
 /**
  * Prints the time at which the last comparison started, which is the replica's sync time: later changes are not in the
- * replica. Call it after the changed files have been transferred. Also deletes the work file `suspect`.
+ * replica. Call it after the changed files have been transferred. Also deletes the work file `suspect`,
+ * which lists the files that had to be sent again after a read error.
  */
 export function syncTimeArgv(workDir: string, nodeId: string): readonly string[] {
   return volumeScript(`rm -f "$1/suspect"; printf '%s %s\\0' "$(stat -c %.9Y "$1/next")" "$2"`, workDir, nodeId);
