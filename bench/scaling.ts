@@ -86,7 +86,8 @@ export async function measureScaling(cluster: Cluster): Promise<readonly Row[]> 
     await Bun.sleep(BASE_LOAD_MS);
     load.rate = STEP_FACTOR * TARGET_RATE;
     const growthMs = await waitUntil("enough tasks have answered", TIMEOUT_MS, () => load.tasks.size >= STEP_FACTOR);
-    load.rate = TARGET_RATE;
+    // At exactly the target, noise makes every other measurement ask for a second task.
+    load.rate = TARGET_RATE - 1;
     await waitUntil("one task is left", SHRINK_TIMEOUT_MS, async () => {
       await Bun.sleep(5_000);
       return (await coordinator.get<ServiceView>("/v1/services/fn-step_step")).desired === 1;
