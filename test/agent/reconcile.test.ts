@@ -123,6 +123,17 @@ describe("images", () => {
     expect([...world.disk.durable.values()].join(), "logins are for tmpfs only").not.toContain("secret");
   });
 
+  test("a digest that a user wrote beside a tag is pulled without the tag, so that the node's tag stays as it is", async () => {
+    const world = await new AgentWorld().start();
+    const resolvedFrom = { image: "db:v1", pullPolicy: "missing" } as const;
+    await world.assign(
+      taskAssignmentOf(1, withImage("web:v2@sha256:ab", "missing")),
+      taskAssignmentOf(2, { ...withImage("db:v1@sha256:cd", "missing"), resolvedFrom }),
+    );
+    const pulls = new Set(world.engine.calls.filter((call) => call.startsWith("pullImage")));
+    expect(pulls).toEqual(new Set(["pullImage web@sha256:ab", "pullImage db:v1@sha256:cd"]));
+  });
+
   test("with pull policy always, only the first attempt pulls, and a local image is used if the registry is down", async () => {
     const world = new AgentWorld();
     world.engine.isRegistryDown = true;

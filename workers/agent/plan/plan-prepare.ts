@@ -163,6 +163,8 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
   const { image, pullPolicy } = assignment.container;
   const inspection = input.images.get(image);
   const resourceKey = `image/${image}`;
+  const origin = assignment.resolvedFrom === undefined ? {} : ({ isDigestOfTag: true } as const);
+  const pull = needsOperation({ kind: "pull", pool: "pull", resourceKey, image, ...origin });
   const nodeName = input.node?.nodeName ?? "this node";
   if (inspection === undefined) return needsOperation({ kind: "inspectImage", pool: "inspect", resourceKey, image });
   switch (inspection.kind) {
@@ -181,11 +183,11 @@ function prepareImage(input: PlanInput, assignment: TaskAssignment, run: TaskRun
           reason: `image ${image} is not on ${nodeName}, and its pull policy is 'never'`,
           cause: "image_pull",
         };
-      return needsOperation({ kind: "pull", pool: "pull", resourceKey, image });
+      return pull;
     case "present":
       // Only a task's first attempt pulls again, because later attempts must run the same image.
       if (pullPolicy === "always" && run.status.attempt === 1 && (inspection.pulledAtMs ?? 0) < run.attemptAtMs) {
-        return needsOperation({ kind: "pull", pool: "pull", resourceKey, image });
+        return pull;
       }
       return { kind: "ready" };
   }

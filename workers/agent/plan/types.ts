@@ -191,7 +191,13 @@ export type Operation = { readonly resourceKey: string; readonly taskId?: TaskId
   | { readonly kind: "createBridge"; readonly pool: "change"; readonly subnet: string }
   | { readonly kind: "removeBridge"; readonly pool: "change"; readonly subnet: string }
   | { readonly kind: "inspectImage"; readonly pool: "inspect"; readonly image: string }
-  | { readonly kind: "pull"; readonly pool: "pull"; readonly image: string }
+  | {
+      readonly kind: "pull";
+      readonly pool: "pull";
+      readonly image: string;
+      /** Set if davit has looked up the digest for the tag. A user may write any digest beside a tag. */
+      readonly isDigestOfTag?: true;
+    }
   | { readonly kind: "inspectVolume"; readonly pool: "inspect"; readonly volume: string }
   | { readonly kind: "createVolume"; readonly pool: "change"; readonly volume: VolumeAssignment }
   | {

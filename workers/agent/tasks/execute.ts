@@ -14,6 +14,7 @@ import {
 } from "../../../src/ports/container-engine.ts";
 import type { ConnectionCounter, ContainerNetwork } from "../../../src/ports/node-network.ts";
 import { findBridgeMismatch } from "../engine/bridge-options.ts";
+import { splitReference } from "../engine/image-reference.ts";
 import { RESOLV_CONF } from "../engine/create-body.ts";
 import { readLastLogLines } from "../engine/run-command.ts";
 import type { ConfigStore } from "../state/config-store.ts";
@@ -159,8 +160,18 @@ async function runImageOperation(
   if (operation.kind === "inspectImage") return { ok: true, image: await inspectImage(context, operation.image) };
   const login = logins()[registryOf(operation.image)];
   if (fetchImage !== undefined && isClusterImage(operation.image)) await fetchImage(operation.image);
-  else await engine.pullImage(operation.image, login, (text) => onProgress(operation, text));
+  else await engine.pullImage(referenceToPull(operation), login, (text) => onProgress(operation, text));
   return { ok: true, image: await inspectImage(context, operation.image, clock.nowMs()) };
+}
+
+/**
+ * A pull of `name:tag@digest` also sets the tag on the node, where other stacks use it. So the tag is left out unless
+ * the digest is known to belong to it.
+ */
+function referenceToPull({ image, isDigestOfTag }: OperationOf<"pull">): string {
+  if (isDigestOfTag === true || !image.includes("@")) return image;
+  const { repository, tag: digest } = splitReference(image);
+  return `${repository}@${digest}`;
 }
 
 async function runVolumeOperation(
