@@ -1,6 +1,9 @@
 // Defines the commands for images that the cluster stores: add, remove, resolve a name, and garbage-collect unused
 // images. Pure.
 
+import { containerRule } from "../confinement/container-rules.ts";
+import { StackScope } from "../confinement/stack-scope.ts";
+import { isGranted, mayControlNode } from "../model/grants.ts";
 import { DavitError } from "../model/errors.ts";
 import { isImageName } from "../model/image-name.ts";
 import {
@@ -18,7 +21,7 @@ import type { MissingItem } from "../model/restore.ts";
 import type { ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import { FOLDER_PLATFORM, storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
-import type { Command, CommandOutcome } from "./command.ts";
+import type { Command, CommandContext, CommandOutcome } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { validationError, throwIfInvalid } from "./checks/validation-error.ts";
 import { missingImages, withMissingItemsResolved } from "./restore.ts";
@@ -49,7 +52,7 @@ export function parseImageName(text: string): string {
  * (`isTagged`) as long as its name refers to it.
  */
 export function addImage({ name: rawName, stack }: ImageSelector, content: ImageContent): Command<StoredImage> {
-  return (state, { hash, nowMs }) => {
+  return (state, { hash, nowMs, isConfined }) => {
     const name = parseImageName(rawName);
     const digest = `sha256:${hash(manifestOf(content))}`;
     const reference = referenceOf(name, digest);
@@ -66,6 +69,7 @@ export function addImage({ name: rawName, stack }: ImageSelector, content: Image
       digest,
       isTagged: true,
       pushedAtMs: nowMs,
+      ...(isConfined === true && { isFromConfinedToken: true as const }),
     };
     changeSet.addChange(putImage(image));
     changeSet.addEvent(imageEvent("image.pushed", image, "pushed"));
@@ -152,7 +156,12 @@ export function imageReferencesToKeep(state: State): ReadonlySet<string> {
  * Replaces the image name with the reference of the matching stored image. Throws `invalid_input` if the spec refers to
  * a cluster image that does not exist, and `conflict` if the name's image was lost in a restore.
  */
-export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
+export function withStoredImage(
+  state: State,
+  action: string,
+  spec: ServiceSpec,
+  { isConfined }: Pick<CommandContext, "isConfined">,
+): ServiceSpec {
   const { container } = spec.template;
   const name = normalizeImageName(container.image);
   const visibleImages = [...state.image.values()].filter(
@@ -161,15 +170,33 @@ export function withStoredImage(state: State, action: string, spec: ServiceSpec)
   const matches = visibleImages.filter(
     (image) => (image.isTagged && image.name === name) || shortReference(image.reference) === container.image,
   );
-  const image =
-    (matches.find(({ stack }) => stack !== undefined) ?? matches[0])?.reference ??
-    imageOnlyOnNodes(state, action, spec);
+  const stored = matches.find(({ stack }) => stack !== undefined) ?? matches[0];
+  // A confined token is refused such a setting anyway, with the grant that it lacks.
+  if (stored?.name === name && isConfined !== true) checkImageOrigin(state, action, spec, stored);
+  const image = stored?.reference ?? imageOnlyOnNodes(state, action, spec);
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !imageReferencesToKeep(state).has(container.image)) {
     const error = validationError(spec.name, `its image ${shortReference(container.image)} is not in the cluster`);
     throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);
   }
   return spec;
+}
+
+/**
+ * Throws `invalid_input` if a confined token has pushed the image, and the service has a setting that may control its
+ * node and is not granted. Otherwise the token could replace the image of a service that an admin deploys.
+ */
+function checkImageOrigin(state: State, action: string, spec: ServiceSpec, image: StoredImage): void {
+  const { stack = "", name, reference, isFromConfinedToken } = image;
+  if (isFromConfinedToken !== true) return;
+  const scope = new StackScope(state, stack);
+  const setting = containerRule(spec.template.container, scope).find(
+    ({ grant }) => grant !== undefined && mayControlNode(grant) && !isGranted(scope.grants, grant),
+  );
+  if (setting === undefined) return;
+  const error = validationError(spec.name, `${setting.what}, and a confined token has pushed its image ${name}`);
+  const hint = `remove that image with davit image rm --stack ${stack} ${name}. If you trust it, write image: ${shortReference(reference)}`;
+  throwIfInvalid(action, [{ ...error, hint }]);
 }
 
 /**

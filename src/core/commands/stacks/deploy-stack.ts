@@ -205,7 +205,7 @@ function resolveStack(
   checkRequestedSize(state, desired);
   const spec = resolveFolderVolumes(state, desired, context.hash);
   checkAnonymousVolumeNames(state, spec, context.hash);
-  const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
+  const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service, context));
   context.authorizeStack?.({ ...spec, services }, secrets);
   if (context.isDryRun !== true) checkStoredFolders(state, spec);
   return { ...spec, services: resolveSecrets(state, { ...spec, services }, secrets) };
