@@ -175,13 +175,13 @@ function requiresGrantCheck(before: State, changes: readonly Change[]): boolean 
   });
 }
 
-/** Whether the change stops a service, scales it to zero, suspends its runs, or shows its maintenance page. */
+/** Whether the change stops a service, scales it to zero, suspends its runs, or only turns its maintenance page on or off. */
 function isStop(before: Service | undefined, after: Service): boolean {
   if (after.version !== before?.version) return false;
   const isScaledToZero = after.mode.kind === "replicated" && after.mode.replicas === 0;
   const isSuspended = after.job?.suspended === true && before.job?.suspended !== true;
-  const startsMaintenance = after.maintenance === true && before.maintenance !== true;
-  return after.stopped === true || isScaledToZero || isSuspended || startsMaintenance;
+  const switchesMaintenance = after.maintenance !== before.maintenance;
+  return after.stopped === true || isScaledToZero || isSuspended || switchesMaintenance;
 }
 
 /** Checks what `stackViolations` does not reach: records that no service of the stack uses. */

@@ -50,7 +50,9 @@ export function storedRepositoryViolations(state: State, scope: StackScope, volu
   const { repository, usedSettings } = state.volumeBackup.get(volume.id) ?? {};
   const repositories = volume.backup === undefined ? [repository ?? usedSettings?.repository ?? []].flat() : [];
   const remedy = `back it up to a granted repository with davit volume backup ${volume.name} --to PLACE`;
-  const required = repositories.flatMap(repositoryRule).map((one) => ({ ...one, remedy }));
+  const required = repositories
+    .flatMap((one) => repositoryRule(one, usedSettings?.sshKey))
+    .map((one) => ({ remedy, ...one }));
   return findMissingGrants(scope, `volume ${volume.name}`, required);
 }
 

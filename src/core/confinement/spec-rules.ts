@@ -2,6 +2,7 @@
 // restricted to their own stacks. A rule says whether the setting is allowed, is refused, or needs a grant (a
 // permission from an admin). The rules for container settings are in container-rules.ts. Pure.
 
+import { parseRepository } from "../model/backup-repository.ts";
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
 import { grantOf, isGranted } from "../model/grants.ts";
@@ -232,8 +233,15 @@ export const serviceRule = fields<ServiceSpec>({
   rebalance: "allowed",
 });
 
-export function repositoryRule(repository: string): readonly RequiredGrant[] {
-  return requireGrant(`uses the backup repository ${repository}`, "backup", repository);
+export function repositoryRule(repository: string, sshKey: string | undefined): readonly RequiredGrant[] {
+  // Without a key, ssh would offer the keys of the node's root user.
+  const lacksKey = parseRepository(repository)?.kind === "sftp" && sshKey === undefined;
+  return [
+    ...requireGrant(`uses the backup repository ${repository}`, "backup", repository),
+    ...(lacksKey
+      ? [{ what: "has no key for its SFTP server", remedy: "set repository and ssh_key in x-davit.backup" }]
+      : []),
+  ];
 }
 
 /** Backup settings name a secret by its full name, unlike services. */
@@ -248,7 +256,7 @@ function backupSecretRule(name: string, scope: StackScope): readonly RequiredGra
 }
 
 const backupRule = fields<BackupSpec>({
-  repository: repositoryRule,
+  repository: (repository, _scope, { sshKey }) => repositoryRule(repository, sshKey),
   schedule: scheduleRule,
   verify: scheduleRule,
   keep: fields({ last: "allowed", daily: "allowed", weekly: "allowed", monthly: "allowed" }),

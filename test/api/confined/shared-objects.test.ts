@@ -83,3 +83,14 @@ test("an admin's service with a bind mount does not take an image that a confine
   expect(message).toContain("mounts /srv of its node, and a confined token has pushed its image web:v1");
   await deploy(client, stack({ volumes: ["/srv:/srv"], image: hint.split("write image: ")[1] }));
 });
+
+test("a confined token's backup to an SFTP server needs a key of its own, because ssh would offer the node's", async () => {
+  const serving = await setUp();
+  const repository = "sftp:ann@nas.test:/b";
+  await grant(serving, "ci", `backup=${repository}`);
+  expect(await forbidden(deploy(serving.ci, stack(MOUNTS_D, backup({ repository }))))).toContain("has no key");
+  await deploy(serving.ci, stack(MOUNTS_D, { volumes: { d: {} } }));
+  serving.backend.run(30_000);
+  const request = serving.ci("POST /v1/volumes/{ref}/backup", { ref: "ci_d", body: { repository } });
+  expect(await forbidden(request)).toContain("set repository and ssh_key");
+});
