@@ -195,7 +195,7 @@ function checkImageOrigin(state: State, action: string, spec: ServiceSpec, image
   );
   if (setting === undefined) return;
   const error = validationError(spec.name, `${setting.what}, and a confined token has pushed its image ${name}`);
-  const hint = `remove that image with davit image rm --stack ${stack} ${name}. If you trust it, write image: ${shortReference(reference)}`;
+  const hint = `remove that image with davit image rm --stack ${stack} ${name}. If you trust it, write image: ${reference}`;
   throwIfInvalid(action, [{ ...error, hint }]);
 }
 
