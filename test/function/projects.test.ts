@@ -65,6 +65,7 @@ test.each([".env", ".dev.vars"])("%s is not read, and one line says how to send 
 
 test.each<[string, Files | string, RegExp]>([
   ["no entry", { "notes.txt": "" }, /has no entry file, such as index.ts/],
+  ["an unbuilt page without quotes", { "index.html": "<script type=module src=/src/a.ts>" }, /is not built yet/],
   ["a broken package.json", { "package.json": "{{", "index.ts": HELLO }, /cannot read package.json/],
   ["a broken Wrangler file", worker("main = = 1"), /cannot read wrangler.toml/],
   ["a missing main file", worker('main = "gone.ts"'), /gone.ts does not exist/],

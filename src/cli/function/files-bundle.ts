@@ -19,8 +19,7 @@ type Collection = { readonly files: CollectedFiles; readonly code: BundleResult[
 
 const SITE_CODE = "export default { fetch: (request, env) => env.ASSETS.fetch(request) };\n";
 /** Matches the index.html of a project for a tool such as Vite. No browser could run its scripts. */
-const UNBUILT_PAGE =
-  /<script\b[^>]*\bsrc=["'][^"']+\.(?:tsx?|jsx)["']|<script\b[^>]*\bsrc=["']\/src\/main\.js["']|%PUBLIC_URL%/;
+const UNBUILT_PAGE = /<script\b[^>]*\bsrc=["']?(?:[^"'\s>]+\.(?:tsx?|jsx)|\/src\/main\.js)["'\s>]|%PUBLIC_URL%/;
 
 /** `path` is absolute. Messages name files relative to `cwd`. */
 export async function bundleWithFiles(path: string, cwd: string): Promise<BundleResult> {
