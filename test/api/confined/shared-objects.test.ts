@@ -76,7 +76,7 @@ test("a confined token sees why its volume cannot be backed up, although the pas
 
 test("an admin's service with a bind mount does not take an image that a confined token has pushed under its name", async () => {
   const { client, backend } = await setUp();
-  const content = { config: { digest: `sha256:${"1".repeat(64)}`, size: 1 }, layers: [], platform: "linux/amd64" };
+  const content = { config: { digest: `sha256:${"1".repeat(64)}`, sizeBytes: 1 }, layers: [], platform: "linux/amd64" };
   await backend.mutate(confine({ token: "ci", pattern: "ci" }, addImage({ name: "web:v1", stack: "ci" }, content)));
   await deploy(client, stack());
   const { message, hint = "" } = await refusal(deploy(client, stack({ volumes: ["/srv:/srv"] })));
