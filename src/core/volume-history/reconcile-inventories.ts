@@ -14,6 +14,7 @@ import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
 import { type Inventories, isMissingOnNode } from "./inventory.ts";
 import {
+  markDataFromBeforePreviews,
   recordEarlyAnswers,
   recordReplacedVolumes,
   recordUnknownVolumes,
@@ -74,6 +75,7 @@ export function reconcileInventories(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );
   for (const volume of recordUnknownVolumes(context, newlyReportedNodes)) reconcileVolumePin(context, volume, true);
+  markDataFromBeforePreviews(context);
   recordReplacedVolumes(context);
   removeLostReplacedVolumes(context);
   return changeSet.finish(undefined);

@@ -112,6 +112,28 @@ export function recordReplacedVolumes({ state, inventories, changeSet, nowMs, ne
   }
 }
 
+/**
+ * Marks the volumes of previews whose data was on a host before the preview. The missing label of the Docker volume
+ * shows that only on the first node, because a move or a second copy creates a volume with this cluster's label.
+ */
+export function markDataFromBeforePreviews({ state, inventories, changeSet }: PinReconcileContext): void {
+  for (const volume of state.volume.values()) {
+    const { id, name, stack = "", expiresAtMs, predatesPreview, originalName, replica } = volume;
+    const template = replica && [...state.volume.values()].find((other) => other.name === replica.templateName);
+    if ((expiresAtMs ?? template?.expiresAtMs) === undefined || predatesPreview === true || originalName !== undefined)
+      continue;
+    const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+    const earlier = copiesOf(inventories, name).find(
+      ({ nodeId, labels }) =>
+        [...nodeIds, ...staleNodeIds].includes(nodeId) && labels["davit.cluster"] !== clusterOf(state).id,
+    );
+    if (earlier === undefined) continue;
+    changeSet.replace("volume", volume, { ...volume, predatesPreview: true });
+    const message = `the Docker volume ${name} on ${nodeName(state, earlier.nodeId)} existed before the preview ${stack}, so the volume stays when the preview expires`;
+    changeSet.addEvent({ type: "volume.data_kept", subject: { kind: "volume", id, name }, message });
+  }
+}
+
 /** Removes the records of replaced data that is gone: its node was removed, or a tool such as Docker deleted it. */
 export function removeLostReplacedVolumes({ state, inventories, changeSet }: PinReconcileContext): void {
   for (const volume of state.volume.values()) {

@@ -144,11 +144,24 @@ function withExpiry<Result>(
   };
 }
 
-/** Removes a preview if it has expired. External volumes and volumes that another stack mounts are kept. */
+/** Returns the names of the volumes with data from before the preview, of their replaced data, and of their templates. */
+function volumesWithEarlierData(state: State, stack: string): readonly string[] {
+  const volumes = ownVolumes(state, stack);
+  const names = volumes.flatMap(({ name, replica, predatesPreview }) =>
+    predatesPreview === true ? [name, replica?.templateName ?? name] : [],
+  );
+  return volumes.flatMap(({ name, originalName = name }) => (names.includes(originalName) ? [name] : []));
+}
+
+/**
+ * Removes a preview if it has expired. External volumes, volumes that another stack mounts, and volumes with data from
+ * before the preview are kept.
+ */
 export function removeExpiredPreview(stack: string): Command<undefined> {
   return (state, context) => {
     if ((previewExpiries(state).get(stack) ?? Infinity) > context.nowMs) return unchanged(undefined);
-    const removal = removeStack({ name: stack, volumes: "unshared" })(state, context);
+    const keptVolumes = volumesWithEarlierData(state, stack);
+    const removal = removeStack({ name: stack, volumes: "unshared", keptVolumes })(state, context);
     // Clear the expiry time of the volumes that are kept.
     const outcome = withExpiry(state, stack, undefined, {
       ...removal,
