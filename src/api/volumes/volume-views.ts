@@ -1,6 +1,6 @@
 // Builds the API views of volumes.
 
-import { mountsVolume } from "../../core/commands/volumes/volume-users.ts";
+import { mountsVolume, servicesWithOldTasksUsing } from "../../core/commands/volumes/volume-users.ts";
 import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
@@ -62,7 +62,7 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
     ...optionalField("backup", volumeBackupView(state, volume)),
-    services: services.map((service) => service.name).sort(),
+    services: [...services, ...servicesWithOldTasksUsing(state, volume)].map((service) => service.name).sort(),
     index,
   };
 }

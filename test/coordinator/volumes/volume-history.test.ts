@@ -3,6 +3,7 @@
 
 import { expect, test } from "vitest";
 import { removeService, scaleService } from "../../../src/core/commands/services.ts";
+import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
 import { promoteVolumeReplica } from "../../../src/core/commands/volumes/promote-volume-replica.ts";
 import {
@@ -27,6 +28,7 @@ import { copyState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { commandContext } from "../../fakes/command-context.ts";
+import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 /** Long enough for the replica to be renewed. */
@@ -869,4 +871,23 @@ test("the advice for two conflicting copies of a volume leads out of the conflic
   await cluster.run(abandonVolumeData({ ref: "data", node: "n1", isConnected: () => true }));
   await cluster.run(scaleService({ ref: "shop_db", replicas: 1 }));
   expect(await cluster.write("new")).toEqual(["new"]);
+});
+
+test("a volume that an update no longer mounts counts as used until the old task is stopped", async () => {
+  const cluster = await started();
+  cluster.shop.run(deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "renamed" })])));
+  expect(cluster.view().services).toEqual(["shop_db"]);
+  expect(() => cluster.shop.run(removeVolume("data"))).toThrow("a task of shop_db still uses it");
+  await cluster.wait();
+  expect(cluster.view().services).toEqual([]);
+});
+
+test("a second promotion says that the data is available, and does not suggest giving it up", async () => {
+  const cluster = await started(COPY);
+  cluster.setReady("n1", false);
+  await promote(cluster);
+  await expect(promote(cluster)).rejects.toMatchObject({
+    message: expect.stringContaining("its data is on n2, which answers") as unknown,
+    hint: expect.not.stringContaining("forget") as unknown,
+  });
 });

@@ -49,11 +49,18 @@ export function promoteVolumeReplica(
     );
     const firstCopyNote =
       replica === undefined ? "" : `. ${unfinishedSyncAdvice(volume.name, nodeName(state, replica.nodeId))}`;
+    const world = worldOf(state);
+    const availableNodeId = isDataReportedMissing ? undefined : nodeWithAvailableData(world, volume);
+    if (replica?.snapshotAtMs === undefined && availableNodeId !== undefined)
+      throw new DavitError(
+        "conflict",
+        `${prefix}: there is no complete copy, and its data is on ${nodeName(state, availableNodeId)}, which answers`,
+        { hint: "a promotion is only for lost data. davit status shows whether any is lost" },
+      );
     if (replica?.snapshotAtMs === undefined)
       throw new DavitError("conflict", `${prefix}: there is no complete copy`, {
         hint: `wait for the volume's node, ${oldCopyHints.join("")}or restore a backup: davit volume restore ${volume.name} --node NODE. davit volume forget ${volume.name} starts its services with an empty volume${firstCopyNote}`,
       });
-    const world = worldOf(state);
     const primaryNodeId = primaryNodeOf(state, replica);
     const isPrimaryDataMissing = isDataReportedMissing || state.volumePin.get(volume.id)?.isMissing === true;
     if (primaryNodeId !== undefined && world.presence.get(primaryNodeId) === "ready" && !isPrimaryDataMissing)
@@ -67,6 +74,14 @@ export function promoteVolumeReplica(
       throw new DavitError("unavailable", `${prefix}: ${blocker}`, { hint: "see davit node ls" });
     return { ...promote(state, replica, nowMs), result: volume };
   };
+}
+
+/** Returns the node with the volume's data, unless that node does not answer, or the data is gone or was given up. */
+function nodeWithAvailableData({ state, presence }: World, { id }: Volume): NodeId | undefined {
+  const { nodeIds = [], isMissing, wasResetToEmpty } = state.volumePin.get(id) ?? {};
+  const isAvailable =
+    (isMissing ?? wasResetToEmpty) !== true && nodeIds.every((node) => presence.get(node) === "ready");
+  return isAvailable ? nodeIds[0] : undefined;
 }
 
 /**

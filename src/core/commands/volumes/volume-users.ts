@@ -2,7 +2,7 @@
 
 import { isGlobalService, isMountedByTyingService } from "../../facts/tied-nodes.ts";
 import type { Service, Volume } from "../../model/records.ts";
-import { canMountTogether, templateMounts } from "../../facts/per-replica-volumes.ts";
+import { canMountTogether, perReplicaVolumesOf, templateMounts } from "../../facts/per-replica-volumes.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
 
@@ -12,6 +12,18 @@ import { specOf } from "../versions.ts";
  */
 export function mountsVolume(state: State, service: Service, volume: Volume): boolean {
   return templateMounts(specOf(state, service).template, volume);
+}
+
+/**
+ * Returns the services whose current version does not mount the volume, while a task of an earlier version still does.
+ * That lasts as long as an update is paused.
+ */
+export function servicesWithOldTasksUsing(state: State, volume: Volume): readonly Service[] {
+  const names = [volume, ...perReplicaVolumesOf(state, volume)].map(({ name }) => name);
+  const services = [...state.task.values()]
+    .filter(({ desired, volumes }) => desired === "running" && volumes.some((name) => names.includes(name)))
+    .flatMap(({ serviceId }) => state.service.get(serviceId) ?? []);
+  return [...new Set(services)].filter((service) => !mountsVolume(state, service, volume));
 }
 
 /** Whether a global service mounts the volume, so that each node has separate data. */

@@ -16,7 +16,12 @@ import { isNodeLocalVolume } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
 import { stepToChanges } from "../../plan/step.ts";
 import { type Command, type CommandOutcome, unchanged } from "../command.ts";
-import { isMountedOnlyGlobally, isSharedWithGlobalService, mountsVolume } from "./volume-users.ts";
+import {
+  isMountedOnlyGlobally,
+  isSharedWithGlobalService,
+  mountsVolume,
+  servicesWithOldTasksUsing,
+} from "./volume-users.ts";
 import { ChangeSet } from "../change-set.ts";
 import { clearBackupRefusal, releaseBackupRepositories } from "./backup-ownership.ts";
 import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
@@ -42,6 +47,13 @@ export function removeVolume(ref: string, withData = false): Command<Volume> {
         { hint: "remove the services first" },
       );
     }
+    const [updatedService] = servicesWithOldTasksUsing(state, volume);
+    if (updatedService !== undefined)
+      throw new DavitError(
+        "in_use",
+        `cannot remove volume ${volume.name}: a task of ${updatedService.name} still uses it, because the service's update has not finished`,
+        { hint: `see davit service explain ${updatedService.name}` },
+      );
     const transfer = [...state.volumeTransfer.values()].find(({ undoFromVolume }) => undoFromVolume === volume.name);
     if (transfer !== undefined) throw transferInProgressError(`cannot remove volume ${volume.name}`, state, transfer);
     const volumes = volumesToRemove(state, volume);
