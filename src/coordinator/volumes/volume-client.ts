@@ -50,6 +50,8 @@ export type VolumeClient = {
     volumes: readonly Volume[],
     hasData: (volume: Volume) => boolean,
   ) => Promise<void>;
+  /** Returns the IDs of the volume's latest backups, which the node has recorded next to the data. */
+  readonly recordedSnapshots: (node: Node, volume: Volume) => Promise<readonly string[]>;
   /** Deletes the volume's staging volume on the node. Never rejects. */
   readonly discardStaging: (node: Node, volume: Volume) => Promise<void>;
   /** Returns the names of this cluster's staging volumes on a node. */
@@ -107,6 +109,7 @@ export function createVolumeClient(input: VolumeClientInput): VolumeClient {
       if (isFinalPass && hasChanged) await verifyCopy(input, copy, digest);
     },
     checkMove: (from, to, volumes, hasData) => checkMove(input, from, to, volumes, hasData),
+    recordedSnapshots: (node, { name }) => operations.call(node, "listRecordedSnapshots", { volume: name }),
     discardStaging,
     listStaging: async (node) =>
       [...(await listVolumes(shell(node)))].flatMap(([name, owner]) =>

@@ -19,6 +19,7 @@ import { forgetUnfinishedMove } from "../../core/commands/volumes/unfinished-mov
 import { ownedStagingNames, unfinishedMovesOf } from "../../core/facts/staging-volumes.ts";
 import { transferOf } from "../../core/facts/volume-transfers.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../core/model/errors.ts";
+import type { VolumeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
 import { stagingName } from "../../core/model/staging-volume.ts";
 import type { UnfinishedMove, VolumeTransfer } from "../../core/model/volume-transfer.ts";
@@ -37,7 +38,7 @@ const MAX_PASSES = 4;
 const SHORT_PASS_MS = 5_000;
 
 export type VolumeTransferControllerInput = {
-  readonly client: Pick<VolumeClient, "checkMove" | "copy" | "discardStaging" | "cleanUpSource">;
+  readonly client: Pick<VolumeClient, "checkMove" | "copy" | "recordedSnapshots" | "discardStaging" | "cleanUpSource">;
   readonly store: ActivationClient;
 };
 
@@ -147,9 +148,26 @@ export class VolumeTransferController extends Controller {
       else await this.#end(transfer, conflict);
     } else {
       if (from !== undefined) for (const volume of volumes) await client.copy(from, to, volume, true, signal);
+      const behindBackupIds = from === undefined ? [] : await this.#volumesBehindLastBackup(from, volumes);
       const keptVolumeNames = await activateTransfer(this.#input.store, queue.state, transfer, clock.nowMs());
-      await queue.commit(completeTransfer(id, keptVolumeNames));
+      await queue.commit(completeTransfer(id, keptVolumeNames, behindBackupIds));
     }
+  }
+
+  /**
+   * Returns the volumes that may lack writes of their last backup, because the node's disk has gone back to an earlier
+   * state. Only this node's record of its backups shows that, and the record does not move with the data.
+   */
+  async #volumesBehindLastBackup(node: Node, volumes: readonly Volume[]): Promise<readonly VolumeId[]> {
+    const ids: VolumeId[] = [];
+    for (const volume of volumes) {
+      const { lastBackup } = this.context.queue.state.volumeBackup.get(volume.id) ?? {};
+      if (lastBackup?.isNotedOnNode !== true) continue;
+      // An unreadable record must not fail the move. The earlier backups are then kept.
+      const recorded = await this.#input.client.recordedSnapshots(node, volume).catch(() => undefined);
+      if (recorded?.includes(lastBackup.snapshot) !== true) ids.push(volume.id);
+    }
+    return ids;
   }
 
   /** Ends a transfer. If the source's data is unavailable, keeps the copied data, which may be the newest left. */

@@ -97,6 +97,8 @@ export type TransferOperations = {
     request: { readonly volumes: readonly (CopyNames & { readonly size: DiskSpace; readonly isKnown: boolean })[] };
     result: null;
   };
+  /** Returns the IDs of the volume's latest backups, which this node has recorded next to the data. */
+  listRecordedSnapshots: { request: { readonly volume: string }; result: readonly string[] };
   pauseUsers: { request: { readonly volumes: readonly string[]; readonly limitMs: number }; result: PausedContainers };
   /**
    * Resumes the paused containers. Rejects if something else has resumed one of them earlier, because that container

@@ -9,6 +9,7 @@ import { createVolumeReplicaClient } from "../../../src/coordinator/volumes/volu
 import type { Volume } from "../../../src/core/model/records.ts";
 import { validateTarStream } from "../../../src/core/protocol/tar-validation.ts";
 import type { MountingContainer } from "../../../src/ports/engine-volumes.ts";
+import { recordSnapshotId } from "../../../workers/agent/volumes/backup/known-snapshots.ts";
 import { isHarmlessFileError } from "../../../workers/agent/volumes/transfer/file-errors.ts";
 import { tarOf } from "../../tar-archive.ts";
 import { type Lineage, nextLineage } from "../../../src/core/model/data-history.ts";
@@ -378,4 +379,10 @@ test("the programs that move a volume run with low priority on both nodes, excep
   write("echo 2 > small");
   await copy(true);
   expect(lowPriorityOperations()).toEqual([]);
+});
+
+test("a node lists the backups that it has recorded next to a volume's data, newest first", async () => {
+  expect(await volumes.recordedSnapshots(from.node, VOLUME)).toEqual([]);
+  for (const snapshot of ["first", "last"]) await recordSnapshotId(`${from.root}/${DATA}`, snapshot);
+  expect(await volumes.recordedSnapshots(from.node, VOLUME)).toEqual(["last", "first"]);
 });

@@ -141,6 +141,7 @@ export class HistoryCluster {
           checkMove: done,
           discardStaging: done,
           cleanUpSource: done,
+          recordedSnapshots: async () => [],
         },
       }),
       new VolumeReplicaController(this.context, {

@@ -3,6 +3,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { VolumeTransferController } from "../../../src/coordinator/volumes/volume-transfer-controller.ts";
+import { dataOriginOf, hasSameOriginAsLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
 import { importVolume, moveVolume } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { State, World } from "../../../src/core/model/world.ts";
@@ -27,6 +28,7 @@ class Scenario {
   stops = 0;
   readonly placedAtMs: number[] = [];
   hasStagedData = false;
+  recordedSnapshots = async (): Promise<readonly string[]> => [];
   failing: { check?: Error; copy?: Error; place?: Error } = {};
   readonly #fates: CallOutcome[];
   readonly context = controllerContext(this.clock, this.shop.world);
@@ -63,6 +65,7 @@ class Scenario {
         },
         discardStaging: async () => void (this.hasStagedData = false),
         cleanUpSource: async () => undefined,
+        recordedSnapshots: () => this.recordedSnapshots(),
       },
       store: agreeableStore(async (_node, { content, keepAs }) => {
         this.placedAtMs.push(this.clock.bootMs());
@@ -180,4 +183,26 @@ test("a volume import keeps the data that it replaces as a separate volume on th
   expect(story.events.at(-1)).toContain(
     `its previous data stays as volume ${kept[0]?.name} until you run davit volume prune`,
   );
+});
+
+test.each([
+  ["may be removed if the source has recorded the last one", async () => ["last", "first"], true],
+  ["are kept if the source's disk has gone back to a state from before the last one", async () => ["first"], false],
+  ["are kept if the source's record of them cannot be read", () => Promise.reject(new Error("I/O error")), false],
+])("after a move, the earlier backups %s", async (_title, recordedSnapshots, isSameData) => {
+  const scenario = new Scenario([]);
+  const { shop, context, clock, worldOf } = scenario;
+  const { state } = shop.world;
+  const { id } = shop.pin ?? expect.fail("no pin");
+  const origin = dataOriginOf(state, id, shop.dataNode);
+  state.volumeBackup.set(id, { id, lastBackup: { atMs: 1, snapshot: "last", bytes: 1, origin, isNotedOnNode: true } });
+  scenario.recordedSnapshots = recordedSnapshots;
+  shop.run(moveVolume({ ref: "data", node: shop.other, worldOf }));
+  for (let turn = 0; turn < 10; turn++) {
+    context.notify();
+    await clock.advance(1_000);
+    shop.settle();
+  }
+  expect(shop.pin?.nodeIds).toEqual([shop.other]);
+  expect(hasSameOriginAsLastBackup(state, id, shop.other)).toBe(isSameData);
 });

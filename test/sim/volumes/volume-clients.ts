@@ -73,6 +73,7 @@ export class SimVolumeClients implements VolumeClients {
       if (!this.#uploads.has(stagingName("incoming", id))) await this.#discard(node, stagingName("incoming", id));
     },
     cleanUpSource: async () => undefined,
+    recordedSnapshots: async () => [],
     listStaging: (node) => this.#call(node, undefined, (disk) => [...disk.entries.keys()].filter(parseStagingName)),
     removeStaging: async (node, name) =>
       !this.#uploads.has(name) &&

@@ -91,13 +91,16 @@ export function releaseBackupRepositories(state: State, id: VolumeId): readonly 
  * Returns the changes to the backup records after a transfer of volume data has completed. A move is a transfer with a
  * source node, `from`. If the transfer restored one of the volume's backups, the volume now owns that
  * backup's repository. Such a restore also clears the warning about lost data, because the retention policy does not
- * remove the backups that were made before a restore.
+ * remove the backups that were made before a restore. Nor does it remove the earlier backups of the moved volumes in
+ * `behindBackupIds`, which may lack writes of their last backup.
  */
 export function backupChangesAfterTransfer(
   state: State,
   { id, volumeIds, from, to }: VolumeTransfer,
+  behindBackupIds: readonly VolumeId[],
 ): readonly Change[] {
   return volumeIds.flatMap((volumeId) => {
+    if (behindBackupIds.includes(volumeId)) return [];
     if (from !== undefined) return updateLastBackupOrigin(state, volumeId, from, { nodeId: to, generation: id });
     const { stagedRestore, ...record } = state.volumeBackup.get(volumeId) ?? { id: volumeId };
     const { lastBackupBeforeDataLoss: _beforeLoss, ...restored } = record;

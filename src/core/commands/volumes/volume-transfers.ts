@@ -511,11 +511,13 @@ function saveTransfer(record: VolumeTransfer): CommandOutcome<void> {
 /**
  * Completes a transfer whose data is in place, so that services use the new data. After a move, the data on the source
  * node becomes stale data. If the target node already had data, it was saved as a separate volume.
- * `previousDataNames` maps each volume ID to the name of that volume.
+ * `previousDataNames` maps each volume ID to the name of that volume. The moved volumes in `behindBackupIds` may lack
+ * writes of their last backup.
  */
 export function completeTransfer(
   id: VolumeTransfer["id"],
   previousDataNames: ReadonlyMap<string, string> = new Map(),
+  behindBackupIds: readonly VolumeId[] = [],
 ): TransferCommand {
   return (state) => {
     const transfer = state.volumeTransfer.get(id);
@@ -537,7 +539,7 @@ export function completeTransfer(
           ...(replica.volumeIds.every((memberId) => volumeIds.includes(memberId)) && { snapshotAtMs: startedAtMs }),
         },
       });
-    for (const change of backupChangesAfterTransfer(state, transfer)) changeSet.addChange(change);
+    for (const change of backupChangesAfterTransfer(state, transfer, behindBackupIds)) changeSet.addChange(change);
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
     const newId = idSourceFrom(id);
     for (const volume of volumeIds.flatMap((volumeId) => state.volume.get(volumeId) ?? [])) {

@@ -9,6 +9,11 @@ const FILE = "davit-snapshots";
 /** Several IDs are recorded, because the coordinator may not have learned of the latest snapshots. */
 const MAX_RECORDED_IDS = 20;
 
+/** Returns the recorded IDs, newest first. */
+export async function readSnapshotIds(dataPath: string): Promise<readonly string[]> {
+  return (await readIfExists(join(dirname(dataPath), FILE)))?.split("\n") ?? [];
+}
+
 /**
  * Records the snapshot's ID, and returns the IDs recorded before. Returns undefined if the file cannot be written,
  * because a full disk must not fail a backup.
@@ -16,7 +21,7 @@ const MAX_RECORDED_IDS = 20;
 export async function recordSnapshotId(dataPath: string, snapshot: string): Promise<readonly string[] | undefined> {
   const path = join(dirname(dataPath), FILE);
   try {
-    const earlier = (await readIfExists(path))?.split("\n") ?? [];
+    const earlier = await readSnapshotIds(dataPath);
     await writeDurably(path, [snapshot, ...earlier].slice(0, MAX_RECORDED_IDS).join("\n"));
     return earlier;
   } catch {

@@ -1,6 +1,7 @@
 // Binds the operations that copy volume data to their implementations.
 
 import type { TransferOperations } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import { readSnapshotIds } from "../backup/known-snapshots.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { withOperationLock } from "../operation-lock.ts";
 import { discardStaging } from "../staging.ts";
@@ -10,6 +11,7 @@ import { pauseContainers, resumeContainers } from "./pause.ts";
 import { describeCopy, prepareCopy } from "./prepare-copy.ts";
 import { receiveFiles, sendFiles } from "./rsync.ts";
 import { discardListings, saveListing, scanChanges } from "./scan-changes.ts";
+import { dataPathOf } from "./volume-access.ts";
 
 /** Wraps an operation so that it holds the lock of `staging`, the temporary volume that receives the copied data. */
 function withStagingLock<Request extends { readonly staging: string }, Result>(
@@ -32,6 +34,7 @@ export const TRANSFER_OPERATIONS: { readonly [Name in keyof TransferOperations]:
   exportArchive,
   checkMoveSource,
   checkMoveTarget,
+  listRecordedSnapshots: async (context, { volume }) => await readSnapshotIds(await dataPathOf(context, volume)),
   pauseUsers: pauseContainers,
   resumeUsers: resumeContainers,
 };
