@@ -326,6 +326,7 @@ export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
   configuredByStack: "allowed",
   originalName: "allowed",
   isKeptAfterDataLoss: "allowed",
+  predatesPreview: "allowed",
   isUnclaimed: "allowed",
   isDeclaredExternal: "allowed",
   checksDriver: "allowed",
