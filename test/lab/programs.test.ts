@@ -129,10 +129,10 @@ test("davit cp refuses a program, and names another way", async () => {
   await expect(davit("cp", "web:/program/server", "copy")).rejects.toThrow(/it is a program.*davit exec -T/s);
 });
 
-test("a program ends when its holder container is killed, and starts again", async () => {
+test.each(["kill", "restart"])("after docker %s of its holder container, a program starts again", async (command) => {
   const pids = async (): Promise<string> => await lab.on("n1", "pgrep -fx 'sleep 987654' || true");
   const before = await pids();
-  await lab.on("n1", "docker kill $(docker ps -q --filter name=plain_tool)");
+  await lab.on("n1", `docker ${command} $(docker ps -q --filter name=plain_tool)`);
   await waitUntil(
     "only a new process runs",
     WAIT_MS,

@@ -235,6 +235,11 @@ export class SystemdDriver implements TaskDriver {
         ? await this.inspectContainer(id)
         : await this.#docker.inspectContainer(id);
     }
+    // `docker restart` ends the program, and starts only the holder again. Its exit makes the agent start a new attempt.
+    if (holder.pid !== undefined && holder.pid !== started.unit.holderPid) {
+      await this.#docker.killContainer(id);
+      return holder;
+    }
     return started.pid === undefined ? holder : { ...holder, pid: started.pid, startedAtMs: started.atMs };
   }
 
