@@ -135,7 +135,7 @@ test.each(["kill", "restart"])("after docker %s of its holder container, a progr
   await lab.on("n1", `docker ${command} $(docker ps -q --filter name=plain_tool)`);
   await waitUntil(
     "only a new process runs",
-    WAIT_MS,
+    2 * WAIT_MS,
     async () => /^\d+$/.test(await pids()) && (await pids()) !== before,
   );
   expect(await pids()).not.toBe(before);

@@ -238,7 +238,7 @@ export class SystemdDriver implements TaskDriver {
     // `docker restart` ends the program, and starts only the holder again. Its exit makes the agent start a new attempt.
     if (holder.pid !== undefined && holder.pid !== started.unit.holderPid) {
       await this.#docker.killContainer(id);
-      return holder;
+      return await this.#docker.inspectContainer(id);
     }
     return started.pid === undefined ? holder : { ...holder, pid: started.pid, startedAtMs: started.atMs };
   }
