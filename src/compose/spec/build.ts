@@ -5,6 +5,7 @@ import { builtImageName } from "../../core/model/image.ts";
 import { type ComposeNode, get, type MapNode, textNode, nonNull } from "../tree/node.ts";
 import { absolutePath, isRemote } from "../tree/paths.ts";
 import type { Environment } from "../tree/interpolate.ts";
+import { readExtraHosts } from "./fields.ts";
 import type { ComposeReader } from "./reader.ts";
 
 /** A secret for `RUN --mount=type=secret`. It is checked only when the image is built, so `value` may be missing. */
@@ -64,15 +65,14 @@ export function readBuild(
   const map = node.kind === "scalar" ? expandShortSyntax(node) : reader.section(node, path, BUILD_KEY_PATTERN);
   if (map === undefined) return undefined;
   const platform = reader.text(get(service, "platform"), `services.${name}.platform`) ?? "";
+  const extraHosts = nonNull(get(map, "extra_hosts"));
   return {
     service: name,
     image,
     context: readBuildContext(input, map, path, node),
     args: readArgs(input, get(map, "args"), `${path}.args`),
     labels: reader.textMap(get(map, "labels"), `${path}.labels`),
-    extraHosts: [...reader.pairs(get(map, "extra_hosts"), `${path}.extra_hosts`)].map(
-      ([host, address]) => `${host}:${address ?? ""}`,
-    ),
+    extraHosts: (extraHosts && readExtraHosts(reader, extraHosts, `${path}.extra_hosts`)) ?? [],
     cacheFrom: reader.textList(get(map, "cache_from"), `${path}.cache_from`),
     tags: reader.textList(get(map, "tags"), `${path}.tags`),
     noCache: reader.bool(get(map, "no_cache"), `${path}.no_cache`) ?? false,
