@@ -92,8 +92,7 @@ export function withFiles(
       );
     return undefined;
   }
-  for (const warning of [...warnings, ...unreachableAssetsWarnings(spec, assets, entries)])
-    reader.reportWarning(node.at, path, warning);
+  for (const text of [...warnings, ...routeWarnings(spec, assets, entries)]) reader.reportWarning(node.at, path, text);
   for (const problem of problems) reader.reportProblem(node.at, path, problem);
   if (fallback !== undefined && problems.length === 0) {
     const page = posix.join(assets ?? "", fallback);
@@ -156,7 +155,7 @@ function readRequest(
 }
 
 /** Assets are looked up by the request's whole path, so a route with a path reaches only the folder of that name. */
-function unreachableAssetsWarnings(
+function routeWarnings(
   { ingress = [] }: ServiceSpec,
   assets: string | undefined,
   entries: readonly { readonly path: string }[],
@@ -164,7 +163,7 @@ function unreachableAssetsWarnings(
   if (assets === undefined) return [];
   return ingress
     .filter(({ path, stripPath }) => path !== "/" && stripPath !== true)
-    .filter(({ path }) => !entries.some((entry) => `${entry.path}/`.startsWith(`${posix.join(assets, path, "/")}`)))
+    .filter(({ path }) => !entries.some((entry) => `${entry.path}/`.startsWith(posix.join(assets, path, "/"))))
     .map(
       ({ host, path }) =>
         `${host}${path} serves none of its assets, because they have no folder ${path}: move them into one, or set strip_path for the route in a Compose file`,
