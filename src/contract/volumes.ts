@@ -141,7 +141,7 @@ const volumeSizeSchema = z
      * Set if the data is an old copy that a move has left, no file in it has changed since, and the current data still
      * has at least half as many files from that time.
      */
-    isContinued: optional(z.literal(true)),
+    isCoveredByCurrentData: optional(z.literal(true)),
     /** Set if the node could not be asked, or could not look at its volumes. */
     isUnreachable: optional(z.literal(true)),
     message: optional(text),

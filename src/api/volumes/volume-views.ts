@@ -166,7 +166,7 @@ export async function volumeSizes(
           volume,
           node,
           ...(size === undefined ? { message: "measuring its size timed out" } : { bytes: size }),
-          ...(continued.includes(volume) && { isContinued: true }),
+          ...(continued.includes(volume) && { isCoveredByCurrentData: true }),
         };
       });
     } catch (error) {

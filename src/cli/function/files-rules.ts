@@ -26,7 +26,7 @@ export function isPrivateName(name: string): boolean {
   return PRIVATE_NAME.test(name);
 }
 
-export function isInside(folder: string, path: string): boolean {
+export function folderContains(folder: string, path: string): boolean {
   return !/^\.\.(\/|$)/.test(relative(folder, path));
 }
 

@@ -9,7 +9,7 @@ import { reasonOf } from "../../core/model/errors.ts";
 import { FOLDER_ROOT } from "../../core/model/folder-contents.ts";
 import { DATA_LINK, PACKAGES_FOLDER } from "../../core/model/function-files.ts";
 import { type LocalEntry, MAX_STORED_FOLDER_BYTES, MAX_STORED_FOLDER_ENTRIES } from "../../core/model/stored-folder.ts";
-import { FILES_PROBLEM, findPathReferences, isInside, isPrivateName, usesOwnPath } from "./files-rules.ts";
+import { FILES_PROBLEM, findPathReferences, folderContains, isPrivateName, usesOwnPath } from "./files-rules.ts";
 import { listPackageFiles, type PackageFile } from "./packages.ts";
 import { hasProjectFile } from "./project.ts";
 import type { Unbundled } from "./unbundled.ts";
@@ -40,7 +40,8 @@ export function projectRootOf(entry: string): string {
 /** Returns the sources that are the project's own code. */
 export function ownSourcesOf({ root, sources }: Project): readonly string[] {
   return [...new Set(sources)].filter(
-    (path) => isInside(root, path) && /\.[cm]?[jt]sx?$/.test(path) && !relative(root, path).includes("node_modules/"),
+    (path) =>
+      folderContains(root, path) && /\.[cm]?[jt]sx?$/.test(path) && !relative(root, path).includes("node_modules/"),
   );
 }
 
@@ -73,7 +74,7 @@ function addReferencedFiles(collector: Collector, project: Project): void {
     if (usesOwnPath(text)) collector.keepFolder(dirname(source));
     for (const reference of references)
       for (const path of new Set([resolve(dirname(source), reference), resolve(root, reference)])) {
-        const isAncestor = reference !== "." && isInside(path, source);
+        const isAncestor = reference !== "." && folderContains(path, source);
         const isCode = sources.has(path) && /\.[cm]?[jt]sx?$/.test(path);
         if (!isAncestor && !isCode) collector.addFound(path);
       }
@@ -99,7 +100,7 @@ class Collector {
   addAssets(folder: string): string {
     if (statOf(folder)?.isDirectory() !== true) throw new Error(`the folder of assets ${folder} does not exist`);
     const source = realpathSync(folder);
-    const target = isInside(this.#root, source) ? this.#targetOf(source) : OUTSIDE_ASSETS;
+    const target = folderContains(this.#root, source) ? this.#targetOf(source) : OUTSIDE_ASSETS;
     this.#add(source, target, { boundary: target === OUTSIDE_ASSETS ? source : this.#root, isNamedByUser: true });
     return target;
   }
@@ -107,7 +108,7 @@ class Collector {
   addListed(listedPath: string): void {
     if (statOf(listedPath) === undefined) throw new Error(`${listedPath} does not exist`);
     const path = join(realpathSync(dirname(listedPath)), basename(listedPath));
-    if (!isInside(this.#root, path)) throw new Error(`${path} is outside the project ${this.#root}`);
+    if (!folderContains(this.#root, path)) throw new Error(`${path} is outside the project ${this.#root}`);
     const target = this.#targetOf(path);
     if (target !== FOLDER_ROOT && this.#isPrivate(path, this.#root))
       throw new Error(
@@ -122,7 +123,7 @@ class Collector {
     const stats = statOf(path);
     if (stats === undefined) return;
     const target = this.#targetOf(path);
-    if (!isInside(this.#root, path)) {
+    if (!folderContains(this.#root, path)) {
       if (stats.isFile()) this.#warnings.add(`${target} is not sent, because it is outside the project ${this.#root}`);
     } else if (!this.#isData(target))
       this.#addUnlessExcluded(path, target, { boundary: this.#root, isNamedByUser: false });
@@ -214,7 +215,7 @@ class Collector {
     const stats = statOf(path);
     if (stats === undefined) return false;
     const realPath = realpathSync(path);
-    if (!isInside(boundary, realPath)) return true;
+    if (!folderContains(boundary, realPath)) return true;
     if ([path, realPath].some((each) => relative(boundary, each).split("/").some(isPrivateName))) return true;
     const mayBeKey = stats.isFile() && stats.size <= MAX_KEY_FILE_BYTES && /(\.pem|\.key|\/id_\w+)$/i.test(realPath);
     return mayBeKey && readFileSync(realPath, "latin1").includes("PRIVATE KEY");

@@ -6,7 +6,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import type { BundleAnalysis } from "./bundle.ts";
-import { findPathReferences, isInside, isPrivateName } from "./files-rules.ts";
+import { findPathReferences, folderContains, isPrivateName } from "./files-rules.ts";
 import {
   hasComputedLoad,
   isInPackage,
@@ -85,7 +85,7 @@ function runsWithoutBundler(root: string, path: string): boolean {
 }
 
 function isSendable(root: string, path: string): boolean {
-  return isInside(root, path) && !relative(root, path).split("/").some(isPrivateName);
+  return folderContains(root, path) && !relative(root, path).split("/").some(isPrivateName);
 }
 
 /** Returns the code files that the strings of a source name, directly or by their folder. */
@@ -97,7 +97,7 @@ function codeNamedBy(root: string, source: string): readonly string[] {
   ].filter((reference) => /[^./]/.test(reference));
   const paths = references
     .flatMap((reference) => [resolve(dirname(source), reference), resolve(root, reference)])
-    .filter((path) => !isInside(path, source));
+    .filter((path) => !folderContains(path, source));
   return [...paths, ...(READS_OWN_FOLDER.test(text) ? [dirname(source)] : [])].flatMap((path) => codeIn(root, path));
 }
 

@@ -82,7 +82,7 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
 
 /** Returns the nodes whose old copy may have writes that the current data lacks. */
 export function nodesWithOwnWrites(input: PruneInput, { name, oldOn = [] }: VolumeView): readonly string[] {
-  return oldOn.filter((node) => sizeOf(input, name, node)?.isContinued !== true);
+  return oldOn.filter((node) => sizeOf(input, name, node)?.isCoveredByCurrentData !== true);
 }
 
 /** Returns a reason to keep the old copies if one of them may have writes that the current data lacks. */

@@ -169,14 +169,14 @@ function requiresGrantCheck(before: State, changes: readonly Change[]): boolean 
   const isRemoval = changes.some(({ op, kind }) => op === "delete" && (kind === "service" || kind === "volume"));
   return changes.some((change) => {
     if (change.op === "delete" || !CHECKED_KINDS.has(change.kind)) return false;
-    if (change.kind === "service") return !isStop(before.service.get(change.record.id), change.record);
+    if (change.kind === "service") return !needsNoGrant(before.service.get(change.record.id), change.record);
     // A removal keeps a network that other stacks use, and makes it external.
     return !(isRemoval && change.kind === "network" && change.record.external);
   });
 }
 
 /** Whether the change stops a service, scales it to zero, suspends its runs, or only turns its maintenance page on or off. */
-function isStop(before: Service | undefined, after: Service): boolean {
+function needsNoGrant(before: Service | undefined, after: Service): boolean {
   if (after.version !== before?.version) return false;
   const isScaledToZero = after.mode.kind === "replicated" && after.mode.replicas === 0;
   const isSuspended = after.job?.suspended === true && before.job?.suspended !== true;
