@@ -86,8 +86,8 @@ function grantsOfPattern(state: State, pattern: string): readonly string[] {
 }
 
 function nodeAddresses(state: State): readonly string[] {
-  return [...state.node.values()].flatMap(({ address, meshEndpoint, jump }) =>
-    [address, meshEndpoint, ...jump].flatMap((endpoint) => endpoint?.host ?? []),
+  return [...state.node.values()].flatMap(({ address, meshEndpoint, gateway, jump }) =>
+    [address, meshEndpoint, gateway, ...jump].flatMap((endpoint) => endpoint?.host ?? []),
   );
 }
 

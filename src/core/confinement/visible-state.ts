@@ -120,7 +120,7 @@ function visibleCluster(cluster: Cluster, pattern: string): Cluster {
   };
 }
 
-function visibleNode({ meshEndpoint: _meshEndpoint, ...node }: Node): Node {
+function visibleNode({ meshEndpoint: _meshEndpoint, gateway: _gateway, ...node }: Node): Node {
   return { ...node, address: { host: "", port: 22 }, hostKey: "", agentKey: "", jump: [] };
 }
 

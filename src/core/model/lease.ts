@@ -12,5 +12,7 @@ export type EpochHistory = readonly Epoch[];
 export const LEASE_MS = 6_000;
 /** Interval between an agent's heartbeats. A lease expires after three lost heartbeats. */
 export const HEARTBEAT_INTERVAL_MS = 2_000;
+/** Duration of an edge node's lease, unless the user sets another. */
+export const EDGE_LEASE_MS = 60_000;
 /** How long a task with `on_lease_lost: stop` may run without a lease renewal, unless its service sets a duration. */
 export const DEFAULT_TASK_LEASE_MS = 60_000;

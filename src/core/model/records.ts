@@ -379,6 +379,18 @@ export type Availability = "active" | "pause" | "drain";
 
 export type SshAddress = { readonly host: string; readonly port: number };
 
+/** The settings of an edge node: a node behind NAT, which connects to the cluster's gateways. */
+export type EdgeSettings = {
+  /** The nodes of one site reach each other directly. */
+  readonly site: string;
+  /** The WireGuard public key from the join. Gateways need it before the node can have a session. */
+  readonly meshKey: string;
+  /** Default: EDGE_LEASE_MS. */
+  readonly leaseMs?: number;
+  /** The limit for images, files and upgrades that are sent to the node. Absent if there is none. */
+  readonly bitsPerSecond?: number;
+};
+
 /** A host that has joined the cluster. This is desired state, written by API commands. */
 export type Node = {
   readonly id: NodeId;
@@ -419,6 +431,13 @@ export type Node = {
    * with the cluster's mesh port.
    */
   readonly meshEndpoint?: MeshEndpoint;
+  /** Set on a gateway: the public address at which edge nodes reach it. An edge node is never a gateway. */
+  readonly gateway?: MeshEndpoint;
+  /**
+   * Set on an edge node. Its `address` is then valid only inside its site, and the coordinator reaches it at its mesh
+   * address, through a gateway.
+   */
+  readonly edge?: EdgeSettings;
   /** The resources that are reserved for the host and not given to tasks. */
   readonly reserved: ResourceAmounts;
   /**

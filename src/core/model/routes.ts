@@ -51,6 +51,8 @@ export type MeshNode = {
    * messages between peers.
    */
   readonly agentKey?: string;
+  /** The site of an edge node, whose `endpoint` is valid only inside that site. Absent for nodes of the main site. */
+  readonly site?: string;
 };
 
 /**

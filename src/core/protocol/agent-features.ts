@@ -53,10 +53,13 @@ export const FIRST_PROTOCOL_WITH_STANDBY = 6;
 
 const FIRST_PROTOCOL_WITH_SIDECARS = 7;
 
-export const FIRST_PROTOCOL_WITH_PROGRAMS = 7;
+export const FIRST_PROTOCOL_WITH_PROGRAMS = 8;
 
 /** The first protocol version whose agents answer clients over IPv6. */
-export const FIRST_PROTOCOL_WITH_IPV6 = 7;
+export const FIRST_PROTOCOL_WITH_IPV6 = 8;
+
+/** The first protocol version whose agents know sites, gateways, and peers without a fixed address. */
+export const FIRST_PROTOCOL_WITH_EDGE_NODES = 8;
 
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [

@@ -38,7 +38,7 @@ export function meshNodeOf(state: State, node: Node): MeshNode | undefined {
 }
 
 function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshNode {
-  const meshKey = state.nodeStatus.get(node.id)?.meshKey;
+  const meshKey = state.nodeStatus.get(node.id)?.meshKey ?? node.edge?.meshKey;
   const { meshEndpoint } = node;
   return {
     nodeId: node.id,
@@ -52,6 +52,7 @@ function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshN
     },
     ...(meshKey === undefined ? {} : { meshKey }),
     agentKey: node.agentKey,
+    ...(node.edge === undefined ? {} : { site: node.edge.site }),
   };
 }
 

@@ -1,0 +1,30 @@
+// Answers questions about sites, edge nodes and gateways. A site is a group of nodes that reach each other directly.
+// Ordinary nodes form the main site. An edge node is behind NAT and connects to the gateways, which are ordinary nodes
+// with a public address. Pure.
+
+import { EDGE_LEASE_MS, LEASE_MS } from "../model/lease.ts";
+import type { Node } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+
+/** The name of the site of all ordinary nodes. No edge node can have it. */
+export const MAIN_SITE = "main";
+
+export function isEdgeNode(node: Node | undefined): boolean {
+  return node?.edge !== undefined;
+}
+
+export function siteOf(node: Node): string {
+  return node.edge?.site ?? MAIN_SITE;
+}
+
+/** Returns the duration of a node's lease. */
+export function leaseMsOf({ edge }: Node): number {
+  return edge === undefined ? LEASE_MS : (edge.leaseMs ?? EDGE_LEASE_MS);
+}
+
+/** Returns the gateways in the order in which they joined the cluster. */
+export function gatewaysOf(state: State): readonly Node[] {
+  return [...state.node.values()]
+    .filter((node) => node.gateway !== undefined)
+    .sort((a, b) => a.joinedAtMs - b.joinedAtMs);
+}
