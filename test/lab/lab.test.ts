@@ -58,3 +58,37 @@ test("a lab host pulls an image from the lab's registry over TLS and runs it", a
   const page = `docker run -d --name web -p 8080:8080 ${lab.registry}/web:v1 >/dev/null && sleep 0.5 && curl -sS --retry 5 --retry-all-errors http://127.0.0.1:8080/`;
   expect(await lab.on("n1", page)).toContain("version=v1");
 });
+
+test("hosts behind a NAT router reach other hosts from the router's changing address, and cannot be reached", async () => {
+  await lab.addSite("shop", "bare", "e1");
+  await lab.addSite("farm", "bare", "e2");
+  const connect = `exec 3<>/dev/tcp/${lab.ip("n1")}/22; read -r greeting <&3`;
+  const seenByN1 = "conntrack -L -p tcp --dport 22";
+  await lab.on("e1", connect);
+  expect(await lab.on("n1", seenByN1)).toContain(`src=${lab.ip("shop")} `);
+  expect(lab.ip("e1")).toBe(lab.ip("e2"));
+  expect(await reaches("n1", lab.ip("e1"))).toBe(false);
+  expect(await reaches("e2", lab.ip("shop"))).toBe(false);
+
+  const before = lab.ip("shop");
+  await lab.readdress("shop");
+  await lab.on("e1", connect);
+  expect(lab.ip("shop")).not.toBe(before);
+  expect(await lab.on("n1", seenByN1)).toContain(`src=${lab.ip("shop")} `);
+});
+
+test("a router's uplink can be slowed and cut, and lab ssh still reaches the hosts behind it", async () => {
+  await lab.shape("shop", 150, 0, 0, 1_000);
+  const bytesBefore = await lab.uplinkBytes("shop");
+  // 25,000 bytes take 200 ms in each direction.
+  const ping = await lab.on("e1", `ping -c 1 -W 10 -s 25000 ${lab.ip("n1")}`);
+  expect(Number(/time=(\d+)/.exec(ping)?.[1])).toBeGreaterThanOrEqual(700);
+  expect((await lab.uplinkBytes("shop")) - bytesBefore).toBeGreaterThan(50_000);
+
+  await lab.cut("shop", "all");
+  expect(await reaches("e1", lab.ip("n1"))).toBe(false);
+  expect(await reaches("e2", lab.ip("n1"))).toBe(true);
+  expect(await lab.run("ssh", "e1", "hostname")).toContain("e1");
+  await lab.heal();
+  expect(await reaches("e1", lab.ip("n1"))).toBe(true);
+});

@@ -2,7 +2,7 @@
 // registry, and direct access to the hosts' Docker engines. The scripts in this folder do the work.
 
 import { spawn } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { copyFile, mkdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { runOrThrow, runCommand, type CommandOptions, type CommandResult } from "./run-command.ts";
@@ -216,8 +216,34 @@ export class Lab {
     return this.run("heal");
   }
 
-  shape(host: string, delayMs: number, jitterMs = 0, lossPercent = 0): Promise<string> {
-    return this.run("shape", host, String(delayMs), String(jitterMs), String(lossPercent));
+  /** Slows the link of a host or router. All values apply to each direction. A rate of 0 is unlimited. */
+  shape(host: string, delayMs: number, jitterMs = 0, lossPercent = 0, rateKbit = 0): Promise<string> {
+    return this.run("shape", host, ...[delayMs, jitterMs, lossPercent, rateKbit].map(String));
+  }
+
+  /**
+   * Creates a NAT router unless it exists, and boots hosts behind it. `cut`, `loss` and `shape` take the router's name
+   * and act on the site's uplink.
+   */
+  async addSite(router: string, kind: HostKind, ...hosts: readonly string[]): Promise<void> {
+    await this.run("router", router);
+    await this.run("behind", router, kind, ...hosts);
+  }
+
+  /** Gives a router another public address. It forgets its connections. */
+  readdress(router: string): Promise<string> {
+    return this.run("readdress", router);
+  }
+
+  /** Returns the bytes that a router's uplink has carried in both directions, with Ethernet headers. */
+  async uplinkBytes(router: string): Promise<number> {
+    const [received, sent] = (await this.run("traffic", router)).split(" ");
+    return Number(received) + Number(sent);
+  }
+
+  /** Returns the command prefix that runs a program of this machine in a router's site. */
+  inside(router: string): readonly [string, ...string[]] {
+    return ["env", ...Object.entries(this.#env).map(([name, value]) => `${name}=${value}`), SCRIPT, "inside", router];
   }
 
   unshape(host: string): Promise<string> {
@@ -248,7 +274,10 @@ export class Lab {
     return this.run("down");
   }
 
+  /** Returns the address of a host, which is private behind a router, or the public address of a router. */
   ip(host: string): string {
+    const file = ["hosts", "routers"].map((kind) => join(this.directory, kind, host, "address")).find(existsSync);
+    if (file !== undefined) return readFileSync(file, "utf8").trim();
     const number = Number(readFileSync(join(this.directory, "hosts", host, "num"), "utf8"));
     return this.gateway.replace(/\d+$/, String(10 + number));
   }
