@@ -18,6 +18,8 @@ import type { ResourceAmounts } from "../core/model/service-spec.ts";
 import { type State, versionKey, type World } from "../core/model/world.ts";
 import { genericResourceCount } from "../core/place/node-usage.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
+import { gatewaysOf, hasReached, leaseMsOf } from "../core/facts/sites.ts";
+import { formatMeshEndpoint } from "../core/model/mesh-endpoint.ts";
 import { meshNodeOf } from "../core/routes/cluster-routes.ts";
 import type { JoiningHost, NodeSessionStatus } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
@@ -267,6 +269,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     subnet: node.subnet,
     meshAddress: mesh?.meshAddress ?? "",
     meshEndpoint: mesh === undefined ? "" : `${mesh.endpoint.host}:${mesh.endpoint.port}`,
+    ...edgeFieldsOf(world.state, node),
     // For a confined token (one restricted to certain stacks), the address and the host key have already been blanked.
     hostKeyFingerprint: node.address.host === "" ? "" : fingerprintOf(node.hostKey),
     agentKey: node.agentKey,
@@ -277,6 +280,14 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     tasks: tasks.length,
     joinedAt: toIsoTime(node.joinedAtMs),
   };
+}
+
+function edgeFieldsOf(state: State, node: Node): Pick<NodeView, "gateway" | "edge"> {
+  const { gateway, edge } = node;
+  if (edge === undefined) return optionalField("gateway", gateway && formatMeshEndpoint(gateway));
+  const gateways = gatewaysOf(state).flatMap((other) => (hasReached(state, node, other) ? other.name : []));
+  const { site, bitsPerSecond } = edge;
+  return { edge: { site, leaseMs: leaseMsOf(node), ...optionalField("bitsPerSecond", bitsPerSecond), gateways } };
 }
 
 type ConditionViews = NonNullable<NodeView["conditions"]>;

@@ -20,6 +20,7 @@ import { IPV6_COMMANDS } from "./ipv6.ts";
 import { limits } from "./limits.ts";
 import { logRetentionCommand } from "./logs/retention.ts";
 import { NODE_COMMANDS } from "./node/commands.ts";
+import { SITE_COMMANDS } from "./node/sites.ts";
 import { NOTIFY_COMMANDS } from "./notify.ts";
 import { cp } from "./project/cp.ts";
 import { exec, run } from "./project/exec.ts";
@@ -134,6 +135,7 @@ function rootRoutes() {
       docker,
       lookup,
       node: commandGroup("manage nodes: add, drain, remove", NODE_COMMANDS),
+      site: commandGroup("manage the sites of edge nodes: ls, update", SITE_COMMANDS),
       standby: commandGroup("keep a second coordinator that takes over: add, ls, switch, rm", STANDBY_COMMANDS),
       stack: commandGroup("manage stacks: the groups of services that Compose files define", STACK_COMMANDS),
       service: commandGroup("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),

@@ -83,3 +83,6 @@ export function createCompleter(
     }
   };
 }
+
+/** The NODE argument that most commands of nodes take. */
+export const NODE_REF = singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames);

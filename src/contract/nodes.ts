@@ -97,6 +97,12 @@ const nodeSchema = z
     meshAddress: text,
     /** The address at which other nodes connect to this node's mesh interface, such as "203.0.113.7:51820". */
     meshEndpoint: text,
+    /** Of a gateway: the public address at which edge nodes reach it. */
+    gateway: optional(text),
+    /** Set for an edge node. `gateways` names the gateways that it has reached. */
+    edge: optional(
+      z.object({ site: text, leaseMs: integer, bitsPerSecond: optional(integer), gateways: z.array(text) }),
+    ),
     hostKeyFingerprint: text,
     agentKey: text,
     resources: resourceAmountsSchema,
@@ -283,6 +289,16 @@ const nodePatchSchema = z
      * The address at which other nodes connect to this node's mesh interface. Null resets it to the node's SSH host.
      */
     meshEndpoint: optional(z.union([meshEndpoint, z.null()])),
+    /** Makes the node a gateway, which edge nodes reach at this public address. With null it is a gateway no longer. */
+    gateway: optional(z.union([meshEndpoint, z.null()])),
+    /** Change the gateway even if an edge node has reached no other one. */
+    force: optional(z.boolean()),
+    /** For an edge node: its new site. */
+    site: optional(shortText),
+    /** For an edge node: how long it may be silent before it counts as lost. */
+    leaseMs: optional(z.int()),
+    /** For an edge node: the limit for images, files and upgrades. Null removes the limit. */
+    bitsPerSecond: optional(z.union([z.int(), z.null()])),
   })
   .openapi("NodePatch");
 /** The changes to apply to a node. A label with the value null is removed. */

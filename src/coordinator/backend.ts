@@ -7,6 +7,7 @@ import type { CommandContext } from "../core/commands/command.ts";
 import { withinLimits } from "../core/commands/limits.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
+import { checkGatewayIsNotNeeded } from "../core/commands/edge-settings.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId, type TaskId, type TokenId } from "../core/model/ids.ts";
@@ -311,6 +312,7 @@ async function drainAndRemoveNode(
   // Dry run: reject an impossible removal before the host is changed.
   removeNode(id)(queue.state, context());
   input.standby.throwIfPairMember(node);
+  if (!options.force) checkGatewayIsNotNeeded(queue.state, node, `cannot remove the gateway ${node.name}`);
   let removal: NodeRemoval = { isHostCleaned: false, deletedVolumeNames: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {

@@ -1,17 +1,15 @@
-// Defines the short `davit node` commands. `add`, `check`, `drain` and `rm` have their own files.
+// Defines the short `davit node` commands. `add`, `check`, `drain`, `rm` and `update` have their own files.
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
-import { NODE_ROLES } from "../../contract/constants.ts";
-import type { JoiningHostView, NodePatch, NodeView, RemovedNodeView } from "../../contract/nodes.ts";
+import type { JoiningHostView, NodeView, RemovedNodeView } from "../../contract/nodes.ts";
 import { conditionLabels } from "../../core/model/node-conditions.ts";
 import type { VersionView } from "../../contract/system.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import { parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import type { Availability } from "../../core/model/records.ts";
 import { type CliContext, type Commands, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { parseLabelChanges } from "../labels.ts";
-import { variadicRefArgument, completeNodeNames, singleRefArgument } from "../refs.ts";
+import { variadicRefArgument, completeNodeNames, NODE_REF } from "../refs.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
 import { formatAge, formatBytes } from "../render/units.ts";
@@ -20,9 +18,7 @@ import { nodeCheck } from "./check.ts";
 import { nodeDrain } from "./drain.ts";
 import { nodeRm } from "./rm.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
-
-/** The NODE argument that most of these commands take. */
-const NODE_REF = singleRefArgument("NODE", "name, ID or start of the ID", completeNodeNames);
+import { nodeUpdate } from "./update.ts";
 
 async function setAvailability(context: CliContext, ref: string, availability: Availability): Promise<NodeView> {
   const client = await context.client();
@@ -90,7 +86,7 @@ function nodeRow(
 ): readonly string[] {
   return [
     node.name,
-    node.address,
+    node.edge === undefined ? node.address : `${node.address} in ${node.edge.site}`,
     paint(
       node.presence === "ready" && (node.conditions ?? node.engineTrouble) === undefined ? "good" : "bad",
       formatNodeState(node, nowMs),
@@ -205,127 +201,6 @@ const nodeActivate = buildCommand<Record<never, never>, [string], CliContext>({
     await suggestRebalance(this);
   },
 });
-
-type UpdateFlags = {
-  readonly address?: string;
-  readonly hostKey?: string;
-  readonly name?: string;
-  readonly role?: NonNullable<NodePatch["role"]>;
-  readonly endpoint?: string;
-  readonly generic?: readonly string[];
-};
-
-/** davit node update NODE --address host[:port] --endpoint host[:port] --name NAME --generic gpu=2 */
-const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
-  docs: { brief: "change a node's address, host key, endpoint, name, role or generic resources" },
-  parameters: {
-    positional: NODE_REF,
-    flags: {
-      address: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "new SSH address of the node",
-        placeholder: "HOST[:PORT]",
-      },
-      hostKey: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "accept the new SSH host key with this fingerprint, as ssh-keygen -lf prints it on the host",
-        placeholder: "SHA256:…",
-      },
-      name: { kind: "parsed", parse: String, optional: true, brief: "its new name", placeholder: "NAME" },
-      role: {
-        kind: "enum",
-        values: NODE_ROLES,
-        optional: true,
-        brief: "the value of node.role in placement constraints; it has no other effect",
-      },
-      endpoint: {
-        kind: "parsed",
-        parse: String,
-        optional: true,
-        brief: "address that other nodes use to reach this node, for example behind NAT; 'none' resets it",
-        placeholder: "HOST[:PORT]",
-      },
-      generic: {
-        kind: "parsed",
-        parse: String,
-        variadic: true,
-        optional: true,
-        brief: "a generic resource that services can reserve: a number (gpu=2) or IDs (gpu=ID,ID); 'gpu-' removes it",
-        placeholder: "KIND=N|KIND=ID,ID|KIND-",
-      },
-    },
-  },
-  async func(flags, ref) {
-    if (Object.values(flags).every((flag) => flag === undefined))
-      throw new DavitError(
-        "invalid_input",
-        "nothing to change: give --address, --host-key, --endpoint, --name, --role or --generic",
-      );
-    const patch: NodePatch = {
-      ...(flags.name === undefined ? {} : { name: flags.name }),
-      ...(flags.role === undefined ? {} : { role: flags.role }),
-      ...(flags.hostKey === undefined ? {} : { hostKeyFingerprint: flags.hostKey }),
-      ...(flags.generic === undefined ? {} : { generic: parseGenericResources(flags.generic) }),
-      ...(flags.endpoint === undefined
-        ? {}
-        : { meshEndpoint: flags.endpoint === "none" ? null : parseMeshEndpoint(flags.endpoint) }),
-      ...(flags.address === undefined ? {} : { address: await parseAddress(flags.address) }),
-    };
-    const client = await this.client();
-    const node = await client("PATCH /v1/nodes/{ref}", { ref, body: patch });
-    const generic = Object.entries(node.resources.generic).map(
-      ([kind, amount]) => `${kind}=${node.genericIds?.[kind]?.join(",") ?? amount}`,
-    );
-    printResult(
-      this,
-      `${node.name} is at ${node.address}${flags.hostKey === undefined ? "" : `, with the host key ${flags.hostKey}`}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
-    );
-    if (flags.role !== undefined) printResult(this, describeRole(node));
-    if (flags.address !== undefined && flags.hostKey === undefined)
-      printInfo(this, "davit has not tried this address yet; davit node ls shows whether the node connects");
-  },
-});
-
-function describeRole({ name, role, isDefaultManager }: NodeView): string {
-  if (role === "manager") return `${name} is a manager, and no longer meets node.role == worker`;
-  if (isDefaultManager === true) return `${name} is a worker, and also counts as a manager until you promote a node`;
-  return `${name} is a worker`;
-}
-
-/**
- * Parses generic resources: "gpu=2" is a count, "gpu=GPU-1,GPU-2" is a list of IDs, and "gpu-" becomes null, which
- * removes the resource.
- */
-function parseGenericResources(texts: readonly string[]): NonNullable<NodePatch["generic"]> {
-  const changes: Record<string, number | readonly string[] | null> = {};
-  for (const text of texts) {
-    const match = /^([^=]+)=(.+)$/.exec(text) ?? /^([^=]+)-$/.exec(text);
-    if (match?.[1] === undefined)
-      throw new DavitError(
-        "invalid_input",
-        `'${text}' is not a generic resource: write gpu=2, gpu=ID,ID, or gpu- to remove it`,
-      );
-    const [, kind, value] = match;
-    if (value === undefined) changes[kind] = null;
-    else changes[kind] = /^\d{1,6}$/.test(value) ? Number(value) : value.split(",");
-  }
-  return changes;
-}
-
-async function parseAddress(text: string): Promise<{ host: string; port: number }> {
-  const { parseTarget } = await import("../../ssh/config/resolve.ts");
-  const { host, port, user } = parseTarget(text);
-  if (user !== undefined)
-    throw new DavitError(
-      "invalid_input",
-      `'${text}': the SSH user is always 'davit' after the join; give the address alone`,
-    );
-  return { host, port: port ?? 22 };
-}
 
 /**
  * davit node confirm-dead: the user confirms that the host is off. Its tasks are replaced immediately, and the node no

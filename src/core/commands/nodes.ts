@@ -1,11 +1,16 @@
 // Defines the commands for nodes: update settings, confirm a node as dead, and remove it. A node that was confirmed
 // dead gets no tasks until it is activated, because its tasks were replaced elsewhere. Pure.
 
-import { withBrackets } from "../model/ip-address.ts";
 import { clusterOf } from "../facts/nodes.ts";
+import { siteOf } from "../facts/sites.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
-import { type MeshEndpoint, meshEndpointProblem, unencryptedHostProblem } from "../model/mesh-endpoint.ts";
+import {
+  formatMeshEndpoint,
+  type MeshEndpoint,
+  meshEndpointProblem,
+  unencryptedHostProblem,
+} from "../model/mesh-endpoint.ts";
 import type { RemovedNode } from "../model/host-leftovers.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { NodePatch } from "../../contract/nodes.ts";
@@ -14,6 +19,7 @@ import { requiresManager } from "../place/constraint.ts";
 import { type Command, type CommandOutcome, unchanged } from "./command.ts";
 import { checkRecordVersion, ChangeSet, type IfMatch, type Unindexed } from "./change-set.ts";
 import { volumesOnlyOn, nodeRemovalChanges, type NodeRemoval } from "./volumes/node-data.ts";
+import { describeEdgeChanges, patchedEdgeFields } from "./edge-settings.ts";
 import { findByNameOrId } from "./resolve.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { patchMap } from "./services.ts";
@@ -46,7 +52,8 @@ export function updateNode(input: {
     checkRecordVersion(node.name, node, input.ifMatch);
     const { patch } = input;
     checkPatch(node, patch, [...state.node.values()]);
-    const { confirmedDeadAtMs, index: _index, drainUntilMs, generic: _generic, meshEndpoint, ...rest } = node;
+    const { confirmedDeadAtMs, index: _index, drainUntilMs, generic: _generic, meshEndpoint, ...others } = node;
+    const { gateway: _gateway, edge: _edge, ...rest } = others;
     const patchedDeadlineMs = patch.drainDeadlineMs === undefined ? undefined : nowMs + patch.drainDeadlineMs;
     // A new availability also resets the drain deadline.
     const nextDeadlineMs = patch.availability === undefined ? drainUntilMs : patchedDeadlineMs;
@@ -65,6 +72,7 @@ export function updateNode(input: {
       labels: patchMap(node.labels, patch.labels),
       address: patch.address ?? node.address,
       ...patchedMeshEndpoint(meshEndpoint, patch),
+      ...patchedEdgeFields(state, node, patch),
       ...(isStillDead ? { confirmedDeadAtMs } : {}),
       ...(nextDeadlineMs === undefined ? {} : { drainUntilMs: nextDeadlineMs }),
       ...(generic === undefined ? {} : { generic }),
@@ -292,7 +300,8 @@ function checkPatch(node: Node, patch: NodePatch, allNodes: readonly Node[]): vo
   if (address.host.trim() === "" || !(address.port >= 1 && address.port <= 65_535))
     throw new DavitError("invalid_input", `${prefix}: '${address.host}:${address.port}' is not an address`);
   const conflictingNode = allNodes.find(
-    (other) => other.id !== node.id && other.address.host === address.host && other.address.port === address.port,
+    (other) =>
+      other.id !== node.id && siteOf(other) === (patch.site ?? siteOf(node)) && deepEqual(other.address, address),
   );
   if (conflictingNode !== undefined)
     throw new DavitError(
@@ -328,16 +337,13 @@ function describeNodeChange(before: Node, after: Node, nowMs: number): string {
     before.hostKey === after.hostKey && deepEqual(before.jump, after.jump) ? "" : "new host key",
     deepEqual(before.meshEndpoint ?? {}, after.meshEndpoint ?? {})
       ? ""
-      : `other nodes reach its mesh at ${describeEndpoint(after.meshEndpoint ?? { host: after.address.host })}`,
+      : `other nodes reach its mesh at ${formatMeshEndpoint(after.meshEndpoint ?? { host: after.address.host })}`,
+    ...describeEdgeChanges(before, after),
     before.confirmedDeadAtMs !== undefined && after.confirmedDeadAtMs === undefined
       ? "no longer confirmed as dead"
       : "",
   ];
   return descriptions.filter((text) => text !== "").join(", ");
-}
-
-function describeEndpoint({ host, port }: MeshEndpoint): string {
-  return port === undefined ? host : `${withBrackets(host)}:${port}`;
 }
 
 function nodeEvent(

@@ -3,8 +3,10 @@
 // with a public address. Pure.
 
 import { EDGE_LEASE_MS, LEASE_MS } from "../model/lease.ts";
-import type { Node } from "../model/records.ts";
+import { withoutBrackets } from "../model/ip-address.ts";
+import { DEFAULT_MESH_PORT, type Node } from "../model/records.ts";
 import type { State } from "../model/world.ts";
+import { clusterOf } from "./nodes.ts";
 
 /** The name of the site of all ordinary nodes. No edge node can have it. */
 export const MAIN_SITE = "main";
@@ -27,4 +29,14 @@ export function gatewaysOf(state: State): readonly Node[] {
   return [...state.node.values()]
     .filter((node) => node.gateway !== undefined)
     .sort((a, b) => a.joinedAtMs - b.joinedAtMs);
+}
+
+/** Whether the edge node has reported a connection to the gateway at the gateway's current address. */
+export function hasReached(state: State, edgeNode: Node, { id, gateway }: Node): boolean {
+  return (state.nodeStatus.get(edgeNode.id)?.reachedGateways ?? []).some(
+    ({ nodeId, endpoint }) =>
+      nodeId === id &&
+      withoutBrackets(endpoint.host) === gateway?.host &&
+      endpoint.port === (gateway.port ?? clusterOf(state).meshPort ?? DEFAULT_MESH_PORT),
+  );
 }

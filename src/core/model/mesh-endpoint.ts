@@ -20,6 +20,10 @@ export function parseMeshEndpoint(text: string): MeshEndpoint {
   });
 }
 
+export function formatMeshEndpoint({ host, port }: MeshEndpoint): string {
+  return port === undefined ? host : `${withBrackets(host)}:${port}`;
+}
+
 /** Returns an error message if the endpoint is invalid, otherwise undefined. */
 export function meshEndpointProblem({ host, port }: MeshEndpoint): string | undefined {
   if (!HOST_PATTERN.test(host) && !isIpv6(host)) return `'${host.slice(0, 80)}' is not an IP address or a name`;

@@ -493,6 +493,8 @@ export type NodeStatus = {
   readonly listeners?: readonly Listener[];
   /** The node's WireGuard public key in base64. The private key never leaves the node. */
   readonly meshKey?: string;
+  /** Of an edge node: the gateways of its routes with which it has completed a WireGuard handshake. */
+  readonly reachedGateways?: readonly { readonly nodeId: NodeId; readonly endpoint: Required<MeshEndpoint> }[];
   /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkError?: string;
   /**

@@ -1,0 +1,160 @@
+// Defines `davit node update`.
+
+import { buildCommand } from "@stricli/core";
+import { NODE_ROLES } from "../../contract/constants.ts";
+import type { NodePatch, NodeView } from "../../contract/nodes.ts";
+import { DavitError } from "../../core/model/errors.ts";
+import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
+import { type CliContext, printInfo, printResult } from "../context.ts";
+import { NODE_REF } from "../refs.ts";
+import { describeEdgeNode, LINK_FLAGS, type LinkFlags, linkPatchOf } from "./edge-flags.ts";
+
+type UpdateFlags = LinkFlags & {
+  readonly address?: string;
+  readonly hostKey?: string;
+  readonly name?: string;
+  readonly role?: NonNullable<NodePatch["role"]>;
+  readonly endpoint?: string;
+  readonly generic?: readonly string[];
+  readonly gateway?: string;
+  readonly force?: boolean;
+  readonly site?: string;
+};
+
+/** davit node update NODE --address host[:port] --endpoint host[:port] --name NAME --generic gpu=2 */
+export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
+  docs: { brief: "change a node's address, host key, name, role, generic resources, or its settings for the edge" },
+  parameters: {
+    positional: NODE_REF,
+    flags: {
+      address: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "new SSH address of the node",
+        placeholder: "HOST[:PORT]",
+      },
+      hostKey: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "accept the new SSH host key with this fingerprint, as ssh-keygen -lf prints it on the host",
+        placeholder: "SHA256:…",
+      },
+      name: { kind: "parsed", parse: String, optional: true, brief: "its new name", placeholder: "NAME" },
+      role: {
+        kind: "enum",
+        values: NODE_ROLES,
+        optional: true,
+        brief: "the value of node.role in placement constraints; it has no other effect",
+      },
+      endpoint: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "address that other nodes use to reach this node, for example behind NAT; 'none' resets it",
+        placeholder: "HOST[:PORT]",
+      },
+      generic: {
+        kind: "parsed",
+        parse: String,
+        variadic: true,
+        optional: true,
+        brief: "a generic resource that services can reserve: a number (gpu=2) or IDs (gpu=ID,ID); 'gpu-' removes it",
+        placeholder: "KIND=N|KIND=ID,ID|KIND-",
+      },
+      gateway: {
+        kind: "parsed",
+        parse: String,
+        optional: true,
+        brief: "make it a gateway, which edge nodes reach at this public address and UDP port; 'none' undoes it",
+        placeholder: "HOST[:PORT]",
+      },
+      force: { kind: "boolean", optional: true, brief: "change a gateway even if an edge node has reached no other" },
+      site: { kind: "parsed", parse: String, optional: true, brief: "an edge node's new site", placeholder: "SITE" },
+      ...LINK_FLAGS,
+    },
+  },
+  async func(flags, ref) {
+    if (flags.force !== undefined && flags.gateway === undefined)
+      throw new DavitError("invalid_input", "--force works only together with --gateway");
+    if (Object.values(flags).every((flag) => flag === undefined))
+      throw new DavitError(
+        "invalid_input",
+        "nothing to change: give --address, --host-key, --endpoint, --name, --role, --generic, --gateway, --site, --lease or --bandwidth",
+      );
+    const patch: NodePatch = {
+      ...(flags.name === undefined ? {} : { name: flags.name }),
+      ...(flags.role === undefined ? {} : { role: flags.role }),
+      ...(flags.hostKey === undefined ? {} : { hostKeyFingerprint: flags.hostKey }),
+      ...(flags.generic === undefined ? {} : { generic: parseGenericResources(flags.generic) }),
+      ...(flags.endpoint === undefined ? {} : { meshEndpoint: parseEndpointOrNone(flags.endpoint) }),
+      ...(flags.gateway === undefined ? {} : { gateway: parseEndpointOrNone(flags.gateway) }),
+      ...(flags.force === true ? { force: true } : {}),
+      ...(flags.site === undefined ? {} : { site: flags.site }),
+      ...linkPatchOf(flags),
+      ...(flags.address === undefined ? {} : { address: await parseAddress(flags.address) }),
+    };
+    const client = await this.client();
+    const node = await client("PATCH /v1/nodes/{ref}", { ref, body: patch });
+    const generic = Object.entries(node.resources.generic).map(
+      ([kind, amount]) => `${kind}=${node.genericIds?.[kind]?.join(",") ?? amount}`,
+    );
+    printResult(
+      this,
+      `${node.name} is at ${node.address}${flags.hostKey === undefined ? "" : `, with the host key ${flags.hostKey}`}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
+    );
+    if (node.edge !== undefined) printResult(this, describeEdgeNode(node.name, node.edge));
+    if (flags.gateway !== undefined) printResult(this, describeGateway(node));
+    if (flags.role !== undefined) printResult(this, describeRole(node));
+    if (flags.address !== undefined && flags.hostKey === undefined)
+      printInfo(this, "davit has not tried this address yet; davit node ls shows whether the node connects");
+  },
+});
+
+function parseEndpointOrNone(text: string): MeshEndpoint | null {
+  return text === "none" ? null : parseMeshEndpoint(text);
+}
+
+function describeGateway({ name, gateway }: NodeView): string {
+  return gateway === undefined
+    ? `${name} is not a gateway`
+    : `${name} is a gateway at ${gateway}. Its SSH port and the mesh's UDP port must be open there; davit has not tried that`;
+}
+
+function describeRole({ name, role, isDefaultManager }: NodeView): string {
+  if (role === "manager") return `${name} is a manager, and no longer meets node.role == worker`;
+  if (isDefaultManager === true) return `${name} is a worker, and also counts as a manager until you promote a node`;
+  return `${name} is a worker`;
+}
+
+/**
+ * Parses generic resources: "gpu=2" is a count, "gpu=GPU-1,GPU-2" is a list of IDs, and "gpu-" becomes null, which
+ * removes the resource.
+ */
+function parseGenericResources(texts: readonly string[]): NonNullable<NodePatch["generic"]> {
+  const changes: Record<string, number | readonly string[] | null> = {};
+  for (const text of texts) {
+    const match = /^([^=]+)=(.+)$/.exec(text) ?? /^([^=]+)-$/.exec(text);
+    if (match?.[1] === undefined)
+      throw new DavitError(
+        "invalid_input",
+        `'${text}' is not a generic resource: write gpu=2, gpu=ID,ID, or gpu- to remove it`,
+      );
+    const [, kind, value] = match;
+    if (value === undefined) changes[kind] = null;
+    else changes[kind] = /^\d{1,6}$/.test(value) ? Number(value) : value.split(",");
+  }
+  return changes;
+}
+
+async function parseAddress(text: string): Promise<{ host: string; port: number }> {
+  const { parseTarget } = await import("../../ssh/config/resolve.ts");
+  const { host, port, user } = parseTarget(text);
+  if (user !== undefined)
+    throw new DavitError(
+      "invalid_input",
+      `'${text}': the SSH user is always 'davit' after the join; give the address alone`,
+    );
+  return { host, port: port ?? 22 };
+}
