@@ -6,7 +6,8 @@ import { specOf } from "../core/commands/versions.ts";
 import { taskName } from "../core/facts/tasks.ts";
 import type { Node, Service } from "../core/model/records.ts";
 import type { World } from "../core/model/world.ts";
-import { meetsConstraint, renderConstraint } from "../core/place/constraint.ts";
+import { renderConstraint } from "../core/place/constraint.ts";
+import { findUnmetConstraint } from "../core/place/node-constraints.ts";
 import { explainService } from "../core/plan/explain.ts";
 import { optionalField } from "./view-helpers.ts";
 
@@ -48,7 +49,6 @@ export function explainView(world: World, nowMs: number, service: Service): Serv
 }
 
 function unmetConstraintOf({ state }: World, service: Service, node: Node): string | undefined {
-  const { constraints } = specOf(state, service).template.placement;
-  const unmet = constraints.find((constraint) => !meetsConstraint(constraint, node, state.nodeStatus.get(node.id)));
+  const unmet = findUnmetConstraint(specOf(state, service).template.placement, node, state.nodeStatus.get(node.id));
   return unmet && renderConstraint(unmet);
 }

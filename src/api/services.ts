@@ -42,7 +42,8 @@ import { desiredReplicas } from "../core/model/scale.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
 import { ClusterUsage } from "../core/place/cluster-usage.ts";
-import { meetsConstraint, supportsAnyPlatform } from "../core/place/constraint.ts";
+import { supportsAnyPlatform } from "../core/place/constraint.ts";
+import { findUnmetConstraint } from "../core/place/node-constraints.ts";
 import { updateStatusOf } from "../core/plan/rollout/rollout.ts";
 import { buildServiceSection } from "../core/routes/service-routes.ts";
 import { isAllowed } from "../auth/roles.ts";
@@ -278,10 +279,7 @@ function countGlobalNodes(world: World, version: ServiceVersion, activeTasks: re
       status === undefined
     )
       continue;
-    if (
-      !placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)) ||
-      !supportsAnyPlatform(placement.platforms, status)
-    )
+    if (findUnmetConstraint(placement, node, status) !== undefined || !supportsAnyPlatform(placement.platforms, status))
       continue;
     const acceptsTasks =
       node.availability === "active" && presence === "ready" && status.conditions?.engine === undefined;

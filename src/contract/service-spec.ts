@@ -67,7 +67,10 @@ const resourcesSchema = z.strictObject({
 export type ResourceSpec = Infer<typeof resourcesSchema>;
 
 const constraintSchema = z.strictObject({
-  /** One of node.id, node.hostname, node.role, node.platform.os, node.platform.arch, node.ip, node.labels.K, engine.labels.K. */
+  /**
+   * One of node.id, node.hostname, node.role, node.platform.os, node.platform.arch, node.ip, node.site, node.edge,
+   * node.labels.K, engine.labels.K.
+   */
   attribute: text,
   operator: z.enum(CONSTRAINT_OPERATORS),
   /**

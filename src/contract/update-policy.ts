@@ -59,6 +59,8 @@ const optionalFields = {
    * paused instead. Without this field, the default deadline applies.
    */
   progressDeadlineMs: optional(z.number()),
+  /** Update one site after the other. `parallelism` then applies within a site. */
+  bySite: optional(z.literal(true)),
 } as const;
 
 export const policySchema = z.strictObject({ ...requiredFields, ...optionalFields }).openapi("UpdatePolicy");

@@ -85,6 +85,9 @@ function addStrategyNotes({ spec, addNote }: ServiceContext): void {
       `${progressDeadlineMs} ms: an update that misses the deadline continues; a Deployment only reports this in its status`,
       UNDO_HINT,
     );
+  for (const name of ["update", "rollback"] as const)
+    if (spec[name].bySite === true)
+      addNote(`x-davit.${name}.by_site`, "true: pods are updated in any order", "create one workload for each site");
   if (strategy === undefined) return;
   const { kind, ...rest } = strategy;
   const reason =

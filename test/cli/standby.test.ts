@@ -104,6 +104,13 @@ describe("davit standby add", () => {
     ["the coordinator's machine is not a node", ({ pair }) => (pair.primaryName = ""), "n2", "davit node add"],
     ["the node has the primary", () => undefined, "n1", "the primary runs there"],
     ["the witness is a member", () => undefined, "n2 --witness n2", "must be a third node"],
+    ["the node is an edge node", ({ backend }) => backend.model.edgeNode("pi1", "shop"), "pi1", "pi1 is an edge node"],
+    [
+      "the witness is an edge node",
+      ({ backend }) => backend.model.edgeNode("pi1", "shop"),
+      "n2 --witness pi1",
+      "pi1 is an edge node",
+    ],
     [
       "the node is lost",
       ({ backend }) => backend.model.presence.set("n2" as never, "lost"),

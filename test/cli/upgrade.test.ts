@@ -201,6 +201,17 @@ describe("davit upgrade --back", () => {
     expect(machine.running).toBe(hash("old"));
   });
 
+  test("`upgrade --back` changes nothing if the previous version could not reach an edge node", async () => {
+    const machine = new CoordinatorMachine();
+    machine.previous = hash("old");
+    machine.installed = hash(NEW_BINARY);
+    const { run, backend, upgraded, cli } = await createUpgradeFixture(machine);
+    backend.model.edgeNode("pi1", "shop");
+    expect(await run("--back", "--yes")).not.toBe(0);
+    expect(cli.stderr).toContain("does not support edge nodes");
+    expect([upgraded(), machine.done]).toEqual([[], []]);
+  });
+
   test("`upgrade --back` refuses a previous binary that does not run, before it changes an agent", async () => {
     const machine = new CoordinatorMachine();
     machine.previous = hash("half of the old one");

@@ -197,6 +197,14 @@ export class WorldModel {
     return id;
   }
 
+  /** Adds an edge node. */
+  edgeNode(name: string, site: string): NodeId {
+    const id = this.node(name);
+    const node = this.state.node.get(id);
+    if (node !== undefined) this.state.node.set(id, { ...node, edge: { site, meshKey: `key of ${name}` } });
+    return id;
+  }
+
   /** Gives the node an old agent, by default one that cannot prepare tasks. */
   useOldAgent(id: NodeId, protocol = FIRST_PROTOCOL_WITH_PREPARATION - 1): void {
     const status = this.state.nodeStatus.get(id);

@@ -181,6 +181,7 @@ const RESTART: Complete<RestartPolicy> = { condition: "on-failure", delayMs: 3_0
 const UPDATE: Complete<UpdatePolicy> = {
   parallelism: 2,
   parallelismPercent: 40,
+  bySite: true,
   strategy: { kind: "canary", canaries: { percent: 20 }, holdMs: 300_000, weight: 5 },
   progressDeadlineMs: 900_000,
   delayMs: 10_000,

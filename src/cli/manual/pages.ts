@@ -12,6 +12,7 @@ import compose from "../../../docs/compose.md" with { type: "text" };
 import concepts from "../../../docs/concepts.md" with { type: "text" };
 import dashboard from "../../../docs/dashboard.md" with { type: "text" };
 import dockerCli from "../../../docs/docker-cli.md" with { type: "text" };
+import edge from "../../../docs/edge.md" with { type: "text" };
 import fromSwarm from "../../../docs/from-swarm.md" with { type: "text" };
 import functions from "../../../docs/functions.md" with { type: "text" };
 import images from "../../../docs/images.md" with { type: "text" };
@@ -53,6 +54,7 @@ export const PAGES: ReadonlyMap<string, string> = new Map(
     concepts,
     dashboard,
     "docker-cli": dockerCli,
+    edge,
     "from-swarm": fromSwarm,
     functions,
     images,

@@ -23,7 +23,7 @@ type UpdateFlags = LinkFlags & {
 
 /** davit node update NODE --address host[:port] --endpoint host[:port] --name NAME --generic gpu=2 */
 export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
-  docs: { brief: "change a node's address, host key, name, role, generic resources, or its settings for the edge" },
+  docs: { brief: "change a node's address, host key, endpoint, name, role, generic resources or edge settings" },
   parameters: {
     positional: NODE_REF,
     flags: {

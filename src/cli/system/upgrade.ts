@@ -8,7 +8,7 @@ import packageJson from "../../../package.json" with { type: "json" };
 import type { NodeView } from "../../contract/nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import { PROTOCOL_VERSION } from "../../core/protocol/frames.ts";
-import { findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
+import { FIRST_PROTOCOL_WITH_EDGE_NODES, findUnsupportedFeature } from "../../core/protocol/agent-features.ts";
 import { type Architecture, architectureOf } from "../../ssh/bootstrap/architecture.ts";
 import { type CliContext, askConfirmation, printTargetCluster, printInfo, printResult } from "../context.ts";
 import { isDetached, poll } from "../poll.ts";
@@ -219,6 +219,7 @@ async function downgradeCluster(
   await throwIfStandbyExists(context);
   const formats = installation.previousFormats;
   const nodes = await listNodesIfReachable(context, installation);
+  checkNoEdgeNodes(nodes, formats.protocol);
   await checkServicesSupported(context, nodes, formats.protocol);
   // Skip disconnected agents that report no protocol: they already have the previous version.
   const steps = planNodes(nodes).filter(
@@ -263,6 +264,15 @@ async function hasDifferentBinary(
   const coordinatorArch = architectureOf(machineArch);
   const target = (await findTargetBinaries(context, binary, [coordinatorArch])).get(coordinatorArch);
   return target !== undefined && target.sha256 !== installedHash;
+}
+
+/** Refuses the downgrade if the older version could not reach a node. */
+function checkNoEdgeNodes(nodes: readonly NodeView[], previousProtocol: number): void {
+  if (previousProtocol >= FIRST_PROTOCOL_WITH_EDGE_NODES) return;
+  const message = "the previous version does not support edge nodes";
+  throwIfProblems(
+    nodes.flatMap(({ name, edge }) => (edge ? { where: name, message, hint: `run davit node rm ${name} first` } : [])),
+  );
 }
 
 /** Refuses the downgrade if a service uses a feature that the older version does not support. */

@@ -20,7 +20,7 @@ export const DEPLOY_KEYS: KeyTable = {
   [`${DEPLOY}.placement`]: handledByDavit,
   [`${DEPLOY}.placement.constraints`]: keyRow(
     "davit",
-    "the operators == != in notin exists !exists < <= > >= apply to node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.…, engine.labels.…; values may contain the wildcards * and ?",
+    "the operators == != in notin exists !exists < <= > >= apply to node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.site, node.edge, node.labels.…, engine.labels.…; values may contain the wildcards * and ?",
     { merge: "texts" },
   ),
   [`${DEPLOY}.placement.preferences`]: keyRow("davit", "", { merge: "unique" }),

@@ -22,6 +22,7 @@ export const UPDATE_KEYS: KeyTable = {
     "davit",
     "how long an update may make no progress before it fails; default: 10m",
   ),
+  [`${X_DAVIT_PATH}.update.by_site`]: keyRow("davit", "true: update the tasks of one site after those of the other"),
   [`${X_DAVIT_PATH}.update.canaries`]: keyRow(
     "davit",
     "how many tasks are updated first, as a number or a percentage; default: 1",
@@ -44,6 +45,7 @@ export const UPDATE_KEYS: KeyTable = {
   ),
   [`${X_DAVIT_PATH}.rollback.parallelism`]: keyRow("davit", "as for updates"),
   [`${X_DAVIT_PATH}.rollback.progress_deadline`]: keyRow("davit", "as for updates"),
+  [`${X_DAVIT_PATH}.rollback.by_site`]: keyRow("davit", "as for updates"),
 };
 export const UPDATE_STRATEGIES = ["rolling", "canary", "blue-green"] as const;
 /**
@@ -92,6 +94,7 @@ export function readUpdateExtension(
     ...(parallelism !== undefined && "tasks" in parallelism ? { parallelism: parallelism.tasks } : {}),
     ...(parallelism !== undefined && "percent" in parallelism ? { parallelismPercent: parallelism.percent } : {}),
     ...(deadlineMs === undefined ? {} : { progressDeadlineMs: deadlineMs }),
+    ...(reader.bool(get(map, "by_site"), `${keyPath}.by_site`) === true ? { bySite: true } : {}),
     ...(strategy === undefined ? {} : { strategy }),
   };
 }

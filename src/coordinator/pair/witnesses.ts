@@ -4,6 +4,7 @@
 // coordinator that takes it first may continue alone.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
+import { mainSiteNodes } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import { type PairRecord, type Vote, WITNESS_TIMEOUT_MS } from "../../core/pair/pair-record.ts";
@@ -92,7 +93,9 @@ export class WitnessClient {
   tick(pairRecord: PairRecord, needsWitness: boolean): void {
     const { localData, runningTime, identity } = this.#context;
     const witnesses = pairRecord.votes.map(({ witness }) => witness);
-    const nodes = [...localData.state.node.values()].slice(0, MAX_WITNESS_CANDIDATES).map(({ id }) => id);
+    const nodes = mainSiteNodes(localData.state)
+      .slice(0, MAX_WITNESS_CANDIDATES)
+      .map(({ id }) => id);
     const ids = new Set(
       [...witnesses, pairRecord.preferredWitness ?? [], pairRecord.primary, pairRecord.standby, ...nodes].flat(),
     );

@@ -26,8 +26,10 @@ export function createRecovery(input: {
 }): Recovery {
   const { key, context, createBackup, coordinator, hostCommandsFor } = input;
   const { queue } = context;
-  const canStoreBackup = ({ id }: Node): boolean =>
-    coordinator.isReady(id) && (queue.state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
+  const canStoreBackup = ({ id, edge }: Node): boolean =>
+    edge === undefined &&
+    coordinator.isReady(id) &&
+    (queue.state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
   const stateBackups = new StateBackupController(context, {
     createBackup: () => createBackup(true),
     encrypt: (header, bytes) => encryptStateBackup(key, header, bytes),

@@ -181,6 +181,7 @@ const policyRule = fields<UpdatePolicy>({
   maxFailureRatio: "allowed",
   monitorMs: "allowed",
   progressDeadlineMs: "allowed",
+  bySite: "allowed",
   strategy: kinds({
     canary: {
       canaries: fields<{ tasks?: number; percent?: number }>({ tasks: "allowed", percent: "allowed" }),

@@ -40,3 +40,8 @@ export function hasReached(state: State, edgeNode: Node, { id, gateway }: Node):
       endpoint.port === (gateway.port ?? clusterOf(state).meshPort ?? DEFAULT_MESH_PORT),
   );
 }
+
+/** Returns the nodes that are not edge nodes. */
+export function mainSiteNodes(state: Pick<State, "node">): readonly Node[] {
+  return [...state.node.values()].filter((node) => !isEdgeNode(node));
+}

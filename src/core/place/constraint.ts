@@ -4,6 +4,7 @@
 // the value's length. Pure.
 
 import { NODE_ROLES } from "../../contract/constants.ts";
+import { MAIN_SITE, siteOf } from "../facts/sites.ts";
 import { assertNever } from "../model/invariant.ts";
 import { closestMatch } from "../model/closest-match.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
@@ -33,6 +34,18 @@ export function meetsConstraint(constraint: Constraint, node: Node, status: Node
 export function requiresManager(constraint: Constraint): boolean {
   const predicate = predicateOf(constraint);
   return constraint.attribute === "node.role" && predicate("manager") && !predicate("worker");
+}
+
+/**
+ * Whether a constraint admits edge nodes: it names sites, edge nodes, or single nodes. `node.site != shop` does not,
+ * because the main site meets it too.
+ */
+export function asksForEdgeNode(constraint: Constraint): boolean {
+  const { attribute, operator, value } = constraint;
+  const isPositive = operator === "==" || operator === "in";
+  if (attribute === "node.hostname" || attribute === "node.id") return isPositive && !isPattern(value);
+  if (attribute !== "node.site" && attribute !== "node.edge") return false;
+  return isPositive || !predicateOf(constraint)(attribute === "node.site" ? MAIN_SITE : "false");
 }
 
 function predicateOf(constraint: Constraint): Predicate {
@@ -244,6 +257,8 @@ const FIXED_ATTRIBUTES = [
   "node.ip",
   "node.platform.os",
   "node.platform.arch",
+  "node.site",
+  "node.edge",
 ] as const;
 const LABEL_PREFIXES = ["node.labels", "engine.labels"] as const;
 const LABEL_NAME = /^[A-Za-z0-9_./-]+$/;
@@ -261,6 +276,10 @@ export function attributeOf(node: Node, status: NodeStatus | undefined, attribut
       return node.address.host;
     case "node.role":
       return node.isManager === true ? "manager" : "worker";
+    case "node.site":
+      return siteOf(node);
+    case "node.edge":
+      return String(node.edge !== undefined);
     case "node.platform.os":
       return status?.platform.os;
     case "node.platform.arch":
@@ -296,6 +315,8 @@ function patternProblem(attribute: string, pattern: string): string | undefined 
     return `'${pattern}' ends in the middle of an escape: write \\\\ for a backslash`;
   if (attribute === "node.role" && !isPattern(pattern) && closestMatch(pattern.toLowerCase(), NODE_ROLES) === undefined)
     return describeUnknownRole(pattern);
+  if (attribute === "node.edge" && !["true", "false"].includes(pattern.toLowerCase()))
+    return `node.edge is true or false, not '${pattern}'`;
   if (attribute !== "node.ip" || !pattern.includes("/")) return undefined;
   return isNetwork(pattern) ? undefined : `'${pattern}' is not an IP network: write 10.0.0.0/8 or 2001:db8::/32`;
 }

@@ -13,13 +13,13 @@ import { FIRST_PROTOCOL_WITH_FOLDERS, findUnsupportedFeature } from "../protocol
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
 import {
   describeUnmetConstraint,
-  meetsConstraint,
   renderConstraint,
   type NodeLabel,
   requiredLabel,
   supportsAnyPlatform,
 } from "./constraint.ts";
 import type { ClusterUsage } from "./cluster-usage.ts";
+import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "./node-constraints.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
 import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 
@@ -140,10 +140,12 @@ function checkVolumes(
 }
 
 function checkConstraints({ request }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {
-  const unmetConstraint = request.template.placement.constraints.find(
-    (constraint) => !meetsConstraint(constraint, node, status),
-  );
+  const unmetConstraint = findUnmetConstraint(request.template.placement, node, status);
   if (unmetConstraint === undefined) return undefined;
+  if (unmetConstraint === NOT_ON_EDGE_NODES) {
+    const detail = "the service does not ask for with node.site or node.edge";
+    return failure(`is an edge node, which ${detail}`, `are edge nodes, which ${detail}`);
+  }
   const missingLabel = requiredLabel(unmetConstraint);
   return { ...describeUnmetConstraint(unmetConstraint), ...(missingLabel && { missingLabel }) };
 }
@@ -180,12 +182,12 @@ export function sidecarFailure(
   { node, status }: Pick<NodeUsage, "node" | "status">,
 ): FilterFailure | undefined {
   for (const { service, template } of cluster.sidecarsOf(serviceId)) {
-    const { constraints, platforms } = template.placement;
+    const { platforms } = template.placement;
     const pinOnOtherNodes = cluster.pinnedVolumesOf(volumeNames(template, slot)).find((pin) => {
       const nodeIds = cluster.dataNodesFor(pin, { serviceId: service.id, ...(slot === undefined ? {} : { slot }) });
       return nodeIds.length > 0 && !nodeIds.includes(node.id);
     });
-    const unmetConstraint = constraints.find((constraint) => !meetsConstraint(constraint, node, status));
+    const unmetConstraint = findUnmetConstraint(template.placement, node, status);
     const need =
       (pinOnOtherNodes && `volume ${pinOnOtherNodes.volume.name}`) ??
       (unmetConstraint && renderConstraint(unmetConstraint)) ??
@@ -286,7 +288,7 @@ export function nodesForGlobalService(
       const status = state.nodeStatus.get(node.id);
       if (status === undefined && !nodesWithTask.has(node.id)) return false;
       if (
-        !placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)) ||
+        findUnmetConstraint(placement, node, status) !== undefined ||
         !supportsAnyPlatform(placement.platforms, status)
       )
         return false;

@@ -7,6 +7,7 @@ import { runsOf } from "../facts/jobs.ts";
 import { engineDownCondition, isAnyNodeUnresponsive, isLost, nodesWithOutdatedRoutes } from "../facts/nodes.ts";
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
+import { isEdgeNode } from "../facts/sites.ts";
 import {
   taskReplacementDelayMs,
   hasTaskLease,
@@ -243,6 +244,10 @@ export class ClusterView {
 
   isLost(id: NodeId): boolean {
     return isLost(this.#world, id);
+  }
+
+  isOfflineEdgeNode(id: NodeId): boolean {
+    return isEdgeNode(this.node(id)) && this.#world.presence.get(id) !== "ready";
   }
 
   isAnyNodeUnresponsive(): boolean {

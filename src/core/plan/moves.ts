@@ -9,7 +9,8 @@ import type { NodeId, TaskId } from "../model/ids.ts";
 import type { Move } from "../model/move.ts";
 import type { Service, Task } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
-import { meetsConstraint, renderConstraint, supportsAnyPlatform } from "../place/constraint.ts";
+import { renderConstraint, supportsAnyPlatform } from "../place/constraint.ts";
+import { findUnmetConstraint } from "../place/node-constraints.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import { type EvaluatedTask, isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "./service-snapshot.ts";
@@ -203,9 +204,7 @@ export function reasonToMove(view: ClusterView, task: EvaluatedTask): string | u
   if (isOnShuttingDownNode && typeof partnerTask !== "object") return `${node.name} shuts down`;
   const status = view.nodeStatus(node.id);
   if (status === undefined) return undefined;
-  const unmetConstraint = template.placement.constraints.find(
-    (constraint) => !meetsConstraint(constraint, node, status),
-  );
+  const unmetConstraint = findUnmetConstraint(template.placement, node, status);
   if (unmetConstraint !== undefined) return `${node.name} does not meet ${renderConstraint(unmetConstraint)} any more`;
   return supportsAnyPlatform(template.placement.platforms, status)
     ? view.sidecarMoveReason(task)

@@ -257,8 +257,8 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
 
 /**
  * Whether a rollout waits for this slot. The rollout of a global service skips nodes that are lost or whose engine is
- * down.
+ * down, and edge nodes that are offline, however long their lease is.
  */
-function countsForRollout(view: ClusterView, slot: Slot): boolean {
-  return slot.boundNodeId === undefined || (!view.isLost(slot.boundNodeId) && view.isEngineUp(slot.boundNodeId));
+function countsForRollout(view: ClusterView, { boundNodeId: id }: Slot): boolean {
+  return id === undefined || (!view.isLost(id) && !view.isOfflineEdgeNode(id) && view.isEngineUp(id));
 }

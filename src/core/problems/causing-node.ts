@@ -12,7 +12,7 @@ import { transferOf } from "../facts/volume-transfers.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node, Service, Task, Volume } from "../model/records.ts";
 import type { World } from "../model/world.ts";
-import { meetsConstraint } from "../place/constraint.ts";
+import { findUnmetConstraint } from "../place/node-constraints.ts";
 import { volumeNames } from "../place/placement-request.ts";
 
 type CandidateNodeIds = readonly (NodeId | undefined)[];
@@ -84,9 +84,9 @@ function volumesOf({ state }: World, service: Service, task: Task | undefined): 
 
 /** Returns the nodes that meet the service's constraints. */
 function eligibleNodesOf({ state }: World, service: Service): readonly Node[] {
-  const { constraints } = currentVersion(state, service).spec.template.placement;
-  return [...state.node.values()].filter((node) =>
-    constraints.every((constraint) => meetsConstraint(constraint, node, state.nodeStatus.get(node.id))),
+  const { placement } = currentVersion(state, service).spec.template;
+  return [...state.node.values()].filter(
+    (node) => findUnmetConstraint(placement, node, state.nodeStatus.get(node.id)) === undefined,
   );
 }
 

@@ -102,6 +102,12 @@ const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequiremen
     container.networkMode === "service"
       ? { protocol: FIRST_PROTOCOL_WITH_SIDECARS, feature: "network_mode: service:NAME" }
       : undefined,
+  ({ placement }) =>
+    [...placement.constraints.map(({ attribute }) => attribute), ...placement.spreadOver].some(
+      (attribute) => attribute === "node.site" || attribute === "node.edge",
+    )
+      ? { protocol: FIRST_PROTOCOL_WITH_EDGE_NODES, feature: "node.site and node.edge" }
+      : undefined,
   ({ onLeaseLost }) =>
     onLeaseLost === "stop" ? { protocol: FIRST_PROTOCOL_WITH_WATCHDOG, feature: "on_lease_lost: stop" } : undefined,
 ];

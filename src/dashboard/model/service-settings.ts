@@ -207,6 +207,7 @@ function policySettings(name: "update" | "rollback", policy: UpdatePolicy): read
       ...(strategy && describeStrategy(strategy)),
       parallelism: percent === undefined ? undefined : describeCount({ percent }),
       progress_deadline: formatComposeDuration(progressDeadlineMs),
+      by_site: policy.bySite,
     }),
   ];
 }

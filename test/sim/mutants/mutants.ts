@@ -259,8 +259,8 @@ const PLANS: readonly Mutant[] = [
   {
     name: "placement constraints are ignored",
     in: "checkConstraints",
-    find: "constraints.find((constraint) => !meetsConstraint(constraint, node, status));",
-    replace: "constraints.find(() => false);",
+    find: "findUnmetConstraint(request.template.placement, node, status);",
+    replace: "findUnmetConstraint({ constraints: [] }, node, status);",
   },
   {
     name: "a stopping task no longer counts against its node's resources",

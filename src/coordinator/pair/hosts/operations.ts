@@ -171,7 +171,13 @@ function checkRoles({ world, machine }: StandbyOperationsInput, node: Node, witn
   if (node.id === primary.id) throw addError("invalid_input", "the primary runs there", "name another node");
   if (witness?.id === primary.id || witness?.id === node.id)
     throw addError("invalid_input", "the witness must be a third node", "name another witness, or leave out --witness");
-  for (const { id, name } of [primary, node, ...(witness === undefined ? [] : [witness])]) {
+  for (const { id, name, edge } of [primary, node, ...(witness === undefined ? [] : [witness])]) {
+    if (edge !== undefined)
+      throw addError(
+        "invalid_input",
+        `${name} is an edge node, which may be cut off or stolen`,
+        "name a node of the main site",
+      );
     if (presence.get(id) !== "ready") throw addError("unavailable", `${name} does not answer`, "see davit node ls");
     if ((state.nodeStatus.get(id)?.protocol ?? 1) < FIRST_PROTOCOL_WITH_STANDBY)
       throw addError("conflict", `the agent of ${name} is too old`, "run davit upgrade");

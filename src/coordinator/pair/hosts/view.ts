@@ -2,6 +2,7 @@
 
 import { optionalField } from "../../../api/view-helpers.ts";
 import type { StandbyView } from "../../../contract/standby.ts";
+import { mainSiteNodes } from "../../../core/facts/sites.ts";
 import type { NodeId } from "../../../core/model/ids.ts";
 import type { Node } from "../../../core/model/records.ts";
 import type { State, World } from "../../../core/model/world.ts";
@@ -27,9 +28,7 @@ function explainProblem(
   if (installingOn !== undefined && isStandbyMissing)
     return describeProblem({ kind: "installing" }, { other: installingOn.name, witness: "" });
   if (problem?.kind !== "no_witness") return problem;
-  const thirdNodes = [...state.node.values()].filter(
-    ({ id }) => id !== pairRecord?.primary && id !== pairRecord?.standby,
-  );
+  const thirdNodes = mainSiteNodes(state).filter(({ id }) => id !== pairRecord?.primary && id !== pairRecord?.standby);
   const [first] = thirdNodes;
   if (first === undefined || thirdNodes.some(({ id }) => presence.get(id) === "ready")) return problem;
   const message = `no third node answers, so there is no witness, and the standby cannot take over by itself. Start ${first.name}, or add another node`;

@@ -4,7 +4,8 @@ import { uncopyableReason } from "../../facts/volume-transfers.ts";
 import type { StackSpec } from "../../model/service-spec.ts";
 import { DEFAULT_REPLICA_SYNC_INTERVAL_MS } from "../../model/volume-replica.ts";
 import type { State } from "../../model/world.ts";
-import { meetsConstraint, supportsAnyPlatform } from "../../place/constraint.ts";
+import { supportsAnyPlatform } from "../../place/constraint.ts";
+import { findUnmetConstraint } from "../../place/node-constraints.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 
 /** The minimum interval between syncs. Each sync scans all files of the volume on both nodes. */
@@ -54,7 +55,7 @@ export function volumeReplicaWarnings(state: State, { services, volumes }: Stack
         mountingServices.every(
           ({ template: { placement } }) =>
             supportsAnyPlatform(placement.platforms, status) &&
-            placement.constraints.every((constraint) => meetsConstraint(constraint, node, status)),
+            findUnmetConstraint(placement, node, status) === undefined,
         )
       );
     });

@@ -12,6 +12,7 @@ import {
   requiresManager,
   supportsAnyPlatform,
 } from "../../place/constraint.ts";
+import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "../../place/node-constraints.ts";
 import { genericCapacityOf } from "../../place/node-usage.ts";
 
 /** Returns the warnings for all services, or none while the cluster has no nodes. */
@@ -37,7 +38,10 @@ function warningsOf(state: State, nodes: readonly Node[], { template }: ServiceS
   const isPlatformUnavailable =
     placement.platforms.length > 0 &&
     !nodes.some((node) => supportsAnyPlatform(placement.platforms, state.nodeStatus.get(node.id)));
+  const reasons = nodes.map((node) => findUnmetConstraint(placement, node, state.nodeStatus.get(node.id)));
+  const isMetOnlyAtEdge = reasons.includes(NOT_ON_EDGE_NODES) && !reasons.includes(undefined);
   return [
+    ...(isMetOnlyAtEdge ? ["only edge nodes meet its constraints: add 'node.edge == true' to run it there"] : []),
     ...unmetConstraints.map(
       (constraint) => `no node meets '${renderConstraint(constraint)}'${constraintHint(state, nodes, constraint)}`,
     ),

@@ -11,6 +11,7 @@ import { isReadyToStart, mayBePrepared, mayBeRunning } from "../prepared.ts";
 import type { EvaluatedTask, ServiceSnapshot, Slot } from "../service-snapshot.ts";
 import { reasonToWait } from "../slots.ts";
 import { needsStopFirst } from "../stop-first.ts";
+import { outdatedSlotsOfCurrentSite } from "./by-site.ts";
 import { resizableTask, resizeInPlace } from "./resize.ts";
 
 /** The slots of a rollout, grouped by progress. */
@@ -40,7 +41,8 @@ export function planBatch(
   progress: SlotProgress,
   mayStartBatch = true,
 ): boolean {
-  const { outdated, preparing, failed } = progress;
+  const { preparing, failed } = progress;
+  const outdated = policy.bySite === true ? outdatedSlotsOfCurrentSite(builder.view, progress) : progress.outdated;
   const pendingCount = outdated.length + preparing.length + failed.length;
   const allowedUpdates = policy.parallelism === 0 ? pendingCount : policy.parallelism - progress.updating.length;
   const budget = new BatchBudget(mayStartBatch ? allowedUpdates : 0, stoppableCount(policy, progress));

@@ -1,8 +1,9 @@
-// Limits a rollout with `by_site` to one site at a time: first the main site, then the others by name. Pure.
+// Decides how a rollout treats sites. With `by_site` it updates one site at a time: first the main site, then the others
+// by name. It never waits for an edge node that is offline. Pure.
 
 import { MAIN_SITE } from "../../facts/sites.ts";
 import type { ClusterView } from "../cluster-view.ts";
-import type { Slot } from "../service-snapshot.ts";
+import type { EvaluatedTask, Slot } from "../service-snapshot.ts";
 import type { SlotProgress } from "./batch.ts";
 
 /**
@@ -12,7 +13,7 @@ import type { SlotProgress } from "./batch.ts";
 export function outdatedSlotsOfCurrentSite(view: ClusterView, progress: SlotProgress): readonly Slot[] {
   const { outdated, preparing, updating, done } = progress;
   const siteOfSlot = ({ boundNodeId, active, ended }: Slot): string =>
-    view.siteOf(boundNodeId ?? (active[0] ?? ended.at(-1))?.record.nodeId);
+    view.node(boundNodeId ?? (active[0] ?? ended.at(-1))?.record.nodeId)?.edge?.site ?? MAIN_SITE;
   const busySites = [...updating, ...preparing].map(siteOfSlot);
   const outdatedSites = outdated.map(siteOfSlot);
   const updatedSites = new Set(done.map(siteOfSlot));
@@ -20,6 +21,14 @@ export function outdatedSlotsOfCurrentSite(view: ClusterView, progress: SlotProg
   const begunSites = outdatedSites.filter((site) => updatedSites.has(site));
   const currentSite = firstSite(busySites) ?? firstSite(begunSites) ?? firstSite(outdatedSites);
   return outdated.filter((slot) => siteOfSlot(slot) === currentSite);
+}
+
+/** Returns the names of the offline edge nodes that still have a task of an earlier version. */
+export function offlineNodesWithOldTasks(view: ClusterView, tasks: readonly EvaluatedTask[]): readonly string[] {
+  const nodeIds = tasks.flatMap(({ record, isActive, isCurrent }) =>
+    isActive && !isCurrent ? (record.boundNodeId ?? []) : [],
+  );
+  return [...new Set(nodeIds)].flatMap((id) => (view.isOfflineEdgeNode(id) ? view.nodeName(id) : [])).sort();
 }
 
 function firstSite(sites: readonly string[]): string | undefined {

@@ -7,6 +7,7 @@ import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
 import { planBatch, makeRoomForNewTasks, type SlotProgress, slotProgress } from "./batch.ts";
+import { offlineNodesWithOldTasks } from "./by-site.ts";
 import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
 import { isProgressDeadlineExceeded, handleTaskFailures, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
@@ -211,22 +212,27 @@ function finishMonitoring(
 
 /**
  * Completes the rollout. The version becomes stable if it had no failures except those that a user dismissed by
- * resuming. The version of a first deployment becomes stable in any case.
+ * resuming. The version of a first deployment becomes stable in any case. A version that waits for offline edge nodes
+ * and has run nowhere else does not.
  */
 function complete(
   builder: PlanBuilder,
-  { service, versionOf }: ServiceSnapshot,
+  { service, versionOf, tasks }: ServiceSnapshot,
   rollout: Rollout,
   state: RolloutState,
-  message: string,
+  result: string,
 ): void {
   const { nowMs } = builder.view;
+  const offlineNames = offlineNodesWithOldTasks(builder.view, tasks);
+  const isUntried = offlineNames.length > 0 && !tasks.some((task) => task.isCurrent && isHealthyOrCompleted(task));
+  const offlineText = `edge nodes that are offline get this version when they are back: ${offlineNames.join(", ")}`;
+  const message = offlineNames.length === 0 ? result : `${isUntried ? "no task runs it yet" : result}; ${offlineText}`;
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
   builder.saveRollout({ ...rollout, state, message, convergedAtMs, completedAtMs: nowMs }, message);
   // A task that was failing before this rollout began is counted only in `unhealthyCount`.
   const failureCount = Math.max(rollout.failedTaskIds.length, rollout.unhealthyCount ?? 0);
   const shouldMarkStable = failureCount <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
-  if (shouldMarkStable && versionOf(rollout.toVersion)?.stable === false)
+  if (shouldMarkStable && !isUntried && versionOf(rollout.toVersion)?.stable === false)
     builder.steps.push({ kind: "markStable", service, version: rollout.toVersion });
 }
 

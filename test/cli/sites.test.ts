@@ -1,0 +1,91 @@
+// Tests the commands that set gateways and the settings of edge nodes.
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { formatBandwidth, parseBandwidth } from "../../src/core/model/bandwidth.ts";
+import { asId } from "../../src/core/model/ids.ts";
+import { serve } from "../api/serving.ts";
+import { Harness } from "./harness.ts";
+
+async function cluster() {
+  const { client, backend } = await serve();
+  const { model } = backend;
+  for (const name of ["n1", "n2"]) model.node(name);
+  const run = async (command: string) => {
+    const cli = new Harness({ client });
+    const exitCode = await cli.run(...command.split(" "));
+    return { exitCode, text: cli.stdout + cli.stderr };
+  };
+  await run("node update n1 --gateway one.example.com");
+  for (const name of ["pi1", "pi2"]) model.edgeNode(name, "shop");
+  const reach = (name: string, host: string) => {
+    const status = model.state.nodeStatus.get(name) ?? expect.fail("no status");
+    const reachedGateways = [{ nodeId: asId<"node">("n2"), endpoint: { host, port: 51_820 } }];
+    model.state.nodeStatus.set(name, { ...status, reachedGateways });
+  };
+  return { model, run, reach };
+}
+
+test("a gateway can go only when each edge node has reached another one at its current address", async () => {
+  const { model, run, reach } = await cluster();
+  expect((await run("node update n1 --gateway none")).text).toMatch(
+    /pi1, pi2 reached no other[^]*add a second gateway/,
+  );
+  await run("node update n2 --gateway two.example.com");
+  reach("pi1", "two.example.com");
+  reach("pi2", "old.example.com");
+  expect((await run("node update n1 --gateway new.example.com")).text).toContain("n1: pi2 reached no other gateway");
+  expect(model.state.node.get("n1")?.gateway).toEqual({ host: "one.example.com" });
+  reach("pi2", "two.example.com");
+  expect((await run("site ls")).text).toMatch(/^shop +2 of 2 +60 s +unlimited +n2 +pi1, pi2$/m);
+  expect((await run("node update n1 --gateway none")).text).toContain("n1 is not a gateway");
+});
+
+test("--force changes the only gateway, and other updates keep it", async () => {
+  const { model, run } = await cluster();
+  expect((await run("node update n1 --gateway new.example.com:4500 --force")).exitCode).toBe(0);
+  await run("node label n1 a=b");
+  expect(model.state.node.get("n1")?.gateway).toEqual({ host: "new.example.com", port: 4500 });
+});
+
+test("`site update` changes each node of the site, and `node update` only one", async () => {
+  const { model, run } = await cluster();
+  await run("site update shop --lease 5m --bandwidth 2mbit");
+  await run("node update pi2 --bandwidth none --site lab");
+  expect(model.state.node.get("pi1")?.edge).toMatchObject({ site: "shop", leaseMs: 300_000, bitsPerSecond: 2e6 });
+  expect(model.state.node.get("pi2")?.edge).toEqual({ site: "lab", leaseMs: 300_000, meshKey: "key of pi2" });
+});
+
+test.each([
+  ["node update pi1 --gateway x.example.com", "it is an edge node"],
+  ["node update n2 --gateway a_b", "is not an IP address or a name"],
+  ["node update n2 --lease 5m", "only edge nodes have"],
+  ["node update n2 --force", "only together with --gateway"],
+  ["node update pi1 --lease 5s", "from 15s to 1h"],
+  ["node update pi1 --lease 2h", "from 15s to 1h"],
+  ["node update pi1 --bandwidth 2MB", "in bits per second"],
+  ["node update pi1 --bandwidth 1kbit", "at least 32kbit"],
+  ["node update pi1 --site main", "not edge nodes"],
+  ["node update pi1 --site Shop", "is not a site name"],
+  ["site update shp --lease 5m", "no edge node is in a site named shp"],
+  ["site update shop", "nothing to change"],
+])("`%s` is refused", async (command, expected) => {
+  const { exitCode, text } = await (await cluster()).run(command);
+  expect([exitCode === 0, text]).toEqual([false, expect.stringContaining(expected)]);
+});
+
+test("a gateway needs a new agent and WireGuard", async () => {
+  const { model, run } = await cluster();
+  model.useOldAgent(asId("n2"), 7);
+  expect((await run("node update n2 --gateway two.example.com")).text).toContain("its agent is too old");
+  for (const [id, record] of model.state.cluster) model.state.cluster.set(id, { ...record, encryption: "off" });
+  expect((await run("node update n2 --gateway two.example.com")).text).toContain("--encryption off");
+});
+
+test("each bandwidth in whole kbit is parsed as it is printed, up to 1gbit", () => {
+  const kilobits = fc.integer({ min: 1, max: 1_000_000 });
+  fc.assert(
+    fc.property(kilobits, (count) => parseBandwidth(formatBandwidth(count * 1_000)) === count * 1_000),
+    { seed: 1 },
+  );
+});
