@@ -85,7 +85,9 @@ test("a gateway needs a new agent and WireGuard", async () => {
 test("each bandwidth in whole kbit is parsed as it is printed, up to 1gbit", () => {
   const kilobits = fc.integer({ min: 1, max: 1_000_000 });
   fc.assert(
-    fc.property(kilobits, (count) => parseBandwidth(formatBandwidth(count * 1_000)) === count * 1_000),
+    fc.property(kilobits, (count) => {
+      expect(parseBandwidth(formatBandwidth(count * 1_000))).toBe(count * 1_000);
+    }),
     { seed: 1 },
   );
 });

@@ -126,5 +126,5 @@ function visibleNode({ meshEndpoint: _meshEndpoint, gateway: _gateway, ...node }
 
 function visibleNodeStatus(status: NodeStatus): NodeStatus {
   const { listeners: _listeners, networkError: _networkError, meshCheck: _meshCheck, ...rest } = status;
-  return { ...rest, listening: [] };
+  return { ...rest, listening: [], reachedGateways: [] };
 }
