@@ -121,6 +121,20 @@ function isInAddressPool({ address }: Listener, pool: Cidr | undefined): boolean
   return address !== undefined && pool !== undefined && contains(pool, address);
 }
 
+/** Warns about ports that are published on an address of a container or a service, where they answer nobody. */
+export function portAddressWarnings(state: State, specs: readonly ServiceSpec[]): readonly string[] {
+  const [cluster] = state.cluster.values();
+  if (cluster === undefined) return [];
+  const pool = parseCidr(cluster.addressPool);
+  return specs.flatMap(({ name, template }) =>
+    template.ports.flatMap(({ hostIp, published }) =>
+      hostIp !== undefined && contains(pool, hostIp)
+        ? `${name}: port ${published.from} will not answer, because ${hostIp} is in the range for containers. Write an address of a host, or none`
+        : [],
+    ),
+  );
+}
+
 /** `owners` are the services or programs that use the last port that was tried. */
 function portConflictError(name: string, spec: PortSpec, owners: readonly UsedPort[]): DavitError {
   const { from, to } = spec.published;

@@ -37,7 +37,11 @@ export function Secrets({ cluster }: PageProps): VNode {
           columns={{
             Secret: ({ name }) => name,
             Stack: (secret) =>
-              belongsToStack(cluster, secret) ? <Link page="stacks" name={secret.stack} /> : "none (shared)",
+              belongsToStack(cluster, secret) ? (
+                <Link page="stacks" name={secret.stack} />
+              ) : (
+                (secret.stack ?? "none (shared)")
+              ),
             "Used by": renderUsedBy,
             Changed: ({ updatedAt }) => <RelativeTime at={updatedAt} />,
             Actions: (secret) => <SecretButtons cluster={cluster} secret={secret} />,
@@ -48,7 +52,7 @@ export function Secrets({ cluster }: PageProps): VNode {
   );
 }
 
-/** A secret that its stack no longer uses counts as shared. */
+/** Whether a service of the secret's own stack uses it. Only a deployment changes such a secret. */
 function belongsToStack(cluster: Cluster, { stack, services }: SecretView): boolean {
   return (
     stack !== undefined &&

@@ -31,6 +31,14 @@ function published(state: MutableState, name: string): readonly number[] {
 }
 
 describe("published ports", () => {
+  test("a port on an address of the container range gets a warning, and the plan shows the address", () => {
+    const state = initialState();
+    expect(deploy(state, "one", { web: [port(8_000, 8_000, { hostIp: "10.0.0.11" })] }).result.warnings).toEqual([]);
+    const { warnings, steps } = deploy(state, "one", { web: [port(8_000, 8_000, { hostIp: "10.210.224.1" })] }).result;
+    expect(warnings).toEqual([expect.stringContaining("10.210.224.1 is in the range for containers")]);
+    expect(JSON.stringify(steps)).toContain("10.0.0.11:8000:80/tcp → 10.210.224.1:8000:80/tcp");
+  });
+
   test("a service that publishes a port range gets the first free port, which the deploy plan shows and later deploys keep", () => {
     const state = initialState();
     deploy(state, "one", { web: [port(8_000, 8_002)] });

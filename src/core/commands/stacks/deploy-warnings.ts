@@ -9,6 +9,7 @@ import type { ServiceSpec, StackSpec } from "../../model/service-spec.ts";
 import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
+import { portAddressWarnings } from "../published-ports.ts";
 import type { CommandContext } from "../command.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
@@ -33,6 +34,7 @@ export function deployWarnings(state: State, spec: StackSpec): readonly string[]
 export function serviceWarnings(state: State, services: readonly ServiceSpec[]): readonly string[] {
   return [
     ...placementWarnings(state, services),
+    ...portAddressWarnings(state, services),
     ...services.flatMap((service) => sharedVolumeWarning(service) ?? []),
     ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
     ...services.flatMap((service) =>

@@ -1,6 +1,7 @@
 // Describes the difference between two service specifications, like "image web:v1 → web:v2, replicas 2 → 3". Commands and
 // the values of environment variables are omitted, because they may be secret. Pure.
 
+import { withBrackets } from "../../model/ip-address.ts";
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { FILES_FOLDER } from "../../model/function-files.ts";
 import { BUNDLE_FOLDER } from "../../model/function.ts";
@@ -227,8 +228,8 @@ function formatPorts(value: unknown): string {
   if (list.length === 0) return "none";
   return list
     .map(
-      ({ published: { from, to }, target, protocol }) =>
-        `${from === to ? from : `${from}-${to}`}:${target}/${protocol}`,
+      ({ published: { from, to }, target, protocol, hostIp }) =>
+        `${hostIp === undefined ? "" : `${withBrackets(hostIp)}:`}${from === to ? from : `${from}-${to}`}:${target}/${protocol}`,
     )
     .join(" ");
 }
