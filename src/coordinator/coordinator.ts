@@ -360,7 +360,7 @@ export class Coordinator {
           sections: this.#assignments.sectionsOf(queue.state, id, this.#taskIndex.tasksOf(id)),
         }),
         statusOf: (taskId) => queue.state.taskStatus.get(taskId),
-        routes: () => ({ revision: queue.revision, ...this.#routes.sections(queue.state) }),
+        routes: () => ({ revision: queue.revision, sections: this.#routes.sections(queue.state) }),
       },
     });
   }

@@ -117,6 +117,8 @@ export class AgentWorld {
   /** The key that encrypts the secrets on the agent's disk. */
   encryptionKey = new Uint8Array(32).fill(1);
   bootId = "boot-1";
+  /** The protocol version that the agent reports. */
+  protocol: number | undefined;
   engineVersion = "20.10.24";
   /** The agent's network controllers. */
   parts: readonly NetworkController[] = [];
@@ -173,7 +175,11 @@ export class AgentWorld {
           bridgeOptions: async (name) => bridgeOptions(name, this.engineVersion, 1_420),
           findResolvConfPath: (task) => this.resolvConfs.get(task.taskId),
         },
-        readNodeInfo: async () => ({ ...FACTS, bootId: this.bootId }),
+        readNodeInfo: async () => ({
+          ...FACTS,
+          bootId: this.bootId,
+          ...(this.protocol === undefined ? {} : { protocol: this.protocol }),
+        }),
         networkControllers: this.parts,
         listStoredImages: this.listStoredImages,
         ...(this.logStore === undefined ? {} : { logStore: this.logStore }),

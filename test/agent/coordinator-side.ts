@@ -12,7 +12,7 @@ import { createIssuerKey, type IssuerKeyPair } from "../../src/auth/keys.ts";
 import { createSigner } from "../../src/auth/signer.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { NodeSession } from "../../src/coordinator/sessions/node-session.ts";
-import { RoutesUpdateCache } from "../../src/coordinator/documents/routes-sender.ts";
+import { RoutesUpdateCache } from "../../src/coordinator/documents/routes-updates.ts";
 import { createTrust, type AgentAuth } from "../../src/coordinator/keys/trust.ts";
 import { type FakeClock } from "../fakes/fake-clock.ts";
 import { AgentWorld, CLUSTER_ID, NODE, NODE_ID, sectionsOf } from "./agent-world.ts";
@@ -41,8 +41,6 @@ export class CoordinatorSide {
   readonly forked: string[] = [];
   applied: number[] = [];
   routesApplied: number[] = [];
-  /** Increases with each change of `routes`. */
-  routesVersion = 0;
   routes: Routes["sections"] = {};
   heartbeats = 0;
   isShuttingDown = false;
@@ -83,7 +81,7 @@ export class CoordinatorSide {
       configOf: (_, config) => this.configs.get(config),
       assignmentsOf: () => ({ revision: this.revision, sections: this.sections }),
       statusOf: (taskId) => this.known.get(taskId),
-      routes: () => ({ revision: this.revision, changeCount: this.routesVersion, sections: this.routes }),
+      routes: () => ({ revision: this.revision, sections: this.routes }),
       routesUpdateCache: new RoutesUpdateCache(),
       onReadyForRoutes: (session) => session.sendRoutes(),
       events: {

@@ -5,6 +5,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 import type { EpochHistory } from "../../src/core/model/lease.ts";
 import type { MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "../../src/core/model/routes.ts";
 import { asId, type TaskId } from "../../src/core/model/ids.ts";
+import { FIRST_PROTOCOL_WITH_PACKED_ROUTES } from "../../src/core/protocol/agent-features.ts";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import type { NetworkController, NetworkView } from "../../src/ports/node-network.ts";
 import type { PeerLinks } from "../../src/ports/peer-links.ts";
@@ -113,14 +114,15 @@ class RecordingLinks implements PeerLinks {
 async function startAgent(
   parts: readonly NetworkController[],
   links?: PeerLinks,
+  protocol?: number,
 ): Promise<{ world: AgentWorld; side: CoordinatorSide }> {
   const world = agentWith(keys);
   world.parts = parts;
+  world.protocol = protocol;
   if (links !== undefined) world.peers = { links, verifierOf: (key) => createVerifier(() => [key]) };
   await world.start();
   const side = new CoordinatorSide(keys, CHAIN, world.clock);
   side.routes = routesOf({ mesh: MESH, "service/web": serviceOf("web", taskId(1)) });
-  side.routesVersion = 1;
   side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
   return { world, side };
 }
@@ -138,7 +140,6 @@ async function connect(world: AgentWorld, side: CoordinatorSide) {
 /** Adds a second task of the service to the routes and to the assignments. */
 function assignSecondTask(side: CoordinatorSide, session: Awaited<ReturnType<typeof connect>>["session"]): void {
   side.revision = 2;
-  side.routesVersion = 2;
   side.routes = routesOf({ mesh: MESH, "service/web": serviceOf("web", taskId(1), taskId(2)) });
   side.sections = sectionsOf([NODE, taskAssignmentOf(1), taskAssignmentOf(2)]);
   session.sendRoutes();
@@ -164,7 +165,6 @@ describe("peers of a node", () => {
     const [node] = MESH.nodes;
     if (node === undefined) throw new Error("the node is in its mesh");
     const nodes = [node, { ...node, nodeId: asId<"node">("m".repeat(25)), number: 2, meshAddress: "10.210.0.2" }];
-    side.routesVersion = 2;
     side.routes = routesOf({ mesh: { ...MESH, nodes }, "service/web": serviceOf("web", taskId(1)) });
     session.sendRoutes();
     await world.clock.advance(100);
@@ -211,7 +211,6 @@ describe("routes on a node", () => {
     const { session } = await connect(world, side);
     expect(world.engine.running).toEqual([]);
     side.revision = 2;
-    side.routesVersion = 2;
     side.routes = routesOf({ mesh: MESH, "service/web": serviceOf("web", taskId(1)) });
     session.sendRoutes();
     await world.clock.advance(50);
@@ -278,7 +277,6 @@ describe("routes on a node", () => {
     const { session } = await connect(world, side);
     for (const name of ["two", "three", "four"]) {
       side.revision += 1;
-      side.routesVersion += 1;
       side.routes = routesOf({ mesh: MESH, [`service/${name}`]: serviceOf(name, taskId(1)) });
       session.sendRoutes();
       await world.clock.advance(1);
@@ -314,7 +312,6 @@ describe("routes on a node", () => {
     await world.stop();
     await world.start();
     side.revision = 3;
-    side.routesVersion = 2;
     side.routes = { ...side.routes, ...routesOf({ "service/api": serviceOf("api") }) };
     const { link } = await connect(world, side);
     const sent = link.coordinator.sent.filter((frame) => frame.type === "routes");
@@ -325,6 +322,19 @@ describe("routes on a node", () => {
 });
 
 describe("the transfer of routes", () => {
+  test.each([
+    [FIRST_PROTOCOL_WITH_PACKED_ROUTES - 1, false],
+    [FIRST_PROTOCOL_WITH_PACKED_ROUTES, true],
+  ])("an agent with protocol %i gets the coordinator's routes, packed: %s", async (protocol, isPacked) => {
+    const { world, side } = await startAgent([new RecordingController("firewall")], undefined, protocol);
+    const { link, session } = await connect(world, side);
+    assignSecondTask(side, session);
+    await world.clock.advance(50);
+    const sent = link.coordinator.sent.filter((frame) => frame.type === "routes");
+    expect(sent.map(({ packed }) => packed !== undefined)).toEqual([isPacked, isPacked]);
+    expect(world.core.routes.sections).toEqual(side.routes);
+  });
+
   test("a large network configuration is sent in chunks, with heartbeats in between, and is applied as a whole", async () => {
     const part = new RecordingController("firewall");
     const { world, side } = await startAgent([part]);
@@ -349,7 +359,6 @@ describe("the transfer of routes", () => {
     const { link, session } = await connect(world, side);
     for (let revision = 2; revision < 30; revision++) {
       side.revision = revision;
-      side.routesVersion = revision;
       side.routes = routesOf({ mesh: MESH, "service/web": serviceOf(`web-${revision}`, taskId(1)) });
       session.sendRoutes();
     }
@@ -366,7 +375,6 @@ describe("the transfer of routes", () => {
         ? { ...frame, delta: { ...frame.delta, base: { epoch: 9, generation: 9 } } }
         : frame;
     side.revision = 2;
-    side.routesVersion = 2;
     side.routes = routesOf({ mesh: MESH, "service/api": serviceOf("api", taskId(1)) });
     session.sendRoutes();
     await world.clock.advance(50);

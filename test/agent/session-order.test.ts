@@ -3,6 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { RoutesStore } from "../../workers/agent/state/routes-store.ts";
+import { createHasher } from "../../src/system/hasher.ts";
 import { AssignmentStore } from "../../workers/agent/state/assignment-store.ts";
 import { IssuerKeys } from "../../workers/agent/session/issuer.ts";
 import { settle } from "../fakes/fake-clock.ts";
@@ -31,7 +32,7 @@ class SlowFirstWriteDisk extends MemoryDisk {
 describe("writes of overlapping sessions", () => {
   test.each([
     ["work.json", (disk: MemoryDisk) => AssignmentStore.load(disk)],
-    ["routes.json", (disk: MemoryDisk) => RoutesStore.load(disk)],
+    ["routes.json", (disk: MemoryDisk) => RoutesStore.load(disk, createHasher())],
   ])(
     "when two coordinator sessions overlap, the file %s ends up with the newer session's data, even if the older session writes more slowly",
     async (name, load) => {

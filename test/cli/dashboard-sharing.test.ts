@@ -81,7 +81,7 @@ test("nodes receive no service's ingress route for the dashboard's host name, ev
   await deploy(client, shopAt(HOST, { path: "/session" }));
   const documents = new RoutesBuilder(createHasher(), model.state, (encrypted) => encrypted);
   const routes = () =>
-    Object.values(documents.sections(model.state).sections).flatMap(({ content }) =>
+    Object.values(documents.sections(model.state)).flatMap(({ content }) =>
       content.kind === "ingress" ? content.routes.map(({ path }) => `${content.name} ${path}`) : [],
     );
   expect(routes()).toEqual(["shop_web /session"]);

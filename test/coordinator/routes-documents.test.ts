@@ -21,7 +21,7 @@ describe("incremental updates of the routes", () => {
       documents.trackChanges(diffStates(before, world.state), world.state);
       before = copyState(world.state);
       const fresh = new RoutesBuilder(hasher, world.state, (encrypted) => encrypted);
-      expect(documents.sections(world.state).sections).toEqual(fresh.sections(world.state).sections);
+      expect(documents.sections(world.state)).toEqual(fresh.sections(world.state));
     };
     const nodes = ["n1", "n2", "n3"].map((name) => world.node(name));
     check();
@@ -40,7 +40,7 @@ describe("incremental updates of the routes", () => {
     world.run(5_000, check);
     world.state.node.delete("n2");
     world.run(5_000, check);
-    expect(Object.keys(documents.sections(world.state).sections).sort()).toEqual(["mesh", "service/web"]);
+    expect(Object.keys(documents.sections(world.state)).sort()).toEqual(["mesh", "service/web"]);
   });
 
   test("the network configuration keeps its version after an unrelated change, and a relevant change rebuilds only the affected section", () => {
@@ -60,11 +60,10 @@ describe("incremental updates of the routes", () => {
       documents.trackChanges([change], world.state);
     };
     tell({ reason: "something that routes do not tell" });
-    expect(documents.sections(world.state).changeCount).toBe(first.changeCount);
+    expect(documents.sections(world.state)).toBe(first);
     tell({ healthy: false });
     const second = documents.sections(world.state);
-    expect(second.changeCount).toBe(first.changeCount + 1);
-    expect(second.sections["service/api"]).toBe(first.sections["service/api"]);
-    expect(second.sections["service/web"]).not.toEqual(first.sections["service/web"]);
+    expect(second["service/api"]).toBe(first["service/api"]);
+    expect(second["service/web"]).not.toEqual(first["service/web"]);
   });
 });

@@ -281,7 +281,7 @@ export class AgentCore implements SharedSessionState {
       await EpochStore.load(disk),
       await LeaseStore.load(disk, clock, log),
       await AssignmentStore.load(disk),
-      await RoutesStore.load(disk),
+      await RoutesStore.load(disk, hasher),
       await RunStore.load(disk, identity.bootId),
       await ConfigStore.load(disk, hasher),
       await SecretStore.load(disk, cipher),

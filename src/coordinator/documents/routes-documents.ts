@@ -49,7 +49,6 @@ export class RoutesBuilder {
   #isMeshDirty = true;
   #areNetworksDirty = true;
   #sections: Record<string, Section> = {};
-  #changeCount = 0;
 
   /** `decrypt` decrypts values that are stored encrypted. */
   constructor(hasher: Hasher, state: State, decrypt: (encrypted: string) => string, log?: Log) {
@@ -102,8 +101,8 @@ export class RoutesBuilder {
     }
   }
 
-  /** Returns all sections for the latest state. `changeCount` increases with each change. */
-  sections(state: State): { readonly changeCount: number; readonly sections: Routes["sections"] } {
+  /** Returns all sections for the latest state. The object stays the same until a section changes. */
+  sections(state: State): Routes["sections"] {
     const updates: [string, RoutesSection | undefined][] = [];
     if (this.#isMeshDirty) updates.push([MESH_SECTION_KEY, buildMeshSection(state)]);
     if (this.#isDashboardDirty) updates.push(this.#dashboardSection(state));
@@ -120,7 +119,7 @@ export class RoutesBuilder {
     this.#dirtyServices.clear();
     this.#dirtyCertificates.clear();
     this.#applyUpdates(updates);
-    return { changeCount: this.#changeCount, sections: this.#sections };
+    return this.#sections;
   }
 
   /** One error message for each service whose ingress routes are too large to send. */
@@ -158,7 +157,6 @@ export class RoutesBuilder {
       else sections[key] = section;
     }
     this.#sections = sections;
-    this.#changeCount += 1;
   }
 
   #certificateSections(state: State): [string, RoutesSection | undefined][] {

@@ -9,6 +9,7 @@ import { type EpochHistory, LEASE_MS } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
 import type { Assignments } from "../../core/model/assignments.ts";
 import type { AppliedGenerations } from "../../core/model/world.ts";
+import { FIRST_PROTOCOL_WITH_PACKED_ROUTES } from "../../core/protocol/agent-features.ts";
 import {
   type AgentFrame,
   type ActivityFrame,
@@ -24,7 +25,8 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import type { ControlStream } from "../../ports/node-session.ts";
 import type { ConfirmPrimary } from "../../ports/pair.ts";
-import { type RoutesUpdateCache, type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
+import { type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
+import type { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import { AssignmentSender } from "../documents/assignment-sender.ts";
 import { HandshakeReader } from "./handshake-reader.ts";
 
@@ -190,6 +192,7 @@ export class NodeSession {
         epoch,
         snapshot: routes,
         updateCache: routesUpdateCache,
+        encoding: (welcome.node.protocol ?? 1) >= FIRST_PROTOCOL_WITH_PACKED_ROUTES ? "packed" : "whole",
         onReady: () => onReadyForRoutes(this),
         bootMs: () => clock.bootMs(),
         send: (frame) => this.#stream.send(frame),
@@ -302,6 +305,12 @@ export class NodeSession {
   /** Sends the routes that the agent does not have yet, unless an update is still in flight. */
   sendRoutes(): void {
     if (this.#closeReason === undefined) this.#routes?.sendChanges();
+  }
+
+  /** Like `sendRoutes`, but the returned function sends the present routes later. It returns true if it has sent any. */
+  prepareRoutes(): () => boolean {
+    const snapshot = this.#routes?.snapshot();
+    return () => this.#closeReason === undefined && this.#routes?.sendChanges(snapshot) === true;
   }
 
   /** How long the node has been behind in applying route updates. */

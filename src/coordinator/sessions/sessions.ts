@@ -9,7 +9,7 @@ import type { State } from "../../core/model/world.ts";
 import type { Timer } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
 import type { Random } from "../../ports/random.ts";
-import { RoutesUpdateCache } from "../documents/routes-sender.ts";
+import { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import { NodeSession, type SessionContext } from "./node-session.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
 

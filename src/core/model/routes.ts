@@ -185,6 +185,10 @@ export type RoutesSection =
   | CertificateRoutes
   | ChallengeRoutes;
 
+export function isSecretSection(key: string): boolean {
+  return key.startsWith("secret/");
+}
+
 export type Routes = {
   readonly sections: Readonly<Record<string, { readonly hash: string; readonly content: RoutesSection }>>;
 };

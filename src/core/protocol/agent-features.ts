@@ -61,6 +61,9 @@ export const FIRST_PROTOCOL_WITH_IPV6 = 8;
 /** The first protocol version whose agents know sites, gateways, and peers without a fixed address. */
 export const FIRST_PROTOCOL_WITH_EDGE_NODES = 8;
 
+/** The first protocol version whose agents read `RoutesFrame.packed`. */
+export const FIRST_PROTOCOL_WITH_PACKED_ROUTES = 8;
+
 /** One detector for each template feature that not every agent supports. */
 const FEATURE_DETECTORS: readonly ((template: TaskTemplate) => FeatureRequirement | undefined)[] = [
   ({ container }) =>

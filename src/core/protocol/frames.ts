@@ -189,7 +189,16 @@ export type AssignmentsFrame = { readonly type: "assignments"; readonly delta: A
  * further parts follow, one for each `moreRoutes` request. The agent applies all parts together. The next update is
  * sent only after the agent has received this one.
  */
-export type RoutesFrame = { readonly type: "routes"; readonly delta: RoutesDelta; readonly more?: true };
+export type RoutesFrame = {
+  readonly type: "routes";
+  readonly delta: RoutesDelta;
+  /**
+   * Further new and changed sections. The texts of all parts together are a list of `SectionChange`: JSON, compressed
+   * with deflate, in Base64. Older agents do not know this field and are not sent it.
+   */
+  readonly packed?: string;
+  readonly more?: true;
+};
 export type MoreRoutesRequest = { readonly type: "moreRoutes" };
 /**
  * Reports the agent's progress. `received` is the version of the assignments that is stored on the node's disk.

@@ -1,9 +1,11 @@
 // Simulates up to thousands of agents in one process for the scale test. Each speaks the real control protocol over a
-// Unix socket and pretends that its containers start within a second. Identical routes frames are parsed once, because
+// Unix socket and pretends that its containers start within a second. Identical updates of the routes are applied once, because
 // only the coordinator is measured. Usage: `bun agents.ts SOCKET`, with JSON lines for commands on stdin and responses
 // on stdout.
 
 import { createServer, type Socket } from "node:net";
+import { canonicalJson } from "../../../src/core/model/canonical.ts";
+import type { Routes } from "../../../src/core/model/routes.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { TaskAssignment, AssignmentsDelta, DocumentVersion } from "../../../src/core/model/assignments.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
@@ -13,11 +15,16 @@ import {
   type CoordinatorFrame,
   type OpenFrame,
   HANDSHAKE_VERSION,
+  PROTOCOL_VERSION,
   type RoutesFrame,
 } from "../../../src/core/protocol/frames.ts";
+import { createHasher } from "../../../src/system/hasher.ts";
+import { joinRoutesParts, unpackSections } from "../../../workers/agent/state/routes-parts.ts";
 import { signerBy } from "../fakes/trust.ts";
 import { serveCommands } from "./command-lines.ts";
 import type { AgentsCommand } from "./messages.ts";
+
+type Sections = Routes["sections"];
 
 /** A container is created and started within this range, and is healthy a second later. */
 const START_MS = [150, 900] as const;
@@ -26,13 +33,17 @@ const STOP_MS = 200;
 /** Status reports are batched for as long as in the real agent. */
 const OBSERVE_BATCH_MS = 30;
 const MEASURE_MS = 10_000;
-const LONG_BYTES = 2_048;
-const KEPT_FRAMES = 2_000;
+const NO_SECTIONS: Sections = {};
 
 const [socketPath = ""] = process.argv.slice(2);
 const dead = new Set<number>();
 const agents = new Map<number, Agent>();
-const longFrames = new Map<number | bigint, CoordinatorFrame>();
+const hasher = createHasher();
+/** For each version of the routes, the results of the updates that were applied to it. */
+const updateResults = new WeakMap<Sections, Map<number | bigint, Sections>>();
+/** Agents with equal routes share one object. */
+const routesByHashes = new Map<number | bigint, WeakRef<Sections>>();
+let routesBytes = 0;
 let heartbeats = 0;
 
 /** One simulated agent. It keeps its state across sessions. */
@@ -43,8 +54,8 @@ class Agent {
   readonly #gone = new Set<string>();
   #held: DocumentVersion | undefined;
   #routes: DocumentVersion | undefined;
-  readonly #routeHashes = new Map<string, string>();
-  readonly #routeParts: RoutesFrame["delta"][] = [];
+  #sections: Sections = NO_SECTIONS;
+  readonly #routeParts: RoutesFrame[] = [];
   #socket: Socket | undefined;
   #isOpen = false;
   #seq = 0;
@@ -66,9 +77,9 @@ class Agent {
     this.close();
     this.#routeParts.length = 0;
     this.#socket = socket;
-    const decoder = new SharedDecoder();
+    const decoder = new FrameDecoder();
     socket.on("data", (bytes: Uint8Array) => {
-      for (const frame of decoder.push(bytes)) this.#handleFrame(frame);
+      for (const frame of decoder.push(bytes)) this.#handleFrame(frame as CoordinatorFrame);
     });
     this.#send({
       type: "challenge",
@@ -98,13 +109,13 @@ class Agent {
   }
 
   /** Applies routes immediately. A real agent needs a few milliseconds. */
-  #applyRoutes({ delta, more }: RoutesFrame): void {
-    this.#routeParts.push(delta);
+  #applyRoutes(frame: RoutesFrame): void {
+    const { delta, more } = frame;
+    routesBytes += JSON.stringify(frame).length + 1;
+    this.#routeParts.push(frame);
     if (more === true) return this.#send({ type: "moreRoutes" });
-    for (const { put, drop } of this.#routeParts.splice(0)) {
-      for (const key of drop) this.#routeHashes.delete(key);
-      for (const [key, { hash }] of Object.entries(put)) this.#routeHashes.set(key, hash);
-    }
+    const base = delta.base === undefined ? NO_SECTIONS : this.#sections;
+    this.#sections = applyRoutesCached(base, this.#routeParts.splice(0));
     this.#routes = { epoch: delta.epoch, generation: delta.generation };
     this.#acknowledge();
   }
@@ -133,12 +144,11 @@ class Agent {
       token,
       ...(this.#held === undefined ? {} : { assignmentsVersion: this.#held }),
       assignmentHashes: {},
-      ...(this.#routes === undefined
-        ? {}
-        : { routes: { version: this.#routes, hashes: Object.fromEntries(this.#routeHashes) } }),
+      ...(this.#routes === undefined ? {} : { routes: { version: this.#routes, hashes: hashesOf(this.#sections) } }),
       node: {
         bootId: `boot-${this.#number}`,
         agentVersion: "1.0.0",
+        protocol: PROTOCOL_VERSION,
         engineVersion: "20.10.24",
         engineLabels: {},
         platform: { os: "linux", arch: "x86_64" },
@@ -220,36 +230,30 @@ class Agent {
   }
 }
 
-/**
- * Decodes the frames of one connection. A large frame that another agent has already received is taken from a cache.
- */
-class SharedDecoder {
-  #pending: Uint8Array[] = [];
-
-  push(chunk: Uint8Array): readonly CoordinatorFrame[] {
-    const frames: CoordinatorFrame[] = [];
-    let from = 0;
-    for (let end = chunk.indexOf(10); end !== -1; end = chunk.indexOf(10, from)) {
-      this.#pending.push(chunk.subarray(from, end + 1));
-      frames.push(parseFrameCached(Buffer.concat(this.#pending)));
-      this.#pending = [];
-      from = end + 1;
-    }
-    if (from < chunk.length) this.#pending.push(chunk.slice(from));
-    return frames;
-  }
+/** Applies an update as a real agent does, but only once for all agents that have the same routes. */
+function applyRoutesCached(base: Sections, parts: readonly RoutesFrame[]): Sections {
+  const { delta, packed } = joinRoutesParts(parts);
+  const key = Bun.hash(JSON.stringify([delta.put, delta.drop, packed]));
+  const results = updateResults.get(base) ?? new Map<number | bigint, Sections>();
+  const known = results.get(key);
+  if (known !== undefined) return known;
+  const unpacked = unpackSections(packed, base, hasher);
+  if (unpacked === undefined) throw new Error(`the routes of generation ${delta.generation} do not fit their base`);
+  const kept = Object.entries(base).filter(([name]) => !delta.drop.includes(name));
+  const sections = shared({ ...Object.fromEntries(kept), ...delta.put, ...unpacked });
+  updateResults.set(base, results.set(key, sections));
+  return sections;
 }
 
-function parseFrameCached(line: Uint8Array): CoordinatorFrame {
-  const key = line.length < LONG_BYTES ? undefined : Bun.hash(line);
-  const known = key === undefined ? undefined : longFrames.get(key);
-  if (known !== undefined) return known;
-  const [frame] = new FrameDecoder().push(line) as CoordinatorFrame[];
-  if (frame === undefined) throw new Error("a line without a frame");
-  if (key === undefined) return frame;
-  if (longFrames.size >= KEPT_FRAMES) longFrames.clear();
-  longFrames.set(key, frame);
-  return frame;
+function shared(sections: Sections): Sections {
+  const key = Bun.hash(canonicalJson(hashesOf(sections)));
+  const result = routesByHashes.get(key)?.deref() ?? sections;
+  routesByHashes.set(key, new WeakRef(result));
+  return result;
+}
+
+function hashesOf(sections: Sections): Record<string, string> {
+  return Object.fromEntries(Object.entries(sections).map(([key, { hash }]) => [key, hash]));
 }
 
 function after(delayMs: number, run: () => void): void {
@@ -289,7 +293,7 @@ async function handleCommand(command: AgentsCommand): Promise<unknown> {
     case "count": {
       let running = 0;
       for (const [number, agent] of agents) if (!dead.has(number)) running += agent.running;
-      return { running, heartbeats };
+      return { running, heartbeats, routesBytes };
     }
   }
 }

@@ -242,6 +242,9 @@ async function main(): Promise<void> {
   const whilePlacing = await reading;
 
   await Bun.sleep(10_000);
+  const routesMegabytes = async (): Promise<number> =>
+    (await agents.request<AgentCounts>({ what: "count" })).routesBytes / 1e6;
+  const untilHealthy = await routesMegabytes();
   watching.begin("resting");
   const before = {
     cpu: process.cpuUsage(),
@@ -283,6 +286,7 @@ async function main(): Promise<void> {
     whilePlacing,
     atRest,
     ...watching.seen,
+    routesMegabytes: { untilHealthy, total: await routesMegabytes() },
     lostNodes,
     replacedTasks: onLost,
     replacedSeconds,

@@ -10,7 +10,7 @@ export type AgentsCommand =
 
 export type ReaderCommand = { readonly path: string; readonly everyMs: number; readonly forMs: number };
 
-export type AgentCounts = { readonly running: number; readonly heartbeats: number };
+export type AgentCounts = { readonly running: number; readonly heartbeats: number; readonly routesBytes: number };
 
 /** The response times of one API path, in milliseconds. */
 export type ReadLatencies = {
@@ -38,6 +38,8 @@ export type ScaleResult = {
   readonly whilePlacing: readonly ReadLatencies[];
   readonly atRest: readonly ReadLatencies[];
   readonly rssMegabytes: number;
+  /** The routes that all nodes received until all tasks were healthy, and during the whole test. */
+  readonly routesMegabytes: { readonly untilHealthy: number; readonly total: number };
   readonly lostNodes: number;
   readonly replacedTasks: number;
   readonly replacedSeconds: number;

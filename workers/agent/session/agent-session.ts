@@ -6,7 +6,6 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
-import type { RoutesDelta } from "../../../src/core/model/routes.ts";
 import type { AssignmentsDelta } from "../../../src/core/model/assignments.ts";
 import {
   type AgentFrame,
@@ -19,6 +18,7 @@ import {
   type VoteRequest,
 } from "../../../src/core/protocol/frames.ts";
 import type { Timer } from "../../../src/ports/clock.ts";
+import { joinRoutesParts } from "../state/routes-parts.ts";
 import { ConfigFetcher } from "../state/config-fetcher.ts";
 import { checkHandshakeToken } from "./check-token.ts";
 import { StateReporter } from "./state-reporter.ts";
@@ -50,7 +50,7 @@ export class AgentSession implements OpenSession {
   readonly #changedStatuses = new Map<string, TaskStatus>();
   readonly #removedTaskIds = new Set<string>();
   /** The parts of a routes delta that have arrived so far. */
-  #routesParts: RoutesDelta[] = [];
+  readonly #routesParts: RoutesFrame[] = [];
 
   constructor(stream: AgentStream, shared: SharedSessionState) {
     this.#stream = stream;
@@ -286,20 +286,19 @@ export class AgentSession implements OpenSession {
     }
   }
 
-  async #handleRoutes({ delta, more }: RoutesFrame): Promise<void> {
+  async #handleRoutes(frame: RoutesFrame): Promise<void> {
     if (!this.#isOpen) return this.refuse("protocol", "routes arrived before the handshake");
-    this.#routesParts.push(delta);
-    if (more === true) return this.#stream.send({ type: "moreRoutes" });
-    const parts = this.#routesParts;
-    this.#routesParts = [];
-    const put = Object.assign({}, ...parts.map((part) => part.put)) as RoutesDelta["put"];
-    const result = await this.#shared.routes.receive({ ...delta, put, drop: parts.flatMap((part) => part.drop) });
+    this.#routesParts.push(frame);
+    if (frame.more === true) return this.#stream.send({ type: "moreRoutes" });
+    const { delta, packed } = joinRoutesParts(this.#routesParts.splice(0));
+    const result = await this.#shared.routes.receive(delta, packed);
     switch (result.kind) {
       case "stored":
         return this.#shared.onRoutesReceived();
       case "stale":
         return this.#shared.log.warn("stale routes ignored", { epoch: delta.epoch, generation: delta.generation });
       case "resync":
+        this.#shared.log.warn("a change does not fit the stored routes; requesting all routes");
         if (!this.#isClosed) this.#stream.send({ type: "resync", document: "routes" });
     }
   }

@@ -2,37 +2,40 @@
 // to disk before they are applied, so that a reboot never restores outdated routes. Sections whose name starts with
 // "secret/" are kept on tmpfs only.
 
-import type { Routes, RoutesDelta } from "../../../src/core/model/routes.ts";
+import { isSecretSection, type Routes, type RoutesDelta } from "../../../src/core/model/routes.ts";
 import type { DocumentVersion } from "../../../src/core/model/assignments.ts";
 import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
+import type { Hasher } from "../../../src/ports/hasher.ts";
 import type { AgentDisk } from "./disk.ts";
 import type { ApplyResult } from "./assignment-store.ts";
 import { readState } from "./read-state.ts";
+import { unpackSections } from "./routes-parts.ts";
 import { applyDelta } from "./sections.ts";
 
 export const ROUTES_FILE = "routes.json";
 const SECRETS_FILE = "routes-secrets.json";
-const SECRET_PREFIX = "secret/";
 
 type Sections = Routes["sections"];
 type StoredRoutes = { readonly position: DocumentVersion; readonly sections: Sections };
 
 export class RoutesStore {
   readonly #disk: AgentDisk;
+  readonly #hasher: Hasher;
   #version: DocumentVersion | undefined;
   #sections: Sections = {};
   readonly #queue = new SerialQueue();
 
-  private constructor(disk: AgentDisk) {
+  private constructor(disk: AgentDisk, hasher: Hasher) {
     this.#disk = disk;
+    this.#hasher = hasher;
   }
 
   /**
    * Loads the routes stored before the agent started. After a reboot the secret sections are missing, and count as not
    * received.
    */
-  static async load(disk: AgentDisk): Promise<RoutesStore> {
-    const store = new RoutesStore(disk);
+  static async load(disk: AgentDisk, hasher: Hasher): Promise<RoutesStore> {
+    const store = new RoutesStore(disk, hasher);
     const stored = (await readState(disk, ROUTES_FILE)) as StoredRoutes | undefined;
     if (stored === undefined) return store;
     const secrets = await disk.readVolatile(SECRETS_FILE);
@@ -56,22 +59,23 @@ export class RoutesStore {
 
   /**
    * Applies a delta and stores the result on disk, or reports that the delta is stale or does not match the stored
-   * version.
+   * routes. `packed` holds further sections, as in `RoutesFrame`.
    */
-  receive(delta: RoutesDelta): Promise<ApplyResult> {
+  receive(delta: RoutesDelta, packed = ""): Promise<ApplyResult> {
     // queued, because a superseded session may still be writing and must not overwrite newer routes
-    return this.#queue.run(() => this.#receive(delta));
+    return this.#queue.run(() => this.#receive(delta, packed));
   }
 
-  async #receive(delta: RoutesDelta): Promise<ApplyResult> {
-    const result = applyDelta(this.#version, this.#sections, delta);
+  async #receive(delta: RoutesDelta, packed: string): Promise<ApplyResult> {
+    const unpacked = unpackSections(packed, delta.base === undefined ? {} : this.#sections, this.#hasher);
+    const result = applyDelta(this.#version, this.#sections, { ...delta, put: { ...delta.put, ...unpacked } });
     if (result.kind !== "applied") return result;
+    if (unpacked === undefined) return { kind: "resync" };
     const { version, sections, changed: changedSectionKeys } = result;
-    const isSecret = (key: string): boolean => key.startsWith(SECRET_PREFIX);
     // write the secrets first: after a crash between the two writes, they are simply received again
-    if (changedSectionKeys.some(isSecret))
-      await this.#disk.writeVolatile(SECRETS_FILE, JSON.stringify(pick(sections, isSecret)));
-    const stored: StoredRoutes = { position: version, sections: pick(sections, (key) => !isSecret(key)) };
+    if (changedSectionKeys.some(isSecretSection))
+      await this.#disk.writeVolatile(SECRETS_FILE, JSON.stringify(pick(sections, isSecretSection)));
+    const stored: StoredRoutes = { position: version, sections: pick(sections, (key) => !isSecretSection(key)) };
     await this.#disk.write(ROUTES_FILE, JSON.stringify(stored));
     this.#version = version;
     this.#sections = sections;
