@@ -2,7 +2,7 @@
 // Several instances can share one key, to simulate coordinator restarts or a stale coordinator that runs on a copy of
 // the data.
 
-import type { EpochHistory } from "../../src/core/model/lease.ts";
+import { type EpochHistory, LEASE_MS } from "../../src/core/model/lease.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import type { Node, TaskStatus } from "../../src/core/model/records.ts";
 import type { Routes } from "../../src/core/model/routes.ts";
@@ -43,6 +43,7 @@ export class CoordinatorSide {
   routesApplied: number[] = [];
   routes: Routes["sections"] = {};
   heartbeats = 0;
+  leaseMs = LEASE_MS;
   isShuttingDown = false;
   revision = 1;
   sections: Assignments["sections"] = sectionsOf([NODE]);
@@ -85,7 +86,10 @@ export class CoordinatorSide {
       routesUpdateCache: new RoutesUpdateCache(),
       onReadyForRoutes: (session) => session.sendRoutes(),
       events: {
-        onHeartbeat: () => void this.heartbeats++,
+        onHeartbeat: () => {
+          this.heartbeats++;
+          return this.leaseMs;
+        },
         onWelcome: async (_, { tasks }) => void this.reported.push(...tasks),
         onTaskStatuses: (_, frame) => void this.reported.push(...frame.tasks),
         onNodeReport: () => {},

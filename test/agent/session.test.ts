@@ -4,6 +4,7 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { createIssuerKey } from "../../src/auth/keys.ts";
 import type { EpochHistory } from "../../src/core/model/lease.ts";
+import { encodeFrame } from "../../src/core/protocol/codec.ts";
 import type { Claims } from "../../src/ports/signer.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import type { AgentWorld } from "./agent-world.ts";
@@ -426,5 +427,47 @@ describe("clock jumps and network cuts", () => {
     expect(world.core.lease.isValid).toBe(false);
     await world.reboot();
     expect(world.core.lease.endsBootMs).toBe(0);
+  });
+});
+
+describe("heartbeats of a node with a longer lease", () => {
+  async function connectedWithLease(leaseMs: number): ReturnType<typeof connected> {
+    const world = await agentWith(keys).start();
+    const side = new CoordinatorSide(keys, CHAIN, world.clock);
+    side.leaseMs = leaseMs;
+    const { link, opening } = side.connect(world);
+    const session = await opening;
+    await world.clock.advance(10);
+    return { world, side, link, session };
+  }
+
+  test("the agent sends a heartbeat every third of the lease that it was last granted", async () => {
+    const { world, side } = await connectedWithLease(60_000);
+    await world.clock.advance(59_000);
+    expect(side.heartbeats).toBe(3);
+    side.leaseMs = 15_000;
+    await world.clock.advance(12_000);
+    expect(side.heartbeats).toBe(6);
+  });
+
+  test("a task whose lease is shorter than its node's makes the agent send heartbeats sooner", async () => {
+    const { world, side, session } = await connectedWithLease(600_000);
+    side.revision++;
+    side.sections = sectionsOf([NODE, taskAssignmentOf(1, { leaseMs: 30_000 })]);
+    session.sendAssignments();
+    await world.clock.advance(95_000);
+    expect(side.heartbeats).toBe(10);
+    expect(world.status(1)).toMatchObject({ state: "running", attempt: 1 });
+  });
+
+  test("the heartbeats of an idle edge node and their answers have less than 1 MB a day", async () => {
+    const { world, link, session } = await connectedWithLease(60_000);
+    session.sendAssignments();
+    await world.clock.advance(1_000);
+    const sentBytes = (): number =>
+      [...link.agent.sent, ...link.coordinator.sent].reduce((sum, frame) => sum + encodeFrame(frame).length, 0);
+    const bytesBefore = sentBytes();
+    await world.clock.advance(HOUR_MS / 6);
+    expect((sentBytes() - bytesBefore) * 6 * 24).toBeLessThan(1_000_000);
   });
 });

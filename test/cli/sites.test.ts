@@ -54,6 +54,8 @@ test("`site update` changes each node of the site, and `node update` only one", 
   await run("node update pi2 --bandwidth none --site lab");
   expect(model.state.node.get("pi1")?.edge).toMatchObject({ site: "shop", leaseMs: 300_000, bitsPerSecond: 2e6 });
   expect(model.state.node.get("pi2")?.edge).toEqual({ site: "lab", leaseMs: 300_000, meshKey: "key of pi2" });
+  await run("node update pi2 --lease 30s");
+  expect(model.state.node.get("pi2")?.edge).toMatchObject({ leaseMs: 30_000, formerLeaseMs: 300_000 });
 });
 
 test.each([

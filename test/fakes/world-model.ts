@@ -3,7 +3,15 @@
 
 import { expect } from "vitest";
 import { asId, type IdSource, idSourceFrom, type NodeId, type TaskId } from "../../src/core/model/ids.ts";
-import type { Availability, Node, NodeStatus, Service, Task, TaskStatus } from "../../src/core/model/records.ts";
+import type {
+  Availability,
+  EdgeSettings,
+  Node,
+  NodeStatus,
+  Service,
+  Task,
+  TaskStatus,
+} from "../../src/core/model/records.ts";
 import { LEASE_MS } from "../../src/core/model/lease.ts";
 import type { JobSpec } from "../../src/core/model/job.ts";
 import {
@@ -198,10 +206,11 @@ export class WorldModel {
   }
 
   /** Adds an edge node. */
-  edgeNode(name: string, site: string): NodeId {
+  edgeNode(name: string, site: string, settings: Partial<EdgeSettings> = {}): NodeId {
     const id = this.node(name);
     const node = this.state.node.get(id);
-    if (node !== undefined) this.state.node.set(id, { ...node, edge: { site, meshKey: `key of ${name}` } });
+    if (node !== undefined)
+      this.state.node.set(id, { ...node, edge: { site, meshKey: `key of ${name}`, ...settings } });
     return id;
   }
 

@@ -1,11 +1,12 @@
 // Reads the agent's frames during the handshake of a session, and converts a refusal or a timeout to an error.
 
 import { DavitError, type ErrorCode } from "../../core/model/errors.ts";
+import { scaledTimeoutMs } from "../../core/model/lease.ts";
 import type { AgentFrame, RefuseFrame } from "../../core/protocol/frames.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ControlStream } from "../../ports/node-session.ts";
 
-/** Timeout for the handshake. An agent that takes longer is hung, and a retry is cheap. */
+/** Timeout for the handshake in the main site. An agent that takes longer is hung, and a retry is cheap. */
 export const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 const ERROR_CODE_BY_REFUSAL = {
@@ -26,10 +27,9 @@ export class HandshakeReader {
   #onClose: ((reason: string) => void) | undefined;
   readonly #timer;
 
-  constructor(stream: ControlStream, clock: Clock) {
-    this.#timer = clock.after(HANDSHAKE_TIMEOUT_MS, () =>
-      this.#close(`no answer within ${HANDSHAKE_TIMEOUT_MS / 1_000} s`),
-    );
+  constructor(stream: ControlStream, clock: Clock, leaseMs: number) {
+    const timeoutMs = scaledTimeoutMs(HANDSHAKE_TIMEOUT_MS, leaseMs);
+    this.#timer = clock.after(timeoutMs, () => this.#close(`no answer within ${Math.round(timeoutMs / 1_000)} s`));
     stream.onFrame((frame) => {
       if (this.#onFrame !== undefined) return this.#onFrame(frame);
       this.#frames.push(frame);

@@ -3,9 +3,10 @@
 // tasks). It also sends the node its assignments (tasks to run) and routes (network configuration). The agent's reports
 // are passed to the `SessionEvents` callbacks.
 
+import { leaseMsOf } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
-import { type EpochHistory, LEASE_MS } from "../../core/model/lease.ts";
+import type { EpochHistory } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
 import type { Assignments } from "../../core/model/assignments.ts";
 import type { AppliedGenerations } from "../../core/model/world.ts";
@@ -32,7 +33,8 @@ import { HandshakeReader } from "./handshake-reader.ts";
 
 /** The callbacks through which a session reports to its owner. */
 export interface SessionEvents {
-  onHeartbeat(id: NodeId): void;
+  /** Returns the duration of the lease to grant. */
+  onHeartbeat(id: NodeId): number;
   /**
    * Called when the node has connected. No further event for this node follows until the promise resolves. If the
    * promise rejects, the handshake fails.
@@ -112,7 +114,7 @@ export class NodeSession {
   /** Opens a session on a new stream. Closes the stream if the handshake fails. */
   static async open(node: Node, stream: ControlStream, context: SessionContext): Promise<NodeSession> {
     const session = new NodeSession(node, stream, context);
-    const reader = new HandshakeReader(stream, context.clock);
+    const reader = new HandshakeReader(stream, context.clock, leaseMsOf(node));
     try {
       const challenge = await reader.next("challenge");
       await session.#answerChallenge(challenge);
@@ -258,11 +260,11 @@ export class NodeSession {
   #handleHeartbeat(seq: number): void {
     const { events, confirmPrimary } = this.#context;
     // The lease starts now, before the renewal is sent.
-    events.onHeartbeat(this.node.id);
+    const leaseMs = events.onHeartbeat(this.node.id);
     const confirmation = confirmPrimary?.();
-    if (confirmation === undefined) return this.#renewLease(seq);
+    if (confirmation === undefined) return this.#renewLease(seq, leaseMs);
     confirmation.then(
-      () => this.#renewLease(seq),
+      () => this.#renewLease(seq, leaseMs),
       (error: unknown) => this.close(reasonOf(error)),
     );
   }
@@ -271,7 +273,7 @@ export class NodeSession {
    * Responds to a heartbeat with a lease renewal. The renewal's `assignmentsVersion` is the version of the assignments
    * that the agent must have.
    */
-  #renewLease(seq: number): void {
+  #renewLease(seq: number, leaseMs: number): void {
     const { clock, epochHistory } = this.#context;
     const currentEpoch = epochHistory.at(-1);
     if (currentEpoch === undefined) return;
@@ -281,7 +283,7 @@ export class NodeSession {
       seq,
       epoch: currentEpoch.epoch,
       nonce: currentEpoch.nonce,
-      leaseMs: LEASE_MS,
+      leaseMs,
       coordinatorTimeMs: clock.nowMs(),
       ...(assignmentsVersion === undefined ? {} : { assignmentsVersion }),
     });

@@ -2,13 +2,16 @@
 // the lease. The controller probes silent (unresponsive) nodes through other nodes, and records when a node is lost or
 // returns. The code in `core/lease` decides each node's presence: `ready`, `silent` or `lost`.
 
+import { leaseMsOf } from "../../core/facts/sites.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
 import type { Change, EventDraft } from "../../core/model/records.ts";
 import type { Presence, State } from "../../core/model/world.ts";
 import {
+  hasFormerLeaseRunOut,
   heartbeatReceived,
   recordDisconnect,
+  type LeaseHolder,
   type LeaseTable,
   indirectProbeFailed,
   unresponsiveMsOf,
@@ -51,8 +54,7 @@ export class PresenceController extends Controller {
   constructor(context: ControllerContext, input: PresenceControllerInput) {
     super(context, { name: "leases", firstRunAfterMs: TICK_MS, retryMs: TICK_MS });
     this.#input = input;
-    const ids = [...context.queue.state.node.values()].map((node) => node.id);
-    this.#leases = startLeases(ids, context.clock.bootMs());
+    this.#leases = startLeases(context.queue.state.node.values(), context.clock.bootMs());
   }
 
   /** Evaluates presence immediately, because the other controllers need it in their first run. */
@@ -103,9 +105,13 @@ export class PresenceController extends Controller {
     if (this.context.clock.bootMs() - this.#leases.lastTickMs > TICK_MS) this.#evaluate();
   }
 
-  heartbeat(id: NodeId): void {
-    this.#leases = heartbeatReceived(this.#leases, id, this.context.clock.bootMs());
+  /** Renews a node's lease, and returns the duration to grant. */
+  heartbeat(id: NodeId): number {
+    const node: LeaseHolder = this.context.queue.state.node.get(id) ?? { id };
+    this.#leases = heartbeatReceived(this.#leases, node, this.context.clock.bootMs());
     if (this.#presence.get(id) !== "ready") this.#scheduleEvaluation();
+    if (hasFormerLeaseRunOut(this.#leases, node)) this.#save();
+    return leaseMsOf(node);
   }
 
   contactLost(id: NodeId): void {
@@ -126,12 +132,7 @@ export class PresenceController extends Controller {
     const nodes = [...queue.state.node.values()];
     const deadNodeIds = new Set(nodes.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
     const wasSuspended = this.#leases.failoverSuspended;
-    const tick = tickLeases(
-      this.#leases,
-      nodes.map((node) => node.id),
-      deadNodeIds,
-      clock.bootMs(),
-    );
+    const tick = tickLeases(this.#leases, nodes, deadNodeIds, clock.bootMs());
     this.#leases = tick.table;
     for (const id of tick.nodesToProbe) void this.#probe(id);
     const changed = [...tick.presence].filter(([id, presence]) => this.#presence.get(id) !== presence);
@@ -178,7 +179,10 @@ export class PresenceController extends Controller {
       .catch(() => log.error("cannot save the failover event"));
   }
 
-  /** Saves which nodes are lost or have returned. Users and the planner can then see when a node was lost. */
+  /**
+   * Saves which nodes are lost or have returned, so that users and the planner can see when a node was lost. Also saves
+   * which former leases have run out.
+   */
   #save(): void {
     // A pending commit reads the latest presence when it runs.
     if (this.#isSavePending) return;
@@ -191,10 +195,14 @@ export class PresenceController extends Controller {
         // `bootMs()` returns fractions.
         const evaluatedAtMs = Math.round(clock.nowMs() - (clock.bootMs() - this.#leases.lastTickMs));
         const { isShuttingDown, refusesCoordinator } = this.#input;
-        return {
-          ...presenceChanges(state, this.#presence, evaluatedAtMs, isShuttingDown, refusesCoordinator),
-          result: undefined,
-        };
+        const { changes, events } = presenceChanges(
+          state,
+          this.#presence,
+          evaluatedAtMs,
+          isShuttingDown,
+          refusesCoordinator,
+        );
+        return { changes: [...changes, ...formerLeaseChanges(state, this.#leases)], events, result: undefined };
       })
       .then(() => void (this.#lastSaveError = undefined))
       .catch((error: unknown) => {
@@ -213,6 +221,15 @@ export class PresenceController extends Controller {
       if (!this.isStopped) this.#save();
     });
   }
+}
+
+/** Returns the changes that delete `formerLeaseMs` from the nodes whose former lease has run out. Pure. */
+function formerLeaseChanges(state: State, leases: LeaseTable): readonly Change[] {
+  return [...state.node.values()].flatMap((node) => {
+    if (node.edge === undefined || !hasFormerLeaseRunOut(leases, node)) return [];
+    const { formerLeaseMs: _, ...edge } = node.edge;
+    return { op: "put", kind: "node", record: { ...node, edge } };
+  });
 }
 
 /**

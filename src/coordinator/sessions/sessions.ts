@@ -2,6 +2,7 @@
 // (its time-limited right to run its tasks) is about to expire, tries to reach the node through other nodes. After
 // commits, sends the changed assignments (the tasks to run) and routes (the network configuration).
 
+import { isEdgeNode } from "../../core/facts/sites.ts";
 import { type ConnectionFailure, DavitError, NodeConnectionError, reasonOf } from "../../core/model/errors.ts";
 import { asId, type NodeId } from "../../core/model/ids.ts";
 import type { Change, Node } from "../../core/model/records.ts";
@@ -181,10 +182,14 @@ export class Sessions {
     // The direct connection may work again by now.
     if (connection.session === undefined) this.#retryNow(connection);
     const relayConnections = [...this.#connections.values()]
-      .filter((other) => other.node.id !== id && other.session !== undefined)
+      .filter((other) => other.session !== undefined && canReach(other.node, connection.node))
       .slice(0, MAX_INDIRECT_PROBES);
+    const sessionBefore = connection.session;
     const probes = relayConnections.map(async (other) => {
       const stream = await this.#input.dialer.openControlStream(connection.node, other.node);
+      // All probes that began during an edge node's outage succeed when its link returns. One session is enough.
+      if (isEdgeNode(connection.node) && connection.session !== undefined && connection.session !== sessionBefore)
+        return stream.close("the node is connected already");
       await this.#openSession(connection, stream);
     });
     const results = await Promise.allSettled(probes);
@@ -272,6 +277,12 @@ export class Sessions {
     session.sendRoutes();
     session.sendAssignments();
   }
+}
+
+/** Whether the coordinator can connect to `target` through `relay`. Only gateways reach edge nodes. */
+function canReach(relay: Node, target: Node): boolean {
+  if (relay.id === target.id || isEdgeNode(relay)) return false;
+  return !isEdgeNode(target) || relay.gateway !== undefined;
 }
 
 /** Indexes tasks by node, to find the nodes whose assignments a commit affects. */

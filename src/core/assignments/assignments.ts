@@ -11,7 +11,7 @@ import type { NodeId } from "../model/ids.ts";
 import { withTag } from "../model/image.ts";
 import { invariant } from "../model/invariant.ts";
 import { runKey } from "../model/job.ts";
-import { LEASE_MS } from "../model/lease.ts";
+import { leaseMsOf } from "../facts/sites.ts";
 import type { GenericResourceIds, Node, Task } from "../model/records.ts";
 import {
   type ContainerSpec,
@@ -42,7 +42,7 @@ export function nodeAssignment(state: State, node: Node): NodeAssignment {
     nodeName: node.name,
     subnet: node.subnet,
     addressPool: cluster.addressPool,
-    leaseMs: LEASE_MS,
+    leaseMs: leaseMsOf(node),
     ...(cluster.logRetention === undefined ? {} : { logRetention: cluster.logRetention }),
   };
 }

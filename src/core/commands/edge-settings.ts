@@ -3,7 +3,7 @@
 
 import type { NodePatch } from "../../contract/nodes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
-import { gatewaysOf, hasReached, leaseMsOf, MAIN_SITE } from "../facts/sites.ts";
+import { gatewaysOf, hasReached, leaseMsOf, MAIN_SITE, withLease } from "../facts/sites.ts";
 import { formatBandwidth } from "../model/bandwidth.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
@@ -84,19 +84,14 @@ function patchedEdgeSettings({ name, edge }: Node, patch: NodePatch): EdgeSettin
     throw new DavitError("invalid_input", `${prefix}: only edge nodes have a site, a lease and a bandwidth to set`, {
       hint: "davit node invite adds an edge node",
     });
-  const { leaseMs: oldLeaseMs, bitsPerSecond: oldBitsPerSecond, ...rest } = edge;
-  const { site = edge.site, leaseMs = oldLeaseMs, bitsPerSecond = oldBitsPerSecond } = patch;
+  const { bitsPerSecond: oldBitsPerSecond, ...rest } = edge;
+  const { site = edge.site, leaseMs = edge.leaseMs, bitsPerSecond = oldBitsPerSecond } = patch;
   checkSiteName(site);
   if (leaseMs !== undefined && (leaseMs < MIN_LEASE_MS || leaseMs > MAX_LEASE_MS))
     throw new DavitError("invalid_input", `${prefix}: the lease must be from 15s to 1h`);
   if (bitsPerSecond != null && bitsPerSecond < MIN_BITS_PER_SECOND)
     throw new DavitError("invalid_input", `${prefix}: the bandwidth must be at least 32kbit`);
-  return {
-    ...rest,
-    site,
-    ...(leaseMs === undefined ? {} : { leaseMs }),
-    ...(bitsPerSecond == null ? {} : { bitsPerSecond }),
-  };
+  return withLease({ ...rest, site, ...(bitsPerSecond == null ? {} : { bitsPerSecond }) }, leaseMs);
 }
 
 /** Describes each change of the gateway and edge settings, for the event. */

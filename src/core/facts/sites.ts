@@ -4,14 +4,14 @@
 
 import { EDGE_LEASE_MS, LEASE_MS } from "../model/lease.ts";
 import { withoutBrackets } from "../model/ip-address.ts";
-import { DEFAULT_MESH_PORT, type Node } from "../model/records.ts";
+import { DEFAULT_MESH_PORT, type EdgeSettings, type Node } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 import { clusterOf } from "./nodes.ts";
 
 /** The name of the site of all ordinary nodes. No edge node can have it. */
 export const MAIN_SITE = "main";
 
-export function isEdgeNode(node: Node | undefined): boolean {
+export function isEdgeNode(node: Pick<Node, "edge"> | undefined): boolean {
   return node?.edge !== undefined;
 }
 
@@ -20,8 +20,24 @@ export function siteOf(node: Node): string {
 }
 
 /** Returns the duration of a node's lease. */
-export function leaseMsOf({ edge }: Node): number {
+export function leaseMsOf({ edge }: Pick<Node, "edge">): number {
   return edge === undefined ? LEASE_MS : (edge.leaseMs ?? EDGE_LEASE_MS);
+}
+
+/** Returns the duration of the longest lease that the node may hold now. */
+export function longestLeaseMsOf(node: Pick<Node, "edge">): number {
+  return Math.max(leaseMsOf(node), node.edge?.formerLeaseMs ?? 0);
+}
+
+/**
+ * Returns the settings with another lease, or with the default. They keep a longer lease in `formerLeaseMs`, so that it
+ * also runs out under a coordinator that starts later.
+ */
+export function withLease(edge: EdgeSettings, leaseMs: number | undefined): EdgeSettings {
+  const { leaseMs: _, formerLeaseMs: __, ...others } = edge;
+  const changed = leaseMs === undefined ? others : { ...others, leaseMs };
+  const formerLeaseMs = longestLeaseMsOf({ edge });
+  return formerLeaseMs > leaseMsOf({ edge: changed }) ? { ...changed, formerLeaseMs } : changed;
 }
 
 /** Returns the gateways in the order in which they joined the cluster. */

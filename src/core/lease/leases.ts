@@ -1,20 +1,22 @@
 // Tracks node leases in the coordinator and decides which nodes are ready, silent (not responding, but not lost yet) or
 // lost. A lease is a node's time-limited right to run its tasks, and each heartbeat renews it. While more than half of
-// the nodes are silent, failover is suspended and no node counts as lost. The coordinator measures a lease from the
-// arrival of the heartbeat. The agent measures from the moment of sending, so the agent's lease expires first (Gray and
-// Cheriton, 1989). After the coordinator starts, resumes or stalls, every node gets a full lease again.
+// the main site's nodes are silent, failover is suspended and no node counts as lost. The coordinator measures a lease
+// from the arrival of the heartbeat. The agent measures from the moment of sending, so the agent's lease expires first
+// (Gray and Cheriton, 1989). After the coordinator starts, resumes or stalls, every node gets a full lease again.
 // All times are milliseconds on the coordinator's boot clock. The functions are pure, except that they
 // update single rows of the caller's table in place, because a thousand nodes send 500 heartbeats per second.
 
+import { isEdgeNode, leaseMsOf, longestLeaseMsOf } from "../facts/sites.ts";
 import type { NodeId } from "../model/ids.ts";
-import { HEARTBEAT_INTERVAL_MS, LEASE_MS } from "../model/lease.ts";
+import { HEARTBEAT_INTERVAL_MS, heartbeatIntervalMsOf, LEASE_MS } from "../model/lease.ts";
+import type { Node } from "../model/records.ts";
 import type { Presence } from "../model/world.ts";
 
 /**
- * After this much silence, the coordinator tries to reach a node through another node (an indirect probe). The probe
- * starts this early so that its result is available when the lease expires.
+ * After this many heartbeat intervals of silence, the coordinator tries to reach a node through another node (an
+ * indirect probe). The probe starts this early so that its result is available when the lease expires.
  */
-export const INDIRECT_PROBE_AFTER_MS = HEARTBEAT_INTERVAL_MS * 1.5;
+const INDIRECT_PROBE_AFTER_INTERVALS = 1.5;
 /**
  * A node that is silent for this long counts towards suspending failover. Nodes that disconnect together must be
  * counted together, although their last heartbeats differ by up to one interval.
@@ -22,15 +24,29 @@ export const INDIRECT_PROBE_AFTER_MS = HEARTBEAT_INTERVAL_MS * 1.5;
 export const SUSPEND_FAILOVER_SILENCE_MS = HEARTBEAT_INTERVAL_MS * 1.75;
 /** An indirect probe that has not finished this long after the lease expired counts as failed. */
 export const INDIRECT_PROBE_GRACE_MS = 1_000;
+/**
+ * The interval between the probes of a silent edge node. Its link may return at any time, and TCP waits longer after
+ * each lost packet, so a new connection finds the node sooner than the old one.
+ */
+const EDGE_PROBE_INTERVAL_MS = 10_000;
+/** The time in which the coordinator finds an edge node whose link has returned: one probe interval and a slow login. */
+const EDGE_RECONNECT_MS = EDGE_PROBE_INTERVAL_MS + 10_000;
 
 export type IndirectProbe = "none" | "pending" | "failed";
+
+/** The fields of a node that determine its lease. */
+export type LeaseHolder = Pick<Node, "id" | "edge">;
 
 export type NodeLease = {
   /** When the lease began: the time of the last heartbeat, or the time at which the node was given a full lease. */
   readonly renewedAtMs: number;
+  /** How long the lease lasts from then. It exceeds the node's setting while an earlier, longer lease runs out. */
+  readonly durationMs: number;
   /** The node has sent a heartbeat since the coordinator started, and its session is open. */
   readonly isConnected: boolean;
   readonly indirectProbe: IndirectProbe;
+  /** When the last indirect probe began. */
+  readonly probedAtMs?: number;
   /** The node has sent no heartbeat since it joined, or since the coordinator started, stalled or resumed failover. */
   readonly isConnecting?: true;
 };
@@ -46,25 +62,45 @@ export type LeaseTick = {
   readonly presence: ReadonlyMap<NodeId, Presence>;
   /** Silent nodes that are due for a probe through another node. */
   readonly nodesToProbe: readonly NodeId[];
-  /** Nodes whose first heartbeat is still expected. A node stays in this set for at most one lease duration. */
+  /**
+   * Nodes whose first heartbeat is still expected. Placement waits for them, so even a node with a longer lease stays
+   * in this set for at most LEASE_MS.
+   */
   readonly connecting: ReadonlySet<NodeId>;
 };
 
 /** Creates the lease table when a coordinator starts, restores or resumes. Every node gets a full lease. */
-export function startLeases(nodeIds: Iterable<NodeId>, bootMs: number): LeaseTable {
+export function startLeases(holders: Iterable<LeaseHolder>, bootMs: number): LeaseTable {
   const nodes = new Map<NodeId, NodeLease>();
-  for (const id of nodeIds) nodes.set(id, initialLease(bootMs));
+  for (const node of holders) nodes.set(node.id, initialLease(node, bootMs));
   return { nodes, failoverSuspended: false, lastTickMs: bootMs };
 }
 
 /** Returns a full lease for a node that is not connected yet. The node gets no new tasks until its first heartbeat. */
-function initialLease(bootMs: number): NodeLease {
-  return { renewedAtMs: bootMs, isConnected: false, indirectProbe: "none", isConnecting: true };
+function initialLease(node: LeaseHolder, bootMs: number): NodeLease {
+  const durationMs = longestLeaseMsOf(node);
+  return { renewedAtMs: bootMs, durationMs, isConnected: false, indirectProbe: "none", isConnecting: true };
 }
 
-/** Renews a node's lease after a heartbeat. */
-export function heartbeatReceived(table: LeaseTable, id: NodeId, bootMs: number): LeaseTable {
-  return setLease(table, id, { renewedAtMs: bootMs, isConnected: true, indirectProbe: "none" });
+/** Renews a node's lease after a heartbeat. A renewal never shortens the lease that the node holds. */
+export function heartbeatReceived(table: LeaseTable, node: LeaseHolder, bootMs: number): LeaseTable {
+  const previous = table.nodes.get(node.id);
+  const remainingMs = previous === undefined ? 0 : previous.durationMs - (bootMs - previous.renewedAtMs);
+  const durationMs = Math.max(leaseMsOf(node), remainingMs);
+  return setLease(table, node.id, { renewedAtMs: bootMs, durationMs, isConnected: true, indirectProbe: "none" });
+}
+
+/** Whether a node has a `formerLeaseMs` that is no longer needed, because its present lease lasts at least as long. */
+export function hasFormerLeaseRunOut({ nodes }: LeaseTable, node: LeaseHolder): boolean {
+  return node.edge?.formerLeaseMs !== undefined && (nodes.get(node.id)?.durationMs ?? Infinity) <= leaseMsOf(node);
+}
+
+/**
+ * Returns the silence after which an edge node is lost. An outage that is shorter than the lease must move nothing. It
+ * may begin just before a heartbeat, and after it the coordinator needs time to connect.
+ */
+export function edgeLostAfterMs(leaseMs: number): number {
+  return leaseMs + heartbeatIntervalMsOf(leaseMs) + EDGE_RECONNECT_MS;
 }
 
 /** Records that a node's session has ended. The lease continues, but the node gets no new tasks until it reconnects. */
@@ -94,38 +130,63 @@ function isStalled({ lastTickMs }: LeaseTable, bootMs: number): boolean {
 
 /**
  * Updates the presence of all nodes. Call it at least every HEARTBEAT_INTERVAL_MS: after a longer gap every node gets a
- * full lease again. `nodeIds` lists the nodes to track, in any order. `deadNodeIds` holds the nodes that an operator
+ * full lease again. `holders` lists the nodes to track, in any order. `deadNodeIds` holds the nodes that an operator
  * confirmed dead; they do not count as silent.
  */
 export function tickLeases(
   previousTable: LeaseTable,
-  nodeIds: Iterable<NodeId>,
+  holders: readonly LeaseHolder[],
   deadNodeIds: ReadonlySet<NodeId>,
   bootMs: number,
 ): LeaseTick {
   const stalled = isStalled(previousTable, bootMs);
   const nodes = new Map<NodeId, NodeLease>();
-  for (const id of nodeIds) {
-    const lease = previousTable.nodes.get(id) ?? initialLease(bootMs);
-    nodes.set(id, stalled ? initialLease(bootMs) : lease);
+  for (const node of holders) {
+    const lease = previousTable.nodes.get(node.id) ?? initialLease(node, bootMs);
+    nodes.set(node.id, stalled ? restartLease(node, lease, bootMs) : lease);
   }
 
-  const failoverSuspended = areMostUnresponsive(nodes, deadNodeIds, bootMs);
-  if (previousTable.failoverSuspended && !failoverSuspended) renewUnresponsiveLeases(nodes, bootMs);
+  const failoverSuspended = areMostUnresponsive(holders, nodes, deadNodeIds, bootMs);
+  if (previousTable.failoverSuspended && !failoverSuspended) renewUnresponsiveLeases(holders, nodes, bootMs);
 
   const presence = new Map<NodeId, Presence>();
   const nodesToProbe: NodeId[] = [];
   const connecting = new Set<NodeId>();
-  for (const [id, lease] of nodes) {
+  for (const node of holders) {
+    const { id } = node;
+    const lease = nodes.get(id) ?? initialLease(node, bootMs);
     const unresponsiveMs = bootMs - lease.renewedAtMs;
     if (lease.isConnecting === true && unresponsiveMs < LEASE_MS && !deadNodeIds.has(id)) connecting.add(id);
-    if (unresponsiveMs >= INDIRECT_PROBE_AFTER_MS && lease.indirectProbe === "none") {
+    if (isProbeDue(node, lease, bootMs)) {
       nodesToProbe.push(id);
-      nodes.set(id, { ...lease, indirectProbe: "pending" });
+      nodes.set(id, { ...lease, indirectProbe: "pending", probedAtMs: bootMs });
     }
-    presence.set(id, presenceOf(nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended));
+    presence.set(id, presenceOf(node, nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended));
   }
   return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, nodesToProbe, connecting };
+}
+
+/**
+ * Gives a node a full lease again. An edge node that was ready stays ready, because its next heartbeat may be minutes
+ * away.
+ */
+function restartLease(node: LeaseHolder, lease: NodeLease, bootMs: number): NodeLease {
+  const isReady = isEdgeNode(node) && lease.isConnected && bootMs - lease.renewedAtMs < lease.durationMs;
+  return isReady ? { ...lease, renewedAtMs: bootMs, indirectProbe: "none" } : initialLease(node, bootMs);
+}
+
+/** A node of the main site is probed once. An edge node is probed repeatedly until it is lost. */
+function isProbeDue(node: LeaseHolder, lease: NodeLease, bootMs: number): boolean {
+  const unresponsiveMs = bootMs - lease.renewedAtMs;
+  if (unresponsiveMs < heartbeatIntervalMsOf(lease.durationMs) * INDIRECT_PROBE_AFTER_INTERVALS) return false;
+  if (lease.indirectProbe === "none") return true;
+  if (!isEdgeNode(node) || unresponsiveMs >= edgeLostAfterMs(durationMsOf(node, lease))) return false;
+  return bootMs - (lease.probedAtMs ?? 0) >= EDGE_PROBE_INTERVAL_MS;
+}
+
+/** A lease that the user has lengthened counts at once, even if the node's link is down. */
+function durationMsOf(node: LeaseHolder, lease: NodeLease): number {
+  return Math.max(lease.durationMs, leaseMsOf(node));
 }
 
 /**
@@ -142,30 +203,39 @@ export function unresponsiveMsOf(
   return receivedMs === undefined ? 0 : Math.max(0, Math.min(bootMs, lastTickMs + tickIntervalMs) - receivedMs);
 }
 
-function presenceOf(lease: NodeLease, unresponsiveMs: number, failoverSuspended: boolean): Presence {
-  if (unresponsiveMs < LEASE_MS) return lease.isConnected ? "ready" : "silent";
+function presenceOf(node: LeaseHolder, lease: NodeLease, unresponsiveMs: number, failoverSuspended: boolean): Presence {
+  const leaseMs = durationMsOf(node, lease);
+  if (unresponsiveMs < lease.durationMs) return lease.isConnected ? "ready" : "silent";
   if (failoverSuspended) return "silent";
-  const isProbePending = lease.indirectProbe === "pending" && unresponsiveMs < LEASE_MS + INDIRECT_PROBE_GRACE_MS;
+  if (isEdgeNode(node)) return unresponsiveMs < edgeLostAfterMs(leaseMs) ? "silent" : "lost";
+  const isProbePending = lease.indirectProbe === "pending" && unresponsiveMs < leaseMs + INDIRECT_PROBE_GRACE_MS;
   return isProbePending ? "silent" : "lost";
 }
 
+/** Edge nodes do not count: their links fail often, and that does not show that the coordinator is cut off. */
 function areMostUnresponsive(
+  holders: readonly LeaseHolder[],
   nodes: ReadonlyMap<NodeId, NodeLease>,
   deadNodeIds: ReadonlySet<NodeId>,
   bootMs: number,
 ): boolean {
   let totalCount = 0;
   let unresponsiveCount = 0;
-  for (const [id, lease] of nodes) {
-    if (deadNodeIds.has(id)) continue;
+  for (const node of holders) {
+    if (deadNodeIds.has(node.id) || isEdgeNode(node)) continue;
     totalCount += 1;
-    if (bootMs - lease.renewedAtMs >= SUSPEND_FAILOVER_SILENCE_MS) unresponsiveCount += 1;
+    if (isUnresponsive(nodes.get(node.id), bootMs)) unresponsiveCount += 1;
   }
   return unresponsiveCount * 2 > totalCount;
 }
 
-function renewUnresponsiveLeases(nodes: Map<NodeId, NodeLease>, bootMs: number): void {
-  for (const [id, lease] of nodes) {
-    if (bootMs - lease.renewedAtMs >= SUSPEND_FAILOVER_SILENCE_MS) nodes.set(id, initialLease(bootMs));
+function renewUnresponsiveLeases(holders: readonly LeaseHolder[], nodes: Map<NodeId, NodeLease>, bootMs: number): void {
+  for (const node of holders) {
+    const lease = nodes.get(node.id);
+    if (lease !== undefined && isUnresponsive(lease, bootMs)) nodes.set(node.id, restartLease(node, lease, bootMs));
   }
+}
+
+function isUnresponsive(lease: NodeLease | undefined, bootMs: number): boolean {
+  return lease !== undefined && bootMs - lease.renewedAtMs >= SUSPEND_FAILOVER_SILENCE_MS;
 }

@@ -7,12 +7,25 @@ export type Epoch = { readonly epoch: number; readonly nonce: string };
 export type EpochHistory = readonly Epoch[];
 
 /**
- * Duration of a node's lease. Until it expires, none of the node's tasks is replaced on another node.
+ * Duration of a node's lease in the main site. Until it expires, none of the node's tasks is replaced on another node.
  */
 export const LEASE_MS = 6_000;
-/** Interval between an agent's heartbeats. A lease expires after three lost heartbeats. */
+/** Interval between an agent's heartbeats in the main site. */
 export const HEARTBEAT_INTERVAL_MS = 2_000;
 /** Duration of an edge node's lease, unless the user sets another. */
 export const EDGE_LEASE_MS = 60_000;
 /** How long a task with `on_lease_lost: stop` may run without a lease renewal, unless its service sets a duration. */
 export const DEFAULT_TASK_LEASE_MS = 60_000;
+
+/** Returns the interval between heartbeats. A lease expires after three lost heartbeats. */
+export function heartbeatIntervalMsOf(leaseMs: number): number {
+  return Math.max(HEARTBEAT_INTERVAL_MS, Math.floor(leaseMs / 3));
+}
+
+/**
+ * Scales a timeout that suits the main site to a node with this lease. It grows at most tenfold, because a longer lease
+ * means longer outages, not slower answers.
+ */
+export function scaledTimeoutMs(timeoutMs: number, leaseMs: number): number {
+  return Math.round((timeoutMs * Math.min(Math.max(leaseMs, LEASE_MS), EDGE_LEASE_MS)) / LEASE_MS);
+}

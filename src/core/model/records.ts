@@ -387,6 +387,8 @@ export type EdgeSettings = {
   readonly meshKey: string;
   /** Default: EDGE_LEASE_MS. */
   readonly leaseMs?: number;
+  /** A longer lease that the node had before. It is set until that lease has certainly run out. */
+  readonly formerLeaseMs?: number;
   /** The limit for images, files and upgrades that are sent to the node. Absent if there is none. */
   readonly bitsPerSecond?: number;
 };

@@ -4,6 +4,8 @@
 // (ranking.ts). Pure.
 
 import { engineDownCondition } from "../facts/nodes.ts";
+import { leaseMsOf } from "../facts/sites.ts";
+import { taskLeaseMs } from "../facts/tasks.ts";
 import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -37,6 +39,7 @@ const FILTERS: readonly Filter[] = [
   checkAgentVersion,
   checkSidecars,
   checkWatchdog,
+  checkLease,
   checkAffinity,
   checkAntiAffinity,
   checkMaxPerNode,
@@ -206,6 +209,14 @@ function checkWatchdog({ request }: SchedulingContext, { status }: NodeUsage): F
   const { problem } = status?.watchdog ?? { problem: "its agent has none: run davit upgrade" };
   if (problem === undefined) return undefined;
   const detail = `no working watchdog for on_lease_lost: stop (${problem})`;
+  return failure(`has ${detail}`, `have ${detail}`);
+}
+
+/** An outage that is shorter than the node's lease must not stop any of its tasks. */
+function checkLease({ request }: SchedulingContext, { node }: NodeUsage): FilterFailure | undefined {
+  const leaseMs = taskLeaseMs(request.template);
+  if (leaseMs === undefined || leaseMs >= leaseMsOf(node)) return undefined;
+  const detail = `a lease of ${leaseMsOf(node) / 1_000} s, which is longer than the task's (x-davit.lease: ${leaseMs / 1_000}s)`;
   return failure(`has ${detail}`, `have ${detail}`);
 }
 

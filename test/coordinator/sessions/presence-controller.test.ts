@@ -62,6 +62,35 @@ describe("node presence", () => {
     loop.stop();
   });
 
+  test("an edge node is granted its shorter lease at once, and its former lease is deleted when it has run out", async () => {
+    const world = new WorldModel();
+    const id = world.edgeNode("pi1", "shop", { leaseMs: 30_000, formerLeaseMs: 120_000 });
+    const clock = new FakeClock();
+    const store: Pick<Store, "commit"> = { commit: async () => ({ revision: 1, events: [] }) };
+    const onFatalError = (error: Error): void => expect.fail(error.message);
+    const queue = new CommitQueue({
+      store: store as Store,
+      clock,
+      epoch: 1,
+      state: world.state,
+      revision: 0,
+      onFatalError,
+    });
+    const loop = new PresenceController(
+      { ...controllerContext(clock), queue },
+      { probeViaPeers: async () => false, isShuttingDown: () => false, onChange: () => {} },
+    );
+    loop.start();
+    const formerLeases: (number | undefined)[] = [];
+    for (let turn = 0; turn < 10; turn++) {
+      expect(loop.heartbeat(id)).toBe(30_000);
+      await clock.advance(10_000);
+      formerLeases.push(queue.state.node.get(id)?.edge?.formerLeaseMs);
+    }
+    expect(formerLeases).toEqual([...Array.from({ length: 9 }, () => 120_000), undefined]);
+    loop.stop();
+  });
+
   test("a lost node is recorded with the time at which it was declared lost, even if the commit is slow", async () => {
     const world = new WorldModel();
     const [lost, ...others] = ["n1", "n2", "n3"].map((name) => world.node(name));

@@ -16,6 +16,7 @@ import type { Presence } from "../../../src/core/model/world.ts";
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((name) => asId<"node">(name)) as [NodeId, NodeId, NodeId];
 const all = [n1, n2, n3];
+const holders = all.map((id) => ({ id }));
 const noNodes: ReadonlySet<NodeId> = new Set();
 
 /**
@@ -32,8 +33,9 @@ function run(
   let now = table;
   let presence: ReadonlyMap<NodeId, Presence> = new Map();
   for (let atMs = fromMs; atMs <= fromMs + forMs; atMs += 250) {
-    if ((atMs - fromMs) % HEARTBEAT_INTERVAL_MS === 0) for (const id of alive) now = heartbeatReceived(now, id, atMs);
-    const tick = tickLeases(now, all, dead, atMs);
+    if ((atMs - fromMs) % HEARTBEAT_INTERVAL_MS === 0)
+      for (const id of alive) now = heartbeatReceived(now, { id }, atMs);
+    const tick = tickLeases(now, holders, dead, atMs);
     now = tick.table;
     presence = tick.presence;
     for (const id of tick.nodesToProbe) now = indirectProbeFailed(now, id);
@@ -43,7 +45,7 @@ function run(
 
 describe("node leases on the coordinator", () => {
   test("a node that sends heartbeats is ready, and a node that never sent one is marked as not responding", () => {
-    const { presence } = run(startLeases(all, 0), 0, 4_000, [n1, n2]);
+    const { presence } = run(startLeases(holders, 0), 0, 4_000, [n1, n2]);
     expect([...presence]).toEqual([
       [n1, "ready"],
       [n2, "ready"],
@@ -52,9 +54,9 @@ describe("node leases on the coordinator", () => {
   });
 
   test("before its first heartbeat, a node counts as connecting for only one lease period, even if more than half of the nodes are not responding", () => {
-    const table = startLeases(all, 0);
-    heartbeatReceived(table, n1, 100);
-    const at = (bootMs: number) => tickLeases({ ...table, lastTickMs: bootMs }, all, new Set([n3]), bootMs);
+    const table = startLeases(holders, 0);
+    heartbeatReceived(table, { id: n1 }, 100);
+    const at = (bootMs: number) => tickLeases({ ...table, lastTickMs: bootMs }, holders, new Set([n3]), bootMs);
     expect([...at(200).connecting]).toEqual([n2]);
     expect([...at(LEASE_MS - 1).connecting]).toEqual([n2]);
     expect([...at(LEASE_MS).connecting]).toEqual([]);
@@ -64,7 +66,7 @@ describe("node leases on the coordinator", () => {
   });
 
   test("a node is marked as lost only after its lease has expired and a probe through other nodes has failed", () => {
-    const started = run(startLeases(all, 0), 0, 4_000, all);
+    const started = run(startLeases(holders, 0), 0, 4_000, all);
     const before = run(started.table, 4_250, LEASE_MS - 500, [n1, n2]);
     expect(before.presence.get(n3)).not.toBe("lost");
     const after = run(before.table, 4_250 + LEASE_MS - 250, 500, [n1, n2]);
@@ -73,10 +75,10 @@ describe("node leases on the coordinator", () => {
   });
 
   test("while a probe through other nodes is pending, marking a node as lost is delayed, but only for a limited time", () => {
-    let table = startLeases(all, 0);
+    let table = startLeases(holders, 0);
     const at = (ms: number): Presence | undefined => {
-      for (const id of [n1, n2]) table = heartbeatReceived(table, id, ms);
-      const tick = tickLeases(table, all, noNodes, ms);
+      for (const id of [n1, n2]) table = heartbeatReceived(table, { id }, ms);
+      const tick = tickLeases(table, holders, noNodes, ms);
       table = tick.table;
       return tick.presence.get(n3);
     };
@@ -86,12 +88,12 @@ describe("node leases on the coordinator", () => {
   });
 
   test("an unresponsive node is probed once through other nodes before its lease expires", () => {
-    const started = run(startLeases(all, 0), 0, 4_000, all);
+    const started = run(startLeases(holders, 0), 0, 4_000, all);
     let looks = 0;
     let { table } = started;
     for (let ms = 4_250; ms < 4_000 + LEASE_MS; ms += 250) {
-      for (const id of [n1, n2]) table = heartbeatReceived(table, id, ms);
-      const tick = tickLeases(table, all, noNodes, ms);
+      for (const id of [n1, n2]) table = heartbeatReceived(table, { id }, ms);
+      const tick = tickLeases(table, holders, noNodes, ms);
       ({ table } = tick);
       if (tick.nodesToProbe.includes(n3)) looks += 1;
     }
@@ -99,19 +101,19 @@ describe("node leases on the coordinator", () => {
   });
 
   test("when more than half of the nodes stop responding together, none is marked as lost, however long the outage lasts", () => {
-    const started = run(startLeases(all, 0), 0, 4_000, all);
+    const started = run(startLeases(holders, 0), 0, 4_000, all);
     const { table, presence } = run(started.table, 4_250, 60_000, [n1]);
     expect(table.failoverSuspended).toBe(true);
     expect([presence.get(n2), presence.get(n3)]).toEqual(["silent", "silent"]);
   });
 
   test("when nodes stop responding less than one heartbeat interval apart, they count as failing together, so none is marked as lost", () => {
-    let table = startLeases(all, 0);
-    table = heartbeatReceived(table, n1, 100);
-    table = heartbeatReceived(table, n2, 1_000);
-    table = heartbeatReceived(table, n3, 2_000);
+    let table = startLeases(holders, 0);
+    table = heartbeatReceived(table, { id: n1 }, 100);
+    table = heartbeatReceived(table, { id: n2 }, 1_000);
+    table = heartbeatReceived(table, { id: n3 }, 2_000);
     for (let ms = 2_000; ms <= 30_000; ms += 250) {
-      const tick = tickLeases(table, all, noNodes, ms);
+      const tick = tickLeases(table, holders, noNodes, ms);
       ({ table } = tick);
       for (const id of tick.nodesToProbe) table = indirectProbeFailed(table, id);
       expect([...tick.presence.values()]).not.toContain("lost");
@@ -119,7 +121,7 @@ describe("node leases on the coordinator", () => {
   });
 
   test("when suspended failover resumes, every node that is still not responding gets a full lease period before it is marked as lost", () => {
-    const started = run(startLeases(all, 0), 0, 4_000, all);
+    const started = run(startLeases(holders, 0), 0, 4_000, all);
     const shut = run(started.table, 4_250, 20_000, [n1]);
     const opened = run(shut.table, 24_500, LEASE_MS - 500, [n1, n2]);
     expect(opened.table.failoverSuspended).toBe(false);
@@ -129,29 +131,29 @@ describe("node leases on the coordinator", () => {
   });
 
   test("a node that is confirmed dead does not count as unresponsive, so it cannot cause failover to be suspended", () => {
-    const started = run(startLeases(all, 0), 0, 4_000, all);
+    const started = run(startLeases(holders, 0), 0, 4_000, all);
     const { table, presence } = run(started.table, 4_250, 10_000, [n1], new Set([n3]));
     expect(table.failoverSuspended).toBe(false);
     expect(presence.get(n2)).toBe("lost");
   });
 
   test("when the coordinator stalls for longer than a heartbeat interval, every node's lease starts again, because heartbeats may have been missed", () => {
-    const started = run(startLeases(all, 0), 0, 4_000, all);
-    const tick = tickLeases(started.table, all, noNodes, 4_000 + 3_600_000);
+    const started = run(startLeases(holders, 0), 0, 4_000, all);
+    const tick = tickLeases(started.table, holders, noNodes, 4_000 + 3_600_000);
     expect([...tick.presence.values()]).toEqual(["silent", "silent", "silent"]);
     expect(run(tick.table, 3_604_250, 2_000, all).presence.get(n2)).toBe("ready");
   });
 
   test("the time for which a node has not responded is exact between periodic checks, and excludes time in which the coordinator stalled", () => {
-    const table = run(startLeases(all, 0), 0, 10_000, [n1]).table;
+    const table = run(startLeases(holders, 0), 0, 10_000, [n1]).table;
     expect(unresponsiveMsOf(table, n2, 10_100, 250)).toBe(10_100);
     expect(unresponsiveMsOf(table, n2, 60_000, 250)).toBe(10_250);
-    expect(unresponsiveMsOf(heartbeatReceived(table, n2, 10_100), n2, 10_120, 250)).toBe(20);
+    expect(unresponsiveMsOf(heartbeatReceived(table, { id: n2 }, 10_100), n2, 10_120, 250)).toBe(20);
   });
 
   test("when a node's connection to the coordinator closes, the node is immediately marked as not responding, but its lease does not expire early", () => {
-    const started = run(startLeases(all, 0), 0, 4_000, all);
-    const tick = tickLeases(recordDisconnect(started.table, n2), all, noNodes, 4_250);
+    const started = run(startLeases(holders, 0), 0, 4_000, all);
+    const tick = tickLeases(recordDisconnect(started.table, n2), holders, noNodes, 4_250);
     expect(tick.presence.get(n2)).toBe("silent");
   });
 });

@@ -19,6 +19,7 @@ import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { template, WorldModel } from "../../fakes/world-model.ts";
 
 const LEASED = { onLeaseLost: "stop", leaseMs: 30_000 } as const;
+const EDGE_ONLY = [{ attribute: "node.edge", operator: "==", value: "true" }] as const;
 /** The replacement delay of 42.16 s, from the moment at which the node counts as lost. */
 const REST_OF_DELAY_MS = 42_160 - LEASE_MS;
 
@@ -99,6 +100,19 @@ describe("placement", () => {
     scene.report("n1", { protocol: 6, watchdog: {} });
     scene.advance(1_000);
     expect(scene.task().nodeId).toBe("n1");
+  });
+
+  test("a task waits for a node whose lease is not longer than its own, and says why", () => {
+    const scene = new Scene(0);
+    scene.world.edgeNode("pi1", "shop");
+    const placement = { ...writer().template.placement, constraints: EDGE_ONLY };
+    scene.deploy(writer({ placement }));
+    expect(scene.task().waitReason).toContain(
+      "has a lease of 60 s, which is longer than the task's (x-davit.lease: 30s)",
+    );
+    scene.world.edgeNode("pi2", "shop", { leaseMs: 30_000 });
+    scene.advance(1_000);
+    expect(scene.task().nodeId).toBe("pi2");
   });
 
   test("a deployment keeps waiting while a new node tests its watchdog, and fails if the test fails", () => {

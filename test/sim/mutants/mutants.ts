@@ -47,15 +47,15 @@ const LEASES: readonly Mutant[] = [
   {
     name: "one missed heartbeat marks a node as lost",
     in: "presenceOf",
-    find: "if (unresponsiveMs < LEASE_MS) return lease.isConnected",
+    find: "if (unresponsiveMs < lease.durationMs) return lease.isConnected",
     replace: "if (unresponsiveMs < 2_200) return lease.isConnected",
     faults: ["slow network", "lossy network", "node clogged"],
   },
   {
     name: "one dropped connection marks a node as lost",
     in: "presenceOf",
-    find: "if (unresponsiveMs < LEASE_MS) return lease.isConnected",
-    replace: "if (lease.isConnected && unresponsiveMs < LEASE_MS) return lease.isConnected",
+    find: "if (unresponsiveMs < lease.durationMs) return lease.isConnected",
+    replace: "if (lease.isConnected && unresponsiveMs < lease.durationMs) return lease.isConnected",
     faults: ["agent killed", "agent restarted", "node cut from coordinator"],
   },
   {
@@ -68,7 +68,7 @@ const LEASES: readonly Mutant[] = [
   {
     name: "no node gets a full lease when failover is resumed",
     in: "tickLeases",
-    find: "if (previousTable.failoverSuspended && !failoverSuspended) renewUnresponsiveLeases(nodes, bootMs);",
+    find: "if (previousTable.failoverSuspended && !failoverSuspended) renewUnresponsiveLeases(holders, nodes, bootMs);",
     replace: "",
     faults: ["coordinator isolated", "node isolated", "host loses power"],
   },
@@ -76,15 +76,16 @@ const LEASES: readonly Mutant[] = [
     // If no lease were renewed, suspended failover would hide the bug.
     name: "a stalled coordinator renews all leases but one",
     in: "tickLeases",
-    find: "nodes.set(id, stalled ? initialLease(bootMs) : lease);",
-    replace: "nodes.set(id, stalled && nodes.size > 0 ? initialLease(bootMs) : lease);",
+    find: "nodes.set(node.id, stalled ? restartLease(node, lease, bootMs) : lease);",
+    replace: "nodes.set(node.id, stalled && nodes.size > 0 ? restartLease(node, lease, bootMs) : lease);",
     faults: ["coordinator paused", "node isolated", "node clogged"],
   },
   {
     name: "a starting coordinator marks a node as lost",
     in: "startLeases",
-    find: "for (const id of nodeIds) nodes.set(id, initialLease(bootMs));",
-    replace: "for (const id of nodeIds) nodes.set(id, initialLease(nodes.size === 0 ? bootMs - 10_000 : bootMs));",
+    find: "for (const node of holders) nodes.set(node.id, initialLease(node, bootMs));",
+    replace:
+      "for (const node of holders) nodes.set(node.id, initialLease(node, nodes.size === 0 ? bootMs - 10_000 : bootMs));",
     faults: ["coordinator killed", "coordinator loses power", "node isolated"],
   },
 ];

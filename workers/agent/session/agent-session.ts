@@ -4,7 +4,7 @@
 // SharedSessionState. A newer session closes the older session.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import { type Epoch, HEARTBEAT_INTERVAL_MS } from "../../../src/core/model/lease.ts";
+import { type Epoch, heartbeatIntervalMsOf, LEASE_MS, scaledTimeoutMs } from "../../../src/core/model/lease.ts";
 import type { TaskStatus } from "../../../src/core/model/records.ts";
 import type { AssignmentsDelta } from "../../../src/core/model/assignments.ts";
 import {
@@ -29,7 +29,7 @@ import { checkVoteToken } from "./witness.ts";
  * The minimum interval between "taskStatus" frames. The first change is sent immediately, and later ones are batched.
  */
 export const STATUS_BATCH_MS = 30;
-/** The connection is closed if the coordinator does not complete the handshake within this time. */
+/** In the main site, the connection is closed if the coordinator does not complete the handshake within this time. */
 export const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 export class AgentSession implements OpenSession {
@@ -43,7 +43,9 @@ export class AgentSession implements OpenSession {
   #frameQueue: Promise<void> = Promise.resolve();
   readonly #stateReporter: StateReporter;
   #handshakeTimer: Timer;
-  #heartbeatTimer: Timer | undefined;
+  /** The duration of the last lease that the coordinator granted in this session. */
+  #leaseMs = LEASE_MS;
+  #nextHeartbeat: { readonly timer: Timer; readonly lastSentMs: number; readonly intervalMs: number } | undefined;
   #batchTimer: Timer | undefined;
   /** When the last "taskStatus" frame was sent, in milliseconds since boot. */
   #flushedAtMs = Number.NEGATIVE_INFINITY;
@@ -74,7 +76,8 @@ export class AgentSession implements OpenSession {
   }
 
   #startHandshakeTimer(): Timer {
-    return this.#shared.clock.after(HANDSHAKE_TIMEOUT_MS, () => this.close("handshake timed out"));
+    const timeoutMs = scaledTimeoutMs(HANDSHAKE_TIMEOUT_MS, this.#shared.assignments.node?.leaseMs ?? LEASE_MS);
+    return this.#shared.clock.after(timeoutMs, () => this.close("handshake timed out"));
   }
 
   /** Reports changed and removed tasks to the coordinator, within STATUS_BATCH_MS. */
@@ -132,7 +135,7 @@ export class AgentSession implements OpenSession {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#handshakeTimer.cancel();
-    this.#heartbeatTimer?.cancel();
+    this.#nextHeartbeat?.timer.cancel();
     this.#batchTimer?.cancel();
     this.#configFetcher.failAll(reason);
     this.#shared.onSessionEnded(this, reason);
@@ -258,7 +261,29 @@ export class AgentSession implements OpenSession {
     if (this.#isClosed) return;
     const seq = this.#shared.lease.recordHeartbeat();
     this.#stream.send({ type: "heartbeat", seq });
-    this.#heartbeatTimer = this.#shared.clock.after(HEARTBEAT_INTERVAL_MS, () => this.#heartbeat());
+    const { clock } = this.#shared;
+    const intervalMs = this.#heartbeatIntervalMs();
+    const timer = clock.after(intervalMs, () => this.#heartbeat());
+    this.#nextHeartbeat = { timer, lastSentMs: clock.bootMs(), intervalMs };
+  }
+
+  /** A task's lease can be shorter than the node's, if the node's was lengthened after the task was placed. */
+  #heartbeatIntervalMs(): number {
+    let shortestMs = this.#leaseMs;
+    for (const { leaseMs = Infinity, desired } of this.#shared.assignments.tasks.values())
+      if (desired === "running") shortestMs = Math.min(shortestMs, leaseMs);
+    return heartbeatIntervalMsOf(shortestMs);
+  }
+
+  /** Moves the next heartbeat if its interval has changed. */
+  #rescheduleHeartbeat(): void {
+    const intervalMs = this.#heartbeatIntervalMs();
+    const next = this.#nextHeartbeat;
+    if (this.#isClosed || next === undefined || next.intervalMs === intervalMs) return;
+    const { clock } = this.#shared;
+    next.timer.cancel();
+    const timer = clock.after(Math.max(0, next.lastSentMs + intervalMs - clock.bootMs()), () => this.#heartbeat());
+    this.#nextHeartbeat = { ...next, timer, intervalMs };
   }
 
   #handleLeaseRenewal(renewal: LeaseRenewal): void {
@@ -271,6 +296,8 @@ export class AgentSession implements OpenSession {
       renewal.assignmentsVersion,
       this.#shared.assignments.version,
     );
+    this.#leaseMs = renewal.leaseMs;
+    this.#rescheduleHeartbeat();
   }
 
   async #handleAssignments(delta: AssignmentsDelta): Promise<void> {
@@ -278,6 +305,7 @@ export class AgentSession implements OpenSession {
     const result = await this.#shared.assignments.receive(delta);
     switch (result.kind) {
       case "stored":
+        this.#rescheduleHeartbeat();
         return this.#shared.onAssignmentsReceived(result.changedSectionKeys);
       case "stale":
         return this.#shared.log.warn("stale assignments ignored", { epoch: delta.epoch, generation: delta.generation });
