@@ -93,3 +93,11 @@ test("each bandwidth in whole kbit is parsed as it is printed, up to 1gbit", () 
     { seed: 1 },
   );
 });
+
+test("`davit status` gives advice for an edge node that is offline, and does not mention SSH", async () => {
+  const { model, run } = await cluster();
+  model.lose(asId("pi1"));
+  const { text } = await run("status");
+  expect(text).toContain("the link of the site shop");
+  expect(text).not.toContain("answers SSH");
+});

@@ -99,7 +99,7 @@ function pausedProblem({ presence }: NodeView, pause: CoordinatorPause | undefin
  * considered lost yet.
  */
 function downProblem(
-  { name, presence, message, needsUpgrade, connectionFailure }: NodeView,
+  { name, presence, message, needsUpgrade, connectionFailure, edge }: NodeView,
   isFailoverSuspended: boolean,
 ): ProblemDetails | undefined {
   if (presence === "ready" || presence === "joining") return undefined;
@@ -113,6 +113,7 @@ function downProblem(
     presence === "confirmed dead"
       ? `If it works again, run davit node activate ${name}. Otherwise recover the volumes that it had, as the services' problems say, and then run davit node rm --force ${name}.`
       : (connectionRemedy(name, connectionFailure) ??
+        (edge && edgeRemedy(name, edge.site)) ??
         `Check that the host runs and answers SSH. If it does, run systemctl start davit-agent on it. If the agent runs, journalctl -u davit-agent shows the cause, such as a read-only disk. If the host has a new address, run davit node update ${name} --address ADDRESS. If it is gone for good, run davit node confirm-dead ${name}.`);
   if (presence !== "silent" || !isFailoverSuspended) return { kind: "node_down", ...commonFields, remedy, presence };
   const effect =
@@ -125,6 +126,10 @@ function downProblem(
     remedy,
     presence,
   };
+}
+
+function edgeRemedy(name: string, site: string): string {
+  return `If only its link is down, its tasks keep running, and it returns by itself. Check the power and the link of the site ${site}, and that a gateway is ready (davit site ls). The site must allow outgoing UDP. If the device is gone or stolen, run davit node rm --force ${name}.`;
 }
 
 function connectionRemedy(name: string, failure: NodeView["connectionFailure"]): string | undefined {

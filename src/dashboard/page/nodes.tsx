@@ -60,7 +60,7 @@ function NodeCard({ node }: { readonly node: NodeView }): VNode {
         <Badge status={status} />
       </span>
       <span class="dim truncate">
-        {pluralize(node.tasks, "task")} · {node.address}
+        {pluralize(node.tasks, "task")} · {node.edge === undefined ? node.address : `site ${node.edge.site}`}
       </span>
       {node.presence === "ready" && missingUsage && <span class="dim">Not measured: {missingUsage.reason}</span>}
       {usage?.cpuCores !== undefined &&
@@ -72,7 +72,8 @@ function NodeCard({ node }: { readonly node: NodeView }): VNode {
 }
 
 const NODE_DETAILS: Readonly<Record<string, (node: NodeView) => string | undefined>> = {
-  Address: ({ address }) => address,
+  Address: ({ address, edge, gateway }) =>
+    [address, edge && `in the site ${edge.site}`, gateway && `(gateway at ${gateway})`].filter(Boolean).join(" "),
   Reserved: ({ reservedByTasks: reserved, resources: total }) =>
     `${Number(reserved.cpus.toFixed(2))} of ${pluralize(total.cpus, "core")}, ${formatBytes(reserved.memoryBytes)} of ${formatBytes(total.memoryBytes)}`,
   "Free disk": ({ measured: metrics }) =>
