@@ -3,6 +3,7 @@
 // reconciles its own part idempotently. The simulator replaces all of these controllers.
 
 import type { ServiceId, TaskId } from "../core/model/ids.ts";
+import type { NodeStatus } from "../core/model/records.ts";
 import type {
   CertificateRoutes,
   ChallengeRoutes,
@@ -49,6 +50,8 @@ export interface NetworkController {
   readonly fatalError?: string | undefined;
   /** The services with a route that is not served until the ingress proxy reloads, although `apply` resolved. */
   readonly servicesAwaitingReload?: readonly ServiceId[];
+  /** The gateways that have answered this node. Only the mesh of an edge node has any. */
+  readonly reachedGateways?: NonNullable<NodeStatus["reachedGateways"]>;
   /** Set if the controller only serves external clients. The node's tasks start without waiting for it. */
   readonly servesOnlyExternalClients?: true;
   /**
@@ -56,6 +59,10 @@ export interface NetworkController {
    * overlap, and change nothing if the node already matches.
    */
   apply(view: NetworkView): Promise<void>;
+  /**
+   * Called instead of `apply` on an edge node that has routes but no assignments. It gets those only through the mesh.
+   */
+  applyMeshOnly?(mesh: MeshRoutes, nodeId: string): Promise<void>;
   /**
    * Calls the listener when another program may have changed the applied configuration. Returns a function that stops
    * watching.

@@ -101,3 +101,12 @@ test("`davit status` gives advice for an edge node that is offline, and does not
   expect(text).toContain("the link of the site shop");
   expect(text).not.toContain("answers SSH");
 });
+
+test("node check leaves out edge nodes that are offline, unless they are named", async () => {
+  const { model, run } = await cluster();
+  for (const name of ["pi1", "pi2"]) model.lose(asId(name));
+  const { text } = await run("node check n1");
+  expect(text).toContain("pi1 is not checked: it is an edge node that is offline");
+  expect(text).not.toContain("n1 to pi1");
+  expect((await run("node check n1 pi1")).text).toContain("n1 to pi1");
+});

@@ -2,6 +2,8 @@
 // depends only on injected interfaces (ports), so that a simulator can run all of it. main.ts adds sockets, systemd and
 // metrics.
 
+import { edgeSiteOf } from "../../src/core/mesh/paths.ts";
+import { deepEqual } from "../../src/core/model/canonical.ts";
 import { reasonOf } from "../../src/core/model/errors.ts";
 import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { isServerlessFunction } from "../../src/core/model/function.ts";
@@ -23,7 +25,7 @@ import { SecretStore } from "./state/secret-store.ts";
 import { RunStore } from "./state/run-store.ts";
 import type { RunningFunction } from "./network/activator/service-activity.ts";
 import { type NetworkInput, NetworkStages } from "./network/network-driver.ts";
-import { endpointsOf, networkView, withEndpointStates } from "./network/network-view.ts";
+import { endpointsOf, meshOf, networkView, withEndpointStates } from "./network/network-view.ts";
 import { type PeerDeps, Peers } from "./peers/peers.ts";
 import type { AgentPlan } from "./plan/types.ts";
 import { ReadyTasks } from "./ready-tasks.ts";
@@ -61,6 +63,8 @@ type LoadedStores = {
   readonly secrets: SecretStore;
 };
 
+type NetworkFacts = Pick<Welcome["node"], "networkError" | "reachedGateways">;
+
 export class AgentCore implements SharedSessionState {
   readonly nodeId: string;
   readonly agentVersion: string;
@@ -93,7 +97,7 @@ export class AgentCore implements SharedSessionState {
   #hostShutdown: HostShutdown | undefined;
   readonly #appliedVersions: AppliedVersions;
   #resolveKeptImages: ((images: readonly string[]) => void) | undefined;
-  #reportedNetworkError: string | undefined;
+  #reportedNetworkFacts: NetworkFacts = {};
 
   private constructor(ports: AgentPorts, identity: AgentIdentity, loaded: LoadedStores) {
     this.#ports = ports;
@@ -213,6 +217,12 @@ export class AgentCore implements SharedSessionState {
       clock,
       log: log.with({ part: "network" }),
       input: () => this.#networkInput(),
+      edgeMesh: () => {
+        const mesh = meshOf(this.routes.sections);
+        return mesh === undefined || edgeSiteOf(mesh, this.nodeId) === undefined
+          ? undefined
+          : { mesh, nodeId: this.nodeId };
+      },
       onChange: () => this.#onNetworkChanged(),
       // Peer connections need only the mesh, so task readiness is still reported if the firewall rules fail to apply.
       onControllerApplied: ({ name }, { mesh }) => (name === "mesh" ? this.#peers?.update(mesh) : undefined),
@@ -431,8 +441,16 @@ export class AgentCore implements SharedSessionState {
       watchdog,
       ...(this.#conditions?.mergeWith(this.#outage.facts) ?? this.#outage.facts),
     };
+    return { ...facts, ...this.#networkFacts() };
+  }
+
+  #networkFacts(): NetworkFacts {
     const { problem } = this.#network;
-    return problem === undefined ? facts : { ...facts, networkError: problem };
+    const reachedGateways = this.#ports.networkControllers.flatMap((each) => each.reachedGateways ?? []);
+    return {
+      ...(problem === undefined ? {} : { networkError: problem }),
+      ...(reachedGateways.length === 0 ? {} : { reachedGateways }),
+    };
   }
 
   taskStatuses(): readonly TaskStatus[] {
@@ -503,9 +521,9 @@ export class AgentCore implements SharedSessionState {
   #onNetworkChanged(): void {
     this.sendAppliedVersions();
     this.#reconciler.wake();
-    const { problem } = this.#network;
-    if (problem === this.#reportedNetworkError) return;
-    this.#reportedNetworkError = problem;
+    const facts = this.#networkFacts();
+    if (deepEqual(facts, this.#reportedNetworkFacts)) return;
+    this.#reportedNetworkFacts = facts;
     this.#sendNodeReport();
   }
 

@@ -35,10 +35,15 @@ export const nodeCheck = buildCommand<Flags, string[], CliContext>({
 
 async function check(this: CliContext, flags: Flags, ...refs: string[]): Promise<void> {
   const client = await this.client();
-  const pairs = selectPairs(
-    await client("GET /v1/nodes"),
-    await Promise.all(refs.map((ref) => client("GET /v1/nodes/{ref}", { ref }))),
-    flags.all,
+  const allNodes = await client("GET /v1/nodes");
+  const namedNodes = await Promise.all(refs.map((ref) => client("GET /v1/nodes/{ref}", { ref })));
+  const offlineNodes = allNodes.filter(
+    ({ id, edge, presence }) =>
+      edge !== undefined && presence !== "ready" && !namedNodes.some((node) => node.id === id),
+  );
+  for (const { name } of offlineNodes) printInfo(this, `${name} is not checked: it is an edge node that is offline`);
+  const pairs = selectPairs(allNodes, namedNodes, flags.all).filter((pair) =>
+    pair.every((node) => !offlineNodes.includes(node)),
   );
   const checks: PeerCheckView[] = [];
   for (const [from, to] of pairs) {

@@ -1,6 +1,7 @@
 // Evaluates a node's measurements of its mesh connection to another node, and gives a hint for each problem. Pure.
 
 import { withoutBrackets } from "../model/ip-address.ts";
+import { WIREGUARD_OVERHEAD_BYTES } from "./paths.ts";
 
 /** One agent's measurements of its connection to one peer. */
 export type PeerMeasurement = {
@@ -9,6 +10,8 @@ export type PeerMeasurement = {
   /** The peer's endpoint, such as "192.0.2.7:51820". */
   readonly endpoint: string;
   readonly encryption: "wireguard" | "off";
+  /** Set if the peer is in another site. `relay` names the gateway between the two, unless one of them is a gateway. */
+  readonly betweenSites?: { readonly relay?: string };
   /** False if the peer's agent has not reported its WireGuard key yet. */
   readonly hasKey: boolean;
   /** Seconds since the last handshake. Absent if there was none or encryption is off. */
@@ -39,6 +42,7 @@ const MAX_TOLERATED_LOSS = 0.1;
 /** Rates the connection from a node to a peer, and describes any problem in one sentence. */
 export function evaluatePeer(sourceName: string, measurement: PeerMeasurement): PeerEvaluation {
   const { small: smallPackets, full: largePackets, name } = measurement;
+  if (measurement.betweenSites !== undefined) return evaluateBetweenSites(sourceName, measurement);
   if (smallPackets.back === 0) return diagnoseUnreachablePeer(sourceName, measurement);
   if (largePackets.back === 0)
     return {
@@ -54,6 +58,31 @@ export function evaluatePeer(sourceName: string, measurement: PeerMeasurement): 
       hint: `check the connection between them: ping -f ${withoutBrackets(measurement.endpoint.replace(/:\d+$/, ""))} on ${sourceName}`,
     };
   return GOOD;
+}
+
+/** The usual hints do not apply between sites: one end has no public address, and its uplink is the likely cause. */
+function evaluateBetweenSites(
+  sourceName: string,
+  { name, small, full, betweenSites }: PeerMeasurement,
+): PeerEvaluation {
+  const relay = betweenSites?.relay;
+  const path = `from ${sourceName} to ${name}${relay === undefined ? "" : ` through the gateway ${relay}`}`;
+  if (small.back === 0)
+    return {
+      verdict: "bad",
+      problem: `no packets ${path} come back`,
+      hint: "davit site ls shows which sites are online, and which gateways they have reached. A site needs outgoing UDP to each gateway's mesh port",
+    };
+  if (full.back === 0)
+    return {
+      verdict: "bad",
+      problem: `large packets (${full.bytes} bytes) ${path} are lost, small ones arrive`,
+      hint: `check that the site's uplink carries UDP packets of ${full.bytes + WIREGUARD_OVERHEAD_BYTES} bytes, or their fragments`,
+    };
+  const lossRate = 1 - small.back / small.sent;
+  if (lossRate <= MAX_TOLERATED_LOSS) return GOOD;
+  const problem = `${Math.round(lossRate * 100)} % of the packets ${path} are lost`;
+  return { verdict: "poor", problem, hint: "check the site's uplink" };
 }
 
 function diagnoseUnreachablePeer(

@@ -15,7 +15,9 @@ export function findMeshFaults({ state, presence }: Pick<World, "state" | "prese
   const statuses = [...state.nodeStatus.values()].filter(
     ({ id, meshCheck }) => meshCheck !== undefined && presence.get(id) === "ready",
   );
-  const links = brokenLinks(statuses);
+  // An edge node keeps its lease through an outage of its uplink, so links between sites say nothing about a node.
+  const siteOfId = (id: NodeId): string | undefined => state.node.get(id)?.edge?.site;
+  const links = brokenLinks(statuses).filter(([from, to]) => siteOfId(from) === siteOfId(to));
   const brokenPeersByNode = new Map<NodeId, Set<NodeId>>(statuses.map(({ id }) => [id, new Set()]));
   for (const [from, to] of links) {
     brokenPeersByNode.get(from)?.add(to);

@@ -25,6 +25,8 @@ export type MeshRoutes = {
   readonly port: number;
   /** Set if the ingress and published ports answer on the hosts' IPv6 addresses. Older agents ignore it. */
   readonly ipv6?: true;
+  /** The gateway that forwards packets between sites. Absent if the cluster has no edge nodes or no gateway. */
+  readonly relay?: NodeId;
   /** All nodes of the cluster, including the receiving one, sorted by id. */
   readonly nodes: readonly MeshNode[];
 };
@@ -53,6 +55,8 @@ export type MeshNode = {
   readonly agentKey?: string;
   /** The site of an edge node, whose `endpoint` is valid only inside that site. Absent for nodes of the main site. */
   readonly site?: string;
+  /** Set on a gateway: the public address that edge nodes send to, in the same form as `endpoint`. */
+  readonly gateway?: { readonly host: string; readonly port: number };
 };
 
 /**

@@ -4,8 +4,10 @@
 import { DEFAULT_MESH_PORT, type Cluster, type Network, type Node } from "../model/records.ts";
 import type { MeshNode, MeshRoutes, NetworkRoutes } from "../model/routes.ts";
 import { type Cidr, parseCidr, renderCidr, withBrackets } from "../model/ip-address.ts";
+import type { MeshEndpoint } from "../model/mesh-endpoint.ts";
 import { meshAddress, nodeNumber, servicePool } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
+import { chooseRelay } from "./choose-relay.ts";
 
 export const MESH_SECTION_KEY = "mesh";
 
@@ -20,6 +22,7 @@ export function buildMeshSection(state: State): MeshRoutes | undefined {
   if (cluster === undefined) return undefined;
   const pool = parseCidr(cluster.addressPool);
   const nodes = [...state.node.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+  const relay = chooseRelay(state);
   return {
     kind: "mesh",
     addressPool: cluster.addressPool,
@@ -27,6 +30,7 @@ export function buildMeshSection(state: State): MeshRoutes | undefined {
     encryption: cluster.encryption ?? "wireguard",
     port: cluster.meshPort ?? DEFAULT_MESH_PORT,
     ...(cluster.ipv6 === true ? { ipv6: true } : {}),
+    ...(relay === undefined ? {} : { relay: relay.id }),
     nodes: nodes.map((node) => meshNode(state, cluster, pool, node)),
   };
 }
@@ -38,21 +42,23 @@ export function meshNodeOf(state: State, node: Node): MeshNode | undefined {
 }
 
 function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshNode {
-  const meshKey = state.nodeStatus.get(node.id)?.meshKey ?? node.edge?.meshKey;
-  const { meshEndpoint } = node;
+  // An edge node keeps the key of its join. A stolen device could otherwise report the key of another node.
+  const meshKey = node.edge?.meshKey ?? state.nodeStatus.get(node.id)?.meshKey;
+  const withPort = ({ host, port }: MeshEndpoint): MeshNode["endpoint"] => ({
+    host: withBrackets(host),
+    port: port ?? cluster.meshPort ?? DEFAULT_MESH_PORT,
+  });
   return {
     nodeId: node.id,
     name: node.name,
     number: nodeNumber(pool, node.subnet),
     subnet: node.subnet,
     meshAddress: meshAddress(pool, node.subnet),
-    endpoint: {
-      host: withBrackets(meshEndpoint?.host ?? node.address.host),
-      port: meshEndpoint?.port ?? cluster.meshPort ?? DEFAULT_MESH_PORT,
-    },
+    endpoint: withPort(node.meshEndpoint ?? { host: node.address.host }),
     ...(meshKey === undefined ? {} : { meshKey }),
     agentKey: node.agentKey,
     ...(node.edge === undefined ? {} : { site: node.edge.site }),
+    ...(node.gateway === undefined ? {} : { gateway: withPort(node.gateway) }),
   };
 }
 

@@ -71,7 +71,7 @@ describe("the mesh with encryption", () => {
     const mesh = meshOf(3, { nodes: [meshNode(1), keyless, meshNode(3)] });
     const endpoints = new Map([["n1", "192.0.2.1"]]);
     expect(planned(mesh, { ...underlay, endpoints }).wireguard?.peers).toEqual([
-      { publicKey: "key3=", allowedIps: ["10.210.0.3/32", "10.210.3.0/24"] },
+      { publicKey: "key3=", path: "site", allowedIps: ["10.210.0.3/32", "10.210.3.0/24"] },
     ]);
   });
 

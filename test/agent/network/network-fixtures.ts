@@ -28,6 +28,19 @@ export function meshOf(count: number, changes: Partial<MeshRoutes> = {}): MeshRo
   };
 }
 
+/** n1 and n2 are gateways, and n1 is the relay. n3 is in the main site too. n4 and n5 are in a shop, and n6 on a farm. */
+export function meshWithSites(changes: Partial<MeshRoutes> = {}): MeshRoutes {
+  const nodes = [
+    meshNode(1, { gateway: { host: "one.example", port: 4_500 } }),
+    meshNode(2, { gateway: { host: "two.example", port: 51_820 } }),
+    meshNode(3),
+    meshNode(4, { site: "shop" }),
+    meshNode(5, { site: "shop" }),
+    meshNode(6, { site: "farm" }),
+  ];
+  return meshOf(0, { nodes, relay: asId<"node">("n1"), ...changes });
+}
+
 export function endpoint(node: number, last: number, changes: Partial<Endpoint> = {}): Endpoint {
   return {
     taskId: asId<"task">(`t${node}-${last}`),

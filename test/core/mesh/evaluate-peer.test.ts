@@ -71,3 +71,16 @@ test("in an unencrypted mesh, a missing WireGuard handshake is not reported as t
   const { problem } = evaluatePeer("n1", { ...without("handshakeAgoS"), ...silent, encryption: "off" });
   expect(problem).toBe("n1 gets no answer from n2 through the mesh");
 });
+
+test.each([
+  [silent, "no packets from n1 to n2 through the gateway n3 come back", "davit site ls"],
+  [{ full: { sent: 5, back: 0, bytes: 1_280 } }, "large packets (1280 bytes)", "UDP packets of 1360 bytes"],
+  [{ small: { sent: 10, back: 7 } }, "30 % of the packets", "the site's uplink"],
+])(
+  "a problem between sites names the relay and points to the uplink, not to a host's address (%#)",
+  (seen, problem, hint) => {
+    const evaluation = evaluatePeer("n1", { ...good, ...seen, betweenSites: { relay: "n3" } });
+    expect(evaluation.problem).toContain(problem);
+    expect(evaluation.hint).toContain(hint);
+  },
+);

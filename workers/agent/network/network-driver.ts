@@ -8,6 +8,7 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../../src/core/model/assignments.ts";
+import type { MeshRoutes } from "../../../src/core/model/routes.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
@@ -40,6 +41,8 @@ type NetworkDriverContext = {
   readonly log: Log;
   /** Returns the view to apply. Undefined until the node has its assignments (what to run) and its routes. */
   readonly input: () => NetworkInput | undefined;
+  /** Returns the mesh of an edge node. It is set up even while there is no view. */
+  readonly edgeMesh?: () => { readonly mesh: MeshRoutes; readonly nodeId: string } | undefined;
   /** Called when a view has been applied or the reported problems have changed. */
   readonly onChange: () => void;
   /** Called when one controller has applied a view, whether or not the others succeed. */
@@ -143,7 +146,7 @@ class NetworkDriver {
       );
       if (await this.#applyAll(input)) this.#markApplied(input);
       this.#context.onPassFinished(input);
-    }
+    } else await this.#applyMeshOnly();
     // Problems that a controller reports after a successful apply are also retried with backoff.
     const isHealthy = this.#problems.size === 0;
     const waitMs = isHealthy ? RECHECK_INTERVAL_MS : this.#retryMs;
@@ -153,6 +156,19 @@ class NetworkDriver {
     const delayMs = Math.max(waitMs, Math.min(factor * tookMs, maxMs));
     this.#recheckAtMs = startedMs + tookMs + delayMs;
     return delayMs;
+  }
+
+  async #applyMeshOnly(): Promise<void> {
+    const edge = this.#context.edgeMesh?.();
+    if (edge === undefined) return;
+    for (const controller of this.#context.controllers) {
+      try {
+        await controller.applyMeshOnly?.(edge.mesh, edge.nodeId);
+        this.#setProblem(controller.name, controller.reportedProblem);
+      } catch (error) {
+        this.#setProblem(controller.name, reasonOf(error));
+      }
+    }
   }
 
   #isSettled(view: NetworkView, nowMs: number): boolean {

@@ -16,6 +16,7 @@ import { deepEqual } from "../../../src/core/model/canonical.ts";
 import { assertNever } from "../../../src/core/model/invariant.ts";
 import type { TaskId } from "../../../src/core/model/ids.ts";
 import type { NodeAssignment, TaskAssignment } from "../../../src/core/model/assignments.ts";
+import { MESH_SECTION_KEY } from "../../../src/core/routes/cluster-routes.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
 
 /**
@@ -109,7 +110,13 @@ export function tasksWithReadyNetwork(view: NetworkView): ReadonlySet<TaskId> {
   return new Set(readyTasks.map((task) => task.taskId));
 }
 
+/** Returns the mesh section, or undefined until the node has its routes. */
+export function meshOf(routes: Routes["sections"]): MeshRoutes | undefined {
+  const content = routes[MESH_SECTION_KEY]?.content;
+  return content?.kind === "mesh" ? content : undefined;
+}
+
 /** Returns the cluster's address pool, or undefined until the node has its routes. */
 export function addressPoolOf(routes: Routes["sections"]): string | undefined {
-  return Object.values(routes).flatMap(({ content }) => (content.kind === "mesh" ? [content.addressPool] : []))[0];
+  return meshOf(routes)?.addressPool;
 }

@@ -2,6 +2,7 @@
 // mesh (the network between nodes), measures TCP throughput, and reads the age of the last WireGuard handshake. If no
 // echo arrives, also pings the peer's host without using the mesh.
 
+import { MTU_BETWEEN_SITES, pathBetween } from "../../../../src/core/mesh/paths.ts";
 import { withoutBrackets } from "../../../../src/core/model/ip-address.ts";
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
@@ -37,7 +38,9 @@ export async function measurePeer(
   withThroughput: boolean,
 ): Promise<PeerMeasurement> {
   const link = mesh.encryption === "wireguard" ? WIREGUARD_LINK : VXLAN_LINK;
-  const mtuBytes = Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
+  const path = pathBetween(mesh, self, peer);
+  const mtuBytes =
+    path.kind !== "site" ? MTU_BETWEEN_SITES : Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
   const smallEchoes = await measureRoundTrips(
     self.meshAddress,
     peer.meshAddress,
@@ -51,13 +54,18 @@ export async function measurePeer(
   const bitsPerSecond =
     withThroughput && largeEchoes.roundTripsMs.length > 0 ? await measureThroughput(peer.meshAddress) : undefined;
   const handshakeAgoS = await secondsSinceHandshake(run, peer);
-  const isHostReachable = smallEchoes.roundTripsMs.length > 0 ? true : await respondsToPing(run, peer.endpoint.host);
+  const isHostReachable =
+    smallEchoes.roundTripsMs.length > 0 ||
+    (path.kind === "site" ? await respondsToPing(run, peer.endpoint.host) : undefined);
+  const endpoint = path.kind === "toGateway" ? path.endpoint : peer.endpoint;
+  const relay = path.kind === "relayed" ? path.relay : undefined;
   const sortedTimes = smallEchoes.roundTripsMs.toSorted((a, b) => a - b);
   const medianMs = sortedTimes[Math.floor(sortedTimes.length / 2)];
   return {
     nodeId: peer.nodeId,
     name: peer.name,
-    endpoint: `${peer.endpoint.host}:${peer.endpoint.port}`,
+    endpoint: `${endpoint.host}:${endpoint.port}`,
+    ...(path.kind === "site" ? {} : { betweenSites: relay === undefined ? {} : { relay: relay.name } }),
     encryption: mesh.encryption,
     hasKey: peer.meshKey !== undefined,
     ...(handshakeAgoS === undefined ? {} : { handshakeAgoS }),

@@ -2,20 +2,21 @@
 // because musl, glibc and busybox apply such lists differently. Instead, davit's resolver uses the client's address to
 // decide what a short name means. Has no side effects.
 
+import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
 import { RESOLV_CONF } from "../../engine/create-body.ts";
 import { gatewayOf } from "./zone.ts";
 
 /**
- * Renders a task's resolv.conf. The first nameserver is this node's resolver. The second is another node's resolver, as
+ * Renders a task's resolv.conf. The first nameserver is this node's resolver. The second is another resolver in its site, as
  * a fallback while this node's agent restarts. A task with its own `dns` setting gets no fallback, because other nodes
  * do not know the servers in that setting.
  */
 export function renderResolvConf(task: TaskAssignment, mesh: MeshRoutes, nodeId: string): string {
   const { dns = [], dnsSearch, dnsOptions } = task.container.runtime;
   const search = withoutLineBreaks(dnsSearch);
-  const nodes = mesh.nodes.toSorted((a, b) => a.number - b.number);
+  const nodes = nodesInSiteOf(mesh, nodeId).toSorted((a, b) => a.number - b.number);
   const ownIndex = nodes.findIndex((node) => node.nodeId === nodeId);
   const servers = [
     nodes[ownIndex],

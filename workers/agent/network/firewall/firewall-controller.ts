@@ -3,6 +3,7 @@
 // the containers' bridge and its ports.
 
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
+import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
 import type { MeshNode } from "../../../../src/core/model/routes.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
@@ -160,7 +161,7 @@ export class FirewallController implements NetworkController {
 
   async #reconcile(view: NetworkView): Promise<void> {
     await this.#deps.host.requireBridgeFiltering();
-    const underlayAddresses = await this.#deps.resolveUnderlayAddresses(view.mesh.nodes);
+    const underlayAddresses = await this.#deps.resolveUnderlayAddresses(nodesInSiteOf(view.mesh, view.node.nodeId));
     this.#view = view;
     const nextRules = planFirewall(view, { underlayAddresses });
     await this.#applyRules(nextRules);
@@ -313,7 +314,7 @@ export class FirewallController implements NetworkController {
     attempts: readonly Connection[],
     action: () => Promise<void>,
   ): Promise<void> {
-    const underlayAddresses = await this.#deps.resolveUnderlayAddresses(view.mesh.nodes);
+    const underlayAddresses = await this.#deps.resolveUnderlayAddresses(nodesInSiteOf(view.mesh, view.node.nodeId));
     await this.#applyRules(
       planFirewall(view, { underlayAddresses, connectionsBeingDeleted: attempts.map(replyTupleOf) }),
     );

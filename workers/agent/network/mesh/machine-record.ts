@@ -4,6 +4,7 @@
 // host with at least one recorded value does not count as a clone, so the real node can change either its address or
 // its hardware.
 
+import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { readIfExists } from "../../state/disk.ts";
 import { writeIfChanged } from "./files.ts";
@@ -20,6 +21,8 @@ export type Machine = {
    * The interfaces that connect to other nodes. Other interfaces, such as Docker's bridges, are identical on a clone.
    */
   readonly uplinks: readonly string[];
+  /** Set on an edge node, which the coordinator cannot reach while it stays out of the mesh. */
+  readonly isEdgeNode?: boolean;
 };
 
 /** UUIDs that manufacturers leave on all of their boards. */
@@ -35,6 +38,11 @@ export async function readFirmwareId(): Promise<string | undefined> {
   if ((await readIfExists("/run/systemd/container")) !== undefined) return undefined;
   const id = (await readFile("/sys/class/dmi/id/product_uuid", "utf8").catch(() => "")).trim();
   return PLACEHOLDER_ID.test(id) ? undefined : id;
+}
+
+/** Returns the interfaces that are hardware. */
+export function findNetworkCards(links: Iterable<string>): readonly string[] {
+  return [...links].filter((link) => existsSync(`/sys/class/net/${link}/device`));
 }
 
 /** Returns the reason if the host must stay out of the mesh. Updates the recorded IDs and addresses in `directory`. */
@@ -58,7 +66,9 @@ export async function detectClone(
   if ([...recordedIds, ...(await readLines(addressesFile))].some((value) => current.has(value))) return undefined;
   return (
     "this disk now runs on another machine with another address, so the host stays out of the mesh. " +
-    "If this machine replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add"
+    (machine.isEdgeNode === true
+      ? "If this machine replaces the node, run davit node invite NODE and join it again"
+      : "If this machine replaces the node, run davit node update NODE --address ADDRESS. If it is a clone, run davit node add")
   );
 }
 

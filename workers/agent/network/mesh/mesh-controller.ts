@@ -3,13 +3,15 @@
 // setup script, with which the mesh's systemd unit can restore everything without the agent.
 
 import { readFile, rm, writeFile } from "node:fs/promises";
+import { edgeSiteOf, gatewaysFor, nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
 import { isIpv6 } from "../../../../src/core/model/ip-address.ts";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import { deepEqual } from "../../../../src/core/model/canonical.ts";
+import type { NodeStatus } from "../../../../src/core/model/records.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
-import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
+import type { NetworkController } from "../../../../src/ports/node-network.ts";
 import { CheckSchedule } from "../check-schedule.ts";
 import { EchoServer } from "../check/echo-server.ts";
 import { ensureMeshKey } from "../mesh-key.ts";
@@ -18,7 +20,8 @@ import { planMeshCommands, planMeshRemoval, type MeshCommands, wireguardDiffersF
 import { readIfExists } from "../../state/disk.ts";
 import type { MeshWatcher } from "./deletion-watch.ts";
 import { writeIfChanged } from "./files.ts";
-import { detectClone, readFirmwareId } from "./machine-record.ts";
+import { GatewayLinks } from "./gateway-links.ts";
+import { detectClone, findNetworkCards, readFirmwareId } from "./machine-record.ts";
 import { WIREGUARD_LINK, MESH_NFT_TABLE } from "./names.ts";
 import { renderPacketRules } from "./packet-rules.ts";
 import { type MeshPlan, planMesh, renderWireguardConfig, type Underlay } from "./plan-mesh.ts";
@@ -46,7 +49,7 @@ export type MeshControllerDeps = {
   readonly watchDeletions?: (onDeletion: () => void) => MeshWatcher;
 };
 
-type MeshView = Pick<NetworkView, "mesh" | "node">;
+type MeshView = { readonly mesh: MeshRoutes; readonly node: { readonly nodeId: string } };
 
 const UNIT_TIMEOUT_MS = 30_000;
 /**
@@ -56,11 +59,14 @@ const UNIT_TIMEOUT_MS = 30_000;
 const LINK_POLL_ATTEMPTS = 100;
 const LINK_POLL_MS = 50;
 const ERROR_PREFIX = "set up the mesh";
+const NO_GATEWAY_PROBLEM =
+  "the cluster has no gateway, so this edge node keeps its previous tunnels. Run davit node update NODE --gateway HOST";
 
 export class MeshController implements NetworkController {
   readonly name = "mesh";
   readonly #deps: MeshControllerDeps;
   readonly #endpointResolver: EndpointResolver;
+  readonly #gatewayLinks: GatewayLinks;
   readonly #echoServer = new EchoServer();
   /** The nftables rules that this agent process loaded last. */
   #appliedRules: string | undefined;
@@ -69,34 +75,77 @@ export class MeshController implements NetworkController {
   #watcher: MeshWatcher | undefined;
   /** Set if a rule or route was deleted after the last reconcile began. */
   #hasDeletion = false;
+  /** The gateways that this node connects to. */
+  #gateways: MeshRoutes["nodes"] = [];
+  reportedProblem: string | undefined;
 
   constructor(deps: MeshControllerDeps) {
     this.#deps = deps;
     this.#endpointResolver = new EndpointResolver(deps.lookup, deps.log);
+    this.#gatewayLinks = new GatewayLinks(deps);
     this.#checks = new CheckSchedule(deps.recheckIntervalMs);
+  }
+
+  get reachedGateways(): NonNullable<NodeStatus["reachedGateways"]> {
+    const reached = this.#gateways.filter(({ meshKey = "" }) => this.#gatewayLinks.hasAnswered(meshKey));
+    return reached.map(({ nodeId, endpoint }) => ({ nodeId, endpoint }));
+  }
+
+  applyMeshOnly(mesh: MeshRoutes, nodeId: string): Promise<void> {
+    return this.apply({ mesh, node: { nodeId } });
   }
 
   async apply({ mesh, node }: MeshView): Promise<void> {
     const { clock } = this.#deps;
+    // Without a tunnel to a gateway, nobody could reach this node to correct its routes.
+    const wouldCutOff = edgeSiteOf(mesh, node.nodeId) !== undefined && gatewaysFor(mesh, node.nodeId).length === 0;
+    this.reportedProblem = wouldCutOff ? NO_GATEWAY_PROBLEM : undefined;
+    await this.#checkGatewayLinks();
+    if (wouldCutOff) return;
     const isUnchanged = !this.#hasDeletion && deepEqual(this.#lastApplied, { mesh, node });
     if (isUnchanged && this.#checks.isRecent(clock.bootMs())) return;
-    const signs = await this.#externalInputs(mesh);
+    const signs = await this.#externalInputs(mesh, node.nodeId);
     if (isUnchanged && !this.#checks.isDue(clock.bootMs(), signs)) return;
     this.#hasDeletion = false;
     this.#lastApplied = undefined;
     await this.#reconcile(mesh, node);
     this.#lastApplied = { mesh, node };
     this.#checks.record(clock.bootMs(), signs);
+    await this.#checkGatewayLinks();
+  }
+
+  /** A failure is only logged, because it must not keep the agent from setting up the mesh. */
+  async #checkGatewayLinks(): Promise<void> {
+    try {
+      await this.#gatewayLinks.check();
+    } catch (error) {
+      this.#deps.log.warn("cannot check the links between sites", { reason: reasonOf(error) });
+    }
+  }
+
+  /**
+   * Resolves the endpoints that this node sends to. A gateway's name is looked up again only when the link to it seems
+   * broken, because an edge node's uplink may be metered.
+   */
+  #resolveEndpoints(mesh: MeshRoutes, nodeId: string): Promise<ReadonlyMap<string, string>> {
+    const gateways = gatewaysFor(mesh, nodeId);
+    return this.#endpointResolver.resolveAll(
+      [...nodesInSiteOf(mesh, nodeId), ...gateways],
+      (node) =>
+        gateways.includes(node) &&
+        this.#deps.isCoordinatorConnected() &&
+        !this.#gatewayLinks.isSilent(node.meshKey ?? ""),
+    );
   }
 
   /**
    * Returns the inputs of `#reconcile` that are not in `MeshView` and can be read without starting a program. If they
    * change, the mesh needs another check. Returns undefined while changes in the kernel are not being watched.
    */
-  async #externalInputs(mesh: MeshRoutes): Promise<unknown> {
+  async #externalInputs(mesh: MeshRoutes, nodeId: string): Promise<unknown> {
     const changeCount = this.#watcher?.changeCount;
     if (changeCount === undefined) return undefined;
-    const endpoints = [...(await this.#endpointResolver.resolveAll(mesh.nodes))];
+    const endpoints = [...(await this.#resolveEndpoints(mesh, nodeId))];
     return { changeCount, endpoints, isCoordinatorConnected: this.#deps.isCoordinatorConnected() };
   }
 
@@ -114,12 +163,13 @@ export class MeshController implements NetworkController {
     const { underlay, uplinks } = await this.#readUnderlay(mesh, node.nodeId, state);
     const plan = planMesh(mesh, node.nodeId, underlay);
     if (plan === undefined) return;
-    await this.#throwIfClone(state, uplinks);
+    await this.#throwIfClone(state, uplinks, edgeSiteOf(mesh, node.nodeId) !== undefined);
     await this.#applySysctls(plan, "before");
     const isStateStale =
       plan.wireguard === undefined
         ? await this.#removeWireguard(state)
         : await this.#ensureWireguard(plan.wireguard, plan, state);
+    this.#gateways = gatewaysFor(mesh, node.nodeId);
     if (isStateStale) state = await readMeshState(run);
     await this.#runCommands(planMeshCommands(plan, state));
     await this.#applySysctls(plan, "after");
@@ -131,9 +181,16 @@ export class MeshController implements NetworkController {
    * Throws if this host may be a clone of the node's machine, such as a copied VM. Before throwing, it removes the
    * WireGuard interface, so that the clone leaves the mesh.
    */
-  async #throwIfClone(state: HostState, uplinks: readonly string[]): Promise<void> {
+  async #throwIfClone(state: HostState, uplinks: readonly string[], isEdgeNode: boolean): Promise<void> {
     const { directory, isCoordinatorConnected } = this.#deps;
-    const machine = { firmwareId: await readFirmwareId(), links: state.links, uplinks };
+    // A mobile modem can have another MAC address and IP address after each boot, so an edge node counts all its cards.
+    const cards = isEdgeNode ? findNetworkCards(state.links.keys()) : [];
+    const machine = {
+      firmwareId: await readFirmwareId(),
+      links: state.links,
+      uplinks: [...new Set([...uplinks, ...cards])],
+      isEdgeNode,
+    };
     const cloneReason = await detectClone(directory, machine, isCoordinatorConnected());
     if (cloneReason === undefined) return;
     await this.#removeWireguard(state);
@@ -176,7 +233,7 @@ export class MeshController implements NetworkController {
     nodeId: string,
     state: HostState,
   ): Promise<{ readonly underlay: Underlay; readonly uplinks: readonly string[] }> {
-    const resolved = await this.#endpointResolver.resolveAll(mesh.nodes);
+    const resolved = await this.#resolveEndpoints(mesh, nodeId);
     const endpoints = await usableEndpoints(this.#deps.run, resolved, mesh, nodeId);
     const isOwn = (address: string): boolean =>
       isIpv6(address) ? address === endpoints.get(nodeId) : state.hostAddresses.has(address);
@@ -216,9 +273,10 @@ export class MeshController implements NetworkController {
     // Agents up to 0.2.0 wrote these files.
     for (const name of ["setup", "wireguard.conf"]) await rm(`${directory}/${name}`, { force: true });
     const linkExists = state.wireguardLink !== undefined;
+    const needsSync = !linkExists || isNewConfig || wireguardDiffersFromPlan(wireguard, publicKey, state.wireguard);
+    this.#gatewayLinks.setPeers(wireguard.peers, needsSync);
     if (!linkExists) await this.#startLink();
-    if (!linkExists || isNewConfig || wireguardDiffersFromPlan(wireguard, publicKey, state.wireguard))
-      await runOrThrow(run, ERROR_PREFIX, ["wg", "syncconf", WIREGUARD_LINK, configPath]);
+    if (needsSync) await runOrThrow(run, ERROR_PREFIX, ["wg", "syncconf", WIREGUARD_LINK, configPath]);
     return !linkExists;
   }
 

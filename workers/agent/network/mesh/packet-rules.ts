@@ -19,6 +19,12 @@ export function renderPacketRules(mesh: MeshRoutes, nodeId: string, underlay: Un
       : peerAddresses.length === 0
         ? ""
         : `ip saddr != { ${[...new Set(peerAddresses)].toSorted().join(", ")} }`;
+  // The relay sends packets back out of the interface that they came from, so the kernel would send redirects.
+  const redirectGuard = `  chain no_redirects {
+    type filter hook output priority filter; policy accept;
+    oifname "${WIREGUARD_LINK}" icmp type redirect drop
+  }
+`;
   return `table ip ${MESH_NFT_TABLE}
 delete table ip ${MESH_NFT_TABLE}
 table ip ${MESH_NFT_TABLE} {
@@ -31,6 +37,6 @@ table ip ${MESH_NFT_TABLE} {
     oifname { "${WIREGUARD_LINK}", "${VXLAN_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
     iifname { "${WIREGUARD_LINK}", "${VXLAN_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
   }
-}
+${mesh.relay === nodeId ? redirectGuard : ""}}
 `;
 }

@@ -1,8 +1,15 @@
 // Plans the kernel state of the mesh: the network that connects a node's containers to those on other nodes. There is
 // one WireGuard interface with a peer per node. A VXLAN tunnel inside WireGuard carries the connections that must keep
 // the client's address. Routes and routing rules decide whether a packet uses the tunnel or plain WireGuard. With
-// encryption off, all traffic uses the tunnel directly on the hosts' network. Pure.
+// encryption off, all traffic uses the tunnel directly on the hosts' network. The tunnel never leaves a site, and
+// nodes of different sites are peers only if one of them is a gateway. Pure.
 
+import {
+  type MeshPath,
+  MTU_BETWEEN_SITES,
+  pathBetween,
+  WIREGUARD_OVERHEAD_BYTES,
+} from "../../../../src/core/mesh/paths.ts";
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import { isIpv6, parseCidr, renderAddress, withBrackets } from "../../../../src/core/model/ip-address.ts";
 import {
@@ -29,6 +36,7 @@ export type Underlay = {
 
 export type WireguardPeer = {
   readonly publicKey: string;
+  readonly path: Exclude<MeshPath["kind"], "relayed">;
   readonly allowedIps: readonly string[];
   /** Such as "192.0.2.7:51820". Absent while unknown; the peer must then start the handshake. */
   readonly endpoint?: string;
@@ -58,21 +66,20 @@ export type MeshPlan = {
   readonly sysctls: Readonly<Record<string, string>>;
 };
 
-/**
- * The bytes reserved for WireGuard. It adds 60 bytes over IPv4 and 80 over IPv6. Over IPv4 the rest leaves room for
- * providers' encapsulation.
- */
-const WIREGUARD_OVERHEAD_BYTES = 80;
 const VXLAN_OVERHEAD_BYTES = 50;
 /** The minimum MTU that IPv6-capable software expects. The bridge's MTU is never set lower. */
 const MIN_MTU = 1_280;
 const MAIN_ROUTING_TABLE = 254;
-/**
- * WireGuard's keep-alive interval: half the shortest UDP timeout that is common in routers. It is set for all peers, so
- * that a new interface starts a handshake immediately. Otherwise peers would use their old session keys for another 15
- * seconds.
- */
-const KEEP_ALIVE_SECONDS = 25;
+/** WireGuard's keep-alive intervals. 0 is none. */
+const KEEP_ALIVE_SECONDS: Readonly<Record<WireguardPeer["path"], number>> = {
+  // Half the shortest UDP timeout that is common in routers. With a keep-alive, a new interface also starts a handshake
+  // immediately. Otherwise peers would use their old session keys for another 15 seconds.
+  site: 25,
+  // The next packet tells the gateway a new address. TCP's backoff can double the wait, and a packet can be lost.
+  toGateway: 10,
+  // The edge node's packets keep its router's mapping open, and its link may be metered.
+  toEdgeNode: 0,
+};
 
 /**
  * Returns the MTU of the bridge and its containers. It always allows for WireGuard's overhead, so switching encryption
@@ -86,7 +93,8 @@ export function bridgeMtu(smallestMtu: number): number {
 export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): MeshPlan | undefined {
   const self = mesh.nodes.find((node) => node.nodeId === nodeId);
   if (self === undefined) return undefined;
-  const peers = mesh.nodes.filter((node) => node.nodeId !== nodeId).toSorted((a, b) => a.number - b.number);
+  const others = mesh.nodes.filter((node) => node.nodeId !== nodeId).toSorted((a, b) => a.number - b.number);
+  const peers = others.filter(({ site }) => site === self.site);
   const isEncrypted = mesh.encryption === "wireguard";
   const mtu = bridgeMtu(underlay.smallestMtu);
   const reachablePeers = isEncrypted ? peers : peers.filter((peer) => underlay.endpoints.has(peer.nodeId));
@@ -97,7 +105,7 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
   const tunnelDestination = (peer: MeshNode): string =>
     isEncrypted ? peer.meshAddress : (underlay.endpoints.get(peer.nodeId) ?? "");
   return {
-    ...(isEncrypted ? { wireguard: planWireguard(mesh, peers, underlay) } : {}),
+    ...(isEncrypted ? { wireguard: planWireguard(mesh, self, others, underlay) } : {}),
     tunnel: {
       macAddress: tunnelMacAddress(self.number),
       mtu: isEncrypted ? mtu - VXLAN_OVERHEAD_BYTES : underlay.smallestMtu - VXLAN_OVERHEAD_BYTES,
@@ -105,7 +113,12 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
     // The address is set on both interfaces, because the kernel deletes the routes of an interface that loses its last
     // address.
     addresses: [...(isEncrypted ? [WIREGUARD_LINK] : []), VXLAN_LINK].map((link) => `${link} ${self.meshAddress}/32`),
-    routes: reachablePeers.flatMap((peer) => routesTo(peer, self, isEncrypted)),
+    routes: [
+      ...reachablePeers.flatMap((peer) => routesTo(peer, self, isEncrypted)),
+      ...others
+        .filter(({ site }) => isEncrypted && site !== self.site)
+        .flatMap((node) => routesToOtherSite(node, self)),
+    ],
     rules: [
       ...(isIpv6Node ? [`pref ${FIRST_RULE_PRIORITY} to ${self.subnet} lookup main`] : []),
       ...planRules(mesh, reachablePeers, tunnelDestination),
@@ -121,18 +134,27 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
 
 function planWireguard(
   mesh: MeshRoutes,
-  peers: readonly MeshNode[],
+  self: MeshNode,
+  others: readonly MeshNode[],
   underlay: Underlay,
 ): NonNullable<MeshPlan["wireguard"]> {
+  const relayedNodes = others.filter((node) => pathBetween(mesh, self, node).kind === "relayed");
   return {
     port: mesh.port,
     mtu: bridgeMtu(underlay.smallestMtu),
-    peers: peers.flatMap((peer) => {
-      if (peer.meshKey === undefined) return [];
+    peers: others.flatMap((peer) => {
+      const path = pathBetween(mesh, self, peer);
+      if (peer.meshKey === undefined || path.kind === "relayed") return [];
       const address = underlay.endpoints.get(peer.nodeId);
-      const allowedIps = [`${peer.meshAddress}/32`, peer.subnet];
-      const endpoint = address === undefined ? {} : { endpoint: `${withBrackets(address)}:${peer.endpoint.port}` };
-      return [{ publicKey: peer.meshKey, allowedIps, ...endpoint }];
+      const allowedIps = [peer, ...(peer.nodeId === mesh.relay ? relayedNodes : [])].flatMap((node) => [
+        `${node.meshAddress}/32`,
+        node.subnet,
+      ]);
+      const endpoint =
+        address === undefined || path.kind === "toEdgeNode"
+          ? {}
+          : { endpoint: `${withBrackets(address)}:${path.endpoint.port}` };
+      return [{ publicKey: peer.meshKey, path: path.kind, allowedIps, ...endpoint }];
     }),
   };
 }
@@ -146,6 +168,12 @@ function routesTo(peer: MeshNode, self: MeshNode, isEncrypted: boolean): readonl
     `${peer.subnet} ${viaTunnel} table ${FIRST_ROUTING_TABLE}`,
     `default ${viaTunnel} table ${FIRST_ROUTING_TABLE + peer.number}`,
   ];
+}
+
+function routesToOtherSite(node: MeshNode, self: MeshNode): readonly string[] {
+  return [node.meshAddress, node.subnet].map(
+    (to) => `${to} dev ${WIREGUARD_LINK} src ${self.meshAddress} mtu ${MTU_BETWEEN_SITES} table ${MAIN_ROUTING_TABLE}`,
+  );
 }
 
 /**
@@ -195,13 +223,13 @@ function planSysctls(underlay: Underlay, isEncrypted: boolean): Readonly<Record<
 /** Renders the configuration file for `wg syncconf`. */
 export function renderWireguardConfig(wireguard: NonNullable<MeshPlan["wireguard"]>, privateKey: string): string {
   const head = `[Interface]\nPrivateKey = ${privateKey}\nListenPort = ${wireguard.port}\n`;
-  const peers = wireguard.peers.map(({ publicKey, allowedIps, endpoint }) => {
+  const peers = wireguard.peers.map(({ publicKey, path, allowedIps, endpoint }) => {
     const lines = [
       "[Peer]",
       `PublicKey = ${publicKey}`,
       `AllowedIPs = ${allowedIps.join(", ")}`,
       ...(endpoint === undefined ? [] : [`Endpoint = ${endpoint}`]),
-      `PersistentKeepalive = ${KEEP_ALIVE_SECONDS}`,
+      `PersistentKeepalive = ${KEEP_ALIVE_SECONDS[path]}`,
     ];
     return `\n${lines.join("\n")}\n`;
   });

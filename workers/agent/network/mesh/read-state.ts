@@ -83,7 +83,9 @@ export function parseRoutes(output: string): ReadonlySet<string> {
   const texts = parseJsonList(output).map((route) => {
     const via = route["gateway"] === undefined ? "" : ` via ${String(route["gateway"])}`;
     const source = route["prefsrc"] === undefined ? "" : ` src ${String(route["prefsrc"])}`;
-    return `${String(route["dst"])}${via} dev ${String(route["dev"])}${source} table ${String(route["table"] ?? 254)}`;
+    const { metrics } = route as { readonly metrics?: readonly { readonly mtu?: number }[] };
+    const mtu = metrics?.[0]?.mtu === undefined ? "" : ` mtu ${metrics[0].mtu}`;
+    return `${String(route["dst"])}${via} dev ${String(route["dev"])}${source}${mtu} table ${String(route["table"] ?? 254)}`;
   });
   return new Set(texts);
 }

@@ -15,6 +15,9 @@ until wg show "$1" >/dev/null 2>&1 || [ "$polls" -ge 100 ]; do
   sleep 0.05
   polls=$((polls + 1))
 done
+# The last working addresses of peers in other sites (gateway-links.ts). Those in the configuration replace them.
+endpoints="${2%/*}/endpoints.conf"
+[ ! -s "$endpoints" ] || wg addconf "$1" "$endpoints"
 wg syncconf "$1" "$2"
 ip -4 -force -batch - <"$3/ip.batch" 2>/dev/null
 bridge -force -batch - <"$3/bridge.batch" 2>/dev/null

@@ -1,10 +1,10 @@
 // Inspects the host network that carries the mesh (the private network between the nodes). Resolves the endpoint
-// address of each other node, and finds the MTU towards that address. Host names are resolved on every call; if a
-// lookup fails, the last known address is used.
+// address of each other node, and finds the MTU towards that address. Host names are resolved on every call, unless the
+// caller is content with the last address. If a lookup fails, the last known address is used.
 
 import { lookup } from "node:dns/promises";
 import { isIpv4, isIpv6, withoutBrackets } from "../../../../src/core/model/ip-address.ts";
-import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
+import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { RunHostCommand } from "../run-command.ts";
 
@@ -44,13 +44,18 @@ export class EndpointResolver {
 
   /**
    * Returns the addresses by node id. A node is included if its endpoint is an IP address or has resolved at least
-   * once.
+   * once. A node for which `keepsAddress` is true is not looked up again.
    */
-  async resolveAll(nodes: MeshRoutes["nodes"]): Promise<ReadonlyMap<string, string>> {
+  async resolveAll(
+    nodes: MeshRoutes["nodes"],
+    keepsAddress: (node: MeshNode) => boolean = () => false,
+  ): Promise<ReadonlyMap<string, string>> {
     const resolved = await Promise.all(
-      nodes.map(async ({ nodeId, name, endpoint }): Promise<readonly [string, string] | undefined> => {
-        const address = await this.#addressOf(name, withoutBrackets(endpoint.host));
-        return address === undefined ? undefined : [nodeId, address];
+      nodes.map(async (node): Promise<readonly [string, string] | undefined> => {
+        const host = withoutBrackets(node.endpoint.host);
+        const keptAddress = keepsAddress(node) ? this.#lastAddresses.get(host) : undefined;
+        const address = keptAddress ?? (await this.#addressOf(node.name, host));
+        return address === undefined ? undefined : [node.nodeId, address];
       }),
     );
     return new Map(resolved.filter((pair) => pair !== undefined));

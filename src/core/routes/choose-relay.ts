@@ -1,0 +1,26 @@
+// Chooses the relay: the gateway that forwards packets between sites. The choice depends only on committed records, so
+// a new coordinator makes the same one. Pure.
+
+import { gatewaysOf, hasReached, isEdgeNode } from "../facts/sites.ts";
+import type { Node } from "../model/records.ts";
+import type { State } from "../model/world.ts";
+import { isNodeLost } from "./endpoint-state.ts";
+
+/**
+ * Returns the working gateway that the most edge nodes have reached. Among equals it takes the one that has been up for
+ * the longest time, so a gateway that comes back does not take the traffic again. If all gateways are lost, the one
+ * that was lost last stays the relay. Returns undefined without gateways or edge nodes.
+ */
+export function chooseRelay(state: State): Node | undefined {
+  const edgeNodes = [...state.node.values()].filter(isEdgeNode);
+  if (edgeNodes.length === 0) return undefined;
+  const gateways = gatewaysOf(state).filter(({ id }) => state.nodeStatus.get(id)?.meshKey !== undefined);
+  const lastChangeMs = ({ id, joinedAtMs }: Node): number => state.nodeStatus.get(id)?.lostAtMs.at(-1) ?? joinedAtMs;
+  const connected = gateways.filter(({ id }) => !isNodeLost(state, id));
+  if (connected.length === 0) return gateways.toSorted((a, b) => lastChangeMs(b) - lastChangeMs(a))[0];
+  const faultCount = ({ id }: Node): number => Number(state.nodeStatus.get(id)?.meshCheck?.hasSetupFailed === true);
+  const reachCount = (gateway: Node): number => edgeNodes.filter((node) => hasReached(state, node, gateway)).length;
+  return connected.toSorted(
+    (a, b) => faultCount(a) - faultCount(b) || reachCount(b) - reachCount(a) || lastChangeMs(a) - lastChangeMs(b),
+  )[0];
+}

@@ -1,0 +1,132 @@
+// Keeps the WireGuard links between edge nodes and gateways working, at both ends. The coordinator reaches an edge node
+// only over these links, so it cannot repair them. The agent remembers each peer's last working address in a file, which
+// restore-mesh.sh reads at boot. A gateway can therefore reach its edge nodes right after a reboot, and an edge node
+// survives a wrong or unresolvable address of a gateway.
+
+import type { Clock } from "../../../../src/ports/clock.ts";
+import type { Log } from "../../../../src/ports/log.ts";
+import { readIfExists } from "../../state/disk.ts";
+import { type RunHostCommand, runOrThrow } from "../run-command.ts";
+import { writeIfChanged } from "./files.ts";
+import { WIREGUARD_LINK } from "./names.ts";
+import type { WireguardPeer } from "./plan-mesh.ts";
+import { parseWireguard, type WireguardPeerState } from "./read-state.ts";
+
+/** WireGuard renews a working link's keys every two minutes, and stops using them after three. */
+const SILENT_AFTER_SECONDS = 180;
+const CHECK_INTERVAL_MS = 25_000;
+/** The interval while a gateway has not answered at its address yet. It lets a new node report its gateways soon. */
+const EARLY_CHECK_INTERVAL_MS = 1_000;
+
+export type GatewayLinksDeps = {
+  readonly run: RunHostCommand;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly wireguardDirectory: string;
+};
+
+export class GatewayLinks {
+  readonly #deps: GatewayLinksDeps;
+  #peers: readonly WireguardPeer[] = [];
+  /** The last address at which each peer has answered, by public key. Undefined until the file has been read. */
+  #workingEndpoints: ReadonlyMap<string, string> | undefined;
+  /** When the agent last set endpoints, in Unix seconds. An earlier handshake says nothing about those endpoints. */
+  #configuredAtSeconds = 0;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
+  #silentKeys: ReadonlySet<string> = new Set();
+
+  constructor(deps: GatewayLinksDeps) {
+    this.#deps = deps;
+  }
+
+  /** Sets the planned peers. `wereApplied` says that their endpoints have just been written to the interface. */
+  setPeers(peers: readonly WireguardPeer[], wereApplied: boolean): void {
+    this.#peers = peers.filter(({ path }) => path !== "site");
+    if (wereApplied) this.#configuredAtSeconds = this.#nowSeconds();
+  }
+
+  /** Whether the peer had no recent handshake at the last check. */
+  isSilent(publicKey: string): boolean {
+    return this.#silentKeys.has(publicKey);
+  }
+
+  /** Whether the peer has answered at its planned endpoint. */
+  hasAnswered(publicKey: string): boolean {
+    const endpoint = this.#peers.find((peer) => peer.publicKey === publicKey)?.endpoint;
+    return endpoint !== undefined && this.#workingEndpoints?.get(publicKey) === endpoint;
+  }
+
+  /** Records the addresses of working links, and repairs silent ones. Does nothing if the last check was recent. */
+  async check(): Promise<void> {
+    const { run, clock } = this.#deps;
+    const isWaiting = this.#peers.some(({ path, publicKey }) => path === "toGateway" && !this.hasAnswered(publicKey));
+    const intervalMs = isWaiting ? EARLY_CHECK_INTERVAL_MS : CHECK_INTERVAL_MS;
+    if (this.#peers.length === 0 || clock.bootMs() - this.#checkedAtMs < intervalMs) return;
+    this.#checkedAtMs = clock.bootMs();
+    const states = parseWireguard((await run(["wg", "show", WIREGUARD_LINK, "dump"])).stdout)?.peers;
+    if (states === undefined) return;
+    const nowSeconds = this.#nowSeconds();
+    // The clock of a device without a battery can jump in both directions.
+    const silentPeers = this.#peers.filter(
+      ({ publicKey }) => Math.abs(nowSeconds - (states.get(publicKey)?.handshakeAt ?? 0)) > SILENT_AFTER_SECONDS,
+    );
+    this.#silentKeys = new Set(silentPeers.map(({ publicKey }) => publicKey));
+    await this.#recordWorkingEndpoints(states);
+    for (const peer of silentPeers) {
+      const state = states.get(peer.publicKey);
+      if (state === undefined) continue;
+      await (peer.path === "toGateway" ? this.#tryOtherEndpoint(peer, state) : this.#recreate(peer, state));
+    }
+  }
+
+  async #recordWorkingEndpoints(states: ReadonlyMap<string, WireguardPeerState>): Promise<void> {
+    const path = `${this.#deps.wireguardDirectory}/endpoints.conf`;
+    const previous = this.#workingEndpoints ?? parseEndpoints((await readIfExists(path)) ?? "");
+    const entries = this.#peers.flatMap(({ publicKey }) => {
+      const state = states.get(publicKey);
+      const isWorking = !this.isSilent(publicKey) && (state?.handshakeAt ?? 0) >= this.#configuredAtSeconds;
+      const endpoint = isWorking ? state?.endpoint : previous.get(publicKey);
+      return endpoint === undefined ? [] : [[publicKey, endpoint] as const];
+    });
+    this.#workingEndpoints = new Map(entries);
+    await writeIfChanged(path, entries.map(([key, at]) => `[Peer]\nPublicKey = ${key}\nEndpoint = ${at}\n`).join(""));
+  }
+
+  /** Alternates between a silent gateway's planned address and the last one that worked. */
+  async #tryOtherEndpoint({ publicKey, endpoint }: WireguardPeer, state: WireguardPeerState): Promise<void> {
+    // Each address gets the time for several handshakes.
+    if (Math.abs(this.#nowSeconds() - this.#configuredAtSeconds) * 1_000 < CHECK_INTERVAL_MS) return;
+    const other = [endpoint, this.#workingEndpoints?.get(publicKey)].find(
+      (candidate) => candidate !== undefined && candidate !== state.endpoint,
+    );
+    if (other === undefined) return;
+    this.#deps.log.info("a gateway does not answer: trying another address", { address: other });
+    await this.#setPeer(publicKey, "endpoint", other);
+    this.#configuredAtSeconds = this.#nowSeconds();
+  }
+
+  /**
+   * Makes a gateway forget a silent edge node's last handshake. WireGuard ignores handshakes with an earlier time, and
+   * so would lock out a device whose clock has started again from the past.
+   */
+  async #recreate({ publicKey, allowedIps }: WireguardPeer, { handshakeAt }: WireguardPeerState): Promise<void> {
+    if (handshakeAt === 0) return;
+    await this.#setPeer(publicKey, "remove");
+    await this.#setPeer(publicKey, "allowed-ips", allowedIps.join(","));
+  }
+
+  async #setPeer(publicKey: string, ...settings: readonly string[]): Promise<void> {
+    const argv = ["wg", "set", WIREGUARD_LINK, "peer", publicKey, ...settings] as const;
+    await runOrThrow(this.#deps.run, "repair a link between sites", argv);
+  }
+
+  #nowSeconds(): number {
+    return Math.floor(this.#deps.clock.nowMs() / 1_000);
+  }
+}
+
+function parseEndpoints(text: string): ReadonlyMap<string, string> {
+  return new Map(
+    [...text.matchAll(/^PublicKey = (\S+)\nEndpoint = (\S+)$/gm)].map(([, key = "", endpoint = ""]) => [key, endpoint]),
+  );
+}
