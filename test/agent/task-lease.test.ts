@@ -226,4 +226,31 @@ describe("a task with local data after a reboot", () => {
     await world.clock.advance(31_000);
     expect(world.engine.running).toHaveLength(1);
   });
+
+  const held = { volumes: [{ ...volume, mustExist: true, isOnHold: true }] } as const;
+
+  test("after a reboot, a task does not start until the coordinator ends the hold of its volume", async () => {
+    const world = await rebooted();
+    await world.assign(taskAssignmentOf(1, held));
+    confirm(world);
+    await world.clock.advance(120_000);
+    expect(world.engine.running).toEqual([]);
+    expect(world.status(1)?.reason).toContain("volume data is on hold");
+    await world.assign(taskAssignmentOf(1, { volumes: [{ ...volume, mustExist: true }] }));
+    await world.clock.advance(1_000);
+    expect(world.engine.running).toHaveLength(1);
+  });
+
+  test("a running task continues while its volume is on hold, and restarts after a crash, but not after a reboot", async () => {
+    const world = await rebooted();
+    await world.clock.advance(31_000);
+    await world.assign(taskAssignmentOf(1, held));
+    await world.clock.advance(5_000);
+    world.engine.exit((world.engine.running[0] ?? expect.fail("the task was stopped")).id, 1);
+    await world.clock.advance(30_000);
+    expect(world.engine.running).toHaveLength(1);
+    await world.reboot();
+    await world.clock.advance(120_000);
+    expect(world.engine.running).toEqual([]);
+  });
 });

@@ -2,9 +2,9 @@
 // sections, each with a hash. Task sections are cached per record. Records are immutable, so an unchanged record yields
 // an unchanged section.
 
+import { isOnHoldFor } from "../../core/facts/blocked-volumes.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { ServiceVersion, Task } from "../../core/model/records.ts";
-import type { VolumePin } from "../../core/model/volume-pin.ts";
 import type { LoginsAssignment, Assignments, AssignmentSection } from "../../core/model/assignments.ts";
 import { type State, versionKey } from "../../core/model/world.ts";
 import { stoppingAssignment } from "../../core/assignments/stopping-assignment.ts";
@@ -14,7 +14,7 @@ import type { Hasher } from "../../ports/hasher.ts";
 type Section = Assignments["sections"][string];
 type CacheEntry = {
   readonly version: ServiceVersion | undefined;
-  readonly pins: readonly (VolumePin | undefined)[];
+  readonly volumeFacts: readonly unknown[];
   readonly section: Section;
 };
 
@@ -52,13 +52,17 @@ export class AssignmentDocuments {
 
   #taskSection(state: State, task: Task): Section {
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
-    const pins = task.volumes.map((name) => pinOf(state, name));
+    const volumeFacts = task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
     const cached = this.#cache.get(task);
-    if (cached !== undefined && cached.version === version && cached.pins.every((pin, index) => pin === pins[index]))
+    if (
+      cached !== undefined &&
+      cached.version === version &&
+      cached.volumeFacts.every((fact, index) => fact === volumeFacts[index])
+    )
       return cached.section;
     const assignment = taskAssignment(state, task);
     const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
-    this.#cache.set(task, { version, pins, section });
+    this.#cache.set(task, { version, volumeFacts, section });
     return section;
   }
 
@@ -76,10 +80,14 @@ export class AssignmentDocuments {
   }
 }
 
-/** Returns the volume's pin: the record that says which nodes have the volume's data. */
-function pinOf(state: State, volumeName: string): VolumePin | undefined {
-  for (const volume of state.volume.values()) if (volume.name === volumeName) return state.volumePin.get(volume.id);
-  return undefined;
+/**
+ * Returns what can change in the assignment of a task's volume: the pin (the record that says which nodes have the
+ * data), and whether the volume is on hold.
+ */
+function volumeFactsOf(state: State, task: Task, volumeName: string): readonly unknown[] {
+  for (const volume of state.volume.values())
+    if (volume.name === volumeName) return [state.volumePin.get(volume.id), isOnHoldFor(state, volume, task)];
+  return [undefined, false];
 }
 
 /**

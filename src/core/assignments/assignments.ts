@@ -1,7 +1,7 @@
 // Builds the sections of a node's assignments. The assignments describe what the node should run. They are computed
 // from committed records and are not stored. Pure.
 
-import { hadGenerationOn, hadHistoryOn } from "../facts/blocked-volumes.ts";
+import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/blocked-volumes.ts";
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
@@ -99,7 +99,7 @@ export function taskAssignment(state: State, task: Task): TaskAssignment {
     ...(mainService === undefined ? {} : { mainService }),
     address: task.address,
     hostPorts: bindablePorts(task.hostPorts),
-    volumes: volumesOf(state, task.nodeId, task.slot, template),
+    volumes: volumesOf(state, task, task.nodeId, template),
   };
 }
 
@@ -262,9 +262,10 @@ export function usedConfigIds(
 }
 
 /** Lists the volumes that a task mounts. A volume must already exist if it is external or was created on this node. */
-function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTemplate): readonly VolumeAssignment[] {
+function volumesOf(state: State, task: Task, nodeId: NodeId, template: TaskTemplate): readonly VolumeAssignment[] {
   const names = new Set<string>();
-  for (const mount of template.container.mounts) if (mount.kind === "volume") names.add(mountedVolumeName(mount, slot));
+  for (const mount of template.container.mounts)
+    if (mount.kind === "volume") names.add(mountedVolumeName(mount, task.slot));
   const volumes: VolumeAssignment[] = [];
   for (const volume of state.volume.values()) {
     if (!names.has(volume.name)) continue;
@@ -285,6 +286,7 @@ function volumesOf(state: State, nodeId: NodeId, slot: number, template: TaskTem
       ...(hadHistoryOn(state, volume, nodeId) && { hadHistory: true }),
       ...(hadGenerationOn(state.volumePin.get(volume.id), nodeId) && { hadGeneration: true }),
       ...(volume.checksDriver && { checksDriver: true }),
+      ...(isOnHoldFor(state, volume, task) && { isOnHold: true }),
     });
   }
   return volumes.sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -3,7 +3,7 @@
 
 import { DavitError } from "../model/errors.ts";
 import type { NodeId } from "../model/ids.ts";
-import type { Volume } from "../model/records.ts";
+import type { Task, Volume } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { isMountedByTyingService } from "./tied-nodes.ts";
@@ -88,6 +88,16 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
         : `the data history recorded on ${nodes.join()} says that the data there is not the current data`,
     hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune. ${noCopyAdvice}`,
   };
+}
+
+/**
+ * Whether a task that is already placed must not start with the volume, because its node may not have the newest data.
+ * The tasks of a global service (`boundNodeId`) never wait, because each node has its own data.
+ */
+export function isOnHoldFor(state: State, volume: Volume, { nodeId, boundNodeId }: Task): boolean {
+  if (boundNodeId !== undefined) return false;
+  const hasStaleData = state.volumePin.get(volume.id)?.staleNodeIds?.some((id) => id === nodeId) === true;
+  return hasStaleData || volumeBlockReason(state, volume) !== undefined;
 }
 
 /** Throws an error with the code `conflict` if the volume is blocked. */

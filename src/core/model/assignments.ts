@@ -108,6 +108,8 @@ export type VolumeAssignment = {
   readonly hadGeneration?: true;
   /** Set if the agent must refuse an existing Docker volume with another driver or other options. */
   readonly checksDriver?: true;
+  /** Set while another node may have newer data. A running task continues, but a task that is down does not start. */
+  readonly isOnHold?: true;
 };
 
 /** The settings of the node itself. One section, with the key "node". */

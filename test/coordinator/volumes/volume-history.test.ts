@@ -2,6 +2,7 @@
 // superseded data, and no write may disappear from all disks.
 
 import { expect, test } from "vitest";
+import { AssignmentDocuments } from "../../../src/coordinator/documents/assignment-documents.ts";
 import { removeService, scaleService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
@@ -82,6 +83,21 @@ test("after a coordinator restore, a volume waits for a node that is down, and t
   await cluster.wait();
   expect(cluster.view()).toMatchObject({ nodes: ["n2"], oldOn: ["n1"] });
   expect(cluster.view().hold).toBeUndefined();
+});
+
+test("a restored coordinator tells a task's node that the volume is on hold, until the last node has answered", async () => {
+  const cluster = await started();
+  const { state } = cluster.shop.world;
+  const documents = new AssignmentDocuments({ hasher: { hash: (text) => text }, decrypt: (text) => text });
+  const isOnHold = (): boolean =>
+    JSON.stringify(documents.sectionsOf(state, asId("n1"), state.task.keys())).includes("isOnHold");
+  expect(isOnHold()).toBe(false);
+  cluster.setReady("n2", false);
+  await cluster.restore(copyState(state));
+  expect(isOnHold()).toBe(true);
+  cluster.setReady("n2", true);
+  await cluster.wait();
+  expect(isOnHold()).toBe(false);
 });
 
 test("after a coordinator restore, a volume waits even for a node that the backup lists as dead", async () => {

@@ -26,6 +26,13 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     actions: ["move", "stop", "restore coordinator"],
   },
   {
+    name: "a restored coordinator lets a rebooted task start while its volume is on hold",
+    in: "isOnHoldFor",
+    find: "if (boundNodeId !== undefined) return false;",
+    replace: "if (boundNodeId === undefined) return false;",
+    actions: ["lose node", "restore coordinator"],
+  },
+  {
     name: "an import or a restore deletes the data that it replaces",
     in: "VolumeStore.#replaceData",
     find: "keptBytes === undefined &&",

@@ -49,6 +49,8 @@ export class DataChecks extends BaseObserver {
   readonly #taskPlaces = new Map<string, { readonly host: Host; readonly volumes: readonly string[] }>();
   /** For each task whose host was off when its volume came into use on another host: when that happened. */
   readonly #supersededAtMs = new Map<string, number>();
+  /** The tasks in `#supersededAtMs` that have not started since. A restore of the coordinator does not excuse them. */
+  readonly #supersededTaskIds = new Set<string>();
   /** The failed attempts of each transfer. A coordinator that is killed may lose the record of its last one. */
   readonly #failureCounts = new WeakMap<RunningCoordinator, Map<string, Set<number | undefined>>>();
 
@@ -95,7 +97,7 @@ export class DataChecks extends BaseObserver {
   override containerStarted(host: Host, container: SimContainer): void {
     const taskId = container.request?.task.taskId;
     if (taskId === undefined) return;
-    if (this.#taskPlaces.has(taskId)) return this.#checkRestart(taskId, container);
+    if (this.#taskPlaces.has(taskId)) return this.#checkRestart(host, taskId, container);
     this.#taskPlaces.set(taskId, { host, volumes: volumesOf(container) });
     for (const name of volumesOf(container)) {
       if ((this.#taskNumbers.get(taskId) ?? 0) < (this.#choiceNumbers.get(name) ?? 0)) continue;
@@ -111,15 +113,25 @@ export class DataChecks extends BaseObserver {
       );
       this.#current.set(name, { host, writes });
       for (const [otherId, other] of this.#taskPlaces)
-        if (!other.host.isUp && other.volumes.includes(name))
+        if (!other.host.isUp && other.volumes.includes(name)) {
           this.#supersededAtMs.set(otherId, this.#cluster.simulation.nowMs);
+          this.#supersededTaskIds.add(otherId);
+        }
     }
   }
 
   /** A node cannot protect a volume of which its assignments do not yet say that it exists. */
-  #checkRestart(taskId: string, { name, request }: SimContainer): void {
+  #checkRestart(host: Host, taskId: string, container: SimContainer): void {
+    const { name, request } = container;
+    // So soon after a boot, a task starts only if a coordinator has let it.
+    const isConfirmed = this.#supersededTaskIds.delete(taskId) && host.clock.bootMs() < CONFIRMATION_WAIT_MS;
+    const hasOtherData = (volume: string): boolean => {
+      const current = this.#current.get(volume);
+      return current !== undefined && current.host !== host && current.isDestroyed !== true;
+    };
     const sinceMs = this.#cluster.simulation.nowMs - (this.#supersededAtMs.get(taskId) ?? -Infinity);
-    if (sinceMs < CONFIRMATION_WAIT_MS && request?.task.volumes.some(({ mustExist, lineage }) => mustExist && lineage))
+    const isSuperseded = sinceMs < CONFIRMATION_WAIT_MS || (isConfirmed && volumesOf(container).some(hasOtherData));
+    if (isSuperseded && request?.task.volumes.some(({ mustExist, lineage }) => mustExist && lineage))
       this.#findings.report("D2", `${name} starts again after a reboot, on superseded data`);
   }
 

@@ -9,7 +9,7 @@ import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { containerRequest } from "./container-request.ts";
 import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
-import { CONFIRMATION_CHECK_MS, confirmationWaitReason } from "./plan-confirmation.ts";
+import { CONFIRMATION_CHECK_MS, confirmationWaitReason, holdWaitReason } from "./plan-confirmation.ts";
 import { planDrain } from "./plan-drain.ts";
 import { isMainShuttingDown, lostNetworkReason } from "./shared-network.ts";
 import { mayStartNow } from "./start-order.ts";
@@ -206,7 +206,7 @@ function planRunning(
       operations: [stopOperation(taskId, outdatedContainer, "a later attempt replaces it", assignment.container)],
       isConverged: false,
     };
-  const plan = planAttempt(input, assignment, run, currentContainer(run, containers));
+  const plan = planAttempt(input, assignment, run, containers);
   if (plan.operations.length > 0) return plan;
   const [oldContainer] = oldContainers(plan.run ?? run, containers, 1);
   return oldContainer === undefined
@@ -224,9 +224,10 @@ function planAttempt(
   input: PlanInput,
   assignment: TaskAssignment,
   run: TaskRun,
-  container: ObservedContainer | undefined,
+  containers: readonly ObservedContainer[],
 ): TaskPlan {
   const { taskId } = assignment;
+  const container = currentContainer(run, containers);
   if (container === undefined) {
     if (run.status.containerId === undefined) return planCreate(input, assignment, run);
     // If a container was only prepared and never started, its loss does not count as a failure of the task.
@@ -243,7 +244,7 @@ function planAttempt(
   if (lostNetworkPlan !== undefined) return lostNetworkPlan;
   switch (container.state) {
     case "created":
-      return planCreatedContainer(input, assignment, run, container);
+      return planCreatedContainer(input, assignment, run, container, containers);
     case "running":
     case "paused":
     case "restarting":
@@ -345,12 +346,13 @@ function planCreatedContainer(
   assignment: TaskAssignment,
   run: TaskRun,
   container: ObservedContainer,
+  containers: readonly ObservedContainer[],
 ): TaskPlan {
   if (!mayStartNow(input, assignment)) {
     const prepared = advanceRun(run, "ready", input.nowMs, { containerId: container.id, reason: "" });
     return { run: prepared, operations: [], isConverged: true };
   }
-  const reason = leaseWaitReason(input, assignment);
+  const reason = leaseWaitReason(input, assignment) ?? holdWaitReason(assignment, containers);
   if (reason !== undefined)
     return { run: advanceRun(run, "ready", input.nowMs, { reason }), operations: [], isConverged: true };
   const confirmationReason = confirmationWaitReason(input, assignment);
