@@ -30,7 +30,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     in: "isOnHoldFor",
     find: "if (boundNodeId !== undefined) return false;",
     replace: "if (boundNodeId === undefined) return false;",
-    actions: ["lose node", "restore coordinator"],
+    actions: ["restore coordinator after a promotion"],
   },
   {
     name: "an import or a restore deletes the data that it replaces",

@@ -17,6 +17,7 @@ import {
   volumesToSwitch,
 } from "../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
+import { volumeReplicaOf } from "../../../src/core/facts/volume-replicas.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
@@ -67,6 +68,7 @@ export const ACTION_NAMES = [
   "move onto other data",
   "mount from another stack",
   "fill coordinator's disk",
+  "restore coordinator after a promotion",
 ] as const;
 export type ActionName = (typeof ACTION_NAMES)[number];
 const FREQUENT_ACTIONS: readonly ActionName[] = ["move", "move", "stop", "lose node", "restore coordinator"];
@@ -111,6 +113,7 @@ export class DataOperator {
       "move onto other data": this.#moveOntoOtherData,
       "mount from another stack": this.#mountFromAnotherStack,
       "fill coordinator's disk": this.#fillCoordinatorDisk,
+      "restore coordinator after a promotion": this.#restoreAfterPromotion,
     };
     // Each run leaves some actions out, so that the others happen more often.
     const names = input.actions ?? [...FREQUENT_ACTIONS, ...ACTION_NAMES.filter(() => this.#chance.happens(0.6))];
@@ -416,11 +419,33 @@ export class DataOperator {
     );
   };
 
-  readonly #restoreCoordinator: Action = async () => {
-    const backup = this.#chance.pick(this.#backups);
+  readonly #restoreCoordinator: Action = () => this.#restoreFrom(this.#chance.pick(this.#backups));
+
+  async #restoreFrom(backup: StoreFile | undefined): Promise<void> {
     if (backup === undefined) return;
     this.accepted.set("coordinator-restore", (this.accepted.get("coordinator-restore") ?? 0) + 1);
     await restoreCoordinator(this.#input.cluster, backup);
     this.#input.checks.coordinatorRestored();
+  }
+
+  /** The node with the promoted copy fails too, and only the node with the superseded data returns after the restore. */
+  readonly #restoreAfterPromotion: Action = (volume) => {
+    const { state, simulation, machine } = this.#input.cluster;
+    const { scheduler, journal } = simulation;
+    const replica = volumeReplicaOf(state, volume.id);
+    const [first, second] = [state.volumePin.get(volume.id)?.nodeIds[0], replica?.nodeId].map((id) => this.#hostOf(id));
+    if (first === undefined || second === undefined || replica?.snapshotAtMs === undefined) return;
+    if (scheduler.nowMs < this.#nodeReturnsMs) return;
+    this.#nodeReturnsMs = scheduler.nowMs + 90_000;
+    const backup = machine.file.copy();
+    journal.write("fault", `${first.name} and then ${second.name} lose power`);
+    first.powerOff();
+    scheduler.after(20_000, undefined, () => void this.promote(volume));
+    scheduler.after(40_000, undefined, () => {
+      second.powerOff();
+      if (!machine.isHalted) void this.#restoreFrom(backup);
+    });
+    scheduler.after(60_000, undefined, () => first.powerOn());
+    scheduler.after(90_000, undefined, () => second.powerOn());
   };
 }
