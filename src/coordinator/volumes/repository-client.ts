@@ -116,13 +116,18 @@ export function createRepositoryClient(
     unsafeFolderReason: async ({ node, sourceVolumeName, repository, repositoryNode = node, hasOldAgent }) => {
       if (repository.kind === "s3" || repository.kind === "sftp") return undefined;
       const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
-      const ownFolder = FOLDERS_DELETED_WITH_NODE.find((own) => posix.normalize(request.path).startsWith(`${own}/`));
-      if (ownFolder !== undefined) return `it is inside ${ownFolder}, so davit node rm deletes the backups`;
-      if (hasOldAgent === true) return undefined;
-      return (await operations.call(repositoryNode, "checkBackupFolder", request)).risk;
+      const reason = deletedWithNodeReason(request.path);
+      if (reason !== undefined || hasOldAgent === true) return reason;
+      const { risk, realPath = request.path } = await operations.call(repositoryNode, "checkBackupFolder", request);
+      return risk ?? deletedWithNodeReason(realPath);
     },
     newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
   };
+}
+
+function deletedWithNodeReason(path: string): string | undefined {
+  const folder = FOLDERS_DELETED_WITH_NODE.find((own) => `${posix.normalize(path)}/`.startsWith(`${own}/`));
+  return folder && `it is inside ${folder}, so davit node rm deletes the backups`;
 }
 
 export function repositoryAccessOf(target: BackupTarget): RepositoryAccess {

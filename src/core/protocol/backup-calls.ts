@@ -125,8 +125,11 @@ export type ResticRequest<Input> = {
 
 /** `volume` is the name of the volume that is backed up to `path`. */
 export type BackupFolderRequest = { readonly path: string; readonly volume: string };
-/** `risk` is the reason why the folder is unsafe for backups, for example that it is in memory. */
-export type BackupFolderResponse = { readonly risk?: string };
+/**
+ * `risk` is the reason why the folder is unsafe for backups, for example that it is in memory. Otherwise `realPath` is
+ * the part of the path that exists, with its symbolic links resolved.
+ */
+export type BackupFolderResponse = { readonly risk?: string; readonly realPath?: string };
 
 /**
  * The two files of an empty repository. `config` and `key` are their encrypted contents, in Base64. `keyName` is the

@@ -1,15 +1,18 @@
 // Tests backups, restores and verifications from the coordinator's client down to the agent's operations. A small fake
 // restic prints in the formats of restic 0.12 to 0.18.
 
-import { writeFileSync } from "node:fs";
+import { realpathSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import type { BackupTarget } from "../../../src/coordinator/volumes/repository-client.ts";
+import type { VolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
+import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
+import { type BackupTarget, createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
 import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
 import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
 import type { HostCommands } from "../../../src/ports/host-shell.ts";
+import { checkBackupFolder } from "../../../workers/agent/volumes/backup/check-folder.ts";
 import { storeRepository } from "../../../workers/agent/volumes/backup/remote-init.ts";
-import { LocalNode } from "./local-hosts.ts";
+import { localHosts, LocalNode } from "./local-hosts.ts";
 import { localRestic } from "./local-restic.ts";
 
 const host = new LocalNode("n1");
@@ -332,6 +335,18 @@ test("a backup repository inside the backed-up volume or in memory is refused if
     await expect(restic.createRepository(target, [])).rejects.toThrow(risk);
     expect((await backUp([], target)).warnings.join()).toContain(risk);
   }
+});
+
+test("a backup folder is unsafe if a symbolic link leads it into a folder that `node rm` deletes", async () => {
+  host.sh("mkdir elsewhere; ln -s elsewhere link");
+  const volumes = { inspect: async () => undefined };
+  const { realPath } = await checkBackupFolder(volumes, { path: `${host.root}/link/backups`, volume: "data" });
+  expect(realPath).toBe(realpathSync(`${host.root}/elsewhere`));
+  const operations = { call: async () => ({ realPath: "/var/lib/davit" }) } as unknown as VolumeOperations;
+  const transports = { ...localHosts(host), operations };
+  expect(await createRepositoryClient(transports, createLegacyRestic(transports)).unsafeFolderReason(place)).toBe(
+    "it is inside /var/lib/davit, so davit node rm deletes the backups",
+  );
 });
 
 const withPassword = (bytes: string): BackupTarget => ({ ...place, secrets: { RESTIC_PASSWORD: btoa(bytes) } });

@@ -11,7 +11,7 @@ import { ignoreMissingFile } from "./walk.ts";
 const MEMORY_FILE_SYSTEMS: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 
 export async function checkBackupFolder(
-  volumes: EngineVolumes,
+  volumes: Pick<EngineVolumes, "inspect">,
   { path, volume }: BackupFolderRequest,
 ): Promise<BackupFolderResponse> {
   const folder = await nearestExistingFolder(path);
@@ -20,7 +20,7 @@ export async function checkBackupFolder(
     return { risk: "it is inside the volume, so the backups are lost with it" };
   if (MEMORY_FILE_SYSTEMS.has((await statfs(folder)).type >>> 0))
     return { risk: "it is in memory (tmpfs), so a reboot deletes the backups" };
-  return {};
+  return { realPath: folder };
 }
 
 async function nearestExistingFolder(path: string): Promise<string> {
