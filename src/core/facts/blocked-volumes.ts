@@ -39,12 +39,30 @@ export function hadGenerationOn(pin: VolumePin | undefined, nodeId: NodeId): boo
  */
 export function unknownHostsThatMayHaveData(state: State, { id }: Volume): readonly string[] {
   const [cluster] = state.cluster.values();
-  if (cluster?.unreportedHosts === undefined) return [];
-  const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
-  if (nodeIds.length + staleNodeIds.length > 0) return [];
+  if (cluster?.unreportedHosts === undefined || hasRecordedData(state, id)) return [];
   return cluster.unreportedHosts
     .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
     .map(({ name }) => name);
+}
+
+/**
+ * Returns the names of the nodes that must list their volumes before a volume without recorded data starts empty. Such
+ * a node has just joined with the volumes of another cluster, or has not answered since a restore.
+ */
+function unreportedNodesThatMayHaveData(state: State, { id }: Volume): readonly string[] {
+  const [cluster] = state.cluster.values();
+  const hosts = cluster?.unreportedHosts;
+  if (hosts === undefined || hasRecordedData(state, id)) return [];
+  return [...state.node.values()]
+    .filter(
+      ({ name, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && hosts.some((host) => host.name === name),
+    )
+    .map(({ name }) => name);
+}
+
+export function hasRecordedData(state: State, id: Volume["id"]): boolean {
+  const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(id) ?? {};
+  return nodeIds.length + staleNodeIds.length > 0;
 }
 
 /** Returns why the volume is blocked, or undefined if it is not. */
@@ -53,8 +71,9 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   const conflict = state.volumePin.get(volume.id)?.conflict;
   const awaitedNodes = cluster?.nodesUnreportedSinceRestore;
   const unknownHosts = unknownHostsThatMayHaveData(state, volume);
-  if ((awaitedNodes === undefined && conflict === undefined && unknownHosts.length === 0) || !tracksDataHistory(volume))
-    return undefined;
+  const unreportedNodes = unreportedNodesThatMayHaveData(state, volume);
+  const isInDoubt = (awaitedNodes ?? conflict ?? unknownHosts[0] ?? unreportedNodes[0]) !== undefined;
+  if (!isInDoubt || !tracksDataHistory(volume)) return undefined;
   const chooseCommand = `davit volume use ${volume.name} --node NODE`;
   const noCopyAdvice = `If no copy is left, run davit volume adopt ${volume.name} --node NODE, and then restore a backup if there is one`;
   if (awaitedNodes !== undefined)
@@ -67,12 +86,17 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
       reason: `its data may be on ${unknownHosts.join(", ")}, which joined after the backup that the coordinator was restored from`,
       hint: `add that host again with davit node add. If it is gone for good, run davit node confirm-dead ${unknownHosts.length === 1 ? unknownHosts.join() : "NODE"}. If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
     };
-  if (conflict?.kind === "missing")
+  if (conflict === undefined)
+    return {
+      reason: `its data may be on ${unreportedNodes.join(", ")}, whose volumes davit has not listed yet`,
+      hint: `wait until that node answers. If it is gone for good, run davit node confirm-dead ${unreportedNodes.length === 1 ? unreportedNodes.join() : "NODE"}. If the volume is new, run davit volume adopt ${volume.name} --node NODE`,
+    };
+  if (conflict.kind === "missing")
     return {
       reason: `newer data may be on ${conflict.nodes.join(", ") || "a node that has not answered"}`,
       hint: `bring that node back, or add it again with davit node add. If it is gone for good, compare the copies in davit volume ls, and choose one: ${chooseCommand}. ${noCopyAdvice}`,
     };
-  if (conflict?.kind === "untied")
+  if (conflict.kind === "untied")
     return isMountedByTyingService(state, volume)
       ? {
           reason:
@@ -80,7 +104,7 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
           hint: `compare the nodes' data with davit volume ls and davit volume export --node, and choose one: ${chooseCommand}`,
         }
       : undefined;
-  const nodes = conflict?.nodes ?? [];
+  const { nodes } = conflict;
   return {
     reason:
       nodes.length > 1

@@ -6,7 +6,7 @@ import type { CommandContext, CommandOutcome } from "../commands/command.ts";
 import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { tracksDataHistory } from "../facts/blocked-volumes.ts";
+import { hasRecordedData, tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { Cluster, Node } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
@@ -69,11 +69,16 @@ export function reconcileInventories(
     .map(({ name }) => name);
   const context: PinReconcileContext = { state, inventories, changeSet, nowMs, newId, unknownNodes };
   for (const replica of state.volumeReplica.values()) if (!isAfterRestore) reconcileReplica(context, replica);
-  for (const volume of state.volume.values())
-    if (tracksDataHistory(volume)) reconcileVolumePin(context, volume, isAfterRestore);
   const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );
+  for (const volume of state.volume.values()) {
+    // The volume may have been deployed before the host with its data joined.
+    const isFound =
+      !hasRecordedData(state, volume.id) &&
+      newlyReportedNodes.some(({ id }) => inventories.get(id)?.get(volume.name)?.history !== undefined);
+    if (tracksDataHistory(volume)) reconcileVolumePin(context, volume, isAfterRestore || isFound);
+  }
   for (const volume of recordUnknownVolumes(context, newlyReportedNodes)) reconcileVolumePin(context, volume, true);
   markDataFromBeforePreviews(context);
   recordReplacedVolumes(context);

@@ -30,6 +30,7 @@ import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
+import { simHasher } from "../../sim/fakes/trust.ts";
 import { HistoryCluster } from "./history-cluster.ts";
 
 /** Long enough for the replica to be renewed. */
@@ -88,7 +89,7 @@ test("after a coordinator restore, a volume waits for a node that is down, and t
 test("a restored coordinator tells a task's node that the volume is on hold, until the last node has answered", async () => {
   const cluster = await started();
   const { state } = cluster.shop.world;
-  const documents = new AssignmentDocuments({ hasher: { hash: (text) => text }, decrypt: (text) => text });
+  const documents = new AssignmentDocuments({ hasher: simHasher, decrypt: (text) => text });
   const isOnHold = (): boolean =>
     JSON.stringify(documents.sectionsOf(state, asId("n1"), state.task.keys())).includes("isOnHold");
   expect(isOnHold()).toBe(false);
@@ -346,6 +347,22 @@ test.each([
     expect([await cluster.write("c"), cluster.view().oldOn]).toEqual([["a", "b", "c"], ["n1"]]);
   },
 );
+
+test("a stack that was deployed before its hosts were taken over waits for their volumes, and then gets its data", async () => {
+  const cluster = await started();
+  await cluster.move("n2");
+  await cluster.write("b");
+  const { state } = cluster.shop.world;
+  for (const kind of ["task", "taskStatus", "volumePin"] as const) state[kind].clear();
+  cluster.disk("n1").entries.delete("data");
+  const node = state.node.get("n2") ?? expect.fail("no node");
+  cluster.setReady("n2", false);
+  await cluster.run((current) => ({ ...unchanged(undefined), changes: [awaitVolumesOf(current, node)] }));
+  await expect(cluster.write("lost")).rejects.toThrow("its data may be on n2, whose volumes davit has not listed yet");
+  cluster.setReady("n2", true);
+  await cluster.wait();
+  expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+});
 
 test("a volume that a joining host brings is on hold while another node has not answered, and is then used where its data is", async () => {
   const cluster = await started();
