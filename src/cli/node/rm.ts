@@ -10,7 +10,7 @@ import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts
 import { reportDetached } from "../poll.ts";
 import { completeNodeNames, singleRefArgument } from "../refs.ts";
 import { readPruneInput } from "../volume/prune-input.ts";
-import { nodesWithOwnWrites, unavailableDataReason } from "../volume/prune-selection.ts";
+import { nodesWithOwnWrites, type PruneInput, unavailableDataReason } from "../volume/prune-selection.ts";
 import { findBoundVolumes, formatBoundVolumes, namesOf, printAffectedData } from "./bound-volumes.ts";
 
 type Flags = { readonly force: boolean; readonly volumes: boolean; readonly yes: boolean };
@@ -45,10 +45,11 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   }
   const node = await client("GET /v1/nodes/{ref}", { ref });
   const { id, name } = node;
-  if (options.volumes) await throwIfNodeHasLastCopy(this, node);
-  if (options.volumes && !yes && !this.canPrompt) await throwIfDataExistsOnlyOnNode(this, node);
+  const data = options.volumes ? await readPruneInput(this) : undefined;
+  if (data !== undefined) throwIfNodeHasLastCopy(data, node);
+  if (data !== undefined && !yes && !this.canPrompt) throwIfDataExistsOnlyOnNode(data, node);
   await printAffectedData(this, node);
-  if (!yes && this.canPrompt && !(await confirmRemoval(this, node, options.volumes)))
+  if (!yes && this.canPrompt && !(await confirmRemoval(this, node, data)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
   const removeInterruptListener = this.onInterrupt(() => abort.abort());
@@ -73,8 +74,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
  * Throws `conflict` if the node has a copy of a volume whose current data is not available. The copy may be the synced
  * second copy (`copy`), outdated data (`oldOn`) or replaced data.
  */
-async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): Promise<void> {
-  const input = await readPruneInput(context);
+function throwIfNodeHasLastCopy(input: PruneInput, { name }: NodeView): void {
   for (const volume of input.volumes) {
     const hasCopy =
       volume.oldOn?.includes(name) === true ||
@@ -96,8 +96,7 @@ async function throwIfNodeHasLastCopy(context: CliContext, { name }: NodeView): 
  * Throws `conflict` if a volume's data exists only on this node, with no reachable second copy or backup. Deleting such
  * data needs the user's confirmation.
  */
-async function throwIfDataExistsOnlyOnNode(context: CliContext, { name }: NodeView): Promise<void> {
-  const input = await readPruneInput(context);
+function throwIfDataExistsOnlyOnNode(input: PruneInput, { name }: NodeView): void {
   const otherNodes = input.nodes.filter((node) => node.name !== name && node.presence === "ready");
   const isOtherReadyNode = (other: string): boolean => otherNodes.some((node) => node.name === other);
   const isReachable = (repository: BackupRepository | undefined): boolean =>
@@ -123,20 +122,19 @@ async function throwIfDataExistsOnlyOnNode(context: CliContext, { name }: NodeVi
     );
 }
 
-/** Explains what happens to the node's data, and asks for confirmation. */
-async function confirmRemoval(context: CliContext, node: NodeView, withVolumes: boolean): Promise<boolean> {
+/** Explains what happens to the node's data, and asks for confirmation. `input` is given if the volumes are deleted. */
+async function confirmRemoval(context: CliContext, node: NodeView, input: PruneInput | undefined): Promise<boolean> {
   const boundVolumes = await findBoundVolumes(context, node);
   if (boundVolumes.length > 0) {
     printInfo(
       context,
-      withVolumes
+      input !== undefined
         ? `the data of these services is deleted: ${formatBoundVolumes(boundVolumes)}`
         : `these services stop until the host is added again, because their data is there: ${formatBoundVolumes(boundVolumes)}`,
     );
     printInfo(context, `  to move the data first: davit node drain ${node.name} --move-volumes`);
   }
-  if (withVolumes) {
-    const input = await readPruneInput(context);
+  if (input !== undefined) {
     const listedIds = new Set(boundVolumes.map((bound) => bound.volume.id));
     for (const volume of input.volumes) {
       const { id, name, nodes, oldOn, external } = volume;
