@@ -21,6 +21,7 @@ import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { existingDataWarnings } from "./volumes/existing-data.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -85,7 +86,8 @@ function deployHandler(
         deploy(state, { ...context, source, isDryRun: query.dryRun === true }),
       ),
     );
-    const { command, warnings } = await withImageDigests(backend, guardedDeploy, query.pull);
+    const { command, warnings: imageWarnings } = await withImageDigests(backend, guardedDeploy, query.pull);
+    const warnings = [...imageWarnings, ...(await existingDataWarnings(deps, actor, spec.volumes))];
     if (query.dryRun === true) {
       const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
       return {

@@ -97,6 +97,8 @@ const volumeSchema = z
          * during the copy.
          */
         isHeld: z.boolean(),
+        /** The jobs and containers of `davit run` that use the volume and must end first. */
+        waitsFor: optional(z.array(text).readonly()),
         /** Why the last attempt failed. Absent if none has failed. */
         message: optional(text),
         /** How many attempts have failed. Absent if none has. */

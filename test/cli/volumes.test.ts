@@ -2,9 +2,11 @@
 
 import { gzipSync } from "node:zlib";
 import { expect, test, vi } from "vitest";
+import { createOneOff, removeOneOffs } from "../../src/core/commands/one-off.ts";
 import { deployStack } from "../../src/core/commands/stacks/deploy-stack.ts";
 import { removeExpiredPreview, withLifetime } from "../../src/core/commands/stacks/previews.ts";
 import {
+  beginCutover,
   completeTransfer,
   cancelTransfer,
   recordTransferFailure,
@@ -556,6 +558,47 @@ test("after `volume rm --keep-data`, a preview stack with that volume is refused
     "there is data under the name",
   );
   expect(JSON.stringify(await deploy(client, stack))).toContain("davit volume use shop_data --node n1");
+});
+
+test("the deployment that creates a volume warns if a node already has a Docker volume of that name", async () => {
+  const { backend, client } = await serve();
+  for (const name of ["n1", "n2"]) join(backend, name);
+  backend.foreignVolumes.set("n2", ["shop_data"]);
+  const stack = stackOf("shop", [serviceOf("shop", "store", { replicas: 1, volume: "shop_data" })]);
+  expect(JSON.stringify(await deploy(client, stack))).toMatch(/already exists on n2\..*use shop_data --node n2/);
+  expect(JSON.stringify(await deploy(client, stack))).not.toContain("already exists");
+});
+
+test("a move waits for a container of `davit run` without stopping the service, and says so", async () => {
+  const { backend, client } = await serveShop();
+  const { state } = backend.model;
+  join(backend, "n2");
+  const { result: run } = await backend.mutate(createOneOff("shop_store", { env: {}, tty: false }));
+  backend.run(5_000);
+  const cli = new Harness({ client });
+  await cli.run("volume", "move", "shop_data", "n2", "--detach");
+  const lock = async (): Promise<true | undefined> => {
+    const [{ id } = expect.fail("nothing moves")] = state.volumeTransfer.values();
+    await backend.mutate(beginCutover(id, () => backend.world(), backend.nowMs()));
+    return state.volumeTransfer.get(id)?.isLocked;
+  };
+  expect(await lock()).toBeUndefined();
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toContain(`n2 (move waiting for ${run.name})`);
+  await backend.mutate((current) => removeOneOffs(current, [run.id]));
+  backend.run(60_000);
+  expect(await lock()).toBe(true);
+});
+
+test("the old copy on a removed node is not confused with the data of a new node of the same name", async () => {
+  const { backend, client } = await serveShop();
+  const { volumePin, node, removedNode } = backend.model.state;
+  const former = { ...(node.get("n1") ?? expect.fail("no node")), id: asId<"node">("old"), removedAtMs: 0 };
+  removedNode.set(former.id, former);
+  for (const pin of volumePin.values()) volumePin.set(pin.id, { ...pin, staleNodeIds: [former.id] });
+  const cli = new Harness({ client });
+  await cli.run("volume", "ls");
+  expect(cli.stdout).toMatch(/n1, former n1 \(old copy\) +[^,]+, \? /);
 });
 
 test("the expiry of a preview deletes only Docker volumes that the cluster has created", async () => {

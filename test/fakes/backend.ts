@@ -91,6 +91,8 @@ class FakeCluster {
   changedOldCopies: readonly string[] = [];
   /** The volumes that were deleted on their nodes without davit. */
   goneVolumes: readonly string[] = [];
+  /** The Docker volumes that were created without davit, by the name of their node. */
+  readonly foreignVolumes = new Map<string, readonly string[]>();
   /** The error that reading a volume throws after it has returned the data. */
   readFailure: DavitError | undefined;
   /** Throws to simulate that the nodes reject a volume move. */
@@ -249,9 +251,10 @@ class FakeCluster {
         measurePeer: async (_node, peer) => this.measureOf(peer),
       },
       volumeStore: {
-        list: async () => {
+        list: async (node) => {
           const existing = [...this.model.state.volume.values()].filter(({ name }) => !this.goneVolumes.includes(name));
-          return new Map(existing.map(({ name }) => [name, { name, labels: {} }]));
+          const names = [...existing.map(({ name }) => name), ...(this.foreignVolumes.get(node.name) ?? [])];
+          return new Map(names.map((name) => [name, { name, labels: {} }]));
         },
       },
       volumes: {

@@ -1,12 +1,16 @@
 // Builds the API views of volumes.
 
-import { mountsVolume, servicesWithOldTasksUsing } from "../../core/commands/volumes/volume-users.ts";
+import {
+  mountsVolume,
+  runningTasksByVolume,
+  servicesWithOldTasksUsing,
+} from "../../core/commands/volumes/volume-users.ts";
 import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
 import { movedFromNodesOf, volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
-import { transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
+import { jobsDelayingTransfer, transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { PendingDataDeletion } from "../../core/model/host-leftovers.ts";
@@ -28,12 +32,12 @@ const NODE_DOWN_REASON = "the node is down: the data is deleted when the node is
  * volume preserves data that an import or restore overwrote, and names the original volume. `tiedTo` lists the nodes
  * whose data the non-global services use, if a global service also mounts the volume.
  */
-export function volumeView(state: State, volume: Volume): VolumeView {
+export function volumeView(state: State, volume: Volume, tasks = runningTasksByVolume(state)): VolumeView {
   const { id, name, stack, driver, external, index, replica, originalName } = volume;
   const { nodeIds: ids = [], tiedNodeIds = [] } = state.volumePin.get(id) ?? {};
   const staleNodeIds = staleDataNodesOf(state, volume);
   const removedNodeIds = ids.filter((nodeId) => !state.node.has(nodeId));
-  const removedNodes = removedNodeIds.map((nodeId) => state.removedNode.get(nodeId)?.name ?? nodeId);
+  const removedNodes = removedNodeIds.map((nodeId) => nodeName(state, nodeId));
   const services = [...state.service.values()].filter((service) => mountsVolume(state, service, volume));
   const replicas = perReplicaVolumesOf(state, volume).map((replicaVolume) => replicaVolume.name);
   return {
@@ -62,7 +66,7 @@ export function volumeView(state: State, volume: Volume): VolumeView {
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
     ...optionalField("backup", volumeBackupView(state, volume)),
-    services: [...services, ...servicesWithOldTasksUsing(state, volume)].map((service) => service.name).sort(),
+    services: [...services, ...servicesWithOldTasksUsing(state, volume, tasks)].map((service) => service.name).sort(),
     index,
   };
 }
@@ -126,10 +130,12 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   const { from, to, isLocked = false, lastError, failedAttempts } = transfer;
   const lostNodeId = [from, to].find((nodeId) => state.nodeStatus.get(nodeId ?? "")?.lastSeenAtMs !== undefined);
   const lostNodeReason = lostNodeId && `${nodeName(state, lostNodeId)} does not answer`;
+  const waitsFor = jobsDelayingTransfer(state, transfer);
   return {
     ...(from === undefined ? {} : { from: nodeName(state, from) }),
     to: nodeName(state, to),
     isHeld: isLocked,
+    ...(waitsFor.length === 0 ? {} : { waitsFor }),
     ...optionalField("message", lostNodeReason ?? upgradeWaitReason(state, transfer) ?? lastError),
     ...optionalField("failedTries", failedAttempts),
   };

@@ -5,6 +5,7 @@ import { findByNameOrId } from "../../core/commands/resolve.ts";
 import { nonTemplateVolumes } from "../../core/facts/per-replica-volumes.ts";
 import { removeStaleData, removeVolume } from "../../core/commands/volumes/volumes.ts";
 import { nodeName } from "../../core/commands/volumes/volume-deletions.ts";
+import { runningTasksByVolume } from "../../core/commands/volumes/volume-users.ts";
 import { dataNodesOf } from "../../core/facts/tied-nodes.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Volume } from "../../core/model/records.ts";
@@ -23,8 +24,9 @@ const byName = (a: { readonly name: string }, b: { readonly name: string }): num
  * service has received its own volume.
  */
 export function volumeViews(state: State): readonly contract.VolumeView[] {
+  const tasks = runningTasksByVolume(state);
   return nonTemplateVolumes(state)
-    .map((volume) => volumeView(state, volume))
+    .map((volume) => volumeView(state, volume, tasks))
     .sort(byName);
 }
 

@@ -146,8 +146,9 @@ function renderWarnings({ name, hold, isMissing, nodes, noCopyReason, copy }: Vo
   ];
 }
 
-function renderTransferTarget({ from, to, message }: NonNullable<VolumeView["transfer"]>): string {
-  return `${to} (${from === undefined ? "import" : "move"} ${message === undefined ? "under way" : "failing"})`;
+function renderTransferTarget({ from, to, message, waitsFor }: NonNullable<VolumeView["transfer"]>): string {
+  const progress = waitsFor === undefined ? "under way" : `waiting for ${waitsFor.join(" and ")}`;
+  return `${to} (${from === undefined ? "import" : "move"} ${message === undefined ? progress : "failing"})`;
 }
 
 function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {

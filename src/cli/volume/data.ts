@@ -297,13 +297,15 @@ function timeoutError(name: string, { from, message }: TransferView, timeoutMs: 
  * until the data is in place.
  */
 function describeTransfer({ name, services = [], transfer }: VolumeView, inactiveServices: readonly string[]): string {
-  const serviceList = services.filter((service) => !inactiveServices.includes(service)).join(", ");
+  const { waitsFor = [] } = transfer ?? {};
+  const serviceList = services.filter((service) => ![...inactiveServices, ...waitsFor].includes(service)).join(", ");
   const route = transfer?.from === undefined ? `on ${transfer?.to}` : `from ${transfer.from} to ${transfer.to}`;
   const status =
     transfer?.isHeld === true
       ? `${name}: ${serviceList === "" ? "waiting" : `${serviceList} stopped`} until the data is in place ${route}`
       : `${name}: copying ${route}${serviceList === "" ? "" : ` while ${serviceList} runs`}`;
-  return transfer?.message === undefined ? status : `${status}; the last try failed: ${transfer.message}`;
+  const delay = waitsFor.length === 0 ? "" : `; waiting for the end of ${waitsFor.join(", ")}`;
+  return `${status}${delay}${transfer?.message === undefined ? "" : `; the last try failed: ${transfer.message}`}`;
 }
 
 /** Prints the volume's last event of these types. Throws `conflict` if that event reports an incomplete transfer. */

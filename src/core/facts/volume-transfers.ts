@@ -1,10 +1,10 @@
 // Derives facts about transfers of volume data to a node: which volumes are locked, still in use, or cannot be copied.
 // Pure.
 
-import { isNodeLocalVolume, type VolumeSpec } from "../model/service-spec.ts";
+import { isJobMode, isNodeLocalVolume, type VolumeSpec } from "../model/service-spec.ts";
 import { DavitError } from "../model/errors.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
-import type { Volume } from "../model/records.ts";
+import type { Task, Volume } from "../model/records.ts";
 import type { VolumeTransfer } from "../model/volume-transfer.ts";
 import type { State } from "../model/world.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../protocol/agent-features.ts";
@@ -35,16 +35,30 @@ export function transferOf({ volumeTransfer }: State, id: VolumeId): VolumeTrans
   return [...volumeTransfer.values()].find(({ volumeIds }) => volumeIds.includes(id));
 }
 
-/** Whether a task on the source or target node may still write to the volumes of a transfer. */
-export function areVolumesInUse(state: State, { volumeIds, from, to }: VolumeTransfer): boolean {
+/** Returns the tasks on the source or target node that may still write to the volumes of a transfer. */
+export function tasksUsingTransfer(state: State, { volumeIds, from, to }: VolumeTransfer): readonly Task[] {
   const names = new Set(volumeIds.map((id) => state.volume.get(id)?.name));
-  return [...state.task.values()].some(
+  return [...state.task.values()].filter(
     (task) =>
       (task.nodeId === from || task.nodeId === to) &&
       task.nodeId !== undefined &&
       task.volumes.some((name) => names.has(name)) &&
       !hasReleasedResources(state, task),
   );
+}
+
+/**
+ * Returns the names of the jobs that a transfer waits for, because davit does not interrupt a job. A container of
+ * `davit run` may last for hours, so a move waits for it before the services stop. Other jobs may follow each other
+ * without a gap, so only the lock of the volumes can keep their next run from starting.
+ */
+export function jobsDelayingTransfer(state: State, transfer: VolumeTransfer): readonly string[] {
+  const jobs = tasksUsingTransfer(state, transfer)
+    .flatMap(({ serviceId }) => state.service.get(serviceId) ?? [])
+    .filter(({ mode, oneOffSourceId }) =>
+      transfer.isLocked === true ? isJobMode(mode) : oneOffSourceId !== undefined,
+    );
+  return [...new Set(jobs.map(({ name }) => name))].sort();
 }
 
 /** The reason shown when a node has no disk space for a moved volume or a volume replica. */

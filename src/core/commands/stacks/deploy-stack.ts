@@ -37,7 +37,12 @@ import {
   specsOutsideStack,
 } from "./deploy-services.ts";
 import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
-import { deployVolume, findMountingServiceOutsideStack, removeStackVolume } from "./deploy-volumes.ts";
+import {
+  deployVolume,
+  findMountingServiceOutsideStack,
+  removeStackVolume,
+  volumesFromBeforePreview,
+} from "./deploy-volumes.ts";
 
 export type DeployResult = {
   readonly stack: string;
@@ -260,8 +265,10 @@ export function removeStack(input: {
     removeServicesExcept(deploy, new Set());
     removeNetworks(deploy, new Set());
     const volumes = [...state.volume.values()].filter((volume) => volume.stack === input.name);
+    const earlierData = volumesFromBeforePreview(deploy, volumes);
     const removedVolumes = volumes
       .filter(({ name, isDeclaredExternal }) => isDeclaredExternal !== true && !input.keptVolumes?.includes(name))
+      .filter(({ name }) => !earlierData.includes(name))
       .filter((volume) =>
         input.volumes === "unshared"
           ? !volume.external && findMountingServiceOutsideStack(deploy, volume) === undefined
@@ -279,6 +286,8 @@ export function removeStack(input: {
     }
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
     if (keptNames.length > 0) warnings.push(`these volumes stay: ${keptNames.join(", ")}`);
+    if (earlierData.length > 0 && input.volumes !== false)
+      warnings.push(`to delete the data from before the preview, run davit volume rm ${earlierData.join(" ")}`);
     const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
     return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
   };

@@ -1,7 +1,7 @@
 // Creates and updates a stack's volumes during a deployment, and removes them with the stack. Pure.
 
 import { DavitError } from "../../model/errors.ts";
-import type { Service, Volume } from "../../model/records.ts";
+import type { Change, Service, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
 import { deepEqual } from "../../model/canonical.ts";
@@ -16,7 +16,7 @@ import {
   desiredVolume,
   withSettings,
 } from "../volumes/volume-settings.ts";
-import { planDataDeletion } from "../volumes/volume-deletions.ts";
+import { describeDeletion, planDataDeletion } from "../volumes/volume-deletions.ts";
 import { type DeployContext, nameTakenError, isOwnedByOtherStack, addStepWithEvent, addStep } from "./deployment.ts";
 import { mountsVolume } from "../volumes/volume-users.ts";
 
@@ -148,6 +148,33 @@ export function findMountingServiceOutsideStack({ state, stack }: DeployContext,
   return [...state.service.values()].find((service) => service.stack !== stack && mountsVolume(state, service, volume));
 }
 
+/**
+ * Returns the names of the stack's volumes with data from before a preview, of their replaced data, and of their
+ * templates. The removal of the preview, or of what its expiry has left, keeps them. An ordinary stack owns them.
+ */
+export function volumesFromBeforePreview(
+  { state, stack }: DeployContext,
+  volumes: readonly Volume[],
+): readonly string[] {
+  if (
+    [...state.service.values()].some(
+      (service) => service.stack === stack && service.expiresAtMs === undefined && service.oneOffSourceId === undefined,
+    )
+  )
+    return [];
+  const names = volumes.flatMap(({ name, replica, predatesPreview }) =>
+    predatesPreview === true ? [name, replica?.templateName ?? name] : [],
+  );
+  return volumes.flatMap(({ name, originalName = name }) => (names.includes(originalName) ? [name] : []));
+}
+
+/** A host may have a Docker volume from before a preview that davit has not noticed yet. It must not be deleted. */
+function limitDeletionToCreatedVolumes(change: Change): Change {
+  if (change.op !== "put" || change.kind !== "volumeDeletion") return change;
+  const targets = change.record.targets.map((target) => ({ ...target, requiresClusterOwnership: true as const }));
+  return { ...change, record: { ...change.record, targets } };
+}
+
 /** Removes a volume together with its stack. Returns warnings about data that cannot be deleted. */
 export function removeStackVolume(deploy: DeployContext, volume: Volume): readonly string[] {
   const mountingService = findMountingServiceOutsideStack(deploy, volume);
@@ -167,15 +194,17 @@ export function removeStackVolume(deploy: DeployContext, volume: Volume): readon
     deletingNodeNames,
     outdatedNodeNames: oldAgentNodeNames,
   } = planDataDeletion(deploy.state, volume, deploy.context.nowMs);
-  for (const change of changes) deploy.changeSet.addChange(change);
-  const isExpired = (volume.expiresAtMs ?? Infinity) <= deploy.context.nowMs;
-  const exception = isExpired ? ", unless that Docker volume existed before the preview" : "";
+  const isPreview = [...deploy.state.volume.values()].some(
+    ({ stack, expiresAtMs }) => stack === deploy.stack && expiresAtMs !== undefined,
+  );
+  for (const change of changes) deploy.changeSet.addChange(isPreview ? limitDeletionToCreatedVolumes(change) : change);
+  const exception = isPreview ? ", unless that Docker volume existed before the preview" : "";
   addStepWithEvent(
     deploy,
     "remove",
     "volume",
     volume,
-    deletingNodeNames.length === 0 ? "" : `its data on ${deletingNodeNames.join(", ")} is deleted${exception}`,
+    deletingNodeNames.length === 0 ? "" : describeDeletion(volume, deletingNodeNames) + exception,
   );
   return oldAgentNodeNames.map(
     (node) =>

@@ -96,13 +96,6 @@ function checkNoEarlierData(state: State, { name: stack, volumes }: Pick<StackSp
   }
 }
 
-/** A host may have had a Docker volume with the same name before the preview. That volume must not be deleted. */
-function limitDeletionToCreatedVolumes(change: Change): Change {
-  if (change.op !== "put" || change.kind !== "volumeDeletion") return change;
-  const targets = change.record.targets.map((target) => ({ ...target, requiresClusterOwnership: true as const }));
-  return { ...change, record: { ...change.record, targets } };
-}
-
 function ownVolumes(state: State, stack: string): readonly Volume[] {
   return [...state.volume.values()].filter((volume) => isOwnVolume(volume, stack));
 }
@@ -144,15 +137,6 @@ function withExpiry<Result>(
   };
 }
 
-/** Returns the names of the volumes with data from before the preview, of their replaced data, and of their templates. */
-function volumesWithEarlierData(state: State, stack: string): readonly string[] {
-  const volumes = ownVolumes(state, stack);
-  const names = volumes.flatMap(({ name, replica, predatesPreview }) =>
-    predatesPreview === true ? [name, replica?.templateName ?? name] : [],
-  );
-  return volumes.flatMap(({ name, originalName = name }) => (names.includes(originalName) ? [name] : []));
-}
-
 /**
  * Removes a preview if it has expired. External volumes, volumes that another stack mounts, and volumes with data from
  * before the preview are kept.
@@ -160,13 +144,9 @@ function volumesWithEarlierData(state: State, stack: string): readonly string[] 
 export function removeExpiredPreview(stack: string): Command<undefined> {
   return (state, context) => {
     if ((previewExpiries(state).get(stack) ?? Infinity) > context.nowMs) return unchanged(undefined);
-    const keptVolumes = volumesWithEarlierData(state, stack);
-    const removal = removeStack({ name: stack, volumes: "unshared", keptVolumes })(state, context);
+    const removal = removeStack({ name: stack, volumes: "unshared" })(state, context);
     // Clear the expiry time of the volumes that are kept.
-    const outcome = withExpiry(state, stack, undefined, {
-      ...removal,
-      changes: removal.changes.map(limitDeletionToCreatedVolumes),
-    });
+    const outcome = withExpiry(state, stack, undefined, removal);
     const message = [
       `preview ${stack} has expired`,
       ...describeRemoval(removal.result.steps),

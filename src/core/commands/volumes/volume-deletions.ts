@@ -46,6 +46,14 @@ export function planDataDeletion(state: State, volume: Volume, nowMs: number): D
   );
 }
 
+/** Says what the deletion of a volume does. Docker deletes no files of a host folder or a disk that the volume mounts. */
+export function describeDeletion({ driverOpts: { device } }: Volume, nodeNames: readonly string[]): string {
+  const nodes = nodeNames.join(", ");
+  return device?.startsWith("/") === true
+    ? `its files stay in ${device}, and only the Docker volume on ${nodes} is deleted`
+    : `its data on ${nodes} is deleted`;
+}
+
 function isNodeRemoved(state: State, id: NodeId): boolean {
   return !state.node.has(id) && state.removedNode.has(id);
 }
@@ -308,6 +316,10 @@ export function cancelDeletionOn(
   return removeNodeFromDeletion(deletion, nodeId);
 }
 
+/** A removed node is called "former n1" once another node has its name, so that their data cannot be confused. */
 export function nodeName(state: State, id: NodeId): string {
-  return state.node.get(id)?.name ?? state.removedNode.get(id)?.name ?? id;
+  const node = state.node.get(id);
+  if (node !== undefined) return node.name;
+  const name = state.removedNode.get(id)?.name ?? id;
+  return [...state.node.values()].some((other) => other.name === name) ? `former ${name}` : name;
 }

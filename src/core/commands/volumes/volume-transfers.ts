@@ -10,7 +10,8 @@ import { movedFromNodesOf, OLD_COPY_REASON, staleDataNodesOf, volumeReplicaOf } 
 import { canMountTogether } from "../../facts/per-replica-volumes.ts";
 import {
   checkNoRestore,
-  areVolumesInUse,
+  jobsDelayingTransfer,
+  tasksUsingTransfer,
   transferInProgressError,
   transferOf,
   uncopyableReason,
@@ -425,8 +426,9 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   // Wait while an old copy on the target node is being deleted, because the new data may need its disk space.
   const isTargetBusy =
     deletions.some(({ nodeId }) => nodeId === to) || volumeIds.some((id) => hasUnfinishedMove(state, id, to));
-  if (isLocked !== true) return { kind: isTargetBusy ? "wait" : "copy" };
-  return { kind: areVolumesInUse(state, transfer) ? "wait" : "activate" };
+  if (isLocked !== true)
+    return { kind: isTargetBusy || jobsDelayingTransfer(state, transfer).length > 0 ? "wait" : "copy" };
+  return { kind: tasksUsingTransfer(state, transfer).length > 0 ? "wait" : "activate" };
 }
 
 /**

@@ -1,7 +1,7 @@
 // Finds the services that mount a volume. Pure.
 
 import { isGlobalService, isMountedByTyingService } from "../../facts/tied-nodes.ts";
-import type { Service, Volume } from "../../model/records.ts";
+import type { Service, Task, Volume } from "../../model/records.ts";
 import { canMountTogether, perReplicaVolumesOf, templateMounts } from "../../facts/per-replica-volumes.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
@@ -14,14 +14,29 @@ export function mountsVolume(state: State, service: Service, volume: Volume): bo
   return templateMounts(specOf(state, service).template, volume);
 }
 
+/** Returns the tasks that are meant to run, by the names of their volumes. */
+export function runningTasksByVolume(state: State): ReadonlyMap<string, readonly Task[]> {
+  const tasksByName = new Map<string, Task[]>();
+  for (const task of state.task.values())
+    for (const name of task.desired === "running" ? task.volumes : []) {
+      const tasks = tasksByName.get(name) ?? [];
+      tasks.push(task);
+      tasksByName.set(name, tasks);
+    }
+  return tasksByName;
+}
+
 /**
  * Returns the services whose current version does not mount the volume, while a task of an earlier version still does.
  * That lasts as long as an update is paused.
  */
-export function servicesWithOldTasksUsing(state: State, volume: Volume): readonly Service[] {
-  const names = [volume, ...perReplicaVolumesOf(state, volume)].map(({ name }) => name);
-  const services = [...state.task.values()]
-    .filter(({ desired, volumes }) => desired === "running" && volumes.some((name) => names.includes(name)))
+export function servicesWithOldTasksUsing(
+  state: State,
+  volume: Volume,
+  tasks = runningTasksByVolume(state),
+): readonly Service[] {
+  const services = [volume, ...perReplicaVolumesOf(state, volume)]
+    .flatMap(({ name }) => tasks.get(name) ?? [])
     .flatMap(({ serviceId }) => state.service.get(serviceId) ?? []);
   return [...new Set(services)].filter((service) => !mountsVolume(state, service, volume));
 }

@@ -28,7 +28,7 @@ import { recordRemovedVolumesWithData } from "./kept-volumes.ts";
 import { putPin, repin, retie } from "./node-data.ts";
 import { resolveDataVolume } from "./per-replica-volumes.ts";
 import { findByNameOrId } from "../resolve.ts";
-import { cancelDeletionOn, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
+import { cancelDeletionOn, describeDeletion, planDeletionOn, planDataDeletion } from "./volume-deletions.ts";
 
 /**
  * Removes a volume. Throws `in_use` while a service mounts it or a task still uses it. With `withData`, also deletes
@@ -104,8 +104,7 @@ function removeSingleVolume(
     const { changes, deletingNodeNames, outdatedNodeNames } = planDataDeletion(state, volume, nowMs);
     throwIfAgentsTooOld(`cannot remove volume ${volume.name}`, outdatedNodeNames);
     for (const change of changes) changeSet.addChange(change);
-    consequence =
-      deletingNodeNames.length === 0 ? "it had no data" : `its data on ${deletingNodeNames.join(", ")} is deleted`;
+    consequence = deletingNodeNames.length === 0 ? "it had no data" : describeDeletion(volume, deletingNodeNames);
   }
   changeSet.addEvent({
     type: "volume.removed",

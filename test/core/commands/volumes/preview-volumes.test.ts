@@ -1,7 +1,7 @@
 // Tests the volumes of previews: another stack mounts one, or one has data from before the preview.
 
 import { expect, test } from "vitest";
-import { deployStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeExpiredPreview, withLifetime } from "../../../../src/core/commands/stacks/previews.ts";
 import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { removeStaleData } from "../../../../src/core/commands/volumes/volumes.ts";
@@ -27,6 +27,7 @@ async function movedPreview(isCreatedByCluster: boolean): Promise<HistoryCluster
   const cluster = new HistoryCluster();
   const { state, nowMs } = cluster.shop.world;
   for (const one of state.volume.values()) state.volume.set(one.id, { ...one, expiresAtMs: nowMs + 1 });
+  for (const one of state.service.values()) state.service.set(one.id, { ...one, expiresAtMs: nowMs + 1 });
   cluster.disk("n1").put("data", ["earlier"], isCreatedByCluster ? { "davit.cluster": clusterOf(state).id } : {});
   await cluster.write("a");
   await cluster.move("n2");
@@ -56,4 +57,29 @@ test("a volume from before a preview outlives the preview, even after a move, an
     ["data", undefined],
     [expect.stringContaining("data.replaced-"), undefined],
   ]);
+});
+
+test("`stack rm --volumes` keeps a volume from before a preview, also after the preview has expired", async () => {
+  for (const hasExpired of [false, true]) {
+    const { shop } = await movedPreview(false);
+    if (hasExpired) shop.run(removeExpiredPreview("shop"));
+    const { warnings } = shop.run(removeStack({ name: "shop", volumes: true }));
+    expect(warnings).toContain("to delete the data from before the preview, run davit volume rm data");
+    expect([shop.world.state.volume.size, shop.world.state.volumeDeletion.size]).toEqual([1, 0]);
+  }
+});
+
+test("`stack rm --volumes` of a preview deletes only Docker volumes that the cluster has created", async () => {
+  const { shop } = await movedPreview(true);
+  shop.run(removeStack({ name: "shop", volumes: true }));
+  const targets = shop.world.state.volumeDeletion.get("data")?.targets;
+  expect(targets?.map(({ requiresClusterOwnership }) => requiresClusterOwnership)).toEqual([true, true]);
+});
+
+test("`stack rm --volumes` deletes a volume from before a preview once an ordinary stack uses it", async () => {
+  const { shop } = await movedPreview(false);
+  shop.run(removeExpiredPreview("shop"));
+  shop.deploy();
+  shop.run(removeStack({ name: "shop", volumes: true }));
+  expect(shop.world.state.volumeDeletion.has("data")).toBe(true);
 });

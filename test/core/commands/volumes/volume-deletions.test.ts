@@ -37,6 +37,16 @@ describe("stack removal with volumes", () => {
     expect(copiesOf(shop)).toEqual([{ nodeId: shop.dataNode, isKnownToHaveData: true }, { nodeId: shop.other }]);
   });
 
+  test("the removal of a volume that mounts a host folder says that the files stay", () => {
+    const shop = new Shop();
+    const { volume } = shop.world.state;
+    const driverOpts = { type: "none", o: "bind", device: "/srv/data" };
+    for (const one of volume.values()) volume.set(one.id, { ...one, driverOpts });
+    expect(shop.run(REMOVE).steps.at(-1)?.description).toBe(
+      "its files stay in /srv/data, and only the Docker volume on n1 is deleted",
+    );
+  });
+
   test("when a removed stack is deployed again, it does not start on a node until its old volume data there is deleted", () => {
     const shop = new Shop();
     shop.run(REMOVE);
