@@ -25,7 +25,7 @@ import { type ReportedTask, ingressRoutesOf, serviceRoutesOf } from "./reports.t
 const ADOPTION_REASON = "found on the nodes when the coordinator was restored";
 
 export type ServiceTasks = {
-  /** The tasks that are missing from the backup, or whose template differs from the one in the backup. */
+  /** The tasks that are missing from the backup, or whose template or address differs from the one in the backup. */
   readonly newerTasks: readonly ReportedTask[];
   readonly allTasks: readonly ReportedTask[];
 };

@@ -26,13 +26,14 @@ export function adoptRunningTasks(backup: State, reports: NodeReports, context: 
   const draft = new AdoptionBuilder(backup, context);
   const routes = majorityRoutes(reports);
   const tasksOnNodes = tasksInReports(backup, reports);
-  /** True if the backup lacks the task, or expects it to run with another template. */
+  /** True if the backup lacks the task, or expects it to run with another template, node or address. */
   const isNewer = ({ assignment }: ReportedTask): boolean => {
     const backupTask = backup.task.get(assignment.taskId);
-    return (
-      backupTask === undefined ||
-      (backupTask.desired === "running" && templateHashOf(backup, backupTask) !== assignment.templateHash)
-    );
+    if (backupTask === undefined) return true;
+    // A task that was still waiting in a backup gets a new address each time that backup is restored.
+    const hasOtherAddress = backupTask.address !== assignment.address;
+    const hasOtherTemplate = templateHashOf(backup, backupTask) !== assignment.templateHash;
+    return backupTask.desired === "running" && (hasOtherAddress || hasOtherTemplate);
   };
   const newerTasksByService = Map.groupBy(tasksOnNodes.filter(isNewer), ({ assignment }) => assignment.serviceId);
   const endedTasks = tasksEndedSinceBackup(backup, reports, tasksOnNodes);

@@ -69,6 +69,21 @@ describe("a coordinator that starts from a backup", () => {
     expect(mergeStatus(backup.taskStatus.get(id), report)).toEqual(report);
   });
 
+  test.each([
+    ["was still waiting for a node", { nodeId: undefined, address: undefined }],
+    ["had another address", { address: "10.210.1.99" }],
+  ])("a restored coordinator keeps a running task and its address if in the backup the task %s", (_, fields) => {
+    const now = clusterOf(1);
+    now.deploy("web", REPLICATED(1), template());
+    now.run(20_000);
+    const [task = expect.fail("no task")] = now.running("web");
+    const backup = copyState(now.state);
+    backup.task.set(task.id, { ...task, ...fields } as typeof task);
+    const result = restored(now, backup);
+    expectUntouched(now, result);
+    expect(result.world.running("web")).toMatchObject([{ id: task.id, address: task.address }]);
+  });
+
   test("a restored coordinator adopts replicas that were added after the backup, and updates the replica count", () => {
     const now = clusterOf(3);
     now.deploy("web", REPLICATED(2), template());
