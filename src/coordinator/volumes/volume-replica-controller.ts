@@ -24,7 +24,7 @@ import { stagingName } from "../../core/model/staging-volume.ts";
 import type { VolumeReplica } from "../../core/model/volume-replica.ts";
 import type { State, World } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_VOLUME_OPERATIONS } from "../../core/protocol/agent-features.ts";
-import { lostReplicaVolumes } from "../../core/volume-history/reconcile-inventories.ts";
+import { earlierReplicaTimeMs, lostReplicaVolumes } from "../../core/volume-history/reconcile-inventories.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import { activateReplica, volumesWithDataToKeep, checkedSourceHistory } from "./activation.ts";
@@ -196,7 +196,7 @@ export class VolumeReplicaController extends Controller {
     }
   }
 
-  /** Promotes the replica, after checking that its data still exists on its node. */
+  /** Promotes the replica, after checking that its node still has the data that the record describes. */
   async #autoPromote(replica: VolumeReplica): Promise<Retry | undefined> {
     const { queue, clock, worldOf } = this.context;
     const node = queue.state.node.get(replica.nodeId);
@@ -204,6 +204,8 @@ export class VolumeReplicaController extends Controller {
     const [lostVolumeName] = lostReplicaVolumes(queue.state, replica, (name) => inventory?.has(name) === false);
     if (lostVolumeName !== undefined)
       return { reason: `${node?.name} no longer has the second copy of ${lostVolumeName}` };
+    if (earlierReplicaTimeMs(queue.state, replica, inventory) !== undefined)
+      return { reason: `the second copy on ${node?.name} is older than its record says` };
     await queue.commit(autoPromote(replica.id, worldOf, clock.nowMs()));
     return undefined;
   }

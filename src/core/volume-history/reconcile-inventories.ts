@@ -6,13 +6,15 @@ import type { CommandContext, CommandOutcome } from "../commands/command.ts";
 import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../facts/nodes.ts";
+import { primaryNodeOf } from "../facts/volume-replicas.ts";
+import { hasVolumeOperations } from "../facts/volume-transfers.ts";
 import { hasRecordedData, tracksDataHistory } from "../facts/blocked-volumes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import type { Cluster, Node } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
-import { type Inventories, isMissingOnNode } from "./inventory.ts";
+import { type Inventories, type Inventory, isMissingOnNode } from "./inventory.ts";
 import {
   markDataFromBeforePreviews,
   recordEarlyAnswers,
@@ -106,17 +108,45 @@ export function lostReplicaVolumes(
 }
 
 /**
+ * Returns the time of a replica's data if its node says that the data is older than the record. That happens when the
+ * node's disk goes back to an earlier state, as after the restore of a virtual machine's snapshot.
+ */
+export function earlierReplicaTimeMs(state: State, replica: VolumeReplica, inventory: Inventory): number | undefined {
+  const { volumeIds, snapshotAtMs = 0, syncEndedAtMs } = replica;
+  // A sync from an old agent does not update the histories.
+  const primaryNodeId = primaryNodeOf(state, replica);
+  if (primaryNodeId !== undefined && state.node.has(primaryNodeId) && !hasVolumeOperations(state, primaryNodeId))
+    return undefined;
+  const timesMs = volumeIds.flatMap((id) => {
+    const { role, usedAtMs } = inventory?.get(state.volume.get(id)?.name ?? "")?.history ?? {};
+    // After a move to the replica's node, the source's data is the replica. It is current however long it was unused.
+    return role === "replica" || syncEndedAtMs !== undefined ? (usedAtMs ?? []) : [];
+  });
+  const oldestMs = Math.min(...timesMs);
+  return oldestMs < snapshotAtMs ? oldestMs : undefined;
+}
+
+/**
  * Marks a volume replica as not yet synced if the replica is gone from its node. `docker volume prune --all` deletes
- * replicas, because no container mounts them.
+ * replicas, because no container mounts them. Corrects the replica's time if its data is older, and lets it sync at once.
  */
 function reconcileReplica({ state, inventories, changeSet }: PinReconcileContext, replica: VolumeReplica): void {
   const { id, volumeIds, nodeId, snapshotAtMs, stagedAtMs } = replica;
   // Skip a replica that has no complete snapshot yet, or whose newer snapshot waits to replace the current one.
   if (snapshotAtMs === undefined || stagedAtMs !== undefined) return;
   const [name] = lostReplicaVolumes(state, replica, (volume) => isMissingOnNode(inventories, nodeId, volume));
-  if (name === undefined) return;
-  const lastError = `${nodeName(state, nodeId)} no longer has ${name}: it was deleted outside davit`;
-  changeSet.addChange({ op: "put", kind: "volumeReplica", record: { id, volumeIds, nodeId, lastError } });
-  const subject = { kind: "volume", id, name: state.volume.get(id)?.name ?? name };
-  changeSet.addEvent({ type: "volume.copy_failed", subject, message: `the second copy is gone: ${lastError}` });
+  const earlierMs = earlierReplicaTimeMs(state, replica, inventories.get(nodeId));
+  const report = (record: VolumeReplica, message: string): void => {
+    changeSet.addChange({ op: "put", kind: "volumeReplica", record });
+    const subject = { kind: "volume", id, name: state.volume.get(id)?.name ?? id };
+    changeSet.addEvent({ type: "volume.copy_failed", subject, message: `${message}: ${record.lastError}` });
+  };
+  if (name !== undefined) {
+    const lastError = `${nodeName(state, nodeId)} no longer has ${name}: it was deleted outside davit`;
+    report({ id, volumeIds, nodeId, lastError }, "the second copy is gone");
+  } else if (earlierMs !== undefined) {
+    const { syncEndedAtMs: _syncEndedAtMs, ...rest } = replica;
+    const lastError = `the disk of ${nodeName(state, nodeId)} has gone back to an earlier state`;
+    report({ ...rest, snapshotAtMs: earlierMs, lastError }, "the second copy is older than davit had recorded");
+  }
 }

@@ -540,6 +540,23 @@ test("if a node's disk goes back to a state from before two moves, no task start
   expect(await cluster.write("d")).toEqual(["a", "b", "d"]);
 });
 
+test("if the disk with a second copy goes back to an earlier state, davit shows the copy's real age, and renews it when it can", async () => {
+  const cluster = await started(COPY);
+  const entryOnN2 = () => cluster.disk("n2").entries.get("data") ?? expect.fail("no data");
+  const snapshot = structuredClone({ files: entryOnN2().files, data: entryOnN2().data });
+  const snapshotTime = cluster.view().copy?.at;
+  await cluster.write("b");
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view().copy?.at).not.toBe(snapshotTime);
+  cluster.setReady("n1", false);
+  Object.assign(entryOnN2(), snapshot);
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view().copy).toMatchObject({ at: snapshotTime, message: expect.stringContaining("has gone back") });
+  cluster.setReady("n1", true);
+  await cluster.wait();
+  expect([cluster.disk("n2").writesOf("data"), cluster.view().copy?.message]).toEqual([["a", "b"], undefined]);
+});
+
 test("the copy that a move has left no longer counts as contained in the current data once that data's folder was replaced", async () => {
   const cluster = await started();
   await cluster.move("n2");
