@@ -74,6 +74,20 @@ export function reconcileInventories(
   const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );
+  reconcilePins(context, newlyReportedNodes, isAfterRestore);
+  markDataFromBeforePreviews(context);
+  recordReplacedVolumes(context);
+  removeLostReplacedVolumes(context);
+  return changeSet.finish(undefined);
+}
+
+/** `newlyReportedNodes` have listed their volumes for the first time since a restore, or since they were taken over. */
+function reconcilePins(
+  context: PinReconcileContext,
+  newlyReportedNodes: readonly Node[],
+  isAfterRestore: boolean,
+): void {
+  const { state, inventories } = context;
   for (const volume of state.volume.values()) {
     // The volume may have been deployed before the host with its data joined.
     const isFound =
@@ -82,10 +96,6 @@ export function reconcileInventories(
     if (tracksDataHistory(volume)) reconcileVolumePin(context, volume, isAfterRestore || isFound);
   }
   for (const volume of recordUnknownVolumes(context, newlyReportedNodes)) reconcileVolumePin(context, volume, true);
-  markDataFromBeforePreviews(context);
-  recordReplacedVolumes(context);
-  removeLostReplacedVolumes(context);
-  return changeSet.finish(undefined);
 }
 
 function isSameHost({ name, address }: Node, host: UnreportedHost): boolean {
