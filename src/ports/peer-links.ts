@@ -26,5 +26,10 @@ export interface PeerLinks {
   listenAt(address: string, onConnection: (stream: PeerStream, remoteAddress: string) => void): Promise<void>;
   /** Whether a container responds at its address within half a second. A refused connection counts as a response. */
   isReachable(address: string): Promise<boolean>;
+  /**
+   * Estimates how many packets other programs and containers have sent from this node to other nodes. Only the
+   * difference between two results has a meaning, and it may be negative.
+   */
+  countOtherPackets(): number;
   close(): void;
 }

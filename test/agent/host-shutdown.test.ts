@@ -26,6 +26,7 @@ const SILENT: PeerLinks = {
   dial: () => Promise.reject(new Error("no peer answers")),
   listenAt: async () => {},
   isReachable: async () => true,
+  countOtherPackets: () => 0,
   close: () => {},
 };
 

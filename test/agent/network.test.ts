@@ -108,6 +108,10 @@ class RecordingLinks implements PeerLinks {
     return false;
   }
 
+  countOtherPackets(): number {
+    return 0;
+  }
+
   close(): void {}
 }
 

@@ -81,6 +81,7 @@ class TestLinks implements PeerLinks {
   readonly tried: string[] = [];
   isThere = true;
   canDial = true;
+  otherPackets = 0;
 
   async dial(): Promise<PeerStream> {
     if (!this.canDial) throw new Error("connection refused");
@@ -96,6 +97,10 @@ class TestLinks implements PeerLinks {
   async isReachable(address: string): Promise<boolean> {
     this.tried.push(address);
     return this.isThere;
+  }
+
+  countOtherPackets(): number {
+    return this.otherPackets;
   }
 
   close(): void {}
@@ -157,6 +162,12 @@ export class PeerWorld {
       nodes,
     };
     this.peers.update(mesh);
+  }
+
+  /** Gives the node new routes with these endpoints. */
+  setEndpoints(...endpoints: readonly Endpoint[]): void {
+    this.endpoints = endpoints;
+    this.peers.routesChanged();
   }
 
   /** Connects to the node from an address and returns the peer's end of the stream. */

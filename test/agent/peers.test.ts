@@ -111,6 +111,49 @@ describe("readiness reports of peers", () => {
     expect(world.changes).toBe(0);
   });
 
+  test("a task that the routes newly call ready gets connections for three seconds, although its node has not reported it", async () => {
+    await world.begin();
+    const stream = await world.authenticatedStream(2);
+    world.setEndpoints(endpoint(PEER, 2, "out"), endpoint(PEER, 4));
+    for (let second = 0; second < 3; second++) {
+      await world.reportReady(stream, 2);
+      expect([world.standing(4), world.changes]).toEqual(["in", 0]);
+      await world.clock.advance(1_000);
+    }
+    await world.reportReady(stream, 2);
+    await world.clock.advance(500);
+    expect([world.standing(4), world.changes]).toEqual(["waiting", 1]);
+  });
+
+  test("a task that the routes newly call ready keeps its connections if its agent hangs before it has reported the task", async () => {
+    await world.begin();
+    await world.authenticatedStream(2);
+    world.setEndpoints(endpoint(PEER, 4));
+    await world.clock.advance(8_000);
+    expect([world.standing(4), world.changes]).toEqual(["in", 0]);
+  });
+
+  test("a task that its node drops gets no connections, also if the routes call it ready just before or after", async () => {
+    await world.begin();
+    const stream = await world.authenticatedStream(4);
+    await world.reportReady(stream);
+    world.setEndpoints(endpoint(PEER, 4), endpoint(PEER, 5));
+    await world.reportReady(stream, 5);
+    await world.reportReady(stream);
+    expect([world.standing(4), world.standing(5)]).toEqual(["waiting", "waiting"]);
+  });
+
+  test("a node has no streams or probes to another site, and takes the state of its endpoints from the routes", async () => {
+    world.links.isThere = false;
+    world.links.canDial = false;
+    world.endpoints = [endpoint(PEER, 2), endpoint(PEER, 4, "waiting"), endpoint(THIRD, 3)];
+    await world.begin({ ...nodeOf(SELF, 1), site: "shop" }, nodeOf(PEER, 2), { ...nodeOf(THIRD, 3), site: "shop" });
+    await world.clock.advance(10_000);
+    expect([2, 4, 3].map((number) => world.standing(number))).toEqual(["in", "waiting", "waiting"]);
+    expect([world.peers.unreachablePeers, [...new Set(world.links.tried)]]).toEqual([[THIRD], ["10.210.3.9"]]);
+    expect((await world.connect("10.210.0.2")).peer?.closed).toBe("not a peer");
+  });
+
   test("a peer stream is closed if its messages are too frequent, too large or malformed", async () => {
     await world.begin();
     const often = await world.authenticatedStream(2);

@@ -79,7 +79,7 @@ describe("a peer that falls silent", () => {
     world.endpoints = [endpoint(PEER, 2)];
     await world.authenticatedStream(2);
     world.endpoints = [endpoint(PEER, 2, "waiting")];
-    world.peers.updateOverriddenTasks();
+    world.peers.routesChanged();
     expect([world.standing(2), world.changes]).toEqual(["in", 0]);
     await world.clock.advance(SILENCE_MS);
     expect([world.standing(2), world.changes]).toEqual(["waiting", 1]);
@@ -120,10 +120,26 @@ describe("heartbeats", () => {
     return { incoming, stream, peer, pass };
   }
 
-  test("while nothing changes, a node sends a heartbeat each second and its ready tasks every 30 seconds", async () => {
+  test("while nothing changes, a peer with a davit 0.3.0 agent gets a heartbeat each second and nothing else", async () => {
     const { pass } = await connected({ acceptsHeartbeats: true });
-    const types = await pass(60);
-    expect([types.length, types.filter((type) => type === "ready").length]).toEqual([60, 2]);
+    expect(await pass(60)).toEqual(Array.from({ length: 60 }, () => "same"));
+  });
+
+  test("a peer with a current agent gets heartbeats while it asks for them, and otherwise one in 30 seconds", async () => {
+    const { stream, pass } = await connected({ acceptsHeartbeats: true, heartbeatsOnRequest: true });
+    expect(await pass(60)).toEqual(["same", "same"]);
+    stream.send({ type: "watch", isOn: true });
+    await settle();
+    expect(await pass(0)).toEqual(["same"]);
+    expect(await pass(3)).toEqual(["same", "same", "same"]);
+    stream.send({ type: "watch", isOn: false });
+    expect(await pass(10)).toEqual([]);
+  });
+
+  test("an older agent, which would close the stream, is not asked for heartbeats", async () => {
+    const { incoming, pass } = await connected({ acceptsHeartbeats: true });
+    await pass(3);
+    expect(incoming.peer?.sent.map(({ type }) => type)).toEqual(["challenge", "heard", "heard"]);
   });
 
   test("a peer with a davit 0.2.0 agent is sent the list of ready tasks twice a second instead of heartbeats", async () => {
@@ -154,12 +170,12 @@ describe("heartbeats", () => {
     expect(stream.closed).toBeDefined();
   });
 
-  test("the endpoints of a dead peer leave load balancing 2.25 seconds after its last report, also the second time", async () => {
+  test("the endpoints of a dead peer leave load balancing 1.75 seconds after its last report, also the second time", async () => {
     await world.begin(nodeOf(SELF, 1), nodeOf(PEER, 2));
     const stream = await world.authenticatedStream(2);
     world.links.isThere = false;
     for (let outage = 0; outage < 2; outage++) {
-      await world.clock.advance(2_249);
+      await world.clock.advance(1_749);
       expect(world.standing(2)).toBe("in");
       await world.clock.advance(1);
       expect(world.standing(2)).toBe("waiting");

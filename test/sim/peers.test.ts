@@ -12,22 +12,24 @@ const SEEDS = [1, 2, 3, 4, 5, 6];
 const INTERVAL_MS = 500;
 const PROPAGATION_MS = 1_000;
 const SILENT_MS = 4_000;
+/** 1.25 s until a peer counts as silent, 0.9 s for two probes, and some time to apply the rules. */
+const FAILOVER_MS = 2_400;
 
 type Scenario = { readonly cluster: Cluster; readonly victim: Host; readonly others: readonly Host[] };
 
-/** Starts a task on each of four nodes, then powers off the coordinator. */
-function clusterWithoutCoordinator(seed: number): Scenario {
-  const cluster = new Cluster({ seed: `peers ${seed}`, nodes: 4, drift: 0.002 });
+/** Starts a task on each node, then powers off the coordinator. */
+function clusterWithoutCoordinator(seed: number, nodes = 4): Scenario {
+  const cluster = new Cluster({ seed: `peers ${seed}`, nodes, drift: 0.002 });
   cluster.simulation.peerIntervalMs = INTERVAL_MS;
   cluster.start();
   cluster.run(3_000);
   void cluster.machine.command(deployStack(stackOf("shop", [serviceOf("shop", "web", { mode: { kind: "global" } })])));
   cluster.run(30_000);
-  for (const host of cluster.nodes) expect(routedAddresses(host)).toHaveLength(4);
+  for (const host of cluster.nodes) expect(routedAddresses(host)).toHaveLength(nodes);
   cluster.machine.powerOff();
   cluster.run(20_000);
   const [victim, ...others] = cluster.nodes;
-  if (victim === undefined) throw new Error("four nodes were asked for");
+  if (victim === undefined) throw new Error("the cluster has nodes");
   return { cluster, victim, others };
 }
 
@@ -67,7 +69,7 @@ describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
     const { cluster, victim, others } = clusterWithoutCoordinator(seed);
     const address = addressOn(victim);
     victim.powerOff();
-    cluster.run(SILENT_MS);
+    cluster.run(FAILOVER_MS);
     for (const host of others) expect(routedAddresses(host)).toHaveLength(3);
     for (const host of others) expect(routedAddresses(host)).not.toContain(address);
     victim.powerOn();
@@ -88,14 +90,16 @@ describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
     for (const host of others) expect(routedAddresses(host)).not.toContain(address);
   });
 
-  test("without a coordinator, two nodes that cannot reach each other stop routing to each other's tasks, while other nodes route to both", () => {
+  test("without a coordinator, two nodes with traffic that cannot reach each other stop routing to each other's tasks, while other nodes route to both", () => {
     const { cluster, victim, others } = clusterWithoutCoordinator(seed);
     const [second, third] = others;
     if (second === undefined || third === undefined) throw new Error("four nodes were asked for");
     const { network } = cluster.simulation;
+    for (const host of cluster.nodes) host.hasMeshTraffic = true;
+    cluster.run(3_000);
     network.cut(victim.address, second.address);
     network.cut(second.address, victim.address);
-    cluster.run(SILENT_MS);
+    cluster.run(FAILOVER_MS);
     expect(routedAddresses(second)).not.toContain(addressOn(victim));
     expect(routedAddresses(victim)).not.toContain(addressOn(second));
     expect(routedAddresses(third)).toHaveLength(4);
@@ -103,5 +107,67 @@ describe.each(SEEDS)("routing without a coordinator (seed %i)", (seed) => {
     cluster.run(SILENT_MS);
     expect(routedAddresses(second)).toHaveLength(4);
     expect(routedAddresses(victim)).toHaveLength(4);
+  });
+});
+
+describe("idle nodes, which watch only the next node of a ring", () => {
+  function framesPerMinute(cluster: Cluster): readonly number[] {
+    for (const host of cluster.nodes) host.peerFrameCount = 0;
+    cluster.run(60_000);
+    return cluster.nodes.map((host) => host.peerFrameCount);
+  }
+
+  function inRingOrder({ nodes }: Cluster): readonly Host[] {
+    return nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
+  }
+
+  test("among ten nodes, each exchanges two heartbeats a second, and more only while it has traffic", () => {
+    const { cluster, victim } = clusterWithoutCoordinator(1, 10);
+    // Each test connection causes two frames.
+    const idleLimit = 2 * 61 + 9 * 2 * 2 * 2;
+    expect(Math.max(...framesPerMinute(cluster))).toBeLessThanOrEqual(idleLimit);
+    victim.hasMeshTraffic = true;
+    expect(framesPerMinute(cluster)[0]).toBeGreaterThan(9 * 60);
+    victim.hasMeshTraffic = false;
+    cluster.run(65_000);
+    expect(Math.max(...framesPerMinute(cluster))).toBeLessThanOrEqual(idleLimit);
+  });
+
+  test("nodes without tasks exchange no heartbeats", () => {
+    const cluster = new Cluster({ seed: "no tasks", nodes: 3 });
+    cluster.simulation.peerIntervalMs = INTERVAL_MS;
+    cluster.start();
+    cluster.run(20_000);
+    expect(Math.max(...framesPerMinute(cluster))).toBeLessThanOrEqual(2 * 2 * 2 * 2);
+  });
+
+  test("when neighbours in the ring die one after the other, all nodes stop routing to each as fast as to the first", () => {
+    const { cluster } = clusterWithoutCoordinator(1, 6);
+    for (const victim of inRingOrder(cluster).slice(0, 4)) {
+      victim.powerOff();
+      cluster.run(FAILOVER_MS);
+      const survivors = cluster.nodes.filter(({ isUp }) => isUp);
+      for (const host of survivors) expect(routedAddresses(host)).toEqual(survivors.map(addressOn).sort());
+      cluster.run(10_000);
+    }
+  });
+
+  test("when three neighbours in the ring die at once, all nodes stop routing to them within seconds", () => {
+    const { cluster } = clusterWithoutCoordinator(1, 6);
+    const ring = inRingOrder(cluster);
+    for (const victim of ring.slice(0, 3)) victim.powerOff();
+    cluster.run(FAILOVER_MS + 2 * INTERVAL_MS);
+    for (const host of ring.slice(3)) expect(routedAddresses(host)).toEqual(ring.slice(3).map(addressOn).sort());
+  });
+
+  test("two idle nodes that are no neighbours in the ring notice a broken link between them within 35 seconds", () => {
+    const { cluster } = clusterWithoutCoordinator(1, 4);
+    const [first, , third] = inRingOrder(cluster);
+    if (first === undefined || third === undefined) throw new Error("four nodes were asked for");
+    cluster.simulation.network.cut(first.address, third.address);
+    cluster.simulation.network.cut(third.address, first.address);
+    cluster.run(35_000);
+    expect(routedAddresses(first)).not.toContain(addressOn(third));
+    expect(routedAddresses(third)).not.toContain(addressOn(first));
   });
 });

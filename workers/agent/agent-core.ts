@@ -499,7 +499,7 @@ export class AgentCore implements SharedSessionState {
 
   onRoutesReceived(): void {
     this.lightSleep?.setRoutes(this.routes.sections);
-    this.#peers?.updateOverriddenTasks();
+    this.#peers?.routesChanged();
     this.#network.wake();
     this.sendAppliedVersions();
   }

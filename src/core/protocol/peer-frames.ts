@@ -2,7 +2,8 @@
 // per line. In the handshake, the receiver sends a challenge, and the publisher replies with its token (frame type
 // `speak`). The publisher then sends `ready` frames. The receiver acknowledges the token and each `ready` frame (frame
 // type `heard`). While its tasks do not change, the publisher sends heartbeats (frame type `same`), which are not
-// acknowledged. Pure.
+// acknowledged. If both sides say `heartbeatsOnRequest`, it sends them only while the receiver asks for them. Older agents
+// close a stream at a frame that they do not know, so `watch` and `watching` are sent only then. Pure.
 
 /** TCP port on each node's address in the mesh (the network between nodes). */
 export const PEER_PORT = 7_375;
@@ -15,19 +16,31 @@ export const MAX_PEER_TOKEN_CHARS = 4_096;
 export const PEER_SCOPE = "peer:ready";
 
 /** The publisher's token must contain `nonce`. Agents up to 0.2.0 do not send `acceptsHeartbeats`. */
-export type PeerChallenge = { readonly type: "challenge"; readonly nonce: string; readonly acceptsHeartbeats?: true };
+export type PeerChallenge = {
+  readonly type: "challenge";
+  readonly nonce: string;
+  readonly acceptsHeartbeats?: true;
+  readonly heartbeatsOnRequest?: true;
+};
 /**
  * `token` is a JWT signed with the publisher's own key. Its claim `iss` is the publisher's node ID, `aud` is the
  * receiver's node ID, `scope` is `PEER_SCOPE`, and `challenge` is the receiver's nonce.
  */
-export type PeerAuth = { readonly type: "speak"; readonly token: string };
+export type PeerAuth = { readonly type: "speak"; readonly token: string; readonly heartbeatsOnRequest?: true };
 /** The IDs of all of the publisher's ready tasks. Its other tasks are not ready. */
 export type PeerReady = { readonly type: "ready"; readonly tasks: readonly string[] };
 /** The last `ready` frame on this stream is still true. */
 export type PeerHeartbeat = { readonly type: "same" };
 export type PeerAck = { readonly type: "heard" };
+/** The receiver asks for heartbeats, the first one at once, or asks to end them. A new stream starts without them. */
+export type PeerWatch = { readonly type: "watch"; readonly isOn: boolean };
+/**
+ * The publisher receives the heartbeats of the node `nodeId`, and sends this frame again as soon as they stop. Without
+ * `nodeId`, it watches no node for the others.
+ */
+export type PeerWatching = { readonly type: "watching"; readonly nodeId?: string };
 
-export type PeerFrame = PeerChallenge | PeerAuth | PeerReady | PeerHeartbeat | PeerAck;
+export type PeerFrame = PeerChallenge | PeerAuth | PeerReady | PeerHeartbeat | PeerAck | PeerWatch | PeerWatching;
 
 const TASK_ID = /^[0-9a-z]{25}$/;
 
@@ -43,7 +56,12 @@ export function parseReadyTasks(frame: { readonly type: string }): ReadonlySet<s
 }
 
 /** Returns a text field of a frame, or undefined if it is missing or too long. */
-export function readTextField(frame: object, field: "nonce" | "token"): string | undefined {
+export function readTextField(frame: object, field: "nonce" | "token" | "nodeId"): string | undefined {
   const text = (frame as Readonly<Record<string, unknown>>)[field];
   return typeof text === "string" && text.length <= MAX_PEER_TOKEN_CHARS ? text : undefined;
+}
+
+/** Whether a field of a frame is `true`. */
+export function readFlag(frame: object, field: "acceptsHeartbeats" | "heartbeatsOnRequest" | "isOn"): boolean {
+  return (frame as Readonly<Record<string, unknown>>)[field] === true;
 }

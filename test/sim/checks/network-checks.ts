@@ -5,6 +5,7 @@
 
 import { hasReleasedResources } from "../../../src/core/facts/tasks.ts";
 import type { Commit } from "../../../src/ports/store.ts";
+import { TEST_CONNECTION_INTERVAL_MS } from "../../../workers/agent/peers/health-publisher.ts";
 import type { SimContainer } from "../fakes/machine-engine.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
@@ -127,11 +128,14 @@ export class NetworkChecks extends BaseObserver {
       return undefined;
     if (owner === host || !this.#cluster.state.node.has(owner.id)) return undefined;
     const isSilent = !owner.isUp || owner.agentLife?.isAlive !== true;
-    if (isSilent) return SILENT_INTERVALS * peerIntervalMs;
+    // An idle node relies on other nodes to watch its peers. Only a test connection shows that it is cut off from them.
+    const isRelyingOnOthers = !host.hasMeshTraffic && (network.hasCuts || host.dropsMeshInput);
+    const silenceMs = SILENT_INTERVALS * peerIntervalMs + (isRelyingOnOthers ? TEST_CONNECTION_INTERVAL_MS.idle : 0);
+    if (isSilent) return silenceMs;
     if (host.dropsMeshInput) return undefined;
     if (!network.isOpen([owner.address, host.address, owner.address]) || !isAwake(owner)) return undefined;
     // A restarted agent reports nothing until its engine responds, so it counts as silent.
-    if (owner.core?.readyTaskIds === undefined) return SILENT_INTERVALS * peerIntervalMs;
+    if (owner.core?.readyTaskIds === undefined) return silenceMs;
     const status = [...(owner.core?.runs.all.values() ?? [])].find((run) => run.status.id === taskId)?.status;
     const isKnown = status !== undefined && status.state !== "running" && owner.core?.assignments.version !== undefined;
     return isKnown ? PEER_REPORT_MS : undefined;

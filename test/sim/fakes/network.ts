@@ -70,6 +70,10 @@ export class Network {
     return this.#congested.size > 0 || this.linkQuality !== GOOD_LINK;
   }
 
+  get hasCuts(): boolean {
+    return this.#cuts.size > 0;
+  }
+
   congest(address: string, extraMs: number): void {
     this.#congested.set(address, extraMs);
   }

@@ -102,6 +102,7 @@ export class PeerConnection {
 
   transmit(from: ConnectionEnd, text: string): void {
     const { scheduler, network } = this.#simulation;
+    for (const { host } of this.#ends) host.peerFrameCount += 1;
     from.waiting.push({ text, readyMs: scheduler.nowMs + network.delayMs(this.#pathFrom(from)) });
     this.#pump(from);
   }
@@ -213,6 +214,11 @@ export class SimPeerLinks implements PeerLinks {
     const delayMs = network.delayMs([this.#host.address, "somewhere"]) * 2;
     const isInTime = delayMs < ANSWER_TIMEOUT_MS && isThere();
     return scheduler.later(isInTime ? delayMs : ANSWER_TIMEOUT_MS, this.#lifetime, () => isInTime && isThere());
+  }
+
+  /** A host with traffic sends a packet each millisecond. */
+  countOtherPackets(): number {
+    return this.#host.hasMeshTraffic ? this.#simulation.nowMs : 0;
   }
 
   close(): void {

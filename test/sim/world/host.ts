@@ -74,6 +74,10 @@ export class Host implements NetworkMachine {
   isMemoryLow = false;
   /** Whether the host's firewall drops new connections from its peers. Established ones continue. */
   dropsMeshInput = false;
+  /** Whether the host's containers and clients exchange traffic with other nodes. */
+  hasMeshTraffic = false;
+  /** How many frames the host's agents and their peers have sent to each other. */
+  peerFrameCount = 0;
   /** The simulation time until which the agent was last down or paused. */
   disturbedMs = 0;
   /** The simulation time until which the whole machine was last suspended. */

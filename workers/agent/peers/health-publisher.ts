@@ -1,12 +1,12 @@
 // Sends the list of this node's ready tasks to the other agents (peers). Keeps one stream to each peer, and reconnects
-// when the stream closes or stops responding. The full list (a report) is sent immediately on a change, and short
-// heartbeats are sent in between. In the protocol, a "speak" frame authenticates this node, "same" is a heartbeat, and
-// "heard" is the peer's acknowledgement.
+// when the stream closes or stops responding. The full list (a report) is sent immediately on a change. In
+// between, short heartbeats go to the peers that ask for them, and to older agents. In the protocol, a "speak" frame
+// authenticates this node, "same" is a heartbeat, and "heard" is the peer's acknowledgement.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
-import { readTextField } from "../../../src/core/protocol/peer-frames.ts";
+import { readFlag, readTextField } from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
@@ -18,15 +18,13 @@ const MAX_RECONNECT_MS = 2_000;
 const MIN_REPORT_INTERVAL_MS = 50;
 /** A stream counts as dead after this many times `intervalMs` without a response. */
 const TIMEOUT_INTERVALS = 6;
-/** The longest time between full reports. Only reports are acknowledged, so only a report shows that a stream works. */
-const FULL_REPORT_INTERVAL_MS = 30_000;
 /** A peer counts as unreachable when all new connections to it have failed for this long. */
 const UNREACHABLE_AFTER_MS = 5_000;
 /**
  * How often a test connection is opened to each peer. A newly enabled firewall does not affect the established stream,
- * so only a new connection reveals the firewall.
+ * so only a new connection reveals the firewall. On an idle node it also reveals a broken link to a quiet peer.
  */
-const TEST_CONNECTION_INTERVAL_MS = 10_000;
+export const TEST_CONNECTION_INTERVAL_MS = { withTraffic: 10_000, idle: 30_000 } as const;
 
 export type HealthPublisherContext = {
   readonly clock: Clock;
@@ -40,8 +38,10 @@ export type HealthPublisherContext = {
   readonly sign: (to: NodeId, challenge: string) => Promise<string>;
   /** Returns the ids of the ready tasks, or undefined while they are unknown. */
   readonly readyTaskIds: () => ReadonlySet<string> | undefined;
-  /** Whether the peer's own reports arrive, which shows that the network between the two nodes works. */
+  /** Whether the peer's own report is valid, so that nothing suggests a fault between the two nodes. */
   readonly isLive: (peer: NodeId) => boolean;
+  /** Whether this node is exchanging traffic with other nodes. */
+  readonly hasTraffic: () => boolean;
 };
 
 export class HealthPublisher {
@@ -49,6 +49,7 @@ export class HealthPublisher {
   readonly #connections = new Map<NodeId, { readonly connection: PeerConnection; readonly address: string }>();
   #publishedAtMs = Number.NEGATIVE_INFINITY;
   #throttleTimer: Timer | undefined;
+  #announcedPeer: NodeId | undefined;
 
   constructor(context: HealthPublisherContext) {
     this.#context = context;
@@ -66,8 +67,26 @@ export class HealthPublisher {
       if (this.#connections.has(peer.nodeId)) continue;
       const connection = new PeerConnection(this.#context, peer);
       this.#connections.set(peer.nodeId, { connection, address: peer.meshAddress });
+      connection.announce(this.#announcedPeer);
       connection.open();
     }
+  }
+
+  /** Tells all peers which node this one watches for them. */
+  announce(peer: NodeId | undefined): void {
+    if (peer === this.#announcedPeer) return;
+    this.#announcedPeer = peer;
+    for (const { connection } of this.#connections.values()) connection.announce(peer);
+  }
+
+  /** Sends a peer a heartbeat. If the peer has lost its end of the stream, as after a reboot, it resets the stream. */
+  testStream(peer: NodeId): void {
+    this.#connections.get(peer)?.connection.sendHeartbeat();
+  }
+
+  /** Whether the last attempt to connect to a peer has failed. */
+  isDialFailing(peer: NodeId): boolean {
+    return this.#connections.get(peer)?.connection.isDialFailing === true;
   }
 
   /** Call this when the set of ready tasks may have changed. */
@@ -100,7 +119,7 @@ export class HealthPublisher {
     this.#connections.clear();
   }
 
-  /** Sends every peer a heartbeat or a full report. Returns the delay until the next call is due. */
+  /** Sends the heartbeats and reports that are due. Returns the delay until the next call is due. */
   keepAlive(): number {
     const connections = [...this.#connections.values()].map(({ connection }) => connection);
     for (const connection of connections) connection.keepAlive();
@@ -123,9 +142,14 @@ class PeerConnection {
   #isStopped = false;
   /** Whether the peer understands heartbeats, as stated in its last `challenge` frame. */
   #acceptsHeartbeats = true;
+  /** Whether the peer asks for heartbeats when it needs them, as stated in the same frame. */
+  #hasHeartbeatsOnRequest = false;
+  #areHeartbeatsRequested = false;
+  #announcedPeer: NodeId | undefined;
   /** The last time at which the stream was known or assumed to work. */
   #lastResponseMs = 0;
-  #reportedAtMs = Number.NEGATIVE_INFINITY;
+  /** Whether a report was sent over the current stream. */
+  #hasReported = false;
   #dialedAtMs = 0;
   #dialFailingSinceMs: number | undefined;
   #isUnreachable = false;
@@ -141,6 +165,10 @@ class PeerConnection {
 
   get isUnreachable(): boolean {
     return this.#isUnreachable;
+  }
+
+  get isDialFailing(): boolean {
+    return this.#dialFailingSinceMs !== undefined;
   }
 
   get acceptsHeartbeats(): boolean {
@@ -164,15 +192,17 @@ class PeerConnection {
 
   /**
    * Opens a test connection if one is due. After a failure the interval is shorter, so that both an outage and the
-   * recovery are detected quickly.
+   * recovery are detected quickly. Returns whether it opened one.
    */
-  #testConnectionWhenDue(): void {
-    const intervalMs = this.#dialFailingSinceMs === undefined ? TEST_CONNECTION_INTERVAL_MS : MAX_RECONNECT_MS;
-    if (this.#context.clock.bootMs() - this.#dialedAtMs < intervalMs) return;
+  #testConnectionWhenDue(): boolean {
+    const { clock, hasTraffic } = this.#context;
+    const usualIntervalMs = TEST_CONNECTION_INTERVAL_MS[hasTraffic() ? "withTraffic" : "idle"];
+    if (clock.bootMs() - this.#dialedAtMs < (this.isDialFailing ? MAX_RECONNECT_MS : usualIntervalMs)) return false;
     this.#dial().then(
       (stream) => stream.close("the connection test has ended"),
       () => undefined,
     );
+    return true;
   }
 
   open(): void {
@@ -183,7 +213,8 @@ class PeerConnection {
         this.#stream = stream;
         this.#isAuthenticated = false;
         this.#unacknowledgedCount = 0;
-        this.#reportedAtMs = Number.NEGATIVE_INFINITY;
+        this.#hasReported = false;
+        this.#areHeartbeatsRequested = false;
         this.#lastResponseMs = clock.bootMs();
         stream.onClose((reason) => this.#handleClose(stream, reason));
         stream.onFrame((frame) => this.#handleFrame(stream, frame));
@@ -192,16 +223,26 @@ class PeerConnection {
     );
   }
 
-  /** Sends a heartbeat. Sends a full report instead if the stream may have stopped working. */
+  /** Sends a heartbeat if the peer expects one. Sends a full report instead if the stream may have stopped working. */
   keepAlive(): void {
     const { clock, isLive } = this.#context;
-    const nowMs = clock.bootMs();
-    const isReportCurrent = this.#unacknowledgedCount === 0 && nowMs - this.#reportedAtMs < FULL_REPORT_INTERVAL_MS;
+    const isReportCurrent = this.#hasReported && this.#unacknowledgedCount === 0;
     if (this.#stream === undefined || !this.#acceptsHeartbeats || !isReportCurrent || !isLive(this.#peer.nodeId))
       return this.publish();
-    this.#lastResponseMs = nowMs;
-    this.#testConnectionWhenDue();
-    this.#stream.send({ type: "same" });
+    this.#lastResponseMs = clock.bootMs();
+    // A heartbeat with each test connection reveals a quiet stream that only the peer has closed.
+    if (this.#testConnectionWhenDue() || this.#areHeartbeatsRequested || !this.#hasHeartbeatsOnRequest)
+      this.sendHeartbeat();
+  }
+
+  sendHeartbeat(): void {
+    if (this.#hasReported && this.#acceptsHeartbeats) this.#stream?.send({ type: "same" });
+  }
+
+  announce(nodeId: NodeId | undefined): void {
+    this.#announcedPeer = nodeId;
+    if (this.#isAuthenticated && this.#hasHeartbeatsOnRequest)
+      this.#stream?.send({ type: "watching", ...(nodeId === undefined ? {} : { nodeId }) });
   }
 
   publish(): void {
@@ -214,7 +255,7 @@ class PeerConnection {
     const tasks = this.#isAuthenticated ? readyTaskIds() : undefined;
     if (tasks === undefined) return;
     this.#unacknowledgedCount += 1;
-    this.#reportedAtMs = clock.bootMs();
+    this.#hasReported = true;
     stream.send({ type: "ready", tasks: [...tasks] });
   }
 
@@ -239,15 +280,21 @@ class PeerConnection {
         return;
       }
       this.#isAuthenticated = true;
+      if (this.#announcedPeer !== undefined) this.announce(this.#announcedPeer);
       return this.publish();
+    }
+    if (frame.type === "watch" && this.#isAuthenticated) {
+      this.#areHeartbeatsRequested = readFlag(frame, "isOn");
+      return this.#areHeartbeatsRequested ? this.sendHeartbeat() : undefined;
     }
     const nonce = frame.type === "challenge" ? readTextField(frame, "nonce") : undefined;
     if (nonce === undefined) return stream.close("the peer uses another protocol");
-    this.#acceptsHeartbeats = "acceptsHeartbeats" in frame && frame.acceptsHeartbeats === true;
+    this.#acceptsHeartbeats = readFlag(frame, "acceptsHeartbeats");
+    this.#hasHeartbeatsOnRequest = readFlag(frame, "heartbeatsOnRequest");
     this.#context
       .sign(this.#peer.nodeId, nonce)
       .then((token) => {
-        if (this.#stream === stream) stream.send({ type: "speak", token });
+        if (this.#stream === stream) stream.send({ type: "speak", token, heartbeatsOnRequest: true });
       })
       .catch((error: unknown) => stream.close(reasonOf(error)));
   }

@@ -1,13 +1,14 @@
 // Receives task readiness reports from other agents. A peer authenticates with a "speak" frame, which carries a signed
 // token. The token and each report are acknowledged with a "heard" frame. A heartbeat ("same") repeats the last report.
+// This side asks for heartbeats ("watch"), and a peer says whose heartbeats it receives ("watching").
 // Streams, message sizes and rates are limited, so a compromised peer can do little more than send false reports about
 // its own tasks.
 
 import { checkClaims } from "../../../src/auth/claims.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
-import type { NodeId } from "../../../src/core/model/ids.ts";
+import { asId, isId, type NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
-import { PEER_SCOPE, parseReadyTasks, readTextField } from "../../../src/core/protocol/peer-frames.ts";
+import { PEER_SCOPE, parseReadyTasks, readFlag, readTextField } from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
@@ -16,7 +17,7 @@ import type { Verifier } from "../../../src/ports/signer.ts";
 /** Maximum number of streams per peer: one in use, one that replaces it, and two that are half closed. */
 const MAX_STREAMS_PER_PEER = 4;
 const AUTH_TIMEOUT_MS = 5_000;
-/** The maximum number of reports that one stream may carry per second. A davit agent sends at most 22. */
+/** The maximum number of frames that one stream may carry per second. A davit agent sends about 22 at most. */
 const MAX_REPORTS_PER_WINDOW = 60;
 const RATE_WINDOW_MS = 1_000;
 
@@ -29,7 +30,14 @@ export type HealthReceiverContext = {
   readonly verifierOf: (publicJwk: string) => Verifier;
   /** Returns the nodes that may connect. */
   readonly peers: () => readonly MeshNode[];
-  readonly onReport: (nodeId: NodeId, readyTaskIds: ReadonlySet<string>) => void;
+  /** Called for each report and heartbeat. `mayBeQuiet` is true if the peer sends heartbeats only on request. */
+  readonly onReport: (nodeId: NodeId, readyTaskIds: ReadonlySet<string>, mayBeQuiet: boolean) => void;
+  /** Called when a peer says which node it watches. `previous` is the node that it named before. */
+  readonly onWatching: (previous: NodeId | undefined) => void;
+  /** Called when a peer has authenticated a new stream. */
+  readonly onConnected: (nodeId: NodeId) => void;
+  /** Called when a peer's authenticated stream has closed or was replaced. */
+  readonly onDisconnected: (nodeId: NodeId) => void;
 };
 
 export class HealthReceiver {
@@ -37,7 +45,8 @@ export class HealthReceiver {
   /** Open streams by source address. */
   readonly #streamsByAddress = new Map<string, Set<PeerStream>>();
   /** The current authenticated stream of each node. */
-  readonly #activeStreams = new Map<NodeId, PeerStream>();
+  readonly #activeStreams = new Map<NodeId, IncomingStream>();
+  #watchedPeers: ReadonlySet<NodeId> = new Set();
 
   constructor(context: HealthReceiverContext) {
     this.#context = context;
@@ -50,15 +59,29 @@ export class HealthReceiver {
     if (peer === undefined || streams.size >= MAX_STREAMS_PER_PEER)
       return stream.close(peer === undefined ? "not a peer" : "too many streams");
     this.#streamsByAddress.set(remoteAddress, streams.add(stream));
-    new IncomingStream(this.#context, peer, stream, {
-      onAuthenticated: () => this.#activate(peer.nodeId, stream),
+    const incoming: IncomingStream = new IncomingStream(this.#context, peer, stream, {
+      onAuthenticated: () => this.#activate(peer.nodeId, incoming),
       onClosed: () => {
         streams.delete(stream);
         if (streams.size === 0 && this.#streamsByAddress.get(remoteAddress) === streams)
           this.#streamsByAddress.delete(remoteAddress);
-        if (this.#activeStreams.get(peer.nodeId) === stream) this.#activeStreams.delete(peer.nodeId);
+        if (this.#activeStreams.get(peer.nodeId) !== incoming) return;
+        this.#activeStreams.delete(peer.nodeId);
+        this.#context.onDisconnected(peer.nodeId);
       },
-    }).start();
+    });
+    incoming.start();
+  }
+
+  /** Asks these peers for heartbeats, and all others to end theirs. */
+  setWatchedPeers(peers: ReadonlySet<NodeId>): void {
+    this.#watchedPeers = peers;
+    for (const [id, stream] of this.#activeStreams) stream.requestHeartbeats(peers.has(id));
+  }
+
+  /** Returns the node that a peer says it watches. */
+  watchedBy(peer: NodeId): NodeId | undefined {
+    return this.#activeStreams.get(peer)?.watchedNode;
   }
 
   /** Closes the streams of nodes that are no longer peers. */
@@ -66,10 +89,11 @@ export class HealthReceiver {
     for (const [id, stream] of this.#activeStreams) if (!peers.has(id)) stream.close("not a peer any more");
   }
 
-  #activate(nodeId: NodeId, stream: PeerStream): void {
-    const previousStream = this.#activeStreams.get(nodeId);
+  #activate(nodeId: NodeId, stream: IncomingStream): void {
+    this.#activeStreams.get(nodeId)?.close("replaced by a newer stream");
     this.#activeStreams.set(nodeId, stream);
-    if (previousStream !== stream) previousStream?.close("replaced by a newer stream");
+    stream.requestHeartbeats(this.#watchedPeers.has(nodeId));
+    this.#context.onConnected(nodeId);
   }
 }
 
@@ -82,6 +106,9 @@ class IncomingStream {
   readonly #nonce: string;
   #state: "unauthenticated" | "authenticating" | "authenticated" | "closed" = "unauthenticated";
   #lastReport: ReadonlySet<string> | undefined;
+  #hasHeartbeatsOnRequest = false;
+  #areHeartbeatsRequested = false;
+  #watchedNode: NodeId | undefined;
   #reportCount = 0;
   #windowStartMs = 0;
 
@@ -108,26 +135,50 @@ class IncomingStream {
       this.#events.onClosed();
     });
     this.#stream.onFrame((frame) => this.#handleFrame(frame));
-    this.#stream.send({ type: "challenge", nonce: this.#nonce, acceptsHeartbeats: true });
+    this.#stream.send({ type: "challenge", nonce: this.#nonce, acceptsHeartbeats: true, heartbeatsOnRequest: true });
+  }
+
+  get watchedNode(): NodeId | undefined {
+    return this.#watchedNode;
+  }
+
+  /** Does nothing for an older agent, which always sends heartbeats. */
+  requestHeartbeats(isOn: boolean): void {
+    if (!this.#hasHeartbeatsOnRequest || isOn === this.#areHeartbeatsRequested) return;
+    this.#areHeartbeatsRequested = isOn;
+    this.#stream.send({ type: "watch", isOn });
+  }
+
+  close(reason: string): void {
+    this.#stream.close(reason);
   }
 
   #handleFrame(frame: { readonly type: string }): void {
     if (this.#state === "closed") return;
     if (this.#state === "unauthenticated" && frame.type === "speak") {
       this.#state = "authenticating";
+      this.#hasHeartbeatsOnRequest = readFlag(frame, "heartbeatsOnRequest");
       this.#authenticate(readTextField(frame, "token") ?? "").catch((error: unknown) =>
         this.#disconnect(reasonOf(error)),
       );
       return;
     }
+    if (this.#exceedsRateLimit()) return this.#disconnect("too many messages");
+    if (this.#state === "authenticated" && frame.type === "watching") return this.#handleWatching(frame);
     const isHeartbeat = frame.type === "same";
     const report = this.#state === "authenticated" ? parseReadyTasks(frame) : undefined;
     const tasks = isHeartbeat ? this.#lastReport : report;
     if (tasks === undefined) return this.#disconnect(`unknown message: ${JSON.stringify(frame.type).slice(0, 40)}`);
-    if (this.#exceedsRateLimit()) return this.#disconnect("too many messages");
     this.#lastReport = tasks;
-    this.#context.onReport(this.#peer.nodeId, tasks);
+    this.#context.onReport(this.#peer.nodeId, tasks, this.#hasHeartbeatsOnRequest);
     if (!isHeartbeat) this.#stream.send({ type: "heard" });
+  }
+
+  #handleWatching(frame: object): void {
+    const previous = this.#watchedNode;
+    const id = readTextField(frame, "nodeId") ?? "";
+    this.#watchedNode = isId(id) ? asId<"node">(id) : undefined;
+    if (this.#watchedNode !== previous) this.#context.onWatching(previous);
   }
 
   async #authenticate(token: string): Promise<void> {
@@ -141,8 +192,8 @@ class IncomingStream {
     const isStillPeer = this.#context.peers().some((node) => node.nodeId === peerId && node.agentKey === agentKey);
     if (!isStillPeer) throw new Error("not a peer any more");
     this.#state = "authenticated";
-    this.#events.onAuthenticated();
     this.#stream.send({ type: "heard" });
+    this.#events.onAuthenticated();
   }
 
   #exceedsRateLimit(): boolean {

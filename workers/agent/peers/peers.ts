@@ -1,11 +1,12 @@
 // Exchanges task readiness directly with the other agents. This supplements the readiness in the coordinator's network
-// configuration (the routes). The agent sends and receives reports. If a peer stops reporting (is silent), the agent
-// probes that peer's endpoints (the addresses of its tasks). Reports and probes determine each endpoint's state: "in"
-// (ready), "waiting" (not ready) or "out" (draining). An endpoint's `standing` field is its state in the routes.
+// configuration (the routes). The agent exchanges reports with the other nodes of its site (peers), and asks some of
+// them for heartbeats. If those stop (the peer is silent), the agent probes that peer's endpoints (the addresses of its
+// tasks). Reports and probes determine each endpoint's state: "in" (ready), "waiting" (not ready) or "out" (draining).
+// An endpoint's `standing` field is its state in the routes.
 
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
-import type { Endpoint, MeshRoutes, EndpointState } from "../../../src/core/model/routes.ts";
+import type { Endpoint, MeshNode, MeshRoutes, EndpointState } from "../../../src/core/model/routes.ts";
 import { PEER_SCOPE } from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
@@ -14,6 +15,8 @@ import type { Signer, Verifier } from "../../../src/ports/signer.ts";
 import { HealthReceiver } from "./health-receiver.ts";
 import { PeerHealth } from "./peer-health.ts";
 import { HealthPublisher } from "./health-publisher.ts";
+import { MeshTraffic } from "./mesh-traffic.ts";
+import { planWatching, ringAfter } from "./watch-plan.ts";
 
 /** How often the endpoints of a silent peer are probed. Agents up to version 0.2.0 also need a report this often. */
 export const PEER_INTERVAL_MS = 500;
@@ -56,7 +59,17 @@ export class Peers {
   readonly #health: PeerHealth;
   readonly #receiver: HealthReceiver;
   readonly #publisher: HealthPublisher;
+  readonly #traffic = new MeshTraffic();
   #mesh: MeshRoutes | undefined;
+  #self: MeshNode | undefined;
+  #peers: readonly MeshNode[] = [];
+  #ring: readonly NodeId[] = [];
+  /** The nodes with an endpoint that is not "out". */
+  #servingNodes: ReadonlySet<NodeId> = new Set();
+  /** The nodes with an endpoint whose state differed from the routes at the last comparison. */
+  #overridingNodes: ReadonlySet<NodeId> = new Set();
+  /** The peers that this node watches even if another node does. */
+  #requiredPeers: ReadonlySet<NodeId> = new Set();
   #timer: Timer | undefined;
   #probeTimer: Timer | undefined;
   /** The time of the last round of probes, even if it had nothing to probe. */
@@ -73,18 +86,24 @@ export class Peers {
     this.#context = context;
     this.#intervalMs = context.intervalMs ?? PEER_INTERVAL_MS;
     this.#health = new PeerHealth(this.#intervalMs);
-    const onReport = (from: NodeId, tasks: ReadonlySet<string>): void => {
-      if (this.#health.recordReport(from, tasks, clock.bootMs())) this.#notifyIfChanged();
-      this.#scheduleProbes();
-    };
     this.#receiver = new HealthReceiver({
       nodeId,
       clock,
       log,
       newNonce,
       verifierOf,
-      peers: () => this.#peers(),
-      onReport,
+      peers: () => this.#peers,
+      onReport: (from, tasks, mayBeQuiet) => {
+        if (!this.#health.recordReport(from, tasks, mayBeQuiet, clock.bootMs())) return this.#scheduleProbes();
+        this.#notifyIfChanged();
+        this.#updateWatching();
+      },
+      onWatching: (previous) => this.#updateWatching(previous),
+      onConnected: (peer) => this.#publisher.testStream(peer),
+      onDisconnected: (peer) => {
+        this.#health.recordStreamEnd(peer, clock.bootMs());
+        this.#updateWatching();
+      },
     });
     this.#publisher = new HealthPublisher({
       clock,
@@ -94,7 +113,8 @@ export class Peers {
       dial: (address) => links.dial(address),
       sign: (to, challenge) => signer.sign(claimsFor(nodeId, to, challenge, clock.nowMs())),
       readyTaskIds,
-      isLive: (peer) => this.#health.hasRecentReport(peer, clock.bootMs()),
+      isLive: (peer) => this.#health.hasValidReport(peer, clock.bootMs()),
+      hasTraffic: () => this.#traffic.isActive(clock.bootMs()),
     });
   }
 
@@ -102,14 +122,19 @@ export class Peers {
   update(mesh: MeshRoutes): void {
     if (this.#isStopped || this.#mesh === mesh) return;
     this.#mesh = mesh;
-    const { clock } = this.#context;
-    const peers = this.#peers();
+    const { clock, nodeId: ownId } = this.#context;
+    const self = mesh.nodes.find(({ nodeId }) => nodeId === ownId);
+    // Links between sites may be slow and metered, so they carry no reports, heartbeats or probes.
+    const peers = mesh.nodes.filter((node) => node !== self && node.site === self?.site);
     const ids = new Set(peers.map(({ nodeId }) => nodeId));
+    this.#self = self;
+    this.#peers = peers;
+    this.#ring = ringAfter(ownId, [...ids]);
     this.#health.setPeers(ids, clock.bootMs());
     this.#receiver.closeStreamsExcept(ids);
     this.#publisher.setPeers(peers);
     this.#timer ??= clock.after(0, () => void this.#runInterval());
-    this.#scheduleProbes();
+    this.routesChanged();
   }
 
   get unreachablePeers(): readonly NodeId[] {
@@ -133,11 +158,12 @@ export class Peers {
    * Call this when the routes have changed. It records which tasks now have a different state than in the routes, so
    * that later changes can be detected. It does not call `onChange`, because the caller reads the new states anyway.
    */
-  updateOverriddenTasks(): void {
-    this.#overriddenTasks = this.#context
-      .endpoints()
-      .flatMap((endpoint) => (this.stateOf(endpoint) === endpoint.standing ? [] : [endpoint.taskId]))
-      .join();
+  routesChanged(): void {
+    const endpoints = this.#context.endpoints();
+    this.#health.recordRoutes(endpoints, this.#context.clock.bootMs());
+    this.#servingNodes = new Set(endpoints.flatMap(({ nodeId, standing }) => (standing === "out" ? [] : [nodeId])));
+    this.#compareWithRoutes(endpoints);
+    this.#updateWatching();
   }
 
   stop(): void {
@@ -158,13 +184,15 @@ export class Peers {
     return this.#health.stateOf(endpoint, clock.bootMs(), hasCoordinatorLease());
   }
 
-  #peers(): MeshRoutes["nodes"] {
-    return this.#mesh?.nodes.filter(({ nodeId }) => nodeId !== this.#context.nodeId) ?? [];
+  #compareWithRoutes(endpoints: readonly Endpoint[]): void {
+    const overridden = endpoints.filter((endpoint) => this.stateOf(endpoint) !== endpoint.standing);
+    this.#overriddenTasks = overridden.map(({ taskId }) => taskId).join();
+    this.#overridingNodes = new Set(overridden.map(({ nodeId }) => nodeId));
   }
 
   async #runInterval(): Promise<void> {
-    const { clock, links, log, nodeId } = this.#context;
-    const self = this.#mesh?.nodes.find((node) => node.nodeId === nodeId);
+    const { clock, links, log } = this.#context;
+    const self = this.#self;
     // Listening can fail briefly while the node's mesh address is missing.
     const listening =
       self === undefined
@@ -172,9 +200,39 @@ export class Peers {
         : links.listenAt(self.meshAddress, (stream, from) => this.#receiver.accept(stream, from));
     await listening.catch((error: unknown) => log.warn("cannot listen to peers", { reason: reasonOf(error) }));
     if (this.#isStopped) return;
+    this.#traffic.record(links.countOtherPackets(), this.#mesh?.nodes.length ?? 0, clock.bootMs());
+    this.#requiredPeers = new Set(this.#ring.filter((peer) => this.#mustWatch(peer)));
+    this.#updateWatching();
     const delayMs = this.#publisher.keepAlive();
     // A node without peers stops the timer until it gets some.
-    this.#timer = this.#peers().length === 0 ? undefined : clock.after(delayMs, () => void this.#runInterval());
+    this.#timer = this.#peers.length === 0 ? undefined : clock.after(delayMs, () => void this.#runInterval());
+  }
+
+  /**
+   * Whether this node needs a serving peer's heartbeats itself: its traffic may go there, its link to the peer may be
+   * broken, or the peer's report contradicts the routes.
+   */
+  #mustWatch(peer: NodeId): boolean {
+    if (!this.#servingNodes.has(peer)) return false;
+    const hasTraffic = this.#traffic.isActive(this.#context.clock.bootMs());
+    return hasTraffic || this.#publisher.isDialFailing(peer) || this.#overridingNodes.has(peer);
+  }
+
+  /** `suspect` is a peer that another node has just stopped watching, probably because its heartbeats have stopped. */
+  #updateWatching(suspect?: NodeId): void {
+    if (this.#isStopped) return;
+    const nowMs = this.#context.clock.bootMs();
+    const { watchedPeers, announcedPeer } = planWatching({
+      ring: this.#ring,
+      servingPeers: this.#servingNodes,
+      requiredPeers: this.#requiredPeers,
+      isSilent: (peer) => nowMs >= this.#health.silentFromMs(peer),
+      watchedBy: (peer) => this.#receiver.watchedBy(peer),
+    });
+    this.#health.setWatchedPeers(watchedPeers, nowMs, suspect);
+    this.#receiver.setWatchedPeers(watchedPeers);
+    this.#publisher.announce(announcedPeer);
+    this.#scheduleProbes();
   }
 
   /**
@@ -185,15 +243,18 @@ export class Peers {
     const { clock } = this.#context;
     this.#probeTimer?.cancel();
     const nextRoundMs = this.#probedAtMs + this.#intervalMs;
-    const times = this.#peers()
-      .map(({ nodeId }) => this.#health.silentFromMs(nodeId))
+    const times = this.#ring
+      .map((peer) => this.#health.silentFromMs(peer))
+      .filter((silentFromMs) => silentFromMs !== Infinity)
       .map((silentFromMs) => (silentFromMs > this.#probedAtMs ? silentFromMs : nextRoundMs));
+    const deadlineMs = this.#health.reportDeadlinesMs.find((atMs) => atMs > this.#probedAtMs);
+    if (deadlineMs !== undefined) times.push(Math.max(deadlineMs, nextRoundMs));
     // When a silent peer reports again, one more round discards the results of the probes.
     if (this.#addressesBeingProbed.size > 0 || this.#health.hasFailedProbes) times.push(nextRoundMs);
     if (times.length === 0 || this.#isStopped) return;
     this.#probeTimer = clock.after(Math.max(1, Math.ceil(Math.min(...times) - clock.bootMs())), () => {
       this.#probeUnresponsivePeers();
-      this.#scheduleProbes();
+      this.#updateWatching();
     });
   }
 
@@ -201,9 +262,7 @@ export class Peers {
     const { clock, endpoints } = this.#context;
     const nowMs = clock.bootMs();
     this.#probedAtMs = nowMs;
-    const unresponsivePeers = new Set(
-      this.#peers().flatMap(({ nodeId }) => (nowMs >= this.#health.silentFromMs(nodeId) ? [nodeId] : [])),
-    );
+    const unresponsivePeers = new Set(this.#ring.filter((peer) => nowMs >= this.#health.silentFromMs(peer)));
     const candidates =
       unresponsivePeers.size === 0
         ? []
@@ -217,7 +276,7 @@ export class Peers {
     this.#probeOffset = startIndex + batch.length;
     for (const { address } of batch) this.#probe(address);
     // Reports expire, so states can change without any event.
-    if (unresponsivePeers.size > 0 || this.#overriddenTasks !== "") this.#notifyIfChanged();
+    this.#notifyIfChanged();
   }
 
   #probe(address: string): void {
@@ -239,7 +298,7 @@ export class Peers {
   #notifyIfChanged(): void {
     if (this.#isStopped) return;
     const previousOverrides = this.#overriddenTasks;
-    this.updateOverriddenTasks();
+    this.#compareWithRoutes(this.#context.endpoints());
     if (this.#overriddenTasks !== previousOverrides) this.#context.onChange();
   }
 }

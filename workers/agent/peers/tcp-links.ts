@@ -2,12 +2,14 @@
 // implements the probe that checks whether a container's address is reachable.
 // The write buffer and the length of incoming lines are limited.
 
+import { existsSync, readFileSync } from "node:fs";
 import { connect } from "node:net";
 import type { Socket, TCPSocketListener } from "bun";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { FrameDecoder } from "../../../src/core/protocol/codec.ts";
 import { MAX_PEER_FRAME_BYTES, PEER_PORT, type PeerFrame } from "../../../src/core/protocol/peer-frames.ts";
 import type { PeerLinks, PeerStream } from "../../../src/ports/peer-links.ts";
+import { VXLAN_LINK, WIREGUARD_LINK } from "../network/mesh/names.ts";
 
 const DIAL_TIMEOUT_MS = 2_000;
 const PROBE_TIMEOUT_MS = 400;
@@ -15,6 +17,10 @@ const PROBE_TIMEOUT_MS = 400;
 export const PROBE_PORT = 9;
 /** The limit for all peers together. health-receiver.ts enforces the limit per peer. */
 const MAX_STREAMS = 1_024;
+/** The most packets that one side sends to open and reset a connection. */
+const PACKETS_PER_CONNECTION = 3;
+/** With encryption, all packets to other nodes pass the first interface. Without, only the second exists. */
+const PACKET_COUNTERS = [WIREGUARD_LINK, VXLAN_LINK].map((link) => `/sys/class/net/${link}/statistics/tx_packets`);
 
 type SocketHandler = {
   onOpened(socket: Socket<SocketHandler | undefined>): void;
@@ -41,6 +47,8 @@ export class TcpLinks implements PeerLinks {
   #listener: TCPSocketListener<SocketHandler | undefined> | undefined;
   #address: string | undefined;
   #streamCount = 0;
+  /** An estimate of the packets that these streams and probes have sent. */
+  #ownPackets = 0;
 
   constructor(port: number = PEER_PORT, probePort: number = PROBE_PORT) {
     this.#port = port;
@@ -48,7 +56,7 @@ export class TcpLinks implements PeerLinks {
   }
 
   async dial(address: string): Promise<PeerStream> {
-    const stream = new TcpStream();
+    const stream = this.#createStream();
     const connecting = Bun.connect<SocketHandler | undefined>({
       hostname: address,
       port: this.#port,
@@ -83,7 +91,7 @@ export class TcpLinks implements PeerLinks {
             socket.terminate();
             return;
           }
-          const stream = new TcpStream();
+          const stream = this.#createStream();
           stream.onOpened(socket);
           socket.data = stream;
           accept(stream, socket.remoteAddress);
@@ -100,11 +108,27 @@ export class TcpLinks implements PeerLinks {
   /** Probes an address and resolves with true if it is reachable. */
   isReachable(address: string): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
+    this.#ownPackets += 1;
     const socket = connect({ host: address, port: this.#probePort });
     socket.setTimeout(PROBE_TIMEOUT_MS, () => resolve(false));
     socket.once("connect", () => resolve(true));
     socket.once("error", (error: NodeJS.ErrnoException) => resolve(error.code === "ECONNREFUSED"));
     return promise.finally(() => socket.destroy());
+  }
+
+  countOtherPackets(): number {
+    const path = PACKET_COUNTERS.find((each) => existsSync(each));
+    try {
+      return (path === undefined ? 0 : Number(readFileSync(path, "latin1"))) - this.#ownPackets;
+    } catch {
+      // The interface is being removed.
+      return -this.#ownPackets;
+    }
+  }
+
+  #createStream(): TcpStream {
+    this.#ownPackets += PACKETS_PER_CONNECTION;
+    return new TcpStream(() => (this.#ownPackets += 1));
   }
 
   close(): void {
@@ -122,6 +146,12 @@ class TcpStream implements PeerStream, SocketHandler {
   #onFrame: ((frame: { readonly type: string }) => void) | undefined;
   #onClose: ((reason: string) => void) | undefined;
   #closeReason: string | undefined;
+  readonly #onPacket: () => void;
+
+  /** `onPacket` is called for each packet that the stream probably sends, with data or to acknowledge data. */
+  constructor(onPacket: () => void) {
+    this.#onPacket = onPacket;
+  }
 
   onOpened(socket: Socket<SocketHandler | undefined>): void {
     this.#socket = socket;
@@ -139,12 +169,14 @@ class TcpStream implements PeerStream, SocketHandler {
 
   drain(): void {
     if (this.#writeBuffer.length === 0 || this.#socket === undefined) return;
+    this.#onPacket();
     const written = this.#socket.write(this.#writeBuffer);
     if (written > 0) this.#writeBuffer = this.#writeBuffer.subarray(written);
   }
 
   receive(bytes: Uint8Array): void {
     if (this.#closeReason !== undefined) return;
+    this.#onPacket();
     try {
       this.#pendingFrames.push(...this.#decoder.push(bytes));
       this.#deliverFrames();
