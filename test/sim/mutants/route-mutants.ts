@@ -46,9 +46,16 @@ export const ROUTE_MUTANTS: readonly Mutant[] = [
   {
     name: "a peer's health report never removes an endpoint",
     in: "PeerHealth.stateOf",
-    find: 'return report.readyTaskIds.has(taskId) ? "in" : "waiting";',
-    replace: 'return report.readyTaskIds.has(taskId) ? "in" : routedState;',
+    find: 'confirmedAtMs < awaitedUntilMs ? "in" : "waiting";',
+    replace: 'confirmedAtMs < awaitedUntilMs ? "in" : routedState;',
     faults: ["coordinator loses power", "coordinator paused", "container dies"],
+  },
+  {
+    name: "a node that watches a peer does not tell the others when its heartbeats stop",
+    in: "planWatching",
+    find: "chain.find((peer) => !isSilent(peer))",
+    replace: "chain[0]",
+    faults: ["coordinator paused", "coordinator loses power", "host loses power"],
   },
   {
     name: "failed probes of a silent peer's endpoints are ignored",

@@ -160,8 +160,9 @@ export class PeerHealth {
    */
   stateOf(endpoint: Endpoint, nowMs: number, hasLease: boolean): EndpointState {
     const { standing: routedState, nodeId, taskId, address } = endpoint;
+    if (routedState === "out") return "out";
     const peer = this.#peers.get(nodeId);
-    if (routedState === "out" || peer === undefined) return routedState;
+    if (peer === undefined) return routedState;
     const isReady = peer.readyTaskIds?.has(taskId);
     const awaitedUntilMs = this.#awaitedUntilMs.get(taskId) ?? Number.NEGATIVE_INFINITY;
     if (this.hasValidReport(nodeId, nowMs)) {
