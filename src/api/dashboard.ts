@@ -2,6 +2,7 @@
 
 import { createHash, randomBytes } from "node:crypto";
 import type * as contract from "../contract/dashboard.ts";
+import { mainSiteNodes } from "../core/facts/sites.ts";
 import { createInvitation } from "../core/commands/dashboard-logins.ts";
 import { disableDashboard, enableDashboard } from "../core/commands/dashboard.ts";
 import { dashboardOf } from "../core/model/dashboard.ts";
@@ -50,7 +51,7 @@ function dashboardView(backend: Backend): contract.DashboardView {
     url: `https://${settings.host}`,
     ...optionalField("certificateSource", certificate?.encryptedPem === undefined ? undefined : certificate.source),
     ...optionalField("certificateError", certificate?.lastError),
-    nodes: [...state.node.values()]
+    nodes: mainSiteNodes(state)
       .map(({ id, name }) => ({ name, ...backend.dashboardStatusOf(id) }))
       .sort((a, b) => (a.name < b.name ? -1 : 1)),
   };

@@ -360,7 +360,10 @@ export class Coordinator {
           sections: this.#assignments.sectionsOf(queue.state, id, this.#taskIndex.tasksOf(id)),
         }),
         statusOf: (taskId) => queue.state.taskStatus.get(taskId),
-        routes: () => ({ revision: queue.revision, sections: this.#routes.sections(queue.state) }),
+        routes: (node) => ({
+          revision: queue.revision,
+          sections: this.#routes.sectionsFor(queue.state, queue.state.node.get(node.id) ?? node),
+        }),
       },
     });
   }

@@ -2,7 +2,7 @@
 // node. The mesh, firewall, DNS resolver and ingress each have a controller, which gets the whole `NetworkView` and
 // reconciles its own part idempotently. The simulator replaces all of these controllers.
 
-import type { ServiceId, TaskId } from "../core/model/ids.ts";
+import type { NodeId, ServiceId, TaskId } from "../core/model/ids.ts";
 import type { NodeStatus } from "../core/model/records.ts";
 import type {
   CertificateRoutes,
@@ -31,6 +31,8 @@ export type NetworkView = {
    * endpoint. Absent if there are no such services.
    */
   readonly wakeListeners?: ReadonlyMap<ServiceId, WakeListener>;
+  /** Set on an edge node: the nodes of its site. Its published ports and its ingress lead only to them. */
+  readonly entryNodeIds?: readonly NodeId[];
   /** The tasks on this node, including those that have been told to stop. */
   readonly tasks: readonly TaskAssignment[];
 };

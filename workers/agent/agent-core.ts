@@ -26,6 +26,7 @@ import { RunStore } from "./state/run-store.ts";
 import type { RunningFunction } from "./network/activator/service-activity.ts";
 import { type NetworkInput, NetworkStages } from "./network/network-driver.ts";
 import { endpointsOf, meshOf, networkView, withEndpointStates } from "./network/network-view.ts";
+import { preferOwnSite } from "./network/site-preference.ts";
 import { type PeerDeps, Peers } from "./peers/peers.ts";
 import type { AgentPlan } from "./plan/types.ts";
 import { ReadyTasks } from "./ready-tasks.ts";
@@ -509,11 +510,12 @@ export class AgentCore implements SharedSessionState {
     const view = networkView(this.assignments.node, this.assignments.tasks, this.routes.sections);
     if (view === undefined || version === undefined) return undefined;
     const peers = this.#peers;
-    const withPeerHealth = peers === undefined ? view : withEndpointStates(view, (endpoint) => peers.stateOf(endpoint));
+    const localView = preferOwnSite(
+      peers === undefined ? view : withEndpointStates(view, (endpoint) => peers.stateOf(endpoint)),
+    );
     const { activity } = this.#ports;
     return {
-      view:
-        activity === undefined ? withPeerHealth : { ...withPeerHealth, wakeListeners: activity.update(withPeerHealth) },
+      view: activity === undefined ? localView : { ...localView, wakeListeners: activity.update(localView) },
       version,
     };
   }

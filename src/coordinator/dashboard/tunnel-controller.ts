@@ -3,6 +3,7 @@
 // open port, and need not be a node.
 
 import type { DashboardView } from "../../contract/dashboard.ts";
+import { mainSiteNodes } from "../../core/facts/sites.ts";
 import { dashboardOf } from "../../core/model/dashboard.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -53,11 +54,12 @@ export class DashboardTunnelController extends Controller {
     for (const id of this.#failures.keys()) if (host === undefined || !this.#isReady(id)) this.#failures.delete(id);
     if (host === undefined) return undefined;
     const connect = await this.#input.server.start();
-    const { node: nodes, nodeStatus } = this.context.queue.state;
-    for (const node of nodes.values()) {
+    const { state } = this.context.queue;
+    // Edge nodes do not get the dashboard's private key.
+    for (const node of mainSiteNodes(state)) {
       if (!this.#isReady(node.id) || this.#tunnels.has(node.id)) continue;
       // The key includes the version, so that an upgraded agent does not wait for the backoff of the old one.
-      const key = `${node.id} ${host} ${nodeStatus.get(node.id)?.agentVersion ?? ""}`;
+      const key = `${node.id} ${host} ${state.nodeStatus.get(node.id)?.agentVersion ?? ""}`;
       this.jobs.run(key, () => this.#open(node, host, connect));
     }
     return undefined;

@@ -1,10 +1,11 @@
-// Builds the routes: the network configuration that all nodes receive. The routes are divided into sections, each with
+// Builds the routes: the network configuration that the nodes receive. The routes are divided into sections, each with
 // a hash. A section is rebuilt only if its records have changed, so changing one service of a thousand rebuilds only
 // that service's sections.
 
+import { isEdgeNode, siteOf } from "../../core/facts/sites.ts";
 import { DASHBOARD_SERVICE_ID, dashboardOf } from "../../core/model/dashboard.ts";
 import { asId, type NodeId, type ServiceId, type TaskId } from "../../core/model/ids.ts";
-import type { Change, Task } from "../../core/model/records.ts";
+import type { Change, Node, Task } from "../../core/model/records.ts";
 import type { IngressRoutes, Routes, RoutesSection } from "../../core/model/routes.ts";
 import type { State } from "../../core/model/world.ts";
 import { MAX_SECTION_BYTES } from "../../core/protocol/frames.ts";
@@ -25,6 +26,7 @@ import {
   ingressSectionKey,
 } from "../../core/routes/ingress-routes.ts";
 import { buildServiceSection, serviceSectionKey } from "../../core/routes/service-routes.ts";
+import { sharesOfSite } from "../../core/routes/site-routes.ts";
 import { isNodeLost } from "../../core/routes/endpoint-state.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { Log } from "../../ports/log.ts";
@@ -49,6 +51,9 @@ export class RoutesBuilder {
   #isMeshDirty = true;
   #areNetworksDirty = true;
   #sections: Record<string, Section> = {};
+  /** The sections of each edge site. They are selected again after each change that can affect them. */
+  readonly #sectionsBySite = new Map<string, Routes["sections"]>();
+  readonly #withoutPorts = new WeakMap<Section, Section>();
 
   /** `decrypt` decrypts values that are stored encrypted. */
   constructor(hasher: Hasher, state: State, decrypt: (encrypted: string) => string, log?: Log) {
@@ -65,6 +70,7 @@ export class RoutesBuilder {
   trackChanges(changes: readonly Change[], state: State): void {
     for (const change of changes) {
       const id = change.op === "put" ? change.record.id : change.id;
+      if (["node", "nodeStatus", "service"].includes(change.kind)) this.#sectionsBySite.clear();
       switch (change.kind) {
         case "cluster":
           this.#isDashboardDirty = true;
@@ -122,6 +128,39 @@ export class RoutesBuilder {
     return this.#sections;
   }
 
+  /** Returns the sections that one node gets: all in the main site, and a part of them in an edge site. */
+  sectionsFor(state: State, node: Node): Routes["sections"] {
+    const all = this.sections(state);
+    if (!isEdgeNode(node)) return all;
+    const sections = this.#sectionsBySite.get(siteOf(node)) ?? this.#selectForSite(state, siteOf(node));
+    this.#sectionsBySite.set(siteOf(node), sections);
+    return sections;
+  }
+
+  #selectForSite(state: State, site: string): Routes["sections"] {
+    const entries = Object.entries(this.#sections);
+    const shareOf = sharesOfSite(
+      state,
+      site,
+      entries.map(([, { content }]) => content),
+    );
+    return Object.fromEntries(
+      entries.flatMap(([key, section]) => {
+        const share = shareOf(section.content);
+        return share === "none" ? [] : [[key, share === "whole" ? section : this.#sectionWithoutPorts(section)]];
+      }),
+    );
+  }
+
+  #sectionWithoutPorts(section: Section): Section {
+    const known = this.#withoutPorts.get(section);
+    if (known !== undefined || section.content.kind !== "service") return known ?? section;
+    const content = { ...section.content, ports: [] };
+    const result = { hash: this.#hasher.hash(JSON.stringify(content)), content };
+    this.#withoutPorts.set(section, result);
+    return result;
+  }
+
   /** One error message for each service whose ingress routes are too large to send. */
   get problems(): readonly string[] {
     return [...this.#oversizedIngressErrors.values()];
@@ -157,6 +196,7 @@ export class RoutesBuilder {
       else sections[key] = section;
     }
     this.#sections = sections;
+    this.#sectionsBySite.clear();
   }
 
   #certificateSections(state: State): [string, RoutesSection | undefined][] {

@@ -90,8 +90,8 @@ export type SessionContext = {
   readonly assignmentsOf: (id: NodeId) => { readonly revision: number; readonly sections: Assignments["sections"] };
   /** Returns the last reported status of a task. */
   readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
-  /** Returns the current routes, which are the same for every node. */
-  readonly routes: () => RoutesSnapshot;
+  /** Returns the current routes, which are the same for all nodes of a site. */
+  readonly routes: (node: Node) => RoutesSnapshot;
   readonly routesUpdateCache: RoutesUpdateCache;
   /** Called when the agent has received the last routes update. The owner should then call `sendRoutes` soon. */
   readonly onReadyForRoutes: (session: NodeSession) => void;
@@ -192,7 +192,7 @@ export class NodeSession {
     this.#routes = new RoutesSender(
       {
         epoch,
-        snapshot: routes,
+        snapshot: () => routes(this.node),
         updateCache: routesUpdateCache,
         encoding: (welcome.node.protocol ?? 1) >= FIRST_PROTOCOL_WITH_PACKED_ROUTES ? "packed" : "whole",
         onReady: () => onReadyForRoutes(this),

@@ -61,3 +61,13 @@ export function hasReached(state: State, edgeNode: Node, { id, gateway }: Node):
 export function mainSiteNodes(state: Pick<State, "node">): readonly Node[] {
   return [...state.node.values()].filter((node) => !isEdgeNode(node));
 }
+
+/** Returns the command that adds a host again which a restored coordinator does not know. `site` is set for an edge node. */
+export function addAgainCommand(node: {
+  readonly name: string;
+  readonly host: string;
+  readonly site: string | undefined;
+}): string {
+  const { name, host, site } = node;
+  return site === undefined ? `davit node add root@${host}` : `davit node invite ${name} --site ${site}`;
+}

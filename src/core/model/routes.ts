@@ -1,5 +1,5 @@
 // Defines routes: the network configuration that a node needs to reach, resolve, load-balance and isolate all tasks of
-// the cluster. Routes consist of sections, and each section has a content hash. Every node gets the same sections.
+// the cluster. Routes consist of sections, and each section has a content hash. An edge site gets only some of them.
 // Routes are versioned in the same way as a node's task assignments: by epoch (one run of the coordinator process) and
 // generation (a version number). Pure.
 

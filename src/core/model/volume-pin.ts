@@ -100,6 +100,8 @@ export type UnreportedHost = {
    * Set if the host joined after the backup was made, so the restored state has no record of it.
    */
   readonly hasJoinedAfterBackup?: true;
+  /** The site, if the host is an edge node that joined after the backup was made. */
+  readonly site?: string;
 };
 
 /** A removed volume whose data was left on the nodes. `nodeIds` lists those nodes, with the newest data first. */

@@ -2,6 +2,7 @@
 // missing, grouped by the command that brings them back, and a warning about the changes that davit cannot detect.
 // `davit restore` prints the same texts. Pure.
 
+import { addAgainCommand } from "../facts/sites.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import { functionStackName } from "../model/function.ts";
 import { shortReference } from "../model/image.ts";
@@ -32,10 +33,10 @@ export function restoreProblems(
   );
   const missingNodeGroups = unreportedHosts
     .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
-    .map(({ name, host }): MissingGroup => ({
+    .map(({ name, host, site }): MissingGroup => ({
       title: `the node ${name}`,
       reason: "it joined after the backup was made",
-      remedy: `Run davit node add root@${host}. If it is gone for good, run davit node confirm-dead ${name}.`,
+      remedy: `Run ${addAgainCommand({ name, host, site })}. If it is gone for good, run davit node confirm-dead ${name}.`,
     }));
   return [
     ...[...groupMissing(items), ...missingNodeGroups, ...replacedCoordinatorGroups(restore)].map(

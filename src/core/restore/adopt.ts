@@ -4,6 +4,7 @@
 
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
+import { addAgainCommand } from "../facts/sites.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
 import type { Change, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
@@ -24,7 +25,7 @@ export type Adoption = {
 /** `reports` come from the nodes that responded. The records for other nodes stay as in the backup. */
 export function adoptRunningTasks(backup: State, reports: NodeReports, context: AdoptionContext): Adoption {
   const draft = new AdoptionBuilder(backup, context);
-  const routes = majorityRoutes(reports);
+  const routes = majorityRoutes(backup, reports);
   const tasksOnNodes = tasksInReports(backup, reports);
   /** True if the backup lacks the task, or expects it to run with another template, node or address. */
   const isNewer = ({ assignment }: ReportedTask): boolean => {
@@ -203,10 +204,10 @@ function reportNodeChanges(draft: AdoptionBuilder, routes: readonly RoutesSectio
   const nodes = routes.flatMap((section): readonly MeshNode[] => (section.kind === "mesh" ? section.nodes : []));
   if (nodes.length === 0) return;
   const { node: knownNodes } = draft.state;
-  for (const { nodeId, name, endpoint } of nodes)
+  for (const { nodeId, name, endpoint, site } of nodes)
     if (!knownNodes.has(nodeId))
       draft.addNote(
-        `${name} (${endpoint.host}) joined after the backup was made. Add it again: davit node add root@${endpoint.host}`,
+        `${name} (${endpoint.host}) joined after the backup was made. Add it again: ${addAgainCommand({ name, host: endpoint.host, site })}`,
       );
   const meshNodeIds = new Set<string>(nodes.map(({ nodeId }) => nodeId));
   for (const { id, name } of knownNodes.values())

@@ -18,14 +18,7 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
   const state = copyState(backup);
   applyChanges(state, adoption.changes);
   const nodes = [...state.node.values()];
-  const unreportedHosts = majorityRoutes(reports)
-    .flatMap((section) => (section.kind === "mesh" ? section.nodes : []))
-    .filter(({ nodeId }) => !state.node.has(nodeId))
-    .map(({ name, endpoint }): UnreportedHost => ({
-      name,
-      host: withoutBrackets(endpoint.host),
-      hasJoinedAfterBackup: true,
-    }));
+  const unreportedHosts = hostsJoinedAfterBackup(state, reports);
   const nodesUnreportedSinceRestore = nodes.map(({ name }) => name).sort();
   const deadInBackupNodeIds = nodes.flatMap(({ id, confirmedDeadAtMs }) => (confirmedDeadAtMs === undefined ? [] : id));
   // The source of a move may have been lost together with the coordinator, so the data that has arrived must stay.
@@ -73,4 +66,16 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
       `no new task may use a volume until ${nodesWithoutReport.map(({ name }) => name).join(", ")} ${nodesWithoutReport.length === 1 ? "has" : "have"} answered, because newer data may be there. If a node is gone for good: davit node confirm-dead NODE`,
     );
   return { changes: [...adoption.changes, ...changes], notes };
+}
+
+function hostsJoinedAfterBackup(state: State, reports: NodeReports): readonly UnreportedHost[] {
+  return majorityRoutes(state, reports)
+    .flatMap((section) => (section.kind === "mesh" ? section.nodes : []))
+    .filter(({ nodeId }) => !state.node.has(nodeId))
+    .map(({ name, endpoint, site }): UnreportedHost => ({
+      name,
+      host: withoutBrackets(endpoint.host),
+      ...(site === undefined ? {} : { site }),
+      hasJoinedAfterBackup: true,
+    }));
 }

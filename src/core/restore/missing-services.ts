@@ -39,7 +39,7 @@ type ComparisonInput = {
 };
 
 export function findMissingServices(backup: State, state: State, reports: NodeReports): readonly MissingService[] {
-  const routes = majorityRoutes(reports);
+  const routes = majorityRoutes(backup, reports);
   const input = { backup, state, reports, routes, newerTasks: tasksOfUnknownVersions(backup, reports) };
   const outdated = [...state.service.values()]
     .filter(({ oneOffSourceId }) => oneOffSourceId === undefined)
@@ -158,7 +158,7 @@ function differentSettings({ state, routes }: ComparisonInput, id: ServiceId): r
 
 /** Tells the user if the dashboard was enabled, moved or disabled after the backup was made. */
 export function dashboardNotes(state: State, reports: NodeReports): readonly string[] {
-  const routes = majorityRoutes(reports);
+  const routes = majorityRoutes(state, reports);
   const [reportedUrl] = urlsOf(ingressRoutesOf(routes, DASHBOARD_SERVICE_ID));
   const [restoredUrl] = urlsOf(buildDashboardSection(state));
   if (reportedUrl === restoredUrl || !routes.some(({ kind }) => kind === "mesh")) return [];

@@ -2,6 +2,7 @@
 // tasks. Information about other nodes counts only if a majority agrees, so that one broken or hostile node cannot
 // change services elsewhere. Pure.
 
+import { isEdgeNode } from "../facts/sites.ts";
 import type { NodeStateReport } from "../model/node-state-report.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Node, TaskStatus } from "../model/records.ts";
@@ -21,17 +22,20 @@ export type ReportedTask = {
 
 /**
  * Returns every task that a node is assigned to run. Tasks that are only prepared (created but not started) are left
- * out.
+ * out. Edge nodes come last, because a service is rebuilt from the first of its tasks, and a device may be stolen.
  */
 export function tasksInReports({ node: nodes }: State, reports: NodeReports): readonly ReportedTask[] {
-  return [...reports].flatMap(([id, { tasks, statuses }]) => {
-    const node = nodes.get(id);
-    if (node === undefined) return [];
-    const statusById = new Map(statuses.map((status) => [status.id, status]));
-    return tasks
-      .filter(({ desired, onlyPrepare }) => desired === "running" && onlyPrepare !== true)
-      .map((assignment) => ({ node, assignment, status: statusById.get(assignment.taskId) }));
-  });
+  const rank = (id: NodeId): number => Number(isEdgeNode(nodes.get(id)));
+  return [...reports]
+    .sort(([a], [b]) => rank(a) - rank(b))
+    .flatMap(([id, { tasks, statuses }]) => {
+      const node = nodes.get(id);
+      if (node === undefined) return [];
+      const statusById = new Map(statuses.map((status) => [status.id, status]));
+      return tasks
+        .filter(({ desired, onlyPrepare }) => desired === "running" && onlyPrepare !== true)
+        .map((assignment) => ({ node, assignment, status: statusById.get(assignment.taskId) }));
+    });
 }
 
 /** Returns the tasks, running or ended, whose service version is not in the backup. */
@@ -49,10 +53,12 @@ export function tasksOfUnknownVersions(backup: State, reports: NodeReports): rea
 /**
  * Returns the sections of the routes (the network configuration sent to nodes) that are identical on more than half of
  * the reporting nodes. Endpoints are left out, because they differ if the coordinator was lost while tasks changed.
+ * Edge nodes have no vote: they have only a part of the routes, and may have been offline for a long time.
  */
-export function majorityRoutes(reports: NodeReports): readonly RoutesSection[] {
+export function majorityRoutes({ node: nodes }: State, reports: NodeReports): readonly RoutesSection[] {
+  const voters = [...reports].flatMap(([id, report]) => (isEdgeNode(nodes.get(id)) ? [] : [report]));
   const votes = new Map<string, { readonly section: RoutesSection; count: number }>();
-  for (const { routes } of reports.values())
+  for (const { routes } of voters)
     for (const reported of routes) {
       const section = reported.kind === "service" ? { ...reported, endpoints: [] } : reported;
       const text = JSON.stringify(section);
@@ -60,7 +66,7 @@ export function majorityRoutes(reports: NodeReports): readonly RoutesSection[] {
       if (entry === undefined) votes.set(text, { section, count: 1 });
       else entry.count += 1;
     }
-  return [...votes.values()].filter(({ count }) => count * 2 > reports.size).map(({ section }) => section);
+  return [...votes.values()].filter(({ count }) => count * 2 > voters.length).map(({ section }) => section);
 }
 
 export function serviceRoutesOf(routes: readonly RoutesSection[], id: ServiceId): ServiceRoutes | undefined {

@@ -98,8 +98,9 @@ function reconcilePins(
   for (const volume of recordUnknownVolumes(context, newlyReportedNodes)) reconcileVolumePin(context, volume, true);
 }
 
-function isSameHost({ name, address }: Node, host: UnreportedHost): boolean {
-  return name === host.name || address.host === host.host;
+function isSameHost({ name, address, edge }: Node, host: UnreportedHost): boolean {
+  // Several sites can use the same private address.
+  return name === host.name || (address.host === host.host && edge?.site === host.site);
 }
 
 /**

@@ -45,14 +45,14 @@ test("an edge node sends keep-alives to a gateway's public port, and the gateway
   expect(configOf("n1")).toContain("AllowedIPs = 10.210.0.6/32, 10.210.6.0/24\nPersistentKeepalive = 0\n");
 });
 
-test("routes to other sites have an MTU of 1280, and the tunnel for published ports stays inside the site", () => {
+test("routes to other sites have an MTU of 1280, also with the tunnel's header", () => {
   const plan = planOf("n4");
   const listed = { dst: "10.210.3.0/24", dev: "davit-wg", prefsrc: "10.210.0.4", metrics: [{ mtu: 1_280 }] };
   expect(plan.routes.filter((route) => route.startsWith("10.210.3.0"))).toEqual([
     ...parseRoutes(JSON.stringify([listed])),
+    "10.210.3.0/24 via 10.210.0.3 dev davit-vx mtu 1230 table 7300",
   ]);
   expect(plan.routes).toContain("10.210.5.0/24 dev davit-wg src 10.210.0.4 table 254");
-  expect(plan.fdbEntries).toEqual(["02:64:76:00:00:05 dst 10.210.0.5"]);
 });
 
 test("a name whose address is to be kept is looked up only once", async () => {

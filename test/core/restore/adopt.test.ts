@@ -15,7 +15,7 @@ import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { template, type WorldModel } from "../../fakes/world-model.ts";
 import { SeededRandom } from "../../sim/kernel/seeded-random.ts";
-import { clusterOf, reportsOf, restored, runningIds } from "./restored-world.ts";
+import { clusterOf, reportsOf, restored, runningIds, startedWith } from "./restored-world.ts";
 
 /** Set RESTORE_SEEDS=60 for a more thorough run. */
 const SEEDS = Number(process.env["RESTORE_SEEDS"] ?? 5);
@@ -39,6 +39,23 @@ describe("a coordinator that starts from a backup", () => {
     now.run(20_000);
     const { changes, notes } = restored(now, copyState(now.state));
     expect({ changes, notes }).toEqual({ changes: [], notes: [] });
+  });
+
+  test("a restored coordinator takes the routes from the main site, even if most nodes are edge nodes", () => {
+    const now = clusterOf(1);
+    for (const name of ["pi1", "pi2"]) now.edgeNode(name, name);
+    const backup = copyState(now.state);
+    const constraints = [{ attribute: "node.edge", operator: "==", value: "true" }] as const;
+    now.deploy("till", { kind: "global" }, template({ placement: { ...template().placement, constraints } }));
+    now.deploy("web", REPLICATED(1), template({ networks: [{ network: "front", aliases: [] }] }));
+    now.run(20_000);
+    now.edgeNode("pi3", "shop");
+    const reports = new Map([...reportsOf(now.state)].filter(([id]) => id !== "pi3"));
+    const adoption = startedWith(now, backup, adoptRunningTasks(backup, reports, commandContext(now.nowMs, "restore")));
+    const versions = [...adoption.world.state.serviceVersion.values()];
+    expect(versions.find(({ spec }) => spec.name === "web")?.spec.template.networks).toHaveLength(1);
+    expect(adoption.notes.join("\n")).toContain("Add it again: davit node invite pi3 --site shop");
+    expectUntouched(now, adoption);
   });
 
   test("a restored coordinator stores an adopted task's fencing token on the task, not in its service, and warns if a node that may run such a task is silent", () => {

@@ -10,6 +10,7 @@ import { adoptRunningTasks, type Adoption } from "../../../src/core/restore/adop
 import { buildMeshSection, buildNetworkSection } from "../../../src/core/routes/cluster-routes.ts";
 import { buildDashboardSection, buildIngressSection } from "../../../src/core/routes/ingress-routes.ts";
 import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
+import { sharesOfSite } from "../../../src/core/routes/site-routes.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { WorldModel } from "../../fakes/world-model.ts";
 
@@ -41,14 +42,15 @@ export function reportsOf(state: State, silent: readonly string[] = []): Readonl
   ];
   const nodes = [...state.node.values()].filter(({ name }) => !silent.includes(name));
   return new Map(
-    nodes.map(({ id }) => {
+    nodes.map(({ id, edge }) => {
+      const shareOf = edge === undefined ? undefined : sharesOfSite(state, edge.site, routes);
       const own = tasks.filter(({ nodeId }) => nodeId === id);
       const statuses = own.flatMap((task) => state.taskStatus.get(task.id) ?? []);
       const report = {
         epochHistory: [],
         hasCoordinator: false,
         statuses,
-        routes,
+        routes: routes.filter((section) => shareOf?.(section) !== "none"),
         stateBackups: [],
         images: [...imageReferencesToKeep(state)],
       };

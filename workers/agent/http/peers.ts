@@ -5,6 +5,7 @@ import { DavitError } from "../../../src/core/model/errors.ts";
 import type { QueryReader } from "../../../src/core/protocol/agent-api.ts";
 import type { AgentCore } from "../agent-core.ts";
 import { measurePeer } from "../network/check/measure.ts";
+import { meshOf } from "../network/network-view.ts";
 import { runOnHost } from "../network/run-command.ts";
 
 /**
@@ -12,9 +13,7 @@ import { runOnHost } from "../network/run-command.ts";
  * `not_yet`.
  */
 export async function handleMeasurePeer(core: AgentCore, query: QueryReader<"peers">): Promise<PeerMeasurement> {
-  const mesh = Object.values(core.routes.sections)
-    .map(({ content }) => content)
-    .find((content) => content.kind === "mesh");
+  const mesh = meshOf(core.routes.sections);
   const self = mesh?.nodes.find((node) => node.nodeId === core.nodeId);
   const peer = mesh?.nodes.find((node) => node.nodeId === query.get("peer"));
   if (mesh === undefined || self === undefined)

@@ -2,6 +2,7 @@
 // itself, without a registry. The node does not listen for image requests from peers until it has such an image, so no
 // extra port is opened if the feature is unused.
 
+import { nodesInSiteOf } from "../../../src/core/mesh/paths.ts";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
 import { storedFoldersOf } from "../../../src/core/model/stored-folder.ts";
@@ -11,6 +12,7 @@ import { PEER_IMAGE_PORT } from "../../../src/core/protocol/image-calls.ts";
 import type { ContainerEngine, ImageArchives } from "../../../src/ports/container-engine.ts";
 import { Loop } from "../../../src/ports/loop.ts";
 import type { AgentCore } from "../agent-core.ts";
+import { meshOf } from "../network/network-view.ts";
 import { NodeFolders } from "./node-folders.ts";
 import { NodeImages } from "./node-images.ts";
 import { PeerImageTransfer, type PeerImageTransferInput } from "./peer-images.ts";
@@ -28,8 +30,11 @@ type CreateImagesInput = Pick<PeerImageTransferInput, "signer" | "verifierOf" | 
 /** Creates the node's image handling. The coordinator counts as connected while the node's lease is valid. */
 export function createNodeImages(core: AgentCore, input: CreateImagesInput): NodeImages {
   const { clock, log, nodeId } = core;
-  const nodes = (): readonly MeshNode[] =>
-    Object.values(core.routes.sections).flatMap(({ content }) => (content.kind === "mesh" ? content.nodes : []));
+  // Images stay inside a site: a stolen edge node must not read all images, and its uplink may be metered.
+  const nodes = (): readonly MeshNode[] => {
+    const mesh = meshOf(core.routes.sections);
+    return mesh === undefined ? [] : nodesInSiteOf(mesh, nodeId);
+  };
   const peers = new PeerImageTransfer({
     ...input,
     clock,

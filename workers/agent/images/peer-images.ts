@@ -32,7 +32,7 @@ type LoadArchive = (archive: AsyncIterable<Uint8Array>) => Promise<void>;
 export type PeerImageTransferInput = {
   readonly nodeId: string;
   readonly port: number;
-  /** Returns all nodes of the mesh, including this one. */
+  /** Returns the nodes of this site, including this one. */
   readonly nodes: () => readonly Peer[];
   readonly engine: Pick<ContainerEngine, "inspectImage"> & Pick<ImageArchives, "saveImage">;
   readonly signer: Signer;

@@ -2,6 +2,7 @@
 // address and can resolve only the services that share a network with it. An endpoint is one task of a service. Its
 // `standing` field is `in` if the task is ready, and `out` if it is draining. Has no side effects.
 
+import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
 import type { Endpoint, MeshRoutes, ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import { type Cidr, contains, parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
@@ -47,6 +48,7 @@ export class Zone {
   readonly #clients = new Map<string, DnsClient>();
   readonly #reverseRecords = new Map<string, { readonly service: ServiceRoutes; readonly name: string }>();
   readonly #pool: Cidr;
+  readonly #siteNodeIds: ReadonlySet<string>;
   /** Reorders the addresses of an answer, differently on each call. */
   readonly #shuffle: <Item>(items: readonly Item[]) => readonly Item[];
 
@@ -55,6 +57,7 @@ export class Zone {
     shuffle: <Item>(items: readonly Item[]) => readonly Item[],
   ) {
     this.#pool = parseCidr(view.mesh.addressPool);
+    this.#siteNodeIds = new Set(nodesInSiteOf(view.mesh, view.node.nodeId).map(({ nodeId }) => nodeId));
     this.#shuffle = shuffle;
     for (const service of view.services) this.#addService(service, view.node.nodeId);
     for (const address of hostAddresses(view.mesh)) this.#clients.set(address, { kind: "host", cacheScope: "host " });
@@ -134,10 +137,16 @@ export class Zone {
 
   #addresses(service: ServiceRoutes, wantsTasks: boolean, slot: number | undefined): readonly string[] {
     if (!wantsTasks && service.address !== undefined) return [service.address];
+    return this.#readyEndpoints(service, wantsTasks, slot).map(({ address }) => address);
+  }
+
+  /** A name with `tasks.` lists the tasks of all sites. Other names list those of this site, if it has any. */
+  #readyEndpoints(service: ServiceRoutes, wantsTasks: boolean, slot: number | undefined): readonly Endpoint[] {
     const ready = service.endpoints.filter(
       (endpoint) => endpoint.standing === "in" && (slot === undefined || endpoint.slot === slot),
     );
-    return this.#shuffle(ready).map(({ address }) => address);
+    const near = wantsTasks ? [] : ready.filter(({ nodeId }) => this.#siteNodeIds.has(nodeId));
+    return this.#shuffle(near.length > 0 ? near : ready);
   }
 
   /**
@@ -157,7 +166,7 @@ export class Zone {
         (candidate) => candidate.name.toLowerCase() === portName && candidate.protocol === protocol,
       );
       if (port === undefined) continue;
-      for (const { target, address } of this.#srvTargets(service, wantsTasks || service.address === undefined, slot)) {
+      for (const { target, address } of this.#srvTargets(service, wantsTasks, slot)) {
         records.push({ type: "SRV", name, target, port: port.port });
         additional.push({ type: "A", name: target, address });
       }
@@ -175,9 +184,10 @@ export class Zone {
   ): readonly { readonly target: string; readonly address: string }[] {
     if (!wantsTasks && service.address !== undefined)
       return [{ target: qualifiedName(service), address: service.address }];
-    return this.#shuffle(service.endpoints)
-      .filter((endpoint) => endpoint.standing === "in" && (slot === undefined || endpoint.slot === slot))
-      .map((endpoint) => ({ target: taskName(service, endpoint), address: endpoint.address }));
+    return this.#readyEndpoints(service, wantsTasks, slot).map((endpoint) => ({
+      target: taskName(service, endpoint),
+      address: endpoint.address,
+    }));
   }
 
   #answerReverse(client: DnsClient, name: string, type: string): ZoneAnswer {

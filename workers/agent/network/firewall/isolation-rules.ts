@@ -10,6 +10,7 @@ import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import { MATCH_PUBLISHED_PORT } from "./membership.ts";
 import { ACCEPTED_MARK } from "./names.ts";
 import type { Chain } from "./ruleset.ts";
+import type { SiteRules } from "./site-rules.ts";
 
 const MATCH_REPLIES = "ct state established,related";
 /** Matches DNS traffic: port 53, and the fallback port that the resolver uses if another program has bound 53. */
@@ -55,10 +56,11 @@ export function verdictChains(addresses: NodeAddresses): readonly (readonly [str
 export function isolationChains(
   addresses: NodeAddresses,
   wakeListeners: NetworkView["wakeListeners"],
+  siteRules: SiteRules,
 ): readonly (readonly [string, Chain])[] {
   const { pool, servicePool } = addresses;
   return [
-    ["check_source", sourceCheckChain(addresses)],
+    ["check_source", sourceCheckChain(addresses, siteRules)],
     [
       "guard_forwarded",
       {
@@ -71,6 +73,7 @@ export function isolationChains(
       {
         rules: [
           `${MATCH_REPLIES} goto passed`,
+          ...siteRules.forward,
           `ct mark & ${hex(PEER_MARK_BASE)} != 0 goto passed`,
           "ip saddr @nodes goto passed",
           `ip daddr ${servicePool} goto refused`,
@@ -90,7 +93,7 @@ export function isolationChains(
         rules: [`ip saddr ${pool} ip saddr != @nodes goto host_door`],
       },
     ],
-    ["host_door", { rules: hostRules(addresses, wakeListeners) }],
+    ["host_door", { rules: hostRules(addresses, wakeListeners, siteRules) }],
     [
       "guard_own",
       {
@@ -101,7 +104,7 @@ export function isolationChains(
   ];
 }
 
-function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses): Chain {
+function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses, siteRules: SiteRules): Chain {
   return {
     hook: "type filter hook prerouting priority raw; policy accept;",
     rules: [
@@ -110,6 +113,7 @@ function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses)
       `iifname "${BRIDGE}" ip saddr ${gateway} drop`,
       `iifname != { "lo", "${BRIDGE}" } ip saddr ${subnet} drop`,
       ...(isEncrypted ? [`iifname != ${CLUSTER_LINKS} ip saddr ${pool} drop`] : []),
+      ...siteRules.source,
       // Drops SYN-ACKs for connection attempts whose conntrack entries the agent is deleting. This chain runs before
       // connection tracking, so the dropped packet does not change the entry.
       "tcp flags syn,ack / syn,ack ip saddr . tcp sport . ip daddr . tcp dport @abandoned drop",
@@ -121,12 +125,17 @@ function sourceCheckChain({ pool, subnet, gateway, isEncrypted }: NodeAddresses)
  * Allows containers to reach only these services on the host: DNS, the activator (which holds connections for services
  * that are scaled to zero), host ports published through Docker, and the ingress.
  */
-function hostRules({ gateway, pool }: NodeAddresses, wakeListeners: NetworkView["wakeListeners"]): readonly string[] {
+function hostRules(
+  { gateway, pool }: NodeAddresses,
+  wakeListeners: NetworkView["wakeListeners"],
+  siteRules: SiteRules,
+): readonly string[] {
   const activatorPorts = [...(wakeListeners?.values() ?? [])]
     .flatMap(({ ports }) => [...ports.values()])
     .toSorted((a, b) => a - b);
   return [
     `${MATCH_REPLIES} accept`,
+    ...siteRules.host,
     ...(activatorPorts.length === 0
       ? []
       : [`ct status dnat ip daddr ${gateway} tcp dport { ${activatorPorts.join(", ")} } accept`]),

@@ -11,12 +11,14 @@ import { planNetworkAccess } from "./membership.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 import { relayChains } from "./relay-chains.ts";
 import type { NamedSet, Ruleset } from "./ruleset.ts";
+import { planSiteRules } from "./site-rules.ts";
 import { natChains } from "./translation.ts";
 
 /** Throws `unavailable` if this node is not yet listed in the mesh (the network between the nodes). */
 export function planFirewall(view: NetworkView, hostInfo: HostNetworkInfo): Ruleset {
   const addresses = nodeAddresses(view, hostInfo);
   const serviceChains = planServiceChains(view);
+  const siteRules = planSiteRules(view, addresses);
   const membership = planNetworkAccess(view, addresses.servicePool);
   return {
     table: FIREWALL_TABLE,
@@ -25,9 +27,9 @@ export function planFirewall(view: NetworkView, hostInfo: HostNetworkInfo): Rule
       ...verdictChains(addresses),
       ...serviceChains.chains,
       ...membership.chains,
-      ...natChains(addresses),
+      ...natChains(addresses, siteRules),
       ...relayChains(view),
-      ...isolationChains(addresses, view.wakeListeners),
+      ...isolationChains(addresses, view.wakeListeners, siteRules),
     ]),
   };
 }

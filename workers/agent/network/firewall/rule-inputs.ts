@@ -30,7 +30,9 @@ export type NodeAddresses = {
   /** The cluster's address pool. */
   readonly pool: string;
   readonly servicePool: string;
-  /** The addresses that the nodes themselves use inside the pool. */
+  /** The edge nodes of other sites. */
+  readonly untrustedNodes: readonly MeshNode[];
+  /** The addresses that all other nodes, and this one, use inside the pool. */
   readonly meshAndGatewayAddresses: readonly string[];
   readonly gateways: readonly string[];
   /** The node numbers of the other nodes. */
@@ -63,14 +65,17 @@ export function nodeAddresses(view: NetworkView, facts: HostNetworkInfo): NodeAd
     );
   }
   const nodes = view.mesh.nodes.toSorted((a, b) => a.number - b.number);
-  const gateways = nodes.map((node) => gatewayOf(node.subnet));
+  const isUntrusted = ({ site }: MeshNode): boolean => site !== undefined && site !== self.site;
+  const trustedNodes = nodes.filter((node) => !isUntrusted(node));
+  const gateways = trustedNodes.map((node) => gatewayOf(node.subnet));
   return {
     self,
     gateway: gatewayOf(view.node.subnet),
     subnet: view.node.subnet,
     pool: view.mesh.addressPool,
     servicePool: view.mesh.servicePool,
-    meshAndGatewayAddresses: [...nodes.map((node) => node.meshAddress), ...gateways],
+    untrustedNodes: nodes.filter(isUntrusted),
+    meshAndGatewayAddresses: [...trustedNodes.map((node) => node.meshAddress), ...gateways],
     gateways,
     peerNumbers: nodes.filter((node) => node !== self).map(({ number }) => number),
     underlay: [...new Set(nodes.flatMap((node) => facts.underlayAddresses.get(node.nodeId) ?? []))].filter(isIpv4),

@@ -9,6 +9,7 @@ import type { Endpoint, ServiceRoutes } from "../../../../src/core/model/routes.
 import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import { PUBLISHED_MARK } from "../mesh/names.ts";
+import { entryEndpoints } from "../site-preference.ts";
 import { type BalanceRule, balanceRules, activeEndpoints } from "./balance.ts";
 import { hex, networkSetName, objectName } from "./rule-inputs.ts";
 import { callerSetName } from "./membership.ts";
@@ -51,10 +52,11 @@ export function planServiceChains(view: NetworkView): ServiceChains {
       chains.set(name, { rules: [...skipOtherNetworksRules(service), ...rules] });
       addresses.set(service.address, `goto ${name}`);
     }
-    for (const port of bindablePorts(service.ports)) {
+    const entries = entryEndpoints(view, service);
+    for (const port of entries.length === 0 && activator === undefined ? [] : bindablePorts(service.ports)) {
       const name = portChainName(port);
       const activatorPort = activator?.ports.get(port.target);
-      if (activator === undefined) chains.set(name, { rules: publishedRules(service, port, endpoints) });
+      if (activator === undefined) chains.set(name, { rules: publishedRules(service, port, entries) });
       else if (port.protocol === "tcp" && activatorPort !== undefined)
         chains.set(name, { rules: [`meta l4proto tcp dnat ip to ${activator.address}:${activatorPort}`] });
       else continue;

@@ -8,6 +8,7 @@ import { WIREGUARD_LINK, PEER_MASK, PUBLISHED_MARK, VXLAN_LINK, tunnelMacAddress
 import { PUBLISHED_PORT_RULES, SERVICE_ADDRESS_RULE } from "./service-chains.ts";
 import { hex, CLUSTER_LINKS, type NodeAddresses } from "./rule-inputs.ts";
 import type { Chain } from "./ruleset.ts";
+import type { SiteRules } from "./site-rules.ts";
 
 /** Matches connections that entered the cluster through a published port of this node. */
 const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
@@ -18,7 +19,7 @@ const MATCH_ENTERED_HERE = `ct mark & ${hex(PUBLISHED_MARK)} != 0`;
  * connections, and `enter_here` does it for connections that the host itself opens. `mark_published` marks the packets
  * that clients send to a published port of this node. `leave` does source NAT.
  */
-export function natChains(addresses: NodeAddresses): readonly (readonly [string, Chain])[] {
+export function natChains(addresses: NodeAddresses, siteRules: SiteRules): readonly (readonly [string, Chain])[] {
   const { pool } = addresses;
   const matchHostAddress = `ip daddr != ${pool} fib daddr type local`;
   const publishedRules = PUBLISHED_PORT_RULES.map((rule) => `${matchHostAddress} ${rule}`);
@@ -36,6 +37,7 @@ export function natChains(addresses: NodeAddresses): readonly (readonly [string,
       {
         hook: "type filter hook prerouting priority mangle; policy accept;",
         rules: [
+          ...siteRules.tunnel,
           `${matchFromTunnel} ct state new ct mark set ether saddr map @entries`,
           // The reverse path filter needs this mark: see plan-mesh.ts.
           ...(addresses.isIpv6Node ? [`${matchFromTunnel} ${peerMark} != 0 meta mark set ${peerMark}`] : []),

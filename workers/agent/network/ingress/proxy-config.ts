@@ -11,7 +11,7 @@ import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { CertificateRoutes, ChallengeRoutes } from "../../../../src/core/model/routes.ts";
 import { greatestCommonDivisor } from "../../../../src/core/model/gcd.ts";
 import type { WakeListener, NetworkView } from "../../../../src/ports/node-network.ts";
-import { activeEndpoints } from "../firewall/balance.ts";
+import { entryEndpoints } from "../site-preference.ts";
 
 export type ProxyServer = {
   readonly address: string;
@@ -59,12 +59,12 @@ export type ProxyConfig = {
 
 /** Returns everything that this node's proxy must serve. */
 export function proxyConfig(
-  view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "wakeListeners">,
+  view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "wakeListeners" | "entryNodeIds">,
 ): ProxyConfig {
   const routes = new Map<string, ProxyRoute>();
   const services = new Map(view.services.map((service) => [service.serviceId, service]));
   for (const { serviceId, name, maintenance, routes: specs, sleepsLightly } of view.ingress.toSorted(byId)) {
-    const endpoints = activeEndpoints(services.get(serviceId)?.endpoints ?? []);
+    const endpoints = entryEndpoints(view, services.get(serviceId));
     for (const spec of specs.map(withSupportedErrorPages)) {
       const key = routeKey(spec);
       if (routes.has(key)) continue;

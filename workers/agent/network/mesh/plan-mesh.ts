@@ -1,8 +1,8 @@
 // Plans the kernel state of the mesh: the network that connects a node's containers to those on other nodes. There is
 // one WireGuard interface with a peer per node. A VXLAN tunnel inside WireGuard carries the connections that must keep
 // the client's address. Routes and routing rules decide whether a packet uses the tunnel or plain WireGuard. With
-// encryption off, all traffic uses the tunnel directly on the hosts' network. The tunnel never leaves a site, and
-// nodes of different sites are peers only if one of them is a gateway. Pure.
+// encryption off, all traffic uses the tunnel directly on the hosts' network. Nodes of
+// different sites are peers only if one of them is a gateway. Pure.
 
 import {
   type MeshPath,
@@ -93,8 +93,7 @@ export function bridgeMtu(smallestMtu: number): number {
 export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): MeshPlan | undefined {
   const self = mesh.nodes.find((node) => node.nodeId === nodeId);
   if (self === undefined) return undefined;
-  const others = mesh.nodes.filter((node) => node.nodeId !== nodeId).toSorted((a, b) => a.number - b.number);
-  const peers = others.filter(({ site }) => site === self.site);
+  const peers = mesh.nodes.filter((node) => node.nodeId !== nodeId).toSorted((a, b) => a.number - b.number);
   const isEncrypted = mesh.encryption === "wireguard";
   const mtu = bridgeMtu(underlay.smallestMtu);
   const reachablePeers = isEncrypted ? peers : peers.filter((peer) => underlay.endpoints.has(peer.nodeId));
@@ -105,7 +104,7 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
   const tunnelDestination = (peer: MeshNode): string =>
     isEncrypted ? peer.meshAddress : (underlay.endpoints.get(peer.nodeId) ?? "");
   return {
-    ...(isEncrypted ? { wireguard: planWireguard(mesh, self, others, underlay) } : {}),
+    ...(isEncrypted ? { wireguard: planWireguard(mesh, self, peers, underlay) } : {}),
     tunnel: {
       macAddress: tunnelMacAddress(self.number),
       mtu: isEncrypted ? mtu - VXLAN_OVERHEAD_BYTES : underlay.smallestMtu - VXLAN_OVERHEAD_BYTES,
@@ -113,12 +112,7 @@ export function planMesh(mesh: MeshRoutes, nodeId: string, underlay: Underlay): 
     // The address is set on both interfaces, because the kernel deletes the routes of an interface that loses its last
     // address.
     addresses: [...(isEncrypted ? [WIREGUARD_LINK] : []), VXLAN_LINK].map((link) => `${link} ${self.meshAddress}/32`),
-    routes: [
-      ...reachablePeers.flatMap((peer) => routesTo(peer, self, isEncrypted)),
-      ...others
-        .filter(({ site }) => isEncrypted && site !== self.site)
-        .flatMap((node) => routesToOtherSite(node, self)),
-    ],
+    routes: reachablePeers.flatMap((peer) => routesTo(peer, self, isEncrypted)),
     rules: [
       ...(isIpv6Node ? [`pref ${FIRST_RULE_PRIORITY} to ${self.subnet} lookup main`] : []),
       ...planRules(mesh, reachablePeers, tunnelDestination),
@@ -161,19 +155,15 @@ function planWireguard(
 
 function routesTo(peer: MeshNode, self: MeshNode, isEncrypted: boolean): readonly string[] {
   const viaTunnel = `via ${peer.meshAddress} dev ${VXLAN_LINK}`;
-  const source = `src ${self.meshAddress}`;
+  const mtu = (bytes: number): string => (peer.site === self.site ? "" : ` mtu ${bytes}`);
+  const source = `src ${self.meshAddress}${mtu(MTU_BETWEEN_SITES)}`;
+  const tunnelMtu = mtu(MTU_BETWEEN_SITES - VXLAN_OVERHEAD_BYTES);
   return [
     `${peer.meshAddress} dev ${isEncrypted ? WIREGUARD_LINK : VXLAN_LINK} ${source} table ${MAIN_ROUTING_TABLE}`,
     `${peer.subnet} ${isEncrypted ? `dev ${WIREGUARD_LINK}` : viaTunnel} ${source} table ${MAIN_ROUTING_TABLE}`,
-    `${peer.subnet} ${viaTunnel} table ${FIRST_ROUTING_TABLE}`,
-    `default ${viaTunnel} table ${FIRST_ROUTING_TABLE + peer.number}`,
+    `${peer.subnet} ${viaTunnel}${tunnelMtu} table ${FIRST_ROUTING_TABLE}`,
+    `default ${viaTunnel}${tunnelMtu} table ${FIRST_ROUTING_TABLE + peer.number}`,
   ];
-}
-
-function routesToOtherSite(node: MeshNode, self: MeshNode): readonly string[] {
-  return [node.meshAddress, node.subnet].map(
-    (to) => `${to} dev ${WIREGUARD_LINK} src ${self.meshAddress} mtu ${MTU_BETWEEN_SITES} table ${MAIN_ROUTING_TABLE}`,
-  );
 }
 
 /**
