@@ -10,7 +10,7 @@ import { truncateAuditEntry, type Command, withAudit } from "../core/commands/co
 import type { IfMatch } from "../core/commands/change-set.ts";
 import { DavitError } from "../core/model/errors.ts";
 import type { MutationResult } from "./backend.ts";
-import { confinedRefusalOf } from "./confined/endpoints.ts";
+import { confinedRefusalOf, remedyOfRefusal } from "./confined/endpoints.ts";
 import type { Actor, ApiContext, ApiEnv } from "./context.ts";
 import { openapiRoute } from "./openapi.ts";
 import { problemResponse } from "./errors.ts";
@@ -167,7 +167,7 @@ export function refuseIfConfined(
   deps.backend.auditDeniedRequest(
     truncateAuditEntry({ actor: actor.name, action, subject, outcome: "refused", message }),
   );
-  throw new DavitError("forbidden", `permission denied: ${message}`, { hint: "ask an admin" });
+  throw new DavitError("forbidden", `permission denied: ${message}`, { hint: remedyOfRefusal(reason, pattern) });
 }
 
 /**
@@ -197,7 +197,7 @@ function otherTokenHint(actor: Actor, stack: string | undefined): string {
   const command = `davit token create NAME --role deployer${stack === undefined ? "" : ` --stack ${stack}`}`;
   if (confinementOfScopes(actor.scopes) === undefined) return `use another token: ${command}`;
   if (stack === undefined) return "name your stack in the request, or ask an admin";
-  return `name your own stack, in a project's folder with 'name' in the Compose file or davit deploy --name. Otherwise ask an admin for another token: ${command} --confined`;
+  return `name your own stack, or ask an admin for another token: ${command} --confined. A deployment takes the stack's name from --name, from 'name' in the Compose file, or from the folder`;
 }
 
 function auditAndCreateForbiddenError(

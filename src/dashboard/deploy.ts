@@ -32,7 +32,15 @@ export async function deployUpload(upstream: Upstream, upload: ComposeUpload): P
   // The API also rejects viewers. Check early, so that the coordinator wastes no time loading a viewer's file.
   if ((await client("GET /v1/version")).caller?.role === "viewer")
     throw new DavitError("forbidden", "permission denied: a viewer cannot deploy");
-  const { stack, merged, builds = [], secrets = [], problems, warnings } = await loadUpload(upstream, upload);
+  const {
+    stack,
+    merged,
+    builds = [],
+    secrets = [],
+    problems,
+    warnings,
+    contextName,
+  } = await loadUpload(upstream, upload);
   if (stack === undefined || merged === undefined) throw invalidUploadError(problems);
   const secretProblems = secrets.flatMap(findSecretProblems);
   if (secretProblems.length > 0) throw invalidUploadError(secretProblems);
@@ -53,12 +61,23 @@ export async function deployUpload(upstream: Upstream, upload: ComposeUpload): P
     ({ service }) => `${service}: the dashboard builds nothing, and uses the image of the last davit deploy --build`,
   );
   if (upload.confirmed === undefined)
-    return { ...plan, warnings: [...renderWarnings(warnings), ...buildWarnings, ...plan.warnings] };
+    return {
+      ...plan,
+      warnings: [...contextWarnings(contextName), ...renderWarnings(warnings), ...buildWarnings, ...plan.warnings],
+    };
   if (upload.confirmed.index !== plan.index)
     throw new DavitError("out_of_sequence", `cannot deploy ${stack.name}: it has changed since the plan was made`, {
       hint: "show the plan again",
     });
   return await putStack(false, plan.index);
+}
+
+/** Contexts are names on the user's machine, so the dashboard cannot tell which cluster one means. */
+function contextWarnings(contextName: string | undefined): readonly string[] {
+  if (contextName === undefined) return [];
+  return [
+    `x-davit.context: this file is only for the cluster '${contextName}'. The dashboard cannot check that, so make sure that this is the one`,
+  ];
 }
 
 function findSecretProblems({ at, path, origin }: SecretSource): readonly Problem[] {

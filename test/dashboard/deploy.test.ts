@@ -84,3 +84,9 @@ test("an uploaded stack without a name or without an active service is rejected"
   expect((await refusal(send({ profiles: ["a"] }))).message).toContain("no service is active");
   expect((await send({}, { name: "blog" }, { name: "" })).stack).toBe("blog");
 });
+
+test("the plan warns if an uploaded Compose file is meant for one cluster only", async () => {
+  const { send } = await machine();
+  const { warnings } = await send({}, { "x-davit": { context: "production" } });
+  expect(warnings).toContainEqual(expect.stringContaining("only for the cluster 'production'"));
+});

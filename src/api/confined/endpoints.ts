@@ -7,10 +7,17 @@ import type { Api } from "../../contract/api.ts";
 
 const ALLOWED = Symbol("allowed");
 const REFUSED_WHOLE_CLUSTER = "this request is about the whole cluster";
-const REFUSED_SHARED_SECRET =
-  "this command is for secrets that stacks share. To set one of the stack's own, declare it in the Compose file and deploy, or run: davit secret create --stack STACK STACK_NAME FILE";
-export const REFUSED_OTHER_BACKUPS =
-  "this request can read the backups of any stack. Without --from and --from-volume, it uses the volume's own repository";
+const REFUSED_SHARED_SECRET = "this command is for secrets that stacks share";
+export const REFUSED_OTHER_BACKUPS = "this request can read the backups of any stack";
+
+/** Returns what a token for `stack` can do instead of the request that was refused for this reason. */
+export function remedyOfRefusal(reason: string, stack: string): string {
+  if (reason === REFUSED_SHARED_SECRET)
+    return `for one of the stack's own, declare it in the Compose file and deploy, or run: davit secret create --stack ${stack} ${stack}_NAME FILE`;
+  if (reason === REFUSED_OTHER_BACKUPS)
+    return "leave out --from and --from-volume to use the volume's own backups, or ask an admin";
+  return "ask an admin";
+}
 
 /** Either ALLOWED, or the end of the sentence that refuses the request. */
 const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {

@@ -108,7 +108,7 @@ export const X_DAVIT_KEYS: KeyTable = {
   ...SCALE_KEYS,
   "x-davit.context": keyRow(
     "davit",
-    "the only cluster to which this file may be deployed, as named in `davit context ls`; any other is refused",
+    "the only cluster to which this file may be deployed, as named in `davit context ls`; any other is refused, and the dashboard warns",
   ),
   "x-davit.ingress": keyRow("not yet", "routes belong to a service, so write them under its x-davit.ingress"),
 };

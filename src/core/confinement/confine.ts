@@ -9,7 +9,7 @@ import { mountedTogether } from "../commands/volumes/volume-users.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { mayControlNode, renderGrants } from "../model/grants.ts";
+import { isValidGrant, mayControlNode, renderGrants } from "../model/grants.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
@@ -294,7 +294,7 @@ function refusalHint(state: State, scope: StackScope, violations: readonly Viola
   const remedies = [...new Set(violations.map((one) => (needsRemoval(one) ? general : (one.remedy ?? general))))].join(
     ", and ",
   );
-  const grants = grantsFor(violations);
+  const grants = grantsFor(violations).filter(isValidGrant);
   if (grants.length === 0) return remedies;
   return `${remedies}, or ask an admin for: davit grant add ${scope.stack} ${renderGrants(grants)}`;
 }

@@ -89,7 +89,7 @@ export function renderGrants(grants: readonly string[]): string {
 
 /** Throws `invalid_input` unless the text is a grant. */
 export function checkGrant(text: string): void {
-  const { kind, value, rule } = splitGrant(text);
+  const { kind, rule } = splitGrant(text);
   const message = `'${text.slice(0, 80)}' is not a grant`;
   if (rule === undefined) {
     const suggestion = closestMatch(kind, GRANT_KINDS);
@@ -101,9 +101,14 @@ export function checkGrant(text: string): void {
       },
     );
   }
-  const isValid = value === undefined ? rule.isValid === undefined : rule.isValid?.(value) === true;
-  if (!isValid || text.length > MAX_GRANT_CHARS || /\p{Cc}/u.test(text))
-    throw new DavitError("invalid_input", message, { hint: `write it like ${rule.example}` });
+  if (!isValidGrant(text)) throw new DavitError("invalid_input", message, { hint: `write it like ${rule.example}` });
+}
+
+/** Whether an admin can give this grant. */
+export function isValidGrant(text: string): boolean {
+  const { value, rule } = splitGrant(text);
+  if (rule === undefined || text.length > MAX_GRANT_CHARS || /\p{Cc}/u.test(text)) return false;
+  return value === undefined ? rule.isValid === undefined : rule.isValid?.(value) === true;
 }
 
 /** Whether one of the grants includes the needed one. */

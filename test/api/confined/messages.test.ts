@@ -130,7 +130,7 @@ describe("what errors and warnings tell a confined token", () => {
     ])
       expect(await refusal(act())).toMatchObject({
         message: expect.stringContaining("confined"),
-        hint: "ask an admin",
+        hint: expect.stringMatching(/ask an admin$/),
       });
     expect((await refusal(deploy(ci, secret("ci_none")))).hint).toContain("ask an admin");
   });
