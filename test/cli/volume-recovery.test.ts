@@ -329,6 +329,16 @@ test("`node rm --volumes` lists the unused volume data that it would delete, and
   expect(backend.model.state.node.size).toBe(2);
 });
 
+test("`node rm --volumes` is refused while a restored coordinator does not know which node has a volume's newest data", async () => {
+  const { backend, client, id } = await serveShop();
+  const { cluster, volumePin, node } = backend.model.state;
+  volumePin.set(id, { id, nodeIds: [N1] });
+  for (const record of cluster.values()) cluster.set(record.id, { ...record, nodesUnreportedSinceRestore: ["n1"] });
+  const cli = new Harness({ client });
+  expect(await cli.run("node", "rm", "n2", "--volumes", "--yes")).not.toBe(0);
+  expect([node.size, cli.stderr]).toEqual([2, expect.stringContaining("it may have a copy of shop_data")]);
+});
+
 test("without a terminal, `node rm --volumes` needs --yes for current data and old copies, except those that a move has left", async () => {
   const { backend, client, id } = await serveShop();
   const cli = new Harness({ client });

@@ -72,7 +72,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
 
 /**
  * Throws `conflict` if the node has a copy of a volume whose current data is not available. The copy may be the synced
- * second copy (`copy`), outdated data (`oldOn`) or replaced data.
+ * second copy (`copy`), outdated data (`oldOn`), replaced data, or what a transfer has brought.
  */
 function throwIfNodeHasLastCopy(input: PruneInput, { name }: NodeView): void {
   for (const volume of input.volumes) {
@@ -80,11 +80,13 @@ function throwIfNodeHasLastCopy(input: PruneInput, { name }: NodeView): void {
       volume.oldOn?.includes(name) === true ||
       (volume.copy?.node === name && volume.copy.at !== undefined) ||
       input.volumes.some(({ nodes, replaced }) => replaced?.volume === volume.name && nodes.includes(name));
-    const reason = hasCopy ? unavailableDataReason(input, volume) : undefined;
+    // While a volume is on hold, any node may have its newest data.
+    const mayHaveCopy = volume.hold !== undefined || volume.transfer?.to === name;
+    const reason = hasCopy || mayHaveCopy ? unavailableDataReason(input, volume) : undefined;
     if (reason !== undefined)
       throw new DavitError(
         "conflict",
-        `cannot delete the volumes of ${name}: it has a copy of ${volume.name}: ${reason}`,
+        `cannot delete the volumes of ${name}: it ${hasCopy ? "has" : "may have"} a copy of ${volume.name}: ${reason}`,
         {
           hint: "to remove the node and leave the data on its host, leave out --volumes",
         },
