@@ -21,7 +21,7 @@ import { serviceViews } from "./services.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import type { ApiDependencies } from "./dependencies.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
-import { existingDataWarnings } from "./volumes/existing-data.ts";
+import { existingDataWarning, findExistingData } from "./volumes/existing-data.ts";
 
 export function stackHandlers(deps: ApiDependencies): Handlers<typeof contract> {
   const { backend } = deps;
@@ -79,15 +79,19 @@ function deployHandler(
       spec,
       encryptSecrets(backend, `deploy ${name}`, secrets),
     );
+    const existingData = await findExistingData(deps, actor, spec.volumes);
     const guardedDeploy = ifStackUnchanged(
       name,
       ifMatch,
-      withLifetime(spec, lifetimeOf(query.expiresIn), (state, context) =>
-        deploy(state, { ...context, source, isDryRun: query.dryRun === true }),
+      withLifetime(
+        spec,
+        lifetimeOf(query.expiresIn),
+        (state, context) => deploy(state, { ...context, source, isDryRun: query.dryRun === true }),
+        existingData.map(({ volume }) => volume),
       ),
     );
     const { command, warnings: imageWarnings } = await withImageDigests(backend, guardedDeploy, query.pull);
-    const warnings = [...imageWarnings, ...(await existingDataWarnings(deps, actor, spec.volumes))];
+    const warnings = [...imageWarnings, ...existingData.map(existingDataWarning)];
     if (query.dryRun === true) {
       const { index: _indexAfterDeploy, expiresAtMs, ...planned } = backend.dryRun(command);
       return {

@@ -569,6 +569,16 @@ test("the deployment that creates a volume warns if a node already has a Docker 
   expect(JSON.stringify(await deploy(client, stack))).not.toContain("already exists");
 });
 
+test("a preview's removal keeps a volume whose name had data on another node than the task's", async () => {
+  const { backend, client } = await serve();
+  for (const name of ["n1", "n2"]) join(backend, name);
+  backend.foreignVolumes.set("n2", ["pr_data"]);
+  const body = stackOf("pr", [serviceOf("pr", "store", { replicas: 1, volume: "pr_data" })]);
+  await client("PUT /v1/stacks/{name}", { name: "pr", body, expiresIn: "60" });
+  const { warnings } = await client("DELETE /v1/stacks/{name}", { name: "pr", volumes: true });
+  expect([warnings[0], backend.model.state.volumeDeletion.size]).toEqual(["these volumes stay: pr_data", 0]);
+});
+
 test("a move waits for a container of `davit run` without stopping the service, and says so", async () => {
   const { backend, client } = await serveShop();
   const { state } = backend.model;

@@ -545,7 +545,7 @@ export type Volume = VolumeSpec & {
   readonly isKeptAfterDataLoss?: true;
   /** Set if the volume belongs to a preview (a stack deployed with --expires): the time at which it is deleted. */
   readonly expiresAtMs?: WallMs;
-  /** Set if a preview's volume has data in a Docker volume that this cluster has not created. The expiry keeps it. */
+  /** Set if a preview's volume has data in a Docker volume from before the preview. Its removal keeps the volume. */
   readonly predatesPreview?: true;
   /**
    * Set if no stack owns the volume yet. Either a node reported it after the coordinator was restored from an older

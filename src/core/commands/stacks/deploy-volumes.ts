@@ -149,8 +149,8 @@ export function findMountingServiceOutsideStack({ state, stack }: DeployContext,
 }
 
 /**
- * Returns the names of the stack's volumes with data from before a preview, of their replaced data, and of their
- * templates. The removal of the preview, or of what its expiry has left, keeps them. An ordinary stack owns them.
+ * Returns the names of the stack's volumes with data from before a preview, and of their replaced data. Per-replica
+ * volumes count together. The removal of the preview, or of what its expiry has left, keeps them. An ordinary stack owns them.
  */
 export function volumesFromBeforePreview(
   { state, stack }: DeployContext,
@@ -163,9 +163,12 @@ export function volumesFromBeforePreview(
   )
     return [];
   const names = volumes.flatMap(({ name, replica, predatesPreview }) =>
-    predatesPreview === true ? [name, replica?.templateName ?? name] : [],
+    predatesPreview === true ? [replica?.templateName ?? name] : [],
   );
-  return volumes.flatMap(({ name, originalName = name }) => (names.includes(originalName) ? [name] : []));
+  const marked = volumes.filter(({ name, replica }) => names.includes(replica?.templateName ?? name));
+  return volumes.flatMap(({ name, originalName = name }) =>
+    marked.some((one) => one.name === originalName) ? [name] : [],
+  );
 }
 
 /** A host may have a Docker volume from before a preview that davit has not noticed yet. It must not be deleted. */

@@ -30,12 +30,14 @@ export function previewExpiries(state: State): ReadonlyMap<string, number> {
 /**
  * Wraps a deployment so that it also creates a preview, renews one, or makes one permanent. Throws `conflict` if an
  * ordinary stack with this name exists. Throws `invalid_input` if a volume has a custom name, because such a
- * volume may hold unrelated data that the expiry would delete.
+ * volume may hold unrelated data that the expiry would delete. `namesWithData` lists the new volumes whose Docker volume
+ * a node already has. The preview's removal keeps them.
  */
 export function withLifetime<Result extends DeployResult>(
   spec: Pick<StackSpec, "name" | "volumes">,
   lifetimeMs: Lifetime,
   deploy: Command<Result>,
+  namesWithData: readonly string[] = [],
 ): Command<Result & { readonly expiresAtMs?: number }> {
   return (state, context) => {
     const previousExpiryMs = previewExpiries(state).get(spec.name);
@@ -53,7 +55,12 @@ export function withLifetime<Result extends DeployResult>(
       ];
       return { ...outcome, result: { ...outcome.result, warnings } };
     }
-    return { ...outcome, result: { ...outcome.result, expiresAtMs } };
+    const changes = outcome.changes.map((change): Change =>
+      change.op === "put" && change.kind === "volume" && namesWithData.includes(change.record.name)
+        ? { ...change, record: { ...change.record, predatesPreview: true } }
+        : change,
+    );
+    return { ...outcome, changes, result: { ...outcome.result, expiresAtMs } };
   };
 }
 
