@@ -86,6 +86,8 @@ const volumeSchema = z
         message: optional(text),
       }),
     ),
+    /** For a volume of a preview: when davit deletes it. */
+    expiresAt: optional(text),
     /** The transfer of data into the volume that is in progress, if any. */
     transfer: optional(
       z.object({

@@ -579,6 +579,19 @@ test("a preview's removal keeps a volume whose name had data on another node tha
   expect([warnings[0], backend.model.state.volumeDeletion.size]).toEqual(["these volumes stay: pr_data", 0]);
 });
 
+test("the removal of a preview without --volumes says when its volumes expire, and so does `volume ls`", async () => {
+  const { backend, client } = await serve();
+  join(backend, "n1");
+  const body = stackOf("pr", [serviceOf("pr", "store", { replicas: 1, volume: "pr_data" })]);
+  await client("PUT /v1/stacks/{name}", { name: "pr", body, expiresIn: "3600" });
+  const cli = new Harness({ client });
+  await cli.run("stack", "rm", "pr", "--detach");
+  expect(cli.stderr).toContain("davit deletes these volumes when the preview expires, in 60 min: pr_data");
+  expect(cli.stderr).not.toContain("these volumes stay");
+  await cli.run("volume", "ls");
+  expect(cli.stderr).toContain("pr_data belongs to a preview, so davit deletes it at ");
+});
+
 test("a move waits for a container of `davit run` without stopping the service, and says so", async () => {
   const { backend, client } = await serveShop();
   const { state } = backend.model;

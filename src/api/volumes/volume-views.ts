@@ -62,6 +62,8 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
             ...optionalField("isKeptCopy", volume.isKeptAfterDataLoss),
           },
         }),
+    ...(volume.expiresAtMs !== undefined &&
+      volume.predatesPreview !== true && { expiresAt: toIsoTime(volume.expiresAtMs) }),
     ...dataStateFields(state, volume),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),

@@ -53,6 +53,10 @@ const volumeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       printResult(this, "there are no volumes yet: davit creates them for the services of Compose files");
     else printResult(this, renderVolumes(volumes, sizes, this.nowMs()));
     for (const line of volumes.flatMap(renderWarnings)) printInfo(this, line);
+    // `davit stack ls` shows the expiry only while the preview has services.
+    for (const { name, expiresAt, services = [] } of volumes)
+      if (expiresAt !== undefined && services.length === 0)
+        printInfo(this, `${name} belongs to a preview, so davit deletes it at ${expiresAt}`);
     for (const { name, copy } of volumes)
       if (copy?.message !== undefined)
         printInfo(this, `the copy of ${name} on ${copy.node} is not being updated: ${copy.message}`);

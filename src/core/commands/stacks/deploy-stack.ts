@@ -40,6 +40,7 @@ import { deployNetwork, removeNetworks } from "./deploy-networks.ts";
 import {
   deployVolume,
   findMountingServiceOutsideStack,
+  describeKeptVolumes,
   removeStackVolume,
   volumesFromBeforePreview,
 } from "./deploy-volumes.ts";
@@ -274,7 +275,7 @@ export function removeStack(input: {
           ? !volume.external && findMountingServiceOutsideStack(deploy, volume) === undefined
           : input.volumes,
       );
-    const keptNames = volumes.filter((volume) => !removedVolumes.includes(volume)).map(({ name }) => name);
+    const keptVolumes = volumes.filter((volume) => !removedVolumes.includes(volume));
     removeSecrets(deploy, removedVolumes);
     removeNamedConfigs(deploy);
     const stackExists = deploy.steps.length > 0 || (input.volumes !== false && volumes.length > 0);
@@ -285,9 +286,7 @@ export function removeStack(input: {
       });
     }
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
-    if (keptNames.length > 0) warnings.push(`these volumes stay: ${keptNames.join(", ")}`);
-    if (earlierData.length > 0 && input.volumes !== false)
-      warnings.push(`to delete the data from before the preview, run davit volume rm ${earlierData.join(" ")}`);
+    warnings.push(...describeKeptVolumes(deploy, keptVolumes, input.volumes));
     const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
     return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
   };

@@ -4,6 +4,7 @@ import { DavitError } from "../../model/errors.ts";
 import type { Change, Service, Volume } from "../../model/records.ts";
 import type { VolumeSpec } from "../../model/service-spec.ts";
 import { perReplicaVolumesOf } from "../../facts/per-replica-volumes.ts";
+import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import { keptDataWarning } from "../volumes/kept-volumes.ts";
 import { checkPerReplicaNames } from "../volumes/per-replica-volumes.ts";
@@ -169,6 +170,35 @@ export function volumesFromBeforePreview(
   return volumes.flatMap(({ name, originalName = name }) =>
     marked.some((one) => one.name === originalName) ? [name] : [],
   );
+}
+
+/**
+ * Says what becomes of the volumes that a stack's removal keeps. A preview's volumes still expire, unless this removal
+ * is the expiry (`"unshared"`).
+ */
+export function describeKeptVolumes(
+  deploy: DeployContext,
+  volumes: readonly Volume[],
+  deletesVolumes: boolean | "unshared",
+): readonly string[] {
+  const earlierData = volumesFromBeforePreview(deploy, volumes);
+  const expiryMs =
+    deletesVolumes === "unshared"
+      ? undefined
+      : volumes.find(({ expiresAtMs }) => expiresAtMs !== undefined)?.expiresAtMs;
+  const expires = ({ name, external, isDeclaredExternal }: Volume): boolean =>
+    expiryMs !== undefined && !external && isDeclaredExternal !== true && !earlierData.includes(name);
+  const [staying, expiring] = [false, true].map((value) =>
+    volumes.flatMap((volume) => (expires(volume) === value ? volume.name : [])).join(", "),
+  );
+  const lines = staying === "" ? [] : [`these volumes stay: ${staying}`];
+  if (expiryMs !== undefined && expiring !== "")
+    lines.push(
+      `davit deletes these volumes when the preview expires, in ${formatRoundedDuration(Math.max(0, Math.floor((expiryMs - deploy.context.nowMs) / 1_000) * 1_000))}: ${expiring}. To keep them, deploy ${deploy.stack} again with --expires never`,
+    );
+  if (earlierData.length > 0 && deletesVolumes !== false)
+    lines.push(`to delete the data from before the preview, run davit volume rm ${earlierData.join(" ")}`);
+  return lines;
 }
 
 /** A host may have a Docker volume from before a preview that davit has not noticed yet. It must not be deleted. */
