@@ -180,7 +180,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
       !yes &&
       !(await askConfirmation(
         this,
-        `Replace the present data of ${ref} with a backup?`,
+        `Replace the present data of ${ref} with ${await describeBackup(this, ref, snapshot, sourceOf(flags))}?`,
         "run the command again with --yes",
       ))
     )
@@ -201,6 +201,21 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     await waitForTransfer(this, volume, flags);
   },
 });
+
+/** Names the backup that a restore will use, with its age if davit knows that. */
+async function describeBackup(
+  context: CliContext,
+  ref: string,
+  snapshot: string | undefined,
+  from: BackupSourceRequest | undefined,
+): Promise<string> {
+  if (snapshot !== undefined && snapshot !== "latest") return `the backup ${snapshot}`;
+  if (from !== undefined)
+    return `the newest backup of ${from.volume ?? ref}${from.repository === undefined ? "" : ` in ${from.repository}`}`;
+  const client = await context.client();
+  const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
+  return `its newest backup${backup?.lastAt === undefined ? "" : `, which is ${formatAge(backup.lastAt, context.nowMs())} old`}`;
+}
 
 /**
  * Warns if the target node does not suit the volume's services. An unknown volume is ignored here, because the restore

@@ -34,6 +34,8 @@ export type BackupTarget = {
   readonly repositoryNode?: Node | undefined;
   /** Environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;
+  /** The last backup that davit has made in this repository. */
+  readonly lastBackup?: { readonly snapshot: string; readonly atMs: number } | undefined;
   readonly failedBackups?: FailedBackups;
   /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
   readonly hasOldAgent?: boolean;

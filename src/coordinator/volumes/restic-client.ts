@@ -312,6 +312,7 @@ async function findSnapshot(repository: Repository, snapshotRef: string): Promis
       "invalid_input",
       `the IDs of ${matches.length} backups start with ${snapshotRef}: write the whole ID`,
     );
+  if (snapshotRef === "latest") checkIsLastBackup(repository.target, matches.at(-1), snapshots);
   const [snapshot] = await withSizes(repository, matches.slice(-1));
   if (snapshot !== undefined) return snapshot;
   if (snapshots.length === 0) throw new DavitError("not_found", `the repository has no backup of ${sourceVolumeName}`);
@@ -320,5 +321,22 @@ async function findSnapshot(repository: Repository, snapshotRef: string): Promis
     snapshotRef === "latest"
       ? `each backup lacks files that could not be read. To restore one anyway: davit volume restore ${sourceVolumeName} --snapshot ${snapshots.at(-1)?.id}`
       : `the repository has no backup ${snapshotRef} of ${sourceVolumeName}: see davit volume snapshots ${sourceVolumeName}`,
+  );
+}
+
+/**
+ * Throws `not_found` if the repository has lost the last backup, for example because its disk has gone back to an
+ * earlier state. An older backup must not pass for the newest one.
+ */
+function checkIsLastBackup(
+  { lastBackup, sourceVolumeName }: BackupTarget,
+  newest: Snapshot | undefined,
+  snapshots: readonly Snapshot[],
+): void {
+  if (lastBackup === undefined || newest === undefined || newest.atMs > lastBackup.atMs) return;
+  if (snapshots.some(({ id }) => isSameSnapshot(id, lastBackup.snapshot))) return;
+  throw new DavitError(
+    "not_found",
+    `the last backup, ${lastBackup.snapshot}, is gone from the repository. Make a new backup if the volume has its data. To restore the newest one that is left: davit volume restore ${sourceVolumeName} --snapshot ${newest.id}`,
   );
 }

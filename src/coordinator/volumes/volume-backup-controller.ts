@@ -405,7 +405,8 @@ export class VolumeBackupController extends Controller {
   #targetOf({ volume, ...location }: ReadyBackup, state = this.context.queue.state): Target {
     const record = backupRecordOf(state, volume.id);
     const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
-    return this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state);
+    const lastBackup = record.usedSettings?.repository === access.repository ? record.lastBackup : undefined;
+    return { ...this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state), lastBackup };
   }
 
   #sourceTarget(

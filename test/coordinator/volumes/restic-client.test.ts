@@ -337,6 +337,18 @@ test("a backup repository inside the backed-up volume or in memory is refused if
   }
 });
 
+test("a restore and a trial restore fail if the repository has lost the last backup, unless the user names an older one", async () => {
+  const { snapshot } = await backUp();
+  const [{ atMs } = expect.fail("no backup")] = await restic.listSnapshots(place);
+  const target = { ...place, lastBackup: { snapshot: "abcdef12", atMs: atMs + 1 } };
+  await expect(restic.verify(target)).rejects.toThrow("the last backup, abcdef12, is gone from the repository");
+  await expect(restic.restore(target, "data", "latest")).rejects.toThrow(`--snapshot ${snapshot}`);
+  expect(await restic.restore(target, "data", snapshot)).toBe(snapshot);
+  // A restored coordinator may know only a backup that `keep` has removed since.
+  await restic.verify({ ...place, lastBackup: { snapshot: "abcdef12", atMs: atMs - 1 } });
+  await restic.verify({ ...place, lastBackup: { snapshot, atMs: atMs + 1 } });
+});
+
 test("a backup folder is unsafe if a symbolic link leads it into a folder that `node rm` deletes", async () => {
   host.sh("mkdir elsewhere; ln -s elsewhere link");
   const volumes = { inspect: async () => undefined };
@@ -389,6 +401,16 @@ test("when a backup hook uses a pipe in a container without pipefail, the backup
     expect.stringContaining("pipefail"),
     expect.stringContaining("no-such-db"),
   ]);
+});
+
+test.each([
+  ["false\necho dumped", true],
+  ["false; echo dumped", true],
+  ["set -eu\ntrue\ntrue", false],
+  ["# it's a dump\necho 'a; b' \"c;\" \\\n d &&\n true;\n", false],
+])("a backup warns if its `before` text would go on after a failed command: %j", async (before, hasWarning) => {
+  const { warnings } = await backUpWithHooks(before);
+  expect(warnings).toEqual(hasWarning ? [expect.stringContaining("only a failure of the last one")] : []);
 });
 
 test("backup hooks run only in a container of the named services, and the backup's result says if the hooks did not run", async () => {

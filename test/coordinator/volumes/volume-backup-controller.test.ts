@@ -200,6 +200,7 @@ test.each([
   async (configured, existing, path) => {
     const { restoredFrom, context } = await restoreAfterChange(configured, existing);
     expect(restoredFrom?.repository).toMatchObject({ path });
+    expect(restoredFrom?.lastBackup !== undefined).toBe(path === "/old");
     expect(context.events.map(({ message }) => message).join()).toContain("backup aa of volume data has arrived");
   },
 );

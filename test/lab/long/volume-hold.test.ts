@@ -58,7 +58,8 @@ test("a node that boots after a restore of the coordinator starts no task on dat
   await lab.start(first);
   await stack.untilReason("db", /volume held_data is on hold/);
   await lab.start(second);
-  await stack.untilRunning("db", 1, 120_000, [second]);
+  await lab.wait(second);
+  await stack.untilHealthy("db", 1, [second]);
   expect(await lab.on(first, `cat ${logOf("held_data")}`)).toBe("started");
   expect((await inspect()).hold).toBeUndefined();
 }, 900_000);

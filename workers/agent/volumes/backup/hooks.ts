@@ -49,6 +49,10 @@ export async function withHooks<Result>(
     return { result: await action(), warnings: [`${commands} did not run, because ${reason}`], notes: [] };
   }
   const container: HookContext = { host, id, signal, warnings: [], notes: [] };
+  if (hooks.before !== undefined && ignoresEarlyFailures(hooks.before))
+    container.warnings.push(
+      "the 'before' text has several commands, and only a failure of the last one would be noticed: begin the text with 'set -e;'",
+    );
   const before = hooks.before && (await withPipefail(container, "before", hooks.before));
   const after = hooks.after && (await withPipefail(container, "after", hooks.after));
   const cancelFallbackUnit = after && (await scheduleOnAgentDeath(host, volumeId, [id, ...after]));
@@ -75,6 +79,16 @@ async function findContainer(
 ): Promise<string | undefined> {
   const running = (await host.volumes.containersUsing(volume)).filter(({ state }) => state === "running");
   return services.flatMap((service) => running.filter(({ labels }) => labels["davit.service"] === service))[0]?.id;
+}
+
+/**
+ * Whether the command is a shell text that goes on after one of its commands has failed. davit does not add `set -e`
+ * itself, because a text may rely on a harmless failure, and would then stop all backups.
+ */
+function ignoresEarlyFailures([program, flag, text = ""]: readonly string[]): boolean {
+  if (program !== "sh" || flag !== "-c" || /\bset\s+(-[a-z]*e|-o\s+errexit)/.test(text)) return false;
+  const unquoted = text.replaceAll(/\\.|'[^']*'|"(?:\\.|[^"\\])*"|(?<=^|\s)#[^\n]*/gs, " ");
+  return /[;\n]\s*\S/.test(unquoted.replaceAll(/(&&|\|)\s*/g, " ").trim());
 }
 
 /**
