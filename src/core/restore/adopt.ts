@@ -6,15 +6,22 @@ import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { addAgainCommand } from "../facts/sites.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
-import type { Change, Task } from "../model/records.ts";
+import type { Change, Service, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
 import { withoutIdleReplicas } from "../model/scale.ts";
 import { isJobMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { volumeNames } from "../place/placement-request.ts";
 import { deleteTaskRecords } from "../plan/step.ts";
 import { adoptService } from "./adopt-service.ts";
 import { type AdoptionContext, AdoptionBuilder } from "./draft.ts";
-import { majorityRoutes, type ReportedTask, tasksInReports, type NodeReports } from "./reports.ts";
+import {
+  majorityRoutes,
+  type ReportedTask,
+  tasksInReports,
+  tasksOfUnknownVersions,
+  type NodeReports,
+} from "./reports.ts";
 
 export type Adoption = {
   readonly changes: readonly Change[];
@@ -45,6 +52,7 @@ export function adoptRunningTasks(backup: State, reports: NodeReports, context: 
   }
   resetAttempts(draft, reports);
   stopSupersededServices(draft, backup, tasksOnNodes);
+  stopServicesOnFormerVolumes(draft, backup, reports);
   cancelRuns(draft, backup, endedTasks);
   cancelDeletions(draft, backup);
   cancelExpiries(draft);
@@ -100,18 +108,38 @@ function stopSupersededServices(draft: AdoptionBuilder, backup: State, reportedT
     ({ serviceId, volumes }) => !backup.service.has(serviceId) && volumes.length > 0,
   );
   for (const service of backup.service.values()) {
-    const { id, name, index, mode } = service;
+    const { id, name, mode } = service;
     if (isJobMode(mode) || !successors.some(({ serviceName }) => serviceName === name)) continue;
     if (assignments.some(({ serviceId }) => serviceId === id)) continue;
-    draft.apply({
-      op: "put",
-      kind: "service",
-      record: { ...withoutIdleReplicas(service), stopped: true, index: index + 1 },
-    });
-    draft.addNote(
-      `${name} is stopped, because a newer service of that name runs with its volumes. Deploy the stack again to replace both`,
+    stopService(
+      draft,
+      service,
+      "a newer service of that name runs with its volumes. Deploy the stack again to replace both",
     );
   }
+}
+
+/**
+ * Stops a service without running tasks if a version that the backup lacks has left one of its volumes. Otherwise the
+ * backup's version would start on data that the service no longer uses.
+ */
+function stopServicesOnFormerVolumes(draft: AdoptionBuilder, backup: State, reports: NodeReports): void {
+  const runningIds = new Set(tasksInReports(backup, reports).map(({ assignment }) => assignment.serviceId));
+  for (const { serviceId, slot, volumes } of tasksOfUnknownVersions(backup, reports)) {
+    const service = draft.state.service.get(serviceId);
+    if (service === undefined || service.stopped === true || runningIds.has(serviceId)) continue;
+    const template = backup.serviceVersion.get(versionKey(serviceId, service.version))?.spec.template;
+    const names = template === undefined ? [] : volumeNames(template, slot);
+    const formerName = names.find((name) => !volumes.some((volume) => volume.name === name));
+    if (formerName !== undefined && !isJobMode(service.mode))
+      stopService(draft, service, `its newest version does not mount ${formerName}. Deploy the stack again`);
+  }
+}
+
+function stopService(draft: AdoptionBuilder, service: Service, reason: string): void {
+  const record = { ...withoutIdleReplicas(service), stopped: true, index: service.index + 1 } as const;
+  draft.apply({ op: "put", kind: "service", record });
+  draft.addNote(`${service.name} is stopped, because ${reason}`);
 }
 
 /** Cancels job runs whose tasks have ended since the backup. Their result is unknown, so they are not run again. */

@@ -158,6 +158,21 @@ describe("a coordinator that starts from a backup", () => {
     expect(result.world.state.service.get("web")?.address).toBe("10.210.224.7");
   });
 
+  test("a restored coordinator does not start a service on a volume that the service's newer version has left", () => {
+    const now = clusterOf(1);
+    for (const name of ["data", "data2"]) now.volume(name);
+    now.deploy("db", REPLICATED(1), template({ volume: "data" }));
+    now.run(20_000);
+    const backup = copyState(now.state);
+    now.deploy("db", REPLICATED(1), template({ volume: "data2" }));
+    now.run(60_000);
+    for (const task of now.running("db")) now.state.task.set(task.id, { ...task, desired: "shutdown" });
+    const { world, notes } = restored(now, backup);
+    expect(notes).toEqual(["db is stopped, because its newest version does not mount data. Deploy the stack again"]);
+    world.run(60_000);
+    expect(world.running("db")).toEqual([]);
+  });
+
   test("when a volume moved after the backup was taken, a restored coordinator does not start a task on the outdated data on the old node", () => {
     const now = clusterOf(2);
     now.volume("data");
