@@ -86,6 +86,8 @@ const volumeSchema = z
         message: optional(text),
       }),
     ),
+    /** Set if davit may not know all services that need the volume, as after a restore of the coordinator. */
+    mayHaveUnknownServices: optional(z.literal(true)),
     /** For a volume of a preview: when davit deletes it. */
     expiresAt: optional(text),
     /** The transfer of data into the volume that is in progress, if any. */

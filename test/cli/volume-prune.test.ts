@@ -107,3 +107,14 @@ test("`volume prune` needs --force if a size is unknown, or if the current data 
   expect(await prune("shop_data")).toEqual([]);
   expect(await prune("shop_data", "--force")).toEqual(["shop_data on n1"]);
 });
+
+test("`volume prune --all` keeps a volume that davit has found on a host, until the user forces the deletion", async () => {
+  const { backend, client, cli, id, prune } = await serveMovedVolume();
+  await client("DELETE /v1/stacks/{name}", { name: "shop" });
+  backend.run(60_000);
+  const { volume } = backend.model.state;
+  volume.set(id, { ...(volume.get(id) ?? expect.fail("no volume")), isUnclaimed: true });
+  expect(await prune("--all")).not.toContain("shop_data on n2");
+  expect(cli.stderr).toContain("keeping shop_data: davit has found it on a host, or the coordinator was restored");
+  expect(await prune("--all", "--force")).toContain("shop_data on n2");
+});

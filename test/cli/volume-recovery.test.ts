@@ -354,13 +354,11 @@ test("without a terminal, `node rm --volumes` needs --yes for current data and o
   expect(await cli.run("node", "rm", "n1", "--volumes", "--yes"), cli.stderr).toBe(0);
 });
 
-test("without a terminal, `node rm --volumes` does not count a second copy or a backup on a lost node", async () => {
+test("without a terminal, `node rm --volumes` needs --yes for current data even if it has a second copy and a backup", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
   state.volumeReplica.set(id, { id, volumeIds: [id], nodeId: N2, snapshotAtMs: nowMs });
   state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup: { atMs: nowMs, snapshot: "a1", bytes: 1 } });
-  backend.model.lose(N2);
-  backend.notifyChange();
   const cli = new Harness({ client });
   expect(await cli.run("node", "rm", "n1", "--volumes")).not.toBe(0);
   expect(cli.stderr).toContain("the only data of shop_data");
@@ -372,16 +370,6 @@ test("without a terminal, `node rm --volumes` needs --yes for the old copy of a 
   const cli = new Harness({ client });
   expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
   expect(cli.stderr).toContain("the only data of shop_data");
-});
-
-test("without a terminal, `node rm --volumes` needs --yes for a node's separate data, although the volume has a backup", async () => {
-  const { backend, client, id } = await serveShop();
-  const { state, nowMs } = backend.model;
-  state.volumePin.set(id, { id, nodeIds: [N1, N2], tiedNodeIds: [N1], createdOnNodeIds: [N1, N2] });
-  state.volumeBackup.set(id, { id, lastBackup: { atMs: nowMs, snapshot: "a1", bytes: 1, origin: { nodeId: N1 } } });
-  const cli = new Harness({ client });
-  expect(await cli.run("node", "rm", "n2", "--volumes")).not.toBe(0);
-  expect([state.node.size, cli.stderr]).toEqual([2, expect.stringContaining("the only data of shop_data")]);
 });
 
 test("`volume ls` says that a failed deletion of volume data will be retried", async () => {
@@ -678,14 +666,17 @@ test("an import fails if the volume has changed to another node during the uploa
   expect(state.volumeTransfer.size).toBe(0);
 });
 
-test("without a terminal, `node rm --volumes` does not count a backup of data that has been replaced since", async () => {
+test("the question of a volume restore gives the backup's age, and says if the data has been replaced since", async () => {
   const { backend, client, id } = await serveShop();
   const { state, nowMs } = backend.model;
-  const cli = new Harness({ client });
   state.volumePin.set(id, { id, nodeIds: [N1], createdOnNodeIds: [N1], lineage: nextLineage("imported") });
   for (const generation of ["earlier", "imported"]) {
     const lastBackup = { atMs: nowMs, snapshot: "a1", bytes: 1, origin: { nodeId: N1, generation } };
     state.volumeBackup.set(id, { id, repository: "n2:/b", lastBackup });
-    expect((await cli.run("node", "rm", "n1", "--volumes")) === 0, cli.stderr).toBe(generation === "imported");
+    const cli = new Harness({ client, answers: ["n"] });
+    await cli.run("volume", "restore", "shop_data");
+    const [question = ""] = cli.asked;
+    expect(question).toMatch(/with its newest backup, which is .+ old/);
+    expect(question.includes("of earlier data")).toBe(generation === "earlier");
   }
 });

@@ -64,6 +64,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
         }),
     ...(volume.expiresAtMs !== undefined &&
       volume.predatesPreview !== true && { expiresAt: toIsoTime(volume.expiresAtMs) }),
+    ...((volume.isUnclaimed ?? clusterOf(state).restore) !== undefined && { mayHaveUnknownServices: true as const }),
     ...dataStateFields(state, volume),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),

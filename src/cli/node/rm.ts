@@ -4,7 +4,6 @@
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
 import type { NodeView } from "../../contract/nodes.ts";
-import { type BackupRepository, parseRepository } from "../../core/model/backup-repository.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { askYesNo, type CliContext, printInfo, printResult } from "../context.ts";
 import { reportDetached } from "../poll.ts";
@@ -95,26 +94,14 @@ function throwIfNodeHasLastCopy(input: PruneInput, { name }: NodeView): void {
 }
 
 /**
- * Throws `conflict` if a volume's data exists only on this node, with no reachable second copy or backup. Deleting such
- * data needs the user's confirmation.
+ * Throws `conflict` if the node may have writes that exist nowhere else. Deleting them needs the user's confirmation.
+ * That includes all current data, because a second copy or a backup lacks the newest writes.
  */
 function throwIfDataExistsOnlyOnNode(input: PruneInput, { name }: NodeView): void {
-  const otherNodes = input.nodes.filter((node) => node.name !== name && node.presence === "ready");
-  const isOtherReadyNode = (other: string): boolean => otherNodes.some((node) => node.name === other);
-  const isReachable = (repository: BackupRepository | undefined): boolean =>
-    repository?.kind === "node" ? isOtherReadyNode(repository.node) : repository?.kind !== "directory";
   const volumes = input.volumes.filter((volume) => {
-    const { nodes, external, isMissing, isForgotten, emptyOn = [], copy, backup } = volume;
-    if (!external && nodesWithOwnWrites(input, volume).includes(name)) return true;
-    const hasCopy = copy?.at !== undefined && isOtherReadyNode(copy.node) && !emptyOn.includes(copy.node);
-    const hasBackup =
-      backup?.lastAt !== undefined &&
-      backup.isOfEarlierData !== true &&
-      isForgotten !== true &&
-      isReachable(parseRepository(backup.repository ?? ""));
-    // A global service has separate data on each node, and the last backup may be that of another node.
-    const isSavedElsewhere = nodes.length === 1 && (hasCopy || hasBackup);
-    return nodes.includes(name) && !external && isMissing !== true && !isSavedElsewhere;
+    const { nodes, external, isMissing } = volume;
+    const hasCurrentData = nodes.includes(name) && isMissing !== true;
+    return !external && (hasCurrentData || nodesWithOwnWrites(input, volume).includes(name));
   });
   if (volumes.length > 0)
     throw new DavitError(

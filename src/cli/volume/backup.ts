@@ -214,7 +214,9 @@ async function describeBackup(
     return `the newest backup of ${from.volume ?? ref}${from.repository === undefined ? "" : ` in ${from.repository}`}`;
   const client = await context.client();
   const { backup } = await client("GET /v1/volumes/{ref}", { ref }).catch(rethrowWithFromFlagHint(`restore ${ref}`));
-  return `its newest backup${backup?.lastAt === undefined ? "" : `, which is ${formatAge(backup.lastAt, context.nowMs())} old`}`;
+  if (backup?.lastAt === undefined) return "its newest backup";
+  const origin = backup.isOfEarlierData === true ? " and of earlier data" : "";
+  return `its newest backup, which is ${formatAge(backup.lastAt, context.nowMs())} old${origin}`;
 }
 
 /**

@@ -35,17 +35,21 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
   const isNamed = ({ name, replaced }: VolumeView): boolean =>
     names.includes(name) || (replaced !== undefined && names.includes(replaced.volume));
   const isConsidered = (volume: VolumeView): boolean => names.length === 0 || isNamed(volume);
-  const candidates = input.volumes
+  const needsName = names.length === 0 && !force;
+  const withoutServices = input.volumes
     .filter(isConsidered)
     .filter(
       ({ services = [], external, replaced, hold }) =>
         (all || replaced !== undefined) && services.length === 0 && !external && hold === undefined,
     );
+  const inDoubt = withoutServices.filter(
+    ({ replaced, mayHaveUnknownServices }) => needsName && replaced === undefined && mayHaveUnknownServices === true,
+  );
+  const candidates = withoutServices.filter((volume) => !inDoubt.includes(volume));
   const remaining = input.volumes.filter((volume) => !candidates.includes(volume));
   const lastCopyReason = (volume: VolumeView): string | undefined =>
     unavailableDataReason(input, volume) ?? (force ? undefined : emptiedDataReason(input, volume));
-  const needsName = names.length === 0 && !force;
-  const notes = new Set<string>();
+  const notes = new Set(inDoubt.map(unknownServicesNote));
   const isKept = (name: string, reason: string | undefined): boolean => {
     if (reason !== undefined) notes.add(`keeping the old data of ${name}: ${reason}`);
     return reason !== undefined;
@@ -78,6 +82,10 @@ export function selectForPrune(input: PruneInput, { all, force, names }: PruneOp
     return isForgotten === true && oldOn === undefined && losesAll;
   });
   return { unused, withStaleData: [...withStaleData, ...forgottenWithoutCopies], notes: [...notes] };
+}
+
+function unknownServicesNote({ name }: VolumeView): string {
+  return `keeping ${name}: davit has found it on a host, or the coordinator was restored, so a stack that is not deployed yet may need it\n  to delete it: davit volume rm ${name}`;
 }
 
 /** Returns the nodes whose old copy may have writes that the current data lacks. */
