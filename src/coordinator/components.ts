@@ -178,7 +178,8 @@ export function createComponents(input: ComponentsInput) {
   const { secretKey, recoveryKey, store, queue, epoch, options, adapters } = input;
   const createBackup = createBackupRunner({ ...input, clock: adapters.clock, options: options.rawOptions });
   const decryptValue = (encrypted: string): string => decrypt(secretKey, encrypted);
-  const { links, ...ssh } = openSshConnections(queue.state, decryptValue);
+  const edge = { currentState: () => queue.state, clock: adapters.clock };
+  const { links, ...ssh } = openSshConnections(queue.state, decryptValue, edge);
   const { coordinator, trust: agentAuth, signer, controllers } = createCoordinator(input, links, decryptValue);
   const agentBinaryFor = createAgentBinaryProvider(options.dataDir, adapters.clock);
   const shared = sharedDependencies(input);

@@ -2,6 +2,10 @@
 // removals, volumes, images, and calls such as `logs` and `exec`.
 
 import { clusterOf } from "../core/facts/nodes.ts";
+import { gatewaysOf, leaseMsOf } from "../core/facts/sites.ts";
+import { parseCidr } from "../core/model/ip-address.ts";
+import { meshAddress } from "../core/model/subnets.ts";
+import type { EdgeRoute } from "../ssh/gateway-links.ts";
 import { hasVolumeOperations } from "../core/facts/volume-transfers.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { Node } from "../core/model/records.ts";
@@ -52,12 +56,33 @@ export type SshConnections = {
   readonly links: NodeLinks;
 };
 
-export function openSshConnections(state: State, decrypt: (encrypted: string) => string): SshConnections {
+/** Edge nodes can be reached only with `edge`, which reads their gateways from the current state. */
+export function openSshConnections(
+  state: State,
+  decrypt: (encrypted: string) => string,
+  edge?: { readonly currentState: () => State; readonly clock: Clock },
+): SshConnections {
   const key = state.clusterKey.get("cluster");
   invariant(key !== undefined, "an initialised cluster has an SSH key");
   const clusterKey = { publicKey: key.publicKey, privateKey: decrypt(key.encryptedPrivateKey) };
   const handshakeLimits = new HandshakeLimits();
-  return { clusterKey, handshakeLimits, links: new NodeLinks({ privateKey: clusterKey.privateKey, handshakeLimits }) };
+  const links = new NodeLinks({
+    privateKey: clusterKey.privateKey,
+    handshakeLimits,
+    ...(edge && { edge: { routeOf: (id: string) => edgeRouteOf(edge.currentState(), id), clock: edge.clock } }),
+  });
+  return { clusterKey, handshakeLimits, links };
+}
+
+function edgeRouteOf(state: State, id: string): EdgeRoute | undefined {
+  const node = state.node.get(id);
+  if (node?.edge === undefined) return undefined;
+  return {
+    meshAddress: meshAddress(parseCidr(clusterOf(state).addressPool), node.subnet),
+    gateways: gatewaysOf(state),
+    leaseMs: leaseMsOf(node),
+    bitsPerSecond: node.edge.bitsPerSecond,
+  };
 }
 
 type HostOperationsInput = SshConnections &
@@ -97,6 +122,9 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   const { context } = coordinator;
   const agents = createAgentClient({ dial: (node) => links.dialAgentHttp(node), createToken: agentAuth.agentToken });
   const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
+  input.queue.onCommit((changes) => {
+    if (changes.some(({ kind }) => kind === "node")) links.keepGateways(gatewaysOf(input.queue.state));
+  });
   const hostCleanup = createHostCleanupController(context, links);
   const addressChanges = new AddressChangeController(context, { shell: agentShell, links });
   const transports = volumeTransports(input, agents);

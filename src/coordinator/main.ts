@@ -78,7 +78,7 @@ export function createDataRestorer(): Restorer {
     hasher: createHasher(),
     files: { open: (dataDir) => openStore({ dataDir, clock }), replace: replaceStoreData },
     openNodeConnections: (state, decryptValue) => {
-      const { links, ...ssh } = openSshConnections(state, decryptValue);
+      const { links, ...ssh } = openSshConnections(state, decryptValue, { currentState: () => state, clock });
       const readLegacyAgent = (node: Node): Promise<NodeStateReport> => readLegacyAgentState(ssh, node, process.env);
       return { dialer: links, readLegacyAgentState: readLegacyAgent, close: () => links.close() };
     },

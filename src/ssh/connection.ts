@@ -41,6 +41,8 @@ export type ConnectOptions = {
    * Tunnels through this connection instead of connecting from this machine. Used to reach a node through another node.
    */
   readonly relay?: Connection;
+  /** Wraps the stream through `relay` or a jump host. */
+  readonly wrapTunnel?: (channel: Duplex) => Duplex;
 };
 
 export type Connection = {
@@ -82,10 +84,11 @@ async function openHop(
   options: ConnectOptions,
 ): Promise<Connection> {
   const { target } = hop;
+  const { wrapTunnel = (channel) => channel } = options;
   const socket =
     previousHop === undefined
       ? await openSocket(target, options.connectTimeoutMs)
-      : await forward(previousHop, target, options.connectTimeoutMs);
+      : wrapTunnel(await forward(previousHop, target, options.connectTimeoutMs));
   try {
     return await options.handshakeLimits.run(`${target.host}:${target.port}`, () =>
       handshake(hop, socket, [...jumpConnections], options),
@@ -115,7 +118,7 @@ function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
 }
 
 /** Opens a TCP stream to `target` through the SSH connection `from`. */
-async function forward(from: Connection, target: SshTarget, timeoutMs: number): Promise<Duplex> {
+export async function forward(from: Connection, target: SshTarget, timeoutMs: number): Promise<Duplex> {
   const pendingStream = new Promise<Duplex>((resolve, reject) => {
     from.client.forwardOut("127.0.0.1", 0, target.host, target.port, (error, channel) =>
       error ? reject(error) : resolve(channel),
@@ -246,6 +249,15 @@ function unreachableError(target: SshTarget, error: Error, timeoutMs: number): D
     cause: error,
   });
 }
+
+/** Whether a jump host has refused to forward the connection, because its configuration forbids that. */
+export function isForwardingProhibited(error: unknown): boolean {
+  const cause = error instanceof DavitError ? error.cause : undefined;
+  return cause instanceof Error && "reason" in cause && cause.reason === ADMINISTRATIVELY_PROHIBITED;
+}
+
+/** The reason code of RFC 4254, 5.1. */
+const ADMINISTRATIVELY_PROHIBITED = 1;
 
 /** Whether a host accepted the TCP connection, but did not finish the SSH login in time. */
 export function isHandshakeTimeout(error: unknown): boolean {

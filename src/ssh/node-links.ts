@@ -1,6 +1,7 @@
 // Manages the coordinator's SSH connections to its nodes: one control connection per session, and one bulk connection
-// for everything else. Both can be tunnelled through another node if a node does not respond directly. All connections
-// use the cluster's key and the user `davit`, and accept only the host key that is stored for the node.
+// for everything else. Both can be tunnelled through another node if a node does not respond directly. Edge nodes are
+// always reached through a gateway. All connections use the cluster's key and the user `davit`, and accept only the
+// host key that is stored for the node.
 
 import type { Duplex } from "node:stream";
 import { DavitError, NodeConnectionError, reasonOf } from "../core/model/errors.ts";
@@ -18,6 +19,9 @@ import {
   type KeepAlive,
 } from "./connection.ts";
 import { dialSocket } from "./dial.ts";
+import { BandwidthLimit } from "./bandwidth-limit.ts";
+import type { Clock } from "../ports/clock.ts";
+import { type ConnectionPurpose, type EdgeRoute, edgeTimeoutsOf, type Gateway, GatewayLinks } from "./gateway-links.ts";
 import { openFrameStream } from "./frame-stream.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { SshHostShell } from "./host-shell.ts";
@@ -59,6 +63,12 @@ export type NodeLinksInput = {
   readonly handshakeLimits: HandshakeLimits;
   readonly handshakeTimeoutsMs?: Timeouts;
   readonly dialTimeoutsMs?: Timeouts;
+  /** Without it, all nodes are dialled directly. */
+  readonly edge?: {
+    /** Returns undefined unless the node is an edge node. */
+    readonly routeOf: (id: string) => EdgeRoute | undefined;
+    readonly clock: Pick<Clock, "bootMs" | "sleep">;
+  };
 };
 
 /** Opens and caches connections to nodes. It does not reconnect automatically: callers retry with their own backoff. */
@@ -69,17 +79,24 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   readonly #memberConnections = new Set<Connection>();
   /** The IDs of the nodes whose SSH login or socket stream has timed out before. */
   readonly #slowNodeIds = new Set<string>();
+  readonly #gateways = new GatewayLinks((gateway, keepAlive) => this.#connect(gateway, keepAlive, undefined));
+  readonly #bandwidthLimits = new Map<string, BandwidthLimit>();
   #isClosed = false;
 
   constructor(input: NodeLinksInput) {
     this.#input = input;
   }
 
-  /** Opens a control stream on a dedicated connection. Closing the stream closes the connection, and vice versa. */
+  /**
+   * Opens a control stream on a dedicated connection. Closing the stream closes the connection, and vice versa. For an
+   * edge node, `via` must be a gateway.
+   */
   async openControlStream(target: NodeTarget, via?: NodeTarget): Promise<ControlStream> {
-    const connection = await this.#connectVia(target, CONTROL_KEEP_ALIVE, via);
+    const connection = await this.#openControl(target, via);
     try {
       const duplex = await this.#dial(connection, CONTROL_SOCKET, target);
+      // The bulk connection of an edge node notices a reboot or a lost gateway only after minutes.
+      if (this.#edgeRouteOf(target) !== undefined) this.#closeBulk(target.id);
       this.#controlConnections.set(target.id, connection);
       void this.#removeControlOnClose(target.id, connection);
       return openFrameStream(duplex, connection.closed, () => connection.close());
@@ -95,7 +112,14 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    */
   async dialAgentHttp(target: NodeTarget): Promise<Duplex> {
     const connection = await this.#bulkConnection(target);
-    return await this.#dial(connection, HTTP_SOCKET, target);
+    const stream = await this.#dial(connection, HTTP_SOCKET, target);
+    const { edge } = this.#input;
+    if (edge?.routeOf(target.id) === undefined) return stream;
+    const limit =
+      this.#bandwidthLimits.get(target.id) ??
+      new BandwidthLimit(edge.clock, () => edge.routeOf(target.id)?.bitsPerSecond);
+    this.#bandwidthLimits.set(target.id, limit);
+    return limit.wrap(stream);
   }
 
   /**
@@ -136,7 +160,10 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * is accepted in place of a stored host key.
    */
   async readHostKeys(target: NodeTarget, newFingerprint?: string): Promise<Pick<Node, "hostKey" | "jump">> {
-    const connection = await this.#connect(target, TRANSFER_KEEP_ALIVE, undefined, newFingerprint);
+    const route = this.#edgeRouteOf(target);
+    const connection = await (route === undefined
+      ? this.#connect(target, TRANSFER_KEEP_ALIVE, undefined, newFingerprint)
+      : this.#connectToEdgeNode(target, route, "bulk", newFingerprint));
     connection.close();
     const jump = target.jump.map((hop, index) => ({
       ...hop,
@@ -167,6 +194,18 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     this.#controlConnections.get(id)?.close();
     this.#closeBulk(id);
     this.#slowNodeIds.delete(id);
+    this.#bandwidthLimits.delete(id);
+    this.#gateways.forgetNode(id);
+  }
+
+  /** Resolves with false if the gateway's SSH server forbids TCP forwarding. */
+  allowsForwarding(gateway: Gateway): Promise<boolean> {
+    return this.#gateways.allowsForwarding(gateway);
+  }
+
+  /** Ends the connections through nodes that are no longer gateways, so that their edge nodes are dialled again. */
+  keepGateways(gateways: readonly Gateway[]): void {
+    this.#gateways.keepOnly(gateways);
   }
 
   /** Closes all connections and prevents new ones. */
@@ -174,6 +213,7 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     this.#isClosed = true;
     for (const connection of [...this.#controlConnections.values(), ...this.#memberConnections]) connection.close();
     for (const id of this.#bulkConnections.keys()) this.#closeBulk(id);
+    this.#gateways.keepOnly([]);
   }
 
   async #removeControlOnClose(id: string, connection: Connection): Promise<void> {
@@ -184,8 +224,10 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
   #closeBulk(id: string): void {
     const entry = this.#bulkConnections.get(id);
     this.#bulkConnections.delete(id);
+    // Through a gateway, an orderly close would wait for a node that may never answer.
+    const isEdgeNode = this.#input.edge?.routeOf(id) !== undefined;
     entry?.pendingConnection.then(
-      (connection) => connection.close(),
+      (connection) => (isEdgeNode ? connection.client.destroy() : connection.close()),
       () => undefined,
     );
   }
@@ -210,12 +252,48 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
    * uses the same tunnel, because a direct attempt would only time out.
    */
   async #openBulk(target: NodeTarget): Promise<Connection> {
+    const route = this.#edgeRouteOf(target);
+    if (route !== undefined) return await this.#connectToEdgeNode(target, route, "bulk");
     const through = this.#controlConnections.get(target.id)?.relay;
     return await this.#connect(target, TRANSFER_KEEP_ALIVE, through);
   }
 
+  #edgeRouteOf({ id }: NodeTarget): EdgeRoute | undefined {
+    return this.#input.edge?.routeOf(id);
+  }
+
+  async #openControl(target: NodeTarget, via: NodeTarget | undefined): Promise<Connection> {
+    const route = this.#edgeRouteOf(target);
+    if (route === undefined) return await this.#connectVia(target, CONTROL_KEEP_ALIVE, via);
+    const gateways = route.gateways.filter(({ id }) => via === undefined || id === via.id);
+    try {
+      return await this.#connectToEdgeNode(target, { ...route, gateways }, "control");
+    } catch (error) {
+      // No gateway reaches the node, so its transfers should fail now instead of waiting.
+      if (via === undefined) this.#closeBulk(target.id);
+      throw error;
+    }
+  }
+
+  async #connectToEdgeNode(
+    node: NodeTarget,
+    route: EdgeRoute,
+    purpose: ConnectionPurpose,
+    newFingerprint?: string,
+  ): Promise<Connection> {
+    const login = { user: SSH_USER, host: route.meshAddress, port: node.address.port };
+    const hop = this.#hopTo(login, node.hostKey, newFingerprint);
+    try {
+      return await this.#gateways.connect({ node, hop, route, purpose });
+    } catch (error) {
+      throw withRemedy(error, node.name);
+    }
+  }
+
   async #connectVia(target: NodeTarget, keepAlive: KeepAlive, via: NodeTarget | undefined): Promise<Connection> {
     if (via === undefined) return await this.#connect(target, keepAlive, undefined);
+    if (this.#edgeRouteOf(via) !== undefined)
+      throw new DavitError("ssh_failed", `cannot connect to ${target.name} through ${via.name}: it is an edge node`);
     const through = this.#controlConnections.get(via.id) ?? (await this.#bulkConnection(via));
     return await this.#connect(target, keepAlive, through);
   }
@@ -262,7 +340,9 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     const pendingStream = dialSocket(connection, path);
     const errorPrefix = `cannot reach the ${path === PAIR_MEMBER_SOCKET ? "coordinator on" : "agent of"} ${target.name}`;
     const { dialTimeoutsMs = TIMEOUTS_MS } = this.#input;
-    const timeoutMs = this.#slowNodeIds.has(target.id) ? dialTimeoutsMs.slow : dialTimeoutsMs.normal;
+    const route = this.#edgeRouteOf(target);
+    const directTimeoutMs = this.#slowNodeIds.has(target.id) ? dialTimeoutsMs.slow : dialTimeoutsMs.normal;
+    const timeoutMs = route === undefined ? directTimeoutMs : edgeTimeoutsOf(route.leaseMs).handshakeTimeoutMs;
     let timer: ReturnType<typeof setTimeout> | undefined;
     const timeout = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {

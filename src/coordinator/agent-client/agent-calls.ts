@@ -18,7 +18,7 @@ import type {
   ReadLogsMessage,
   ReadLogsRequest,
 } from "../../core/protocol/log-calls.ts";
-import type { AgentClient } from "./client.ts";
+import { type AgentClient, timeoutFor } from "./client.ts";
 import { openTaskStream } from "./task-streams.ts";
 
 /** Timeout for the requests `state` and `listLogs`. An agent that takes longer is hung, or its node is down. */
@@ -84,16 +84,21 @@ export function createAgentCalls(client: AgentClient): AgentCalls {
       client.requestJson(node, "resolveImage", { json: { image } }, IMAGE_TIMEOUT_MS.resolve),
     logs: (node, taskId, query, onLine, signal) =>
       client.streamLines(node, "taskLogs", { taskId, query }, onLine, signal),
-    listLogs: (node, json) => client.requestJson(node, "listLogs", { json }, STATE_TIMEOUT_MS),
+    listLogs: (node, json) => client.requestJson(node, "listLogs", { json }, timeoutFor(node, STATE_TIMEOUT_MS)),
     readLogs: (node, json, onMessage, signal) => client.streamLines(node, "readLogs", { json }, onMessage, signal),
     exec: (node, taskId, query) => client.openFrameStream(node, "exec", { taskId, query }),
     taskStream: (node, taskId, request) => openTaskStream(client, node, taskId, request),
     dashboardTunnel: (node, host) => client.openFrameStream(node, "dashboardTunnel", { query: { host } }),
-    state: (node) => client.requestJson(node, "state", {}, STATE_TIMEOUT_MS),
+    state: (node) => client.requestJson(node, "state", {}, timeoutFor(node, STATE_TIMEOUT_MS)),
     trafficStats: (node) => client.requestJson(node, "trafficStats", {}, STATS_TIMEOUT_MS),
     usage: (node) => client.requestJson(node, "usage", {}, STATS_TIMEOUT_MS),
     accessLog: (node, query, onLine, signal) => client.streamLines(node, "accessLog", { query }, onLine, signal),
     measurePeer: (node, peer, withThroughput) =>
-      client.requestJson(node, "peers", { query: { peer, stream: withThroughput ? "1" : "0" } }, MEASURE_TIMEOUT_MS),
+      client.requestJson(
+        node,
+        "peers",
+        { query: { peer, stream: withThroughput ? "1" : "0" } },
+        timeoutFor(node, MEASURE_TIMEOUT_MS),
+      ),
   };
 }

@@ -4,7 +4,7 @@ import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { HostCommandHeader } from "../../core/protocol/agent-api.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import type { AgentClient } from "./client.ts";
+import { type AgentClient, timeoutFor } from "./client.ts";
 
 const DEFAULT_TIMEOUT_MS = 60_000;
 /** Extra time to wait for an unresponsive agent. Normally the agent itself kills the command at its timeout. */
@@ -23,7 +23,7 @@ export function createAgentShell(client: AgentClient, node: Node): HostCommands 
         typeof part === "string" ? Buffer.from(part) : part,
       );
       const result = await client
-        .requestJson(node, "hostCommand", { bytes }, timeoutMs + RESPONSE_GRACE_MS)
+        .requestJson(node, "hostCommand", { bytes }, timeoutFor(node, timeoutMs + RESPONSE_GRACE_MS))
         .catch((cause: unknown) => {
           throw commandError(`cannot run ${argv[0] ?? ""} on ${node.name}`, cause);
         });

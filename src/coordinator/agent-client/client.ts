@@ -5,6 +5,7 @@
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
+import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import {
@@ -83,6 +84,11 @@ type Connection = {
 };
 type Reply = { readonly response: IncomingMessage; readonly upgradedSocket?: Duplex };
 
+/** Adds half a lease to the timeout for an edge node. Its link may be slow, and a login may be needed first. */
+export function timeoutFor(node: Node, timeoutMs: number): number {
+  return isEdgeNode(node) ? timeoutMs + leaseMsOf(node) / 2 : timeoutMs;
+}
+
 export function createAgentClient(input: AgentClientInput): AgentClient {
   return {
     requestJson: async <Name extends EndpointWithFormat<"json">>(
@@ -108,7 +114,11 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
     streamLines: async (node, name, request, onLine, signal) => {
       const connection = await connect(input, node, name);
       try {
-        const { response } = await withTimeout(node, HEADERS_TIMEOUT_MS, send(connection, request, { signal }));
+        const { response } = await withTimeout(
+          node,
+          timeoutFor(node, HEADERS_TIMEOUT_MS),
+          send(connection, request, { signal }),
+        );
         await readLines(node, response, (line) => onLine(JSON.parse(line) as AgentLine<typeof name>), signal);
       } finally {
         connection.socket.destroy();
@@ -117,7 +127,11 @@ export function createAgentClient(input: AgentClientInput): AgentClient {
     openFrameStream: async (node, name, request) => {
       const connection = await connect(input, node, name);
       try {
-        const reply = await withTimeout(node, HEADERS_TIMEOUT_MS, send(connection, request, { upgrade: true }));
+        const reply = await withTimeout(
+          node,
+          timeoutFor(node, HEADERS_TIMEOUT_MS),
+          send(connection, request, { upgrade: true }),
+        );
         if (reply.upgradedSocket === undefined) throw await statusError(node, reply.response);
         return reply.upgradedSocket;
       } catch (error) {

@@ -4,6 +4,7 @@
 // controller does not change the address itself, because the new address may be temporary.
 
 import { isIPv4 } from "node:net";
+import { isEdgeNode } from "../../core/facts/sites.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
@@ -42,7 +43,8 @@ export class AddressChangeController extends Controller {
 
   protected async reconcile(): Promise<number> {
     const { state, presence } = this.context.worldOf(this.context.queue.state);
-    const nodes = [...state.node.values()];
+    // Gateways follow the address of an edge node by themselves.
+    const nodes = [...state.node.values()].filter((node) => !isEdgeNode(node));
     const lostNodes = nodes.filter(({ id }) => presence.get(id) === "lost" || presence.get(id) === "silent");
     const readyNodes = nodes.filter(({ id }) => presence.get(id) === "ready");
     // Each run asks a different node, because not every node may receive the lost node's packets.

@@ -2,6 +2,7 @@
 // ready again. Only one upgrade runs per node at a time. The caller chooses the nodes and their order.
 
 import type { JoinProgress, NodeUpgradeRequest } from "../../contract/nodes.ts";
+import { isEdgeNode } from "../../core/facts/sites.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -50,6 +51,10 @@ export class AgentUpgrades {
     if (this.#inProgress.has(node.id))
       throw new DavitError("conflict", `cannot upgrade ${node.name}: another upgrade of it is in progress`, {
         hint: "wait until it ends",
+      });
+    if (request.login !== undefined && isEdgeNode(node))
+      throw new DavitError("invalid_input", `cannot upgrade ${node.name} with a login: it is an edge node`, {
+        hint: `if its agent does not work, run davit node invite ${node.name}, and join again with a new binary`,
       });
     this.#inProgress.add(node.id);
     try {

@@ -3,6 +3,7 @@
 // three times as much CPU time.
 
 import { PassThrough } from "node:stream";
+import { siteOf } from "../../core/facts/sites.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { PeerListener, PeerRoute } from "../../core/protocol/volume-operations.ts";
@@ -43,7 +44,9 @@ export function createPeerPipe({ clock, log, newKey }: PeerPipeInput): PeerPipe 
   const relayUntilMsByPair = new Map<string, number>();
   return async (client, server, signal) => {
     const pair = `${client.node.id} ${server.node.id}`;
-    if (clock.bootMs() >= (relayUntilMsByPair.get(pair) ?? 0)) {
+    // A node's address is valid only inside its site.
+    const isSameSite = siteOf(client.node) === siteOf(server.node);
+    if (isSameSite && clock.bootMs() >= (relayUntilMsByPair.get(pair) ?? 0)) {
       const progress = { hasConnected: false };
       try {
         return await runThenAbort(signal, (inner) => pipeDirectly(clock, client, server, newKey(), inner, progress));

@@ -71,9 +71,13 @@ export function clusterOf(state: State): Cluster {
   return cluster;
 }
 
-/** Returns the other nodes with this node's SSH address. A reinstalled host joins as a new node at its old address. */
-export function nodesAtSameAddress({ node: nodes }: State, { id, address, jump }: Node): readonly Node[] {
+/**
+ * Returns the other nodes of this node's site that have its SSH address. A reinstalled host joins as a new node at its
+ * old address.
+ */
+export function nodesAtSameAddress({ node: nodes }: State, { id, address, jump, edge }: Node): readonly Node[] {
   return [...nodes.values()].filter(
-    (other) => other.id !== id && deepEqual([other.address, other.jump], [address, jump]),
+    (other) =>
+      other.id !== id && other.edge?.site === edge?.site && deepEqual([other.address, other.jump], [address, jump]),
   );
 }
