@@ -4,7 +4,13 @@
 import type { Duplex } from "node:stream";
 import type { ControllerStatus } from "../contract/controllers.ts";
 import type { DashboardView } from "../contract/dashboard.ts";
-import type { JoinProgress, JoinRequest, NodeUpgradeRequest } from "../contract/nodes.ts";
+import type {
+  InvitationRequest,
+  InvitationView,
+  JoinProgress,
+  JoinRequest,
+  NodeUpgradeRequest,
+} from "../contract/nodes.ts";
 import type { RecoveryView } from "../contract/system.ts";
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
 import type { ValidatedCertificate } from "../core/commands/certificates.ts";
@@ -136,6 +142,8 @@ export interface Backend {
     signal: AbortSignal,
     actor: string,
   ): Promise<NodeId>;
+  /** Invites a device as an edge node, and waits until the gateways accept it. */
+  inviteNode(request: InvitationRequest, actor: string): Promise<InvitationView>;
   /** Returns the hosts whose join is in progress. */
   joiningHosts(): readonly JoiningHost[];
   /**

@@ -129,6 +129,7 @@ function hostOperationHandlers(deps: ApiDependencies) {
 
   return {
     "GET /v1/joins": () => backend.joiningHosts().map(joiningHostView),
+    "POST /v1/node-invitations": ({ body, actor }) => backend.inviteNode(body, actor.name),
     "POST /v1/nodes": ({ body, actor }) =>
       progressStream(deps, actor, async (onProgress, signal) => {
         const id = await backend.joinNode(body, onProgress, signal, actor.name);

@@ -53,6 +53,7 @@ import { TOKEN_COMMANDS } from "./token.ts";
 import { top } from "./top.ts";
 import { unknownCommandError } from "./unknown-command.ts";
 import { VOLUME_COMMANDS } from "./volume/commands.ts";
+import { join } from "./node/join.ts";
 
 export type AppOptions = {
   /** Print stack traces of errors. */
@@ -111,11 +112,37 @@ function commandGroup(brief: string, routes: Commands) {
   return buildRouteMap<string, CliContext>({ routes, docs: { brief } });
 }
 
+function commandGroups() {
+  return {
+    node: commandGroup("manage nodes: add, drain, remove", NODE_COMMANDS),
+    site: commandGroup("manage the sites of edge nodes: ls, update", SITE_COMMANDS),
+    standby: commandGroup("keep a second coordinator that takes over: add, ls, switch, rm", STANDBY_COMMANDS),
+    stack: commandGroup("manage stacks: the groups of services that Compose files define", STACK_COMMANDS),
+    service: commandGroup("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
+    rollout: commandGroup("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
+    function: commandGroup("run TypeScript files as services: deploy, dev, logs", FUNCTION_COMMANDS),
+    job: commandGroup("manage jobs: run, cancel, history, logs", JOB_COMMANDS),
+    volume: commandGroup("manage volumes: list, move, import, export", VOLUME_COMMANDS),
+    secret: commandGroup("manage secrets that stacks share", SECRET_COMMANDS),
+    ingress: commandGroup("show HTTP routes, their traffic and access logs", INGRESS_COMMANDS),
+    ipv6: commandGroup("answer clients over IPv6: enable, disable, status", IPV6_COMMANDS),
+    certificate: commandGroup("manage TLS certificates", CERTIFICATE_COMMANDS),
+    image: commandGroup("send images to the cluster, without a registry", IMAGE_COMMANDS),
+    registry: commandGroup("manage logins to image registries", REGISTRY_COMMANDS),
+    notify: commandGroup("send problems to a phone, a chat, e-mail or a webhook", NOTIFY_COMMANDS),
+    token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
+    grant: commandGroup("let confined tokens use host names, ports and more", GRANT_COMMANDS),
+    context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
+    swarm: commandGroup("move from Docker Swarm: import its stacks", SWARM_COMMANDS),
+  };
+}
+
 function rootRoutes() {
   return buildRouteMap({
     routes: {
       up,
       install,
+      join,
       upgrade,
       deploy,
       status,
@@ -134,26 +161,7 @@ function rootRoutes() {
       dashboard,
       docker,
       lookup,
-      node: commandGroup("manage nodes: add, drain, remove", NODE_COMMANDS),
-      site: commandGroup("manage the sites of edge nodes: ls, update", SITE_COMMANDS),
-      standby: commandGroup("keep a second coordinator that takes over: add, ls, switch, rm", STANDBY_COMMANDS),
-      stack: commandGroup("manage stacks: the groups of services that Compose files define", STACK_COMMANDS),
-      service: commandGroup("manage services: logs, scale, update, roll back", SERVICE_COMMANDS),
-      rollout: commandGroup("control updates of services: pause, promote, abort", ROLLOUT_COMMANDS),
-      function: commandGroup("run TypeScript files as services: deploy, dev, logs", FUNCTION_COMMANDS),
-      job: commandGroup("manage jobs: run, cancel, history, logs", JOB_COMMANDS),
-      volume: commandGroup("manage volumes: list, move, import, export", VOLUME_COMMANDS),
-      secret: commandGroup("manage secrets that stacks share", SECRET_COMMANDS),
-      ingress: commandGroup("show HTTP routes, their traffic and access logs", INGRESS_COMMANDS),
-      ipv6: commandGroup("answer clients over IPv6: enable, disable, status", IPV6_COMMANDS),
-      certificate: commandGroup("manage TLS certificates", CERTIFICATE_COMMANDS),
-      image: commandGroup("send images to the cluster, without a registry", IMAGE_COMMANDS),
-      registry: commandGroup("manage logins to image registries", REGISTRY_COMMANDS),
-      notify: commandGroup("send problems to a phone, a chat, e-mail or a webhook", NOTIFY_COMMANDS),
-      token: commandGroup("manage tokens for remote access", TOKEN_COMMANDS),
-      grant: commandGroup("let confined tokens use host names, ports and more", GRANT_COMMANDS),
-      context: commandGroup("name several clusters, and choose among them", CONTEXT_COMMANDS),
-      swarm: commandGroup("move from Docker Swarm: import its stacks", SWARM_COMMANDS),
+      ...commandGroups(),
       limits,
       logRetention: logRetentionCommand,
       rebalance,

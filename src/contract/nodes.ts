@@ -243,6 +243,27 @@ export type NodeUpgradeRequest = Infer<typeof nodeUpgradeSchema>;
  */
 export type NodeLogin = NonNullable<NodeUpgradeRequest["login"]>;
 
+const invitationRequestSchema = z
+  .strictObject({
+    /** The name of a new node, or of an edge node that is to join again. */
+    name: shortText,
+    /** Default: the site that the node has, or else a site with the node's name. */
+    site: optional(shortText),
+  })
+  .openapi("NodeInvitationRequest");
+export type InvitationRequest = Infer<typeof invitationRequestSchema>;
+
+const invitationSchema = z
+  .object({
+    name: text,
+    site: text,
+    /** The argument of `davit join`. It is shown only once. */
+    token: text,
+    expiresAt: timestamp,
+  })
+  .openapi("NodeInvitation");
+export type InvitationView = Infer<typeof invitationSchema>;
+
 export type JoinProgress = {
   readonly step: string;
   readonly state: "started" | "done" | "skipped" | "failed";
@@ -317,6 +338,13 @@ export const joinNode = endpoint("POST /v1/nodes", {
   access: "admin",
   body: joinRequestSchema,
   sends: "events",
+});
+
+export const inviteNode = endpoint("POST /v1/node-invitations", {
+  summary: "Creates the token with which one device joins as an edge node, within an hour",
+  access: "admin",
+  body: invitationRequestSchema,
+  answer: invitationSchema,
 });
 
 export const listJoins = endpoint("GET /v1/joins", {

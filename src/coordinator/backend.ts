@@ -36,6 +36,8 @@ import type { VolumeTransferController } from "./volumes/volume-transfer-control
 import type { AuditLogController } from "./audit-log-controller.ts";
 import { type AccessLinks, removeKeyFromUnusedJumpHosts, verifyHostKey } from "./nodes/node-access.ts";
 import { startLineMatcher } from "./logs/line-matcher.ts";
+import { isEdgeNode } from "../core/facts/sites.ts";
+import { REMOVAL_SCRIPT_FILE } from "../ssh/bootstrap/removal.ts";
 
 export type BackendInput = {
   readonly queue: CommitQueue;
@@ -53,6 +55,7 @@ export type BackendInput = {
   > &
     Partial<Pick<Coordinator, "displayedState">>;
   readonly joins: Pick<NodeJoiner, "join" | "joiningHosts">;
+  readonly invitations: { readonly invite: Backend["inviteNode"] };
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
   readonly calls: AgentCalls;
   readonly volumes: Pick<
@@ -139,6 +142,7 @@ export function createBackend(input: BackendInput): Backend {
     ownNodeId: input.ownNodeId,
     storageStatus: input.storage,
     joinNode: (request, onProgress, signal, actor) => input.joins.join(request, onProgress, signal, actor),
+    inviteNode: (request, actor) => input.invitations.invite(request, actor),
     joiningHosts: () => input.joins.joiningHosts(),
     upgradeNode: (id, request, onProgress, signal) =>
       input.upgrades.upgrade(nodeOf(input, id), request, onProgress, signal),
@@ -313,19 +317,24 @@ async function drainAndRemoveNode(
   removeNode(id)(queue.state, context());
   input.standby.throwIfPairMember(node);
   if (!options.force) checkGatewayIsNotNeeded(queue.state, node, `cannot remove the gateway ${node.name}`);
+  if (options.force && options.volumes && isEdgeNode(node))
+    throw new DavitError(
+      "invalid_input",
+      `cannot delete the volumes of ${node.name}: --force shuts an edge node out at once`,
+      {
+        hint: "leave out --force to delete them first, or leave out --volumes",
+      },
+    );
   let removal: NodeRemoval = { isHostCleaned: false, deletedVolumeNames: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {
     if (!options.force) await waitForDrain(input, node, report);
-    removal = await cleanHost(input, node, options.volumes, report);
+    // The device may be stolen, so its key is dropped without waiting for it.
+    if (options.force && isEdgeNode(node)) reportUncleanedHost(queue.state, node, EDGE_CLEANUP_ADVICE, report);
+    else removal = await cleanHost(input, node, options.volumes, report);
   } catch (error) {
     if (!options.force) throw error;
-    const message = `${node.name} was not cleaned; davit tries again when the host answers: ${reasonOf(error)}`;
-    report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
-    if (leasedTasks(queue.state).some((task) => task.nodeId === id && isDesiredOrNotTerminated(queue.state, task))) {
-      const warning = "if the host is not off, its tasks with on_lease_lost: stop now run twice";
-      report({ step: "remove", state: "skipped", message: warning, elapsedMs: 0 });
-    }
+    reportUncleanedHost(queue.state, node, `davit tries again when the host answers: ${reasonOf(error)}`, report);
   }
   const { result } = await queue.commit((state) => removeNode(id, removal)(state, context()));
   const message = describeRemainingVolumes(queue.state, result.remainingVolumes);
@@ -333,6 +342,16 @@ async function drainAndRemoveNode(
   const isJoinRunning = node.jump.length > 0 && input.joins.joiningHosts().length > 0;
   for (const text of await removeKeyFromUnusedJumpHosts(input.links, queue.state, node, isJoinRunning))
     report({ step: "hop", state: "done", message: text, elapsedMs: 0 });
+}
+
+const EDGE_CLEANUP_ADVICE = `the gateways shut it out, and its containers and data stay. To uninstall davit, run ${REMOVAL_SCRIPT_FILE} there as root`;
+
+function reportUncleanedHost(state: State, node: Node, advice: string, report: (progress: JoinProgress) => void): void {
+  report({ step: "remove", state: "skipped", message: `${node.name} was not cleaned; ${advice}`, elapsedMs: 0 });
+  if (leasedTasks(state).some((task) => task.nodeId === node.id && isDesiredOrNotTerminated(state, task))) {
+    const warning = "if the host is not off, its tasks with on_lease_lost: stop now run twice";
+    report({ step: "remove", state: "skipped", message: warning, elapsedMs: 0 });
+  }
 }
 
 /** Uninstalls davit from the node's host. Does nothing if a newer node has joined at the same address. */
@@ -343,7 +362,8 @@ async function cleanHost(
   report: (progress: JoinProgress) => void,
 ): Promise<NodeRemoval> {
   const successor = nodesAtSameAddress(input.queue.state, node).find(({ joinedAtMs }) => joinedAtMs > node.joinedAtMs);
-  if (successor !== undefined) {
+  // An edge node is reached at its own mesh address, so no other host can be mistaken for it.
+  if (successor !== undefined && !isEdgeNode(node)) {
     const message = `the host at this node's address has since joined as node ${successor.name}, so davit uninstalls nothing there`;
     report({ step: "remove", state: "skipped", message, elapsedMs: 0 });
     return { isHostCleaned: true, deletedVolumeNames: new Set() };

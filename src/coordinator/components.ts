@@ -133,15 +133,13 @@ type ComponentsInput = Awaited<ReturnType<typeof loadState>> & {
 };
 
 /** Returns the dependencies that both the API and the host operations need. */
-function sharedDependencies({
-  adapters,
-  options,
-  secretKey,
-  blobs,
-}: ComponentsInput): Adapters &
-  Pick<BackendInput, "hasDnsHook" | "encryptSecret" | "blobs"> & { readonly defaultBackupPassword: Uint8Array } {
+function sharedDependencies({ adapters, options, secretKey, blobs }: ComponentsInput): Adapters &
+  Pick<BackendInput, "hasDnsHook" | "encrypt" | "encryptSecret" | "blobs"> & {
+    readonly defaultBackupPassword: Uint8Array;
+  } {
   return {
     ...adapters,
+    encrypt: (text) => encrypt(secretKey, text),
     hasDnsHook: options.acme.dnsHook !== undefined,
     encryptSecret: createSecretEncrypter(secretKey),
     defaultBackupPassword: deriveBackupPassword(secretKey),
@@ -230,7 +228,6 @@ export function createComponents(input: ComponentsInput) {
     dashboardStatusOf: (id) => dashboard.statusOf(id),
     ownNodeId: THIS_MACHINE.nodeId,
     storage: () => storage.storageStatus(),
-    encrypt: (text) => encrypt(secretKey, text),
     jitterOf: createJitter(adapters.hasher),
   });
   return { backend, links, signer, trust: agentAuth, runner };

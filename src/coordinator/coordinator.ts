@@ -199,6 +199,11 @@ export class Coordinator {
     return this.#sessions.isOpen(id);
   }
 
+  /** Connects to a disconnected node without waiting for the backoff. */
+  dialNow(id: NodeId): void {
+    this.#sessions.retry(id);
+  }
+
   connectionStatusOf(id: NodeId): ConnectionStatus {
     const { sessionCount, isReadyWithRoutes } = this.#connections.get(id) ?? {
       sessionCount: 0,

@@ -38,7 +38,7 @@ import { AgentUpgrades } from "./nodes/agent-upgrades.ts";
 import { createHostCleanupController } from "./nodes/clean-host.ts";
 import { createVolumeControllers, type VolumeClients } from "./volumes/volume-controllers.ts";
 import { createVolumeReplicaClient } from "./volumes/volume-replica-client.ts";
-import { NodeJoiner } from "./nodes/join.ts";
+import { NodeJoiner, type NodeJoinerInput } from "./nodes/join.ts";
 import { createNodePipe } from "./volumes/legacy/node-pipes.ts";
 import { createPeerPipe } from "./volumes/peer-pipes.ts";
 import { createLegacyRestic } from "./volumes/legacy/restic-runner.ts";
@@ -48,6 +48,8 @@ import type { VolumeBackupControllerInput } from "./volumes/volume-backup-contro
 import { createVolumeClient, type VolumeClientInput } from "./volumes/volume-client.ts";
 import { createVolumeStoreClient } from "./volumes/volume-store-client.ts";
 import { AddressChangeController } from "./nodes/address-change-controller.ts";
+import { answerDevice } from "./nodes/device-requests.ts";
+import { InvitationController } from "./nodes/invitation-controller.ts";
 
 /** The SSH connections to the nodes, and the cluster's SSH key with which the coordinator logs in. */
 export type SshConnections = {
@@ -95,12 +97,14 @@ type HostOperationsInput = SshConnections &
     readonly coordinator: Coordinator;
     readonly agentAuth: AgentAuth;
     readonly binaryFor: AgentBinaryProvider;
+    readonly encrypt: (text: string) => string;
     readonly decrypt: (encrypted: string) => string;
   };
 
 type HostOperations = Pick<
   BackendInput,
   | "joins"
+  | "invitations"
   | "upgrades"
   | "calls"
   | "volumes"
@@ -126,6 +130,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     if (changes.some(({ kind }) => kind === "node")) links.keepGateways(gatewaysOf(input.queue.state));
   });
   const hostCleanup = createHostCleanupController(context, links);
+  const { joins, invitations } = createJoins(input, agents, () => hostCleanup.pauseForJoin());
   const addressChanges = new AddressChangeController(context, { shell: agentShell, links });
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
@@ -146,13 +151,8 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     backupInputOf(input),
   );
   return {
-    joins: new NodeJoiner({
-      ...input,
-      commandContext: commandContextFactory(input),
-      issuerKeys: () => agentAuth.issuerKeys(),
-      connections: coordinator,
-      pauseCleanup: () => hostCleanup.pauseForJoin(),
-    }),
+    joins,
+    invitations,
     upgrades: new AgentUpgrades({ ...input, agentShell }),
     calls: createAgentCalls(agents),
     volumes,
@@ -166,6 +166,7 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     hostCommandsFor: agentShell,
     controllers: [
       hostCleanup,
+      invitations,
       addressChanges,
       ...volumeControllers,
       new DigestAdoptionController(context, createAgentCalls(agents)),
@@ -174,6 +175,28 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
       new ImageDeliveryController(context, { blobs, imageClient: createImageClient(agents, blobs) }),
     ],
   };
+}
+
+/** Creates the two ways to join: over SSH from the coordinator, and with an invitation. */
+function createJoins(
+  input: HostOperationsInput,
+  agents: AgentClient,
+  pauseCleanup: NodeJoinerInput["pauseCleanup"],
+): { readonly joins: NodeJoiner; readonly invitations: InvitationController } {
+  const { links, coordinator, agentAuth } = input;
+  const joinInput = {
+    ...input,
+    commandContext: commandContextFactory(input),
+    issuerKeys: () => agentAuth.issuerKeys(),
+    connections: coordinator,
+  };
+  const invitations = new InvitationController(coordinator.context, {
+    ...joinInput,
+    openTunnel: (gateway, keys) => agents.openFrameStream(gateway, "joinTunnel", { query: { keys } }),
+    allowsForwarding: (gateway) => links.allowsForwarding(gateway),
+    answer: (line) => answerDevice(joinInput, line),
+  });
+  return { joins: new NodeJoiner({ ...joinInput, pauseCleanup }), invitations };
 }
 
 function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: AgentClient): VolumeClientInput {

@@ -9,6 +9,7 @@ import { prepareAuthentication } from "./authentication.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
 import { type Credentials, type HostKeyRule, formatTarget, type SshTarget } from "./target.ts";
+import type { SshAddress } from "../core/model/records.ts";
 
 /** A jump host or the final host. */
 export type Hop = {
@@ -76,6 +77,23 @@ export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOp
   if (finalConnection === undefined) throw new DavitError("invalid_input", "cannot connect: there is no host name");
   return finalConnection;
 }
+
+/** Returns the host key that an SSH server presents, without logging in. */
+export async function readHostKey(address: SshAddress): Promise<string> {
+  const sock = await openSocket({ user: "", ...address }, READ_HOST_KEY_TIMEOUT_MS);
+  const client = new Client();
+  try {
+    return await new Promise<string>((resolve, reject) => {
+      const hostVerifier = (blob: Buffer): boolean => (resolve(hostKeyLine(blob)), false);
+      client.on("error", reject).once("close", () => reject(new Error("the host closed the connection")));
+      client.connect({ sock, username: "none", readyTimeout: READ_HOST_KEY_TIMEOUT_MS, hostVerifier });
+    });
+  } finally {
+    client.destroy();
+  }
+}
+
+const READ_HOST_KEY_TIMEOUT_MS = 20_000;
 
 async function openHop(
   hop: Hop,

@@ -2,7 +2,7 @@
 // not used, because about one in 400 of its private keys is unreadable for `ssh2` itself. A cluster's key is generated
 // only once, so it must work.
 
-import { generateKeyPairSync, randomBytes } from "node:crypto";
+import { createPrivateKey, createPublicKey, randomBytes } from "node:crypto";
 
 export type SshKeyPair = {
   /** "ssh-ed25519 BASE64 comment". */
@@ -16,10 +16,18 @@ const LINE_LENGTH = 70;
 /** The private section of an unencrypted key is padded to a multiple of this size. */
 const BLOCK_BYTES = 8;
 
+/** The bytes that precede the seed in the PKCS #8 encoding of an Ed25519 key (RFC 8410). */
+const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex");
+const SEED_BYTES = 32;
+
 export function createKeyPair(comment: string): SshKeyPair {
-  const { x, d } = generateKeyPairSync("ed25519").privateKey.export({ format: "jwk" });
-  const publicBytes = Buffer.from(x ?? "", "base64url");
-  const seed = Buffer.from(d ?? "", "base64url");
+  return keyPairFromSeed(randomBytes(SEED_BYTES), comment);
+}
+
+/** The same 32 bytes always give the same key. */
+export function keyPairFromSeed(seed: Uint8Array, comment: string): SshKeyPair {
+  const key = createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, seed]), format: "der", type: "pkcs8" });
+  const publicBytes = Buffer.from(createPublicKey(key).export({ format: "jwk" }).x ?? "", "base64url");
   return {
     publicKey: `${KEY_TYPE} ${publicBlobOf(publicBytes).toString("base64")} ${comment}`.trimEnd(),
     privateKey: renderPrivateKey(publicBytes, seed, comment),

@@ -2,6 +2,7 @@
 // side confirms that, and a jump host confirms only after it has delivered all data, which a dead node never accepts.
 
 import { Duplex } from "node:stream";
+import { callbackify } from "node:util";
 
 export function writeTo(stream: Duplex, bytes: Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => void stream.write(bytes, (error) => (error ? reject(error) : resolve())));
@@ -11,7 +12,7 @@ export function writeTo(stream: Duplex, bytes: Uint8Array): Promise<void> {
 export function wrapChannel(channel: Duplex, send: typeof writeTo = writeTo): Duplex {
   const stream = new Duplex({
     read: () => void channel.resume(),
-    write: (bytes: Uint8Array, _encoding, done) => void send(channel, bytes).then(() => done(), done),
+    write: (bytes: Uint8Array, _encoding, done) => callbackify(send)(channel, bytes, done),
     final: (done) => (channel.end(), done()),
     destroy: (error, done) => (channel.resume().destroy(), done(error)),
   });

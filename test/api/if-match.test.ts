@@ -57,6 +57,7 @@ const BODIES: Readonly<Record<string, unknown>> = {
   addStandby: { node: "n1" },
   forgetVolume: {},
   moveVolume: { node: "n1" },
+  inviteNode: { name: "pi1" },
   joinNode: {
     user: "root",
     host: "n7",
@@ -137,6 +138,7 @@ describe("If-Match", () => {
       "dismissRestoreWarnings",
       "enableDashboard",
       "findMissingBlobs",
+      "inviteNode",
       "joinNode",
       "putBlob",
       "putStackSecret",

@@ -192,6 +192,7 @@ class FakeCluster {
   get hosts(): Pick<
     BackendInput,
     | "joins"
+    | "invitations"
     | "upgrades"
     | "calls"
     | "volumeStore"
@@ -217,6 +218,14 @@ class FakeCluster {
           return this.model.node(request.name ?? request.host);
         },
         joiningHosts: () => this.hostsJoining,
+      },
+      invitations: {
+        invite: async ({ name, site = name }, actor) => ({
+          name,
+          site,
+          token: `token-from-${actor}`,
+          expiresAt: new Date(0).toISOString(),
+        }),
       },
       upgrades: {
         upgrade: async (node, request, report) => {

@@ -109,6 +109,7 @@ export async function openRecorded(release: string): Promise<OpenedRelease> {
     ownNodeId: () => undefined,
     storage: () => ({ hostName: "manager", dataDir, disk: undefined, writeError: undefined }),
     joins: nowhere,
+    invitations: nowhere,
     upgrades: nowhere,
     calls: nowhere,
     volumes: nowhere,

@@ -21,6 +21,8 @@ export type FakeHostOptions = {
   readonly allowsTcpForwarding?: boolean;
   /** Produces a command's output instead of running it in a shell. */
   readonly onCommand?: (command: string) => string;
+  /** Answers each chunk of a command's input instead of running it in a shell. */
+  readonly onInput?: (input: string) => string;
 };
 
 export type FakeHost = {
@@ -92,6 +94,9 @@ function acceptSessions(client: ServerConnection, options: FakeHostOptions, comm
     session.on("exec", (acceptExec, _reject, { command }) => {
       commands.push(command);
       const channel = acceptExec();
+      const { onInput } = options;
+      if (onInput !== undefined)
+        return void channel.on("data", (input: Buffer) => channel.write(onInput(String(input))));
       if (options.onCommand !== undefined) {
         channel.write(options.onCommand(command));
         channel.exit(0);

@@ -111,7 +111,7 @@ test.each([15_000, 60_000, 3_600_000])(
 );
 
 test("a wrapped channel closes at once, even if the channel never does", async () => {
-  const channel = Object.assign(new PassThrough(), { destroy: () => channel }) as PassThrough;
+  const channel = new PassThrough({ destroy: () => undefined });
   const stream = wrapChannel(channel);
   await expect(once(stream.destroy(), "close")).resolves.toEqual([]);
 });

@@ -1,6 +1,7 @@
 // The agent's entry point: creates the adapters and timers and connects them to AgentCore. `davit agent` runs the
-// agent. `davit agent keygen` generates the node's key, `davit agent dial control|http` connects standard input and
-// output to one of the agent's sockets, and `davit agent network-remove` removes davit's network from the host.
+// agent. `davit agent keygen` and `mesh-key` generate the node's keys, `join-mesh` stores an edge node's first mesh,
+// `dial` connects standard input and output to one of the agent's sockets, and `network-remove` removes davit's network
+// from the host.
 
 import { chmodSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { cpus } from "node:os";
@@ -81,6 +82,10 @@ import { WIREGUARD_DIR } from "./network/mesh/names.ts";
 import { addressPoolOf } from "./network/network-view.ts";
 import { ARCHIVE_DIRECTORY } from "./logs/archive-files.ts";
 import { LogArchive } from "./logs/log-archive.ts";
+import type { MeshRoutes } from "../../src/core/model/routes.ts";
+import { JoinTunnel } from "./http/join-tunnel.ts";
+import { storeJoinedMesh } from "./network/mesh/join-mesh.ts";
+import { RoutesStore } from "./state/routes-store.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -106,7 +111,13 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
       case "keygen":
         await writeStdout(`${await ensureAgentKey(`${paths.configDir}/agent.key`)}\n`);
         return 0;
+      case "mesh-key":
+        await writeStdout(`${ensureMeshKey(meshKeyPath(paths))}\n`);
+        return 0;
+      case "join-mesh":
+        return await joinMesh(paths);
       case "dial":
+        if (argv[1] === "join") return await dial(`${paths.runtimeDir}/join.sock`);
         if (argv[1] === "control") return await dial(`${paths.runtimeDir}/control.sock`);
         if (argv[1] === "http") return await dial(`${paths.runtimeDir}/agent.sock`);
         if (argv[1] === "member") return await dial(`${paths.runtimeDir}-member.sock`);
@@ -124,6 +135,25 @@ export async function runAgent(argv: readonly string[]): Promise<number> {
     process.stderr.write(`davit: ${reasonOf(error)}${hint}\n`);
     return 1;
   }
+}
+
+/** Reads the mesh section from standard input. */
+async function joinMesh(paths: AgentPaths): Promise<number> {
+  createDirectories(paths);
+  const disk = createAgentDisk(paths.stateDir, paths.runtimeDir);
+  await assignStateToNode(disk, readNodeConfig(paths.configDir), createLog("agent"));
+  const routes = await RoutesStore.load(disk, createHasher());
+  await storeJoinedMesh(routes, `${paths.stateDir}/mesh`, (await Bun.stdin.json()) as MeshRoutes);
+  return 0;
+}
+
+function createJoinTunnel({ runtimeDir }: AgentPaths, groupId: number | undefined): JoinTunnel {
+  const command = `exec ${process.execPath} agent dial join`;
+  return new JoinTunnel({
+    socketPath: `${runtimeDir}/join.sock`,
+    groupId,
+    authorizeKeys: async (keys) => await (await import("./volumes/one-time-keys.ts")).authorizeKeys(keys, command),
+  });
 }
 
 function createDirectories(paths: AgentPaths): void {
@@ -162,6 +192,7 @@ async function serve(paths: AgentPaths): Promise<number> {
     ...httpContext,
     ...lowerPriorityOption(core),
     volumeOperationDeps,
+    joins: createJoinTunnel(paths, groupId),
   });
   const stopRequest = createStopSignal(systemd, core);
   systemd.ready();

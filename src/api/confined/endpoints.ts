@@ -66,6 +66,7 @@ const ENDPOINT_RULES: Readonly<Record<keyof Api, typeof ALLOWED | string>> = {
   "GET /v1/networks": ALLOWED,
   "POST /v1/networks": ALLOWED,
   "DELETE /v1/networks/{ref}": ALLOWED,
+  "POST /v1/node-invitations": REFUSED_WHOLE_CLUSTER,
   "POST /v1/nodes": REFUSED_WHOLE_CLUSTER,
   "GET /v1/nodes": ALLOWED,
   "GET /v1/nodes/{ref}": ALLOWED,

@@ -19,6 +19,7 @@ import { nodeDrain } from "./drain.ts";
 import { nodeRm } from "./rm.ts";
 import { suggestRebalance } from "./suggest-rebalance.ts";
 import { nodeUpdate } from "./update.ts";
+import { nodeInvite } from "./join.ts";
 
 async function setAvailability(context: CliContext, ref: string, availability: Availability): Promise<NodeView> {
   const client = await context.client();
@@ -231,6 +232,7 @@ const nodeConfirmDead = buildCommand<Record<never, never>, [string], CliContext>
 
 export const NODE_COMMANDS: Commands = {
   add: nodeAdd,
+  invite: nodeInvite,
   ls: nodeLs,
   inspect: nodeInspect,
   check: nodeCheck,

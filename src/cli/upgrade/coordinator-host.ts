@@ -2,15 +2,15 @@
 // the service, and restores the previous binary. All commands use `HostCommands`, so they work the same locally and
 // over SSH.
 
-import { execFile } from "node:child_process";
 import { DavitError } from "../../core/model/errors.ts";
-import type { ExecOptions, ExecResult, HostCommands } from "../../ports/host-shell.ts";
+import type { ExecOptions, HostCommands } from "../../ports/host-shell.ts";
 import type { CoordinatorAddress } from "../connect.ts";
 import { DATA_DIR, OPTIONS_FILE, RESTART_DROP_IN, UNIT_NAME } from "../system/unit.ts";
 import { scriptArgv, withVariables } from "../../ssh/script.ts";
 import writeFilesScript from "../../ssh/scripts/write-files.sh" with { type: "text" };
 import downgradeScript from "./scripts/downgrade-coordinator.sh" with { type: "text" };
 import inspectScript from "./scripts/inspect-coordinator.sh" with { type: "text" };
+import { LOCAL_SHELL } from "../../ssh/local-shell.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -56,20 +56,9 @@ async function openHost(
         throw new DavitError("forbidden", "davit upgrade needs root on the coordinator's machine", {
           hint: "run sudo davit upgrade",
         });
-      return { shell: { target: "this machine", exec: execLocally }, socketPath: address.path };
+      return { shell: LOCAL_SHELL, socketPath: address.path };
   }
 }
-
-const execLocally: HostCommands["exec"] = ([program = "", ...args], { stdin = "", timeoutMs = 60_000 } = {}) =>
-  new Promise<ExecResult>((resolve) => {
-    const child = execFile(program, args, { timeout: timeoutMs, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
-      const code = error === null ? 0 : error.code;
-      if (typeof code === "number") resolve({ exitCode: code, stdout, stderr });
-      else resolve({ exitCode: error?.killed === true ? 124 : 127, stdout, stderr: stderr || (error?.message ?? "") });
-    });
-    child.stdin?.on("error", () => undefined);
-    child.stdin?.end(stdin);
-  });
 
 /** Versions of the database schema and of the protocol with agents. */
 export type FormatVersions = { readonly schema: number; readonly protocol: number };
@@ -171,13 +160,13 @@ function parseFormats(text: string): FormatVersions {
 
 /** Returns the formats that a davit binary supports, or undefined if it cannot run on this machine. */
 export async function readSupportedFormats(path: string): Promise<FormatVersions | undefined> {
-  const { exitCode, stdout } = await execLocally([path, "up", "--print-formats"]);
+  const { exitCode, stdout } = await LOCAL_SHELL.exec([path, "up", "--print-formats"]);
   return exitCode === 126 || exitCode === 127 ? undefined : parseFormats(stdout.trim());
 }
 
 /** Returns the version of a davit binary, or undefined if it cannot run on this machine. */
 export async function readVersion(path: string): Promise<string | undefined> {
-  return /\d+\.\d+\.\d\S*/.exec((await execLocally([path, "--version"])).stdout)?.[0];
+  return /\d+\.\d+\.\d\S*/.exec((await LOCAL_SHELL.exec([path, "--version"])).stdout)?.[0];
 }
 
 /** Restores the previous binary and starts it with the current data. */

@@ -1,24 +1,18 @@
-// Joins a host to the cluster. The code in `ssh/bootstrap` sets up the host itself. This file reserves a name and a
-// subnet, commits the node record and waits for the first session (the coordinator's connection to the node's agent).
-// Several joins can run at once, and their reservations never overlap.
+// Joins a host to the cluster. The code in `ssh/bootstrap` sets up the host itself. This file reserves a name,
+// commits the node record and waits for the first session (the coordinator's connection to the node's agent). Several
+// joins can run at once, and they never get the same name.
 
 import { isIP } from "node:net";
 import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress, JoinRequest } from "../../contract/nodes.ts";
-import {
-  awaitVolumesOf,
-  volumesOnRemovedNodes,
-  findFormerNode,
-  reassignVolumeData,
-  type ReassignedVolumeData,
-} from "../../core/commands/volumes/node-data.ts";
+import { type AddedNode, addNode, checkNewNodeName, hasUnreportedVolumes } from "../../core/commands/add-node.ts";
+import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { nodesAtSameAddress } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { asId, ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
 import { type AuditDraft, DEFAULT_MESH_PORT, type Node } from "../../core/model/records.ts";
-import { parseCidr, withBrackets } from "../../core/model/ip-address.ts";
-import { nextSubnet } from "../../core/model/subnets.ts";
+import { withBrackets } from "../../core/model/ip-address.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Random } from "../../ports/random.ts";
@@ -27,7 +21,6 @@ import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import type { CommitQueue } from "../commit-queue.ts";
 import type { AgentBinaryProvider } from "./agent-binary.ts";
 import { ActiveJoins } from "./active-joins.ts";
-import { nodeEvent } from "../sessions/report-batcher.ts";
 import type { CommandContext } from "../../core/commands/command.ts";
 import { updateNode } from "../../core/commands/nodes.ts";
 import { deepEqual } from "../../core/model/canonical.ts";
@@ -45,7 +38,6 @@ const READY_TIMEOUT_MS = 90_000;
  */
 const DEAD_CONNECTION_MS = 7_000;
 const POLL_INTERVAL_MS = 50;
-const NODE_NAME_PATTERN = /^[a-z0-9][a-z0-9.-]{0,62}$/;
 
 export type NodeJoinerInput = {
   readonly queue: CommitQueue;
@@ -64,13 +56,12 @@ export type NodeJoinerInput = {
   readonly pauseCleanup: () => Promise<() => void>;
 };
 
-/** The name and subnet that a running join has reserved, and the host key that it has accepted. */
-type JoinAttempt = { name?: string; subnet?: string; hostKey?: string };
+/** The name that a running join has reserved, and the host key that it has accepted. */
+type JoinAttempt = { name?: string; hostKey?: string };
 
 export class NodeJoiner {
   readonly #input: NodeJoinerInput;
   readonly #reservedNames = new Set<string>();
-  readonly #reservedSubnets = new Set<string>();
   readonly #activeJoins = new ActiveJoins();
 
   constructor(input: NodeJoinerInput) {
@@ -115,7 +106,6 @@ export class NodeJoiner {
       resumeCleanup();
       this.#activeJoins.end(host);
       if (attempt.name !== undefined) this.#reservedNames.delete(attempt.name);
-      if (attempt.subnet !== undefined) this.#reservedSubnets.delete(attempt.subnet);
     }
   }
 
@@ -163,18 +153,16 @@ export class NodeJoiner {
         report(progress);
       },
     });
-    attempt.subnet = this.#reserveSubnet(cluster.addressPool);
-    const recovered = await this.#commitNode(id, request, outcome, attempt.subnet, actor);
-    const message = describeRecoveredData(recovered);
+    const { node, dataMessage: message } = await this.#commitNode(id, request, outcome, actor);
     if (message !== "") report({ step: "volumes", state: "done", message, elapsedMs: 0 });
     for (const text of describeReplacedNodes(queue.state, id))
       report({ step: "address", state: "done", message: text, elapsedMs: 0 });
     await this.#waitUntilReady(id, outcome.nodeName);
-    if (outcome.hasVolumesOfOtherCluster) await this.#waitForVolumes(outcome.nodeName, report);
+    if (outcome.hasVolumesOfOtherCluster) await this.#waitForVolumes(id, report);
     report({
       step: "ready",
       state: "done",
-      message: `${outcome.nodeName} is ready; its containers get addresses from ${attempt.subnet}`,
+      message: `${outcome.nodeName} is ready; its containers get addresses from ${node.subnet}`,
       elapsedMs: clock.bootMs() - startedMs,
     });
     return id;
@@ -216,63 +204,19 @@ export class NodeJoiner {
     return id;
   }
 
-  async #commitNode(
-    id: NodeId,
-    request: JoinRequest,
-    outcome: JoinOutcome,
-    subnet: string,
-    actor: string,
-  ): Promise<ReassignedVolumeData> {
-    const { queue, clock } = this.#input;
+  async #commitNode(id: NodeId, request: JoinRequest, outcome: JoinOutcome, actor: string): Promise<AddedNode> {
+    const { queue, commandContext } = this.#input;
+    const { nodeName: name, hostKey, agentKey, jumpHosts: jump } = outcome;
     const { host, meshHost } = outcome.address;
     const meshEndpoint = request.meshEndpoint ?? (meshHost === undefined ? undefined : { host: meshHost });
-    const node: Node = {
-      id,
-      index: 1,
-      name: outcome.nodeName,
-      address: { host, port: request.port },
-      hostKey: outcome.hostKey,
-      agentKey: outcome.agentKey,
-      jump: outcome.jumpHosts,
-      labels: request.labels ?? {},
-      ...(meshEndpoint === undefined ? {} : { meshEndpoint }),
-      availability: "active",
-      subnet,
-      reserved: { cpus: 0, memoryBytes: 0, generic: {} },
-      joinedAtMs: clock.nowMs(),
-    };
-    const committed = await queue.commit((state) => {
-      const existingNode = [...state.node.values()].find(
-        (other) =>
-          other.address.host === node.address.host &&
-          other.address.port === node.address.port &&
-          other.hostKey === node.hostKey,
-      );
-      if (existingNode !== undefined)
-        throw new DavitError("already_exists", `cannot join ${request.host}: it is already node ${existingNode.name}`, {
-          hint: `davit node inspect ${existingNode.name}`,
-        });
-      const removedNode = findFormerNode(state, { ...outcome, address: node.address });
-      const { volumeExistsByName, hasVolumesOfOtherCluster } = outcome;
-      const recovered = removedNode
-        ? reassignVolumeData(state, removedNode, id, volumeExistsByName)
-        : NO_RECOVERED_DATA;
-      const awaited = hasVolumesOfOtherCluster ? [awaitVolumesOf(state, node)] : [];
-      return {
-        changes: [{ op: "put", kind: "node", record: node }, ...recovered.changes, ...awaited],
-        preconditions: [{ kind: "node", id, index: 0 }],
-        events: [
-          {
-            ...nodeEvent(state, id, "node.joined", `joined as ${node.name}`),
-            subject: { kind: "node", id, name: node.name },
-            message: [`${node.name} joined`, describeRecoveredData(recovered)].filter((text) => text !== "").join("; "),
-          },
-        ],
-        audit: [auditEntryOf(request, node.name, actor)],
-        result: recovered,
-      };
-    });
-    return committed.result;
+    const address = { host, port: request.port };
+    const labels = request.labels ?? {};
+    const command = addNode(
+      { id, name, address, hostKey, agentKey, jump, labels, ...(meshEndpoint && { meshEndpoint }) },
+      outcome,
+    );
+    const audit = [auditEntryOf(request, name, actor)];
+    return (await queue.commit((state) => ({ ...command(state, commandContext()), audit }))).result;
   }
 
   async #waitUntilReady(id: NodeId, name: string): Promise<void> {
@@ -296,11 +240,10 @@ export class NodeJoiner {
    * Waits until the host's volumes are recorded. If a user deployed before then, a service could start on another node,
    * without its data.
    */
-  async #waitForVolumes(name: string, report: (progress: JoinProgress) => void): Promise<void> {
+  async #waitForVolumes(id: NodeId, report: (progress: JoinProgress) => void): Promise<void> {
     const { clock, queue } = this.#input;
     const startedMs = clock.bootMs();
-    const isAwaited = (): boolean =>
-      clusterOf(queue.state).unreportedHosts?.some((host) => host.name === name) === true;
+    const isAwaited = (): boolean => hasUnreportedVolumes(queue.state, id);
     report({ step: "volumes", state: "started", message: "read the histories of its volumes", elapsedMs: 0 });
     while (isAwaited() && clock.bootMs() - startedMs < READY_TIMEOUT_MS) await clock.sleep(POLL_INTERVAL_MS);
     const message = isAwaited()
@@ -310,10 +253,7 @@ export class NodeJoiner {
   }
 
   #checkName(name: string): void {
-    if (!NODE_NAME_PATTERN.test(name))
-      throw new DavitError("invalid_input", `cannot join the host: '${name}' is not a valid name for a node`, {
-        hint: "use 1–63 characters of [a-z0-9.-], starting with a letter or digit",
-      });
+    checkNewNodeName(name, "cannot join the host");
     if (this.#isNameTaken(name))
       throw new DavitError("already_exists", `cannot join the host: there is already a node '${name}'`, {
         hint: "choose another with --name",
@@ -339,22 +279,6 @@ export class NodeJoiner {
     this.#reservedNames.add(name);
     return name;
   }
-
-  #reserveSubnet(pool: string): string {
-    const { node: nodes, quarantinedAddress } = this.#input.queue.state;
-    const usedSubnets = new Set([
-      ...this.#reservedSubnets,
-      ...[...nodes.values()].map((node) => node.subnet),
-      ...quarantinedAddress.keys(),
-    ]);
-    const subnet = nextSubnet(parseCidr(pool), usedSubnets);
-    if (subnet === undefined)
-      throw new DavitError("conflict", `cannot join the host: the address pool ${pool} has no free subnet`, {
-        hint: "remove nodes that no longer exist: davit node rm --force",
-      });
-    this.#reservedSubnets.add(subnet);
-    return subnet;
-  }
 }
 
 /** If the join failed because the host at this address is already a node, returns that node. */
@@ -372,27 +296,8 @@ export function describeReplacedNodes(state: State, id: NodeId): readonly string
   );
 }
 
-const NO_RECOVERED_DATA: ReassignedVolumeData = { changes: [], found: [], missing: [], awaitingDeletion: [] };
-
-/**
- * Describes which volume data a rejoining host still has, and which it has lost. Empty if no volume needs data from
- * this host.
- */
-function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedVolumeData): string {
-  const missingMessages = missing.map(
-    (name) => `it no longer has volume ${name} (to continue with an empty volume, run 'davit volume forget ${name}')`,
-  );
-  return [
-    ...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]),
-    ...missingMessages,
-    ...(awaitingDeletion.length === 0
-      ? []
-      : [`the deletion of ${awaitingDeletion.join(", ")} has waited for it, and goes on now`]),
-  ].join("; ");
-}
-
 /** Maps each published port, such as "tcp/8100", to the name of its service. */
-function servicesByPublishedPort({ service: services }: State): ReadonlyMap<string, string> {
+export function servicesByPublishedPort({ service: services }: State): ReadonlyMap<string, string> {
   return new Map(
     [...services.values()].flatMap(({ name, ports = [] }) =>
       ports.map(({ protocol, published }) => [`${protocol}/${published}`, name] as const),

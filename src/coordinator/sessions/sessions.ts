@@ -124,8 +124,12 @@ export class Sessions {
 
   /** Immediately retries all nodes that have no session. */
   retryAll(): void {
-    for (const connection of this.#connections.values())
-      if (connection.session === undefined) this.#retryNow(connection);
+    for (const id of this.#connections.keys()) this.retry(id);
+  }
+
+  retry(id: NodeId): void {
+    const connection = this.#connections.get(id);
+    if (connection !== undefined && connection.session === undefined) this.#retryNow(connection);
   }
 
   /** Returns error messages about assignments that cannot be sent to a connected node. */

@@ -24,6 +24,7 @@ import { findByNameOrId } from "./resolve.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { patchMap } from "./services.ts";
 import { removeNodeFromDeletion } from "./volumes/volume-deletions.ts";
+import { withdrawInvitationOf } from "./invitations.ts";
 
 /** Matches a valid node name. Names are restricted because they appear in task names and on command lines. */
 const NODE_NAME = /^[a-zA-Z0-9][a-zA-Z0-9.-]{0,62}$/;
@@ -218,6 +219,7 @@ export function removeNode(
       ({ name, external }) => external || !removal.deletedVolumeNames.has(name),
     );
     for (const change of nodeRemovalChanges(state, node, removal, nowMs)) changeSet.addChange(change);
+    for (const change of withdrawInvitationOf(state, node.id)) changeSet.addChange(change);
     const names = remainingVolumes.map(({ name }) => name).join(", ");
     changeSet.addEvent(nodeEvent("node.removed", node, names === "" ? "" : `its host keeps the data of ${names}`));
     return changeSet.finish({ node, remainingVolumes });

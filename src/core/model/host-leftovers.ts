@@ -21,6 +21,8 @@ export type RemovedNode = {
     readonly port: number;
     readonly hostKey: string;
   }[];
+  /** Set for an edge node, whose address is valid only inside this site. */
+  readonly site?: string;
   readonly removedAtMs: number;
   /** Set if the agent and its containers may still run on the host. davit cleans up once the host is reachable. */
   readonly cleanup?: {

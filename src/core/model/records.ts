@@ -41,6 +41,7 @@ import type { UnfinishedMove, VolumeTransfer } from "./volume-transfer.ts";
 import type { LogRetention } from "./log-retention.ts";
 import type { LimitSetting } from "./limits.ts";
 import type { StackGrants } from "./grants.ts";
+import type { NodeInvitation } from "./node-invitation.ts";
 
 export type Cluster = {
   readonly id: ClusterId;
@@ -97,6 +98,8 @@ export type Cluster = {
   readonly stackGrants?: readonly StackGrants[];
   /** The configs that are stored under a name, sorted by name. Read this list with `namedConfigsOf`. */
   readonly namedConfigs?: readonly NamedConfig[];
+  /** The invitations of edge nodes. Expired ones stay until the list changes again. */
+  readonly invitations?: readonly NodeInvitation[];
 };
 
 export const DEFAULT_MESH_PORT = 51_820;

@@ -86,6 +86,11 @@ type Messages = {
   connect: { request: { taskId: string; query: { readonly port: string } }; frames: true };
   /** Forwards dashboard connections from the node to the coordinator. `host` is the dashboard's name. See tunnel.ts. */
   dashboardTunnel: { request: { query: { readonly host: string } }; frames: true };
+  /**
+   * Forwards the connections of invited devices from a gateway to the coordinator. `keys` are the base64 parts of the
+   * Ed25519 keys that may log in meanwhile, separated by commas.
+   */
+  joinTunnel: { request: { query: { readonly keys: string } }; frames: true };
   /** The agent's debug state. It is only for humans to read, so it has no fixed fields. */
   state: { request: object; json: object };
   peers: { request: { query: { readonly peer: string; readonly stream: Flag } }; json: PeerMeasurement };
@@ -145,6 +150,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   attach: { method: "POST", path: "/v1/tasks/{taskId}/attach", scope: "agent:exec" },
   connect: { method: "POST", path: "/v1/tasks/{taskId}/connect", scope: "agent:exec" },
   dashboardTunnel: { method: "POST", path: "/v1/ingress/dashboard", scope: "agent:host" },
+  joinTunnel: { method: "POST", path: "/v1/joins", scope: "agent:host" },
   state: { method: "GET", path: "/v1/state", scope: "agent:observe" },
   peers: { method: "GET", path: "/v1/peers", scope: "agent:observe" },
   trafficStats: { method: "GET", path: "/v1/ingress/figures", scope: "agent:observe" },

@@ -4,7 +4,7 @@
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
-import { type CompressibleBinary, uploadBinary } from "./binary.ts";
+import { type CompressibleBinary, installBinaryFrom, uploadBinary } from "./binary.ts";
 import type { HostFacts } from "./facts.ts";
 import { AGENT_BINARY, ISSUERS_FILE, NODE_FILE, SESSION_DROP_IN_FILE, AGENT_UNIT_NAME, UNIT_FILE } from "../paths.ts";
 import {
@@ -45,8 +45,7 @@ export async function ensureBinary(
   { sha256, compress }: CompressibleBinary,
   { reportProgress, nowMs }: UploadReporter,
 ): Promise<StepOutcome<boolean>> {
-  if (installedSha256 === sha256)
-    return { value: false, message: `the agent is current (${sha256.slice(0, 12)})`, skipped: true };
+  if (installedSha256 === sha256) return binaryIsCurrent(sha256);
   reportProgress("compress the agent's binary (only once for all hosts)");
   const gz = await compress();
   const startMs = nowMs();
@@ -71,6 +70,22 @@ export async function ensureBinary(
   return { value: true, message: `uploaded the agent (${formatMegabytes(gz.length)}, ${formatSpeed(gz.length)})` };
 }
 
+/** Like `ensureBinary`, for a binary that is already on the host, at another path. */
+export async function ensureBinaryFromFile(
+  shell: HostCommands,
+  facts: HostFacts,
+  source: string,
+  sha256: string,
+): Promise<StepOutcome<boolean>> {
+  if (facts.davitInstallation.binarySha256 === sha256) return binaryIsCurrent(sha256);
+  await installBinaryFrom(shell, AGENT_BINARY, source, sha256);
+  return { value: true, message: `copied ${source} to ${AGENT_BINARY}` };
+}
+
+function binaryIsCurrent(sha256: string): StepOutcome<boolean> {
+  return { value: false, message: `the agent is current (${sha256.slice(0, 12)})`, skipped: true };
+}
+
 function formatMegabytes(bytes: number): string {
   return `${(bytes / 1e6).toFixed(1)} MB`;
 }
@@ -80,7 +95,9 @@ export type AgentConfig = {
   readonly nodeId: string;
   readonly nodeName: string;
   /** The previous node ID, if the host was a node that has since been removed. */
-  readonly formerId?: string;
+  readonly formerId?: string | undefined;
+  /** An edge node reports its removal before it leaves the mesh: see remove.sh. */
+  readonly isEdgeNode?: boolean;
   /** The token issuer's public keys, as JWK JSON. */
   readonly issuerKeys: readonly string[];
 };
@@ -89,14 +106,13 @@ type HostFile = { readonly path: string; readonly mode: number; readonly content
 
 /** Returns the files to write on a node, in write order. */
 export function agentFiles(config: AgentConfig): readonly HostFile[] {
-  const { clusterId, nodeId, nodeName, formerId } = config;
-  const formerIdField = formerId === undefined ? {} : { formerId };
+  const { clusterId, nodeId, nodeName, formerId, isEdgeNode } = config;
   const issuers = config.issuerKeys.map((key): unknown => JSON.parse(key));
   return [
     {
       path: NODE_FILE,
       mode: 0o644,
-      content: `${JSON.stringify({ nodeId, nodeName, clusterId, ...formerIdField })}\n`,
+      content: `${JSON.stringify({ nodeId, nodeName, clusterId, formerId, isEdgeNode })}\n`,
     },
     { path: ISSUERS_FILE, mode: 0o644, content: `${JSON.stringify(issuers)}\n` },
     ...COMMON_FILES,

@@ -4,7 +4,7 @@
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { DavitError } from "../../core/model/errors.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
+import type { ExecResult, HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { scriptArgv } from "../script.ts";
 import uploadScript from "../scripts/upload-binary.sh" with { type: "text" };
@@ -77,6 +77,21 @@ export async function uploadBinary(
   const argv = scriptArgv("davit-upload", uploadScript, path, sha256, shouldTestRun ? "--version" : "");
   const progressOption = onSent === undefined ? {} : { onSent };
   const result = await shell.exec(argv, { root: true, stdin: gz, timeoutMs: UPLOAD_TIMEOUT_MS, ...progressOption });
+  checkInstallation(shell, path, result);
+}
+
+/** Like `uploadBinary`, but copies the binary from the file `source` on the host. */
+export async function installBinaryFrom(
+  shell: HostCommands,
+  path: string,
+  source: string,
+  sha256: string,
+): Promise<void> {
+  const argv = scriptArgv("davit-upload", uploadScript, path, sha256, "--version", source);
+  checkInstallation(shell, path, await shell.exec(argv, { root: true, timeoutMs: UPLOAD_TIMEOUT_MS }));
+}
+
+function checkInstallation(shell: HostCommands, path: string, result: ExecResult): void {
   if (result.exitCode === 0) return;
   const directory = path.slice(0, path.lastIndexOf("/"));
   throw new DavitError("bootstrap_failed", `cannot copy davit to ${shell.target}: ${lastLine(result.stderr)}`, {

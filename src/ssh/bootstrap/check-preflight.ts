@@ -195,7 +195,7 @@ function checkMembership(facts: HostFacts, context: PreflightContext): readonly 
   if (node === undefined) return [];
   if (node.clusterId !== context.clusterId) return checkOtherCluster(facts, node);
   const name = context.nodeNamesById.get(node.nodeId);
-  if (name === undefined) return [];
+  if (name === undefined || context.isEdgeNode === true) return [];
   return blocker(
     "membership",
     `the host is already node ${name} of this cluster`,
@@ -353,7 +353,7 @@ function matchesPattern(name: string, pattern: string): boolean {
   return new RegExp(`^${source}$`).test(name);
 }
 
-function checkSshForwarding(facts: HostFacts): readonly Finding[] {
+function checkSshForwarding(facts: HostFacts, { isEdgeNode = false }: PreflightContext): readonly Finding[] {
   const { sshd } = facts;
   const isAllDisabled = sshd["disableforwarding"]?.[0] === "yes";
   const areSocketsDisabled =
@@ -369,7 +369,7 @@ function checkSshForwarding(facts: HostFacts): readonly Finding[] {
       ),
     );
   }
-  if (isTcpDisabled) {
+  if (isTcpDisabled && !isEdgeNode) {
     findings.push(
       ...warning(
         "sshd",

@@ -22,6 +22,8 @@ export type PreflightContext = ClusterMembership & {
   readonly published: ReadonlyMap<string, string>;
   /** The host name or address at which other nodes reach the host. */
   readonly host: string;
+  /** True if the host joins with an invitation. It may then be a node already. */
+  readonly isEdgeNode?: boolean;
   /** The SSH address as the user wrote it, for hints. */
   readonly sshAddress: string;
   /** The coordinator's wall clock time halfway through the preflight script. */

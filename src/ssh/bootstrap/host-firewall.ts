@@ -2,7 +2,7 @@
 // to the cluster.
 
 import { DavitError } from "../../core/model/errors.ts";
-import type { HostShell } from "../../ports/host-shell.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import { quoteArgv } from "../quote.ts";
 import type { HostFacts } from "./facts.ts";
@@ -11,7 +11,7 @@ import type { StepOutcome } from "./steps.ts";
 
 /** Adds the rules that the cluster network needs. Both ufw and firewalld accept rules that already exist. */
 export async function ensureFirewallRules(
-  shell: HostShell,
+  shell: HostCommands,
   facts: HostFacts,
   mesh: MeshSettings,
 ): Promise<StepOutcome<void>> {

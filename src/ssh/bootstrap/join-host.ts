@@ -4,25 +4,19 @@
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
-import type { HostCommands } from "../../ports/host-shell.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop } from "../connection.ts";
 import { dialSocket } from "../dial.ts";
 import { openFrameStream } from "../frame-stream.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
 import { SshHostShell } from "../host-shell.ts";
-import { listVolumes } from "../volumes/host-volumes.ts";
-import { ensureSshAccess } from "./access.ts";
-import { ensureBinary, ensureFiles, ensureAgentRunning } from "./agent.ts";
+import { ensureBinary, ensureAgentRunning } from "./agent.ts";
 import { type Architecture, architectureOfHost } from "./architecture.ts";
 import type { CompressibleBinary } from "./binary.ts";
-import { ensureEngine } from "./engine.ts";
 import type { HostFacts } from "./facts.ts";
-import { ensureFirewallRules } from "./host-firewall.ts";
 import { authorizeKeyOnJumpHosts, type PinnedHop } from "./hops.ts";
 import type { MeshSettings } from "./network-plan.ts";
 import { CONTROL_SOCKET, SSH_USER } from "../paths.ts";
-import { cloneSourceNameOf, removeLeftovers } from "./leftovers.ts";
-import { preflight } from "./preflight.ts";
+import { cloneSourceNameOf } from "./leftovers.ts";
 import { type StepProgress, type StepRunner, createStepRunner } from "./steps.ts";
 import {
   connectAsUser,
@@ -35,6 +29,8 @@ import {
 import { formatAddress, isLoopback } from "../target.ts";
 import { type ChosenAddress, chooseOwnAddress } from "./own-address.ts";
 import { parseNodeFile } from "./node-file.ts";
+import { type CheckedHost, checkHost, installNode } from "./install-node.ts";
+import type { HostData } from "../../core/commands/add-node.ts";
 
 export type JoinInput = {
   readonly request: UserSshLogin;
@@ -72,7 +68,7 @@ export type JoinInput = {
   readonly report: (progress: StepProgress) => void;
 };
 
-export type JoinOutcome = {
+export type JoinOutcome = HostData & {
   readonly nodeName: string;
   readonly address: ChosenAddress;
   readonly hostKey: string;
@@ -81,12 +77,6 @@ export type JoinOutcome = {
   /** The jump hosts and their host keys, to be stored with the node. */
   readonly jumpHosts: readonly PinnedHop[];
   readonly facts: HostFacts;
-  /** The previous node ID, if the host's files show that it was a node that has since been removed. */
-  readonly formerId?: string;
-  /** For each volume in `JoinInput.removedNodes`, whether the host has it. */
-  readonly volumeExistsByName: ReadonlyMap<string, boolean>;
-  /** True if the host has volumes that another davit cluster has created or may have used. */
-  readonly hasVolumesOfOtherCluster: boolean;
 };
 
 /**
@@ -106,29 +96,28 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
     uploadConnection = await connectAsUser(input.request, input.handshakeLimits, connection);
     const uploadShell = new SshHostShell(uploadConnection, root.options);
     const nodeName = input.chooseNodeName(facts.hostName);
-    const [, preparedAgent] = await allAfterSettled([
-      steps.run("engine", "install and start Docker", (reportProgress) =>
-        ensureEngine(root.shell, facts, reportProgress),
-      ),
-      prepareAgent(steps, input, { shell: root.shell, uploadShell, facts, nodeName, previousNodeId }),
-    ]);
-    const volumes = await findVolumes(root.shell, input);
-    await steps.run("firewall", "open the host's firewall", () => ensureFirewallRules(root.shell, facts, input.mesh));
-    await steps.run("start", "start the agent", () => ensureAgentRunning(root.shell, facts, preparedAgent.changed));
+    const { hasChanged, ...node } = await installNode(steps, {
+      ...input,
+      shell: root.shell,
+      facts,
+      nodeName,
+      formerId: previousNodeId,
+      clusterKey: input.clusterKey.publicKey,
+      takesOver: input.request.takeOver === true,
+      installBinary: () =>
+        steps.run("agent", "upload the agent", async (reportProgress) => {
+          const binary = await input.binaryFor(architectureOfHost(facts));
+          const reporter = { reportProgress, nowMs: input.monotonicNowMs };
+          return await ensureBinary(uploadShell, facts.davitInstallation.binarySha256, binary, reporter);
+        }),
+    });
+    await steps.run("start", "start the agent", () => ensureAgentRunning(root.shell, facts, hasChanged));
     const jumpHosts = await authorizeKeyOnJumpHosts(steps, connection.jumpConnections, input.clusterKey.publicKey);
     await steps.run("answer", "connect to the agent with the cluster's key", () =>
       verifyAgentConnection(input, connection.hostKey, jumpHosts),
     );
     const address = await addressStep(steps, input, facts, connection.hostKey);
-    const outcome = {
-      nodeName,
-      address,
-      hostKey: connection.hostKey,
-      agentKey: preparedAgent.agentKey,
-      jumpHosts,
-      facts,
-      ...volumes,
-    };
+    const outcome = { ...node, nodeName, address, hostKey: connection.hostKey, jumpHosts, facts };
     return previousNodeId === undefined ? outcome : { ...outcome, formerId: previousNodeId };
   } finally {
     uploadConnection?.close();
@@ -136,53 +125,11 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
   }
 }
 
-/**
- * Like Promise.all, but waits until both promises have settled, so that no work continues after a failure is reported.
- */
-async function allAfterSettled<A, B>(promises: readonly [Promise<A>, Promise<B>]): Promise<[A, B]> {
-  await Promise.allSettled(promises);
-  return await Promise.all(promises);
-}
-
-type AgentSetup = {
-  readonly shell: SshHostShell;
-  readonly uploadShell: SshHostShell;
-  readonly facts: HostFacts;
-  readonly nodeName: string;
-  readonly previousNodeId: string | undefined;
-};
-
-/** Sets up the agent's user, binary and files. They do not need Docker, so this runs while packages are installed. */
-async function prepareAgent(
-  steps: StepRunner,
-  input: JoinInput,
-  { shell, uploadShell, facts, nodeName, previousNodeId }: AgentSetup,
-): Promise<{ readonly agentKey: string; readonly changed: boolean }> {
-  const { clusterId, nodeId, issuerKeys, clusterKey } = input;
-  const [, wasUploaded] = await allAfterSettled([
-    steps.run("access", `allow logins with the cluster's key as ${SSH_USER}`, () =>
-      ensureSshAccess(shell, facts, clusterKey.publicKey),
-    ),
-    steps.run("agent", "upload the agent", async (reportProgress) => {
-      const binary = await input.binaryFor(architectureOfHost(facts));
-      return await ensureBinary(uploadShell, facts.davitInstallation.binarySha256, binary, {
-        reportProgress,
-        nowMs: input.monotonicNowMs,
-      });
-    }),
-  ]);
-  const formerIdField = previousNodeId === undefined ? {} : { formerId: previousNodeId };
-  const files = await steps.run("files", "write the agent's files", () =>
-    ensureFiles(shell, { clusterId, nodeId, nodeName, issuerKeys, ...formerIdField }),
-  );
-  return { agentKey: files.agentKey, changed: wasUploaded || files.changedPaths.length > 0 };
-}
-
 function preflightStep(
   steps: StepRunner,
   input: JoinInput,
   connection: Connection,
-): Promise<{ readonly root: RootShell; readonly facts: HostFacts; readonly formerId: string | undefined }> {
+): Promise<CheckedHost & { readonly root: RootShell }> {
   const { clusterId, addressPool, mesh, servicesByPublishedPort, nodeNamesById, removedNodes, request } = input;
   const membership = {
     clusterId,
@@ -194,7 +141,7 @@ function preflightStep(
   const host = input.meshHost ?? request.host;
   return steps.run("preflight", "check the host", async (reportProgress) => {
     const root = await openRootShell(connection, request.sudoPassword);
-    const { facts, warnings, previousNodeId } = await preflight({
+    const { value, message } = await checkHost(steps, reportProgress, {
       shell: root.shell,
       context: {
         ...membership,
@@ -206,15 +153,11 @@ function preflightStep(
       },
       rootAccessErrors: root.problems,
       wallNowMs: input.wallNowMs,
-      removeLeftovers: (currentFacts) =>
-        steps.run("leftovers", "remove the leftovers of an earlier installation", async () => {
-          if (cloneSourceNameOf(currentFacts, membership) !== undefined) await confirmClone(input, currentFacts);
-          return await removeLeftovers(root.shell, currentFacts, membership);
-        }),
+      beforeRemoval: async (facts) => {
+        if (cloneSourceNameOf(facts, membership) !== undefined) await confirmClone(input, facts);
+      },
     });
-    for (const finding of warnings) reportProgress(`${finding.message}; ${finding.hint}`);
-    const message = `${facts.os.name}, ${facts.architecture}, kernel ${facts.kernel}: the host can join`;
-    return { value: { root, facts, formerId: previousNodeId }, message };
+    return { value: { ...value, root }, message };
   });
 }
 
@@ -255,19 +198,6 @@ async function addressStep(
   return await steps.run("address", "find the host's own address", () =>
     chooseOwnAddress(request.host, facts, isAgentReachableAt),
   );
-}
-
-async function findVolumes(
-  shell: HostCommands,
-  { removedNodes, clusterId, request }: JoinInput,
-): Promise<Pick<JoinOutcome, "volumeExistsByName" | "hasVolumesOfOtherCluster">> {
-  const clusterIdByVolume = await listVolumes(shell);
-  return {
-    volumeExistsByName: new Map((removedNodes?.volumes ?? []).map((name) => [name, clusterIdByVolume.has(name)])),
-    hasVolumesOfOtherCluster: [...clusterIdByVolume.values()].some(
-      (id) => id !== clusterId && (id !== "" || request.takeOver === true),
-    ),
-  };
 }
 
 /**

@@ -3,7 +3,7 @@
 // the new ones, and the preflight checks would mistake the leftovers for unrelated software. Volumes are kept.
 
 import { DavitError } from "../../core/model/errors.ts";
-import type { HostShell } from "../../ports/host-shell.ts";
+import type { HostCommands } from "../../ports/host-shell.ts";
 import type { HostFacts } from "./facts.ts";
 import { parseNodeFile } from "./node-file.ts";
 import { REMOVAL_FAILURE_LINE, REMOVAL_SCRIPT } from "./removal.ts";
@@ -78,7 +78,7 @@ const TIMEOUT_MS = 180_000;
 
 /** Rejects with `bootstrap_failed` if anything cannot be removed. */
 export async function removeLeftovers(
-  shell: HostShell,
+  shell: HostCommands,
   facts: HostFacts,
   membership: ClusterMembership,
 ): Promise<StepOutcome<void>> {

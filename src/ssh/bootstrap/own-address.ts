@@ -14,7 +14,7 @@ export async function chooseOwnAddress(
   facts: HostFacts,
   isSameSshServerAt: (host: string) => Promise<boolean>,
 ): Promise<StepOutcome<ChosenAddress>> {
-  const address = facts.defaultRouteAddress || firstExternalAddress(facts);
+  const address = ownAddressOf(facts);
   if (address === undefined) {
     const message =
       "the host has no address that other nodes can reach; set one later with davit node update --address";
@@ -29,6 +29,11 @@ export async function chooseOwnAddress(
     value: { host: loopbackHost, meshHost: address },
     message: `other nodes reach the host at ${address}. SSH does not answer there, so the coordinator uses ${loopbackHost}`,
   };
+}
+
+/** Returns the address at which the hosts of the same network reach this one. */
+export function ownAddressOf(facts: HostFacts): string | undefined {
+  return facts.defaultRouteAddress || firstExternalAddress(facts);
 }
 
 function firstExternalAddress({ networks }: HostFacts): string | undefined {

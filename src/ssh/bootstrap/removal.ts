@@ -22,7 +22,8 @@ import removeScript from "../scripts/remove.sh" with { type: "text" };
 import { FIREWALL_RULE_NAME, VXLAN_PORT } from "./network-plan.ts";
 
 export const REMOVAL_SCRIPT_FILE = `${AGENT_DIR}/remove`;
-export const REMOVAL_SERVICE_FILE = "/etc/systemd/system/davit-remove.service";
+export const REMOVAL_SERVICE_NAME = "davit-remove.service";
+export const REMOVAL_SERVICE_FILE = `/etc/systemd/system/${REMOVAL_SERVICE_NAME}`;
 export const REMOVAL_SOCKET_FILE = "/etc/systemd/system/davit-remove.socket";
 export const REMOVAL_FIFO = "/run/davit-remove.fifo";
 export const REMOVAL_LOG = "/run/davit-remove.log";

@@ -122,7 +122,7 @@ systemctl is-active docker
 systemctl is-active -q snap.docker.dockerd && echo from-snap
 section sshd
 timeout 5 sshd -T -C "user=$DAVIT_USER,host=localhost,addr=127.0.0.1,laddr=127.0.0.1,lport=22" |
-  grep -iE '^(allow(users|groups|tcpforwarding|streamlocalforwarding)|deny(users|groups)|disableforwarding|pubkeyauthentication|authorizedkeysfile|maxsessions) '
+  grep -iE '^(allow(users|groups|tcpforwarding|streamlocalforwarding)|deny(users|groups)|disableforwarding|pubkeyauthentication|authorizedkeysfile|maxsessions|port) '
 section user
 id -nG "$DAVIT_USER"
 section apparmor

@@ -80,6 +80,23 @@ remove_programs() {
   done
 }
 
+exit_if_failed() {
+  if [ -n "$failed" ]; then
+    echo "$REMOVAL_FAILURE_LINE"
+    exit 1
+  fi
+}
+
+# The coordinator reads this script's log through the mesh. So an edge node reports before it leaves the mesh, and gives
+# the report time to arrive. systemd sets LISTEN_FDS only if the coordinator has requested the removal.
+report_early_on_edge_node() {
+  if [ -z "${LISTEN_FDS:-}" ] || ! grep -qs '"isEdgeNode":true' "$NODE_FILE"; then return; fi
+  exit_if_failed
+  echo "the host now leaves the mesh, and removes davit's files and user"
+  echo "$REMOVAL_SUCCESS_LINE"
+  sleep 10
+}
+
 # Stops the agent, and removes the containers, the firewall rules and the network.
 tear_down() {
   if [ -e "$UNIT_FILE" ]; then
@@ -91,6 +108,7 @@ tear_down() {
   elif [ -n "$cluster" ] && command -v dockerd >/dev/null; then
     fail "Docker does not answer: containers of davit may be left"
   fi
+  report_early_on_edge_node
   if command -v ufw >/dev/null; then remove_ufw_rules 2>/dev/null; fi
   if systemctl is-active -q firewalld; then remove_firewalld_rules 2>/dev/null; fi
   # The network goes last, because its rules isolate the containers.
@@ -99,10 +117,7 @@ tear_down() {
   fi
   # After davit upgrade --back, the agent does not know this folder.
   rm -rf /etc/wireguard/davit
-  if [ -n "$failed" ]; then
-    echo "$REMOVAL_FAILURE_LINE"
-    exit 1
-  fi
+  exit_if_failed
   if [ -e /run/systemd/system/davit-fence.service ]; then remove_watchdog; fi
   if [ -d "$STATE_DIR/programs" ]; then remove_programs; fi
 }

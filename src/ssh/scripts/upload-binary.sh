@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs the compressed binary from standard input, and keeps the old one as PATH.previous.
 # "$1": the path. "$2": the expected hash. "$3": the argument for a test run, or empty to skip it.
+# "$4", if given: an uncompressed file to install instead of standard input.
 # Exits with 3 if the test run fails.
 
 set -eu
@@ -8,7 +9,7 @@ mkdir -p "$(dirname "$1")"
 new=$1.$$.part
 trap 'rm -f "$new"' EXIT
 rm -f "$1".*.part
-nice gzip -dc >"$new"
+if [ $# -ge 4 ]; then nice cat "$4"; else nice gzip -dc; fi >"$new"
 if [ "$(nice sha256sum "$new" | cut -c1-64)" != "$2" ]; then
   echo "the hash differs after the upload" >&2
   exit 1

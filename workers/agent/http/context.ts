@@ -11,6 +11,7 @@ import type { NodeImages } from "../images/node-images.ts";
 import type { VolumeOperationDeps } from "../volumes/operation.ts";
 import type { VolumeStore } from "../volumes/store/volume-store.ts";
 import type { LogArchive } from "../logs/log-archive.ts";
+import type { JoinTunnel } from "./join-tunnel.ts";
 
 export type HttpHandlerContext = {
   readonly core: AgentCore;
@@ -24,5 +25,6 @@ export type HttpHandlerContext = {
   readonly volumeOperationDeps: VolumeOperationDeps;
   readonly volumeStore: VolumeStore;
   readonly dashboard: Pick<DashboardTunnel, "serve">;
+  readonly joins: Pick<JoinTunnel, "serve">;
   readonly ingress: { trafficStats(): Promise<NodeTrafficStats> };
 };

@@ -2,15 +2,10 @@
 // socket, which exists only while the coordinator keeps a tunnel open. The coordinator trusts the client address in
 // the requests, so only root and the proxy may use the socket.
 
-import { once } from "node:events";
-import { rmSync } from "node:fs";
-import { createServer } from "node:net";
 import type { Duplex } from "node:stream";
 import { DavitError } from "../../../src/core/model/errors.ts";
-import { Tunnel } from "../../../src/core/protocol/tunnel.ts";
 import type { IngressController } from "../network/ingress/ingress-controller.ts";
-import { grantGroupAccess } from "../session/control-server.ts";
-import { UPGRADE_RESPONSE } from "./exec.ts";
+import { SocketTunnel } from "./socket-tunnel.ts";
 
 export type DashboardTunnelInput = {
   readonly socketPath: string;
@@ -20,10 +15,11 @@ export type DashboardTunnelInput = {
 
 export class DashboardTunnel {
   readonly #input: DashboardTunnelInput;
-  #closeCurrentTunnel: () => void = () => {};
+  readonly #tunnel: SocketTunnel;
 
   constructor(input: DashboardTunnelInput) {
     this.#input = input;
+    this.#tunnel = new SocketTunnel(input.socketPath);
   }
 
   /**
@@ -31,25 +27,9 @@ export class DashboardTunnel {
    * proxy does not serve the host, so an open tunnel tells the coordinator that the dashboard works on this node.
    */
   async serve(host: string, stream: Duplex): Promise<void> {
-    const { socketPath, proxyGroupId, ingress } = this.#input;
+    const { proxyGroupId, ingress } = this.#input;
     if (!(await ingress.servesDashboard(host)))
       throw new DavitError("conflict", ingress.reportedProblem ?? "the ingress has not applied the route yet");
-    if (stream.destroyed) return;
-    this.#closeCurrentTunnel();
-    rmSync(socketPath, { force: true });
-    const server = createServer().listen(socketPath);
-    const closeServer = (): void => void (server.listening && server.close());
-    try {
-      await once(server, "listening");
-      grantGroupAccess(socketPath, proxyGroupId());
-      stream.write(UPGRADE_RESPONSE);
-      const tunnel = new Tunnel(stream);
-      server.on("connection", (socket) => tunnel.forward(socket)).on("error", () => tunnel.close());
-      // Closing the server deletes the socket file, so this server must close before the next one creates the file.
-      this.#closeCurrentTunnel = () => (closeServer(), tunnel.close());
-      await tunnel.closed;
-    } finally {
-      closeServer();
-    }
+    await this.#tunnel.serve(stream, proxyGroupId());
   }
 }

@@ -99,6 +99,10 @@ const HANDLERS: {
     format: "frames",
     handle: ({ dashboard }, { query }, socket) => dashboard.serve(query.get("host") ?? "", socket),
   },
+  joinTunnel: {
+    format: "frames",
+    handle: ({ joins }, { query }, socket) => joins.serve(query.get("keys") ?? "", socket),
+  },
   state: { format: "json", handle: ({ core }) => debugState(core) },
   peers: { format: "json", isLongRunning: true, handle: ({ core }, { query }) => handleMeasurePeer(core, query) },
   trafficStats: { format: "json", handle: ({ ingress }) => ingress.trafficStats() },

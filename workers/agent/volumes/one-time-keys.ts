@@ -1,6 +1,6 @@
-// Authorizes one-time SSH keys for direct connections between nodes. The keys go into the authorized_keys file that
-// holds the cluster's key, because that is the only file that every host's SSH server is known to read. The file is
-// replaced atomically, so a crash or a full disk cannot lock the coordinator out.
+// Authorizes one-time SSH keys for direct connections between nodes, and for invited devices. The keys go into the
+// authorized_keys file that holds the cluster's key, because that is the only file that every host's SSH server is
+// known to read. The file is replaced atomically, so a crash or a full disk cannot lock the coordinator out.
 
 import { open, readFile, rename } from "node:fs/promises";
 import { readProgramOutput } from "./program.ts";
@@ -10,27 +10,29 @@ const SSH_USER_HOME = "/var/lib/davit-ssh";
 const KEY_COMMENT = "davit-one-time";
 
 /** The lines of the keys that are valid now. Each write also drops keys that a killed agent has left behind. */
-const authorizedLines = new Set<string>();
+const authorizedLines = new Set<readonly string[]>();
 let lastWrite: Promise<unknown> = Promise.resolve();
 
-/** Allows the key to run `command` and nothing else. Returns a function that revokes the key and never rejects. */
-export async function authorizeKey(publicKey: string, command: string): Promise<() => Promise<void>> {
+/** Allows the keys to run `command` and nothing else. Returns a function that revokes them and never rejects. */
+export async function authorizeKeys(publicKeys: readonly string[], command: string): Promise<() => Promise<void>> {
   const path = await findKeysFile();
-  const line = `restrict,command="${command}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} ${KEY_COMMENT}`;
+  const lines = publicKeys.map(
+    (key) => `restrict,command="${command}" ${key.trim().split(/\s+/).slice(0, 2).join(" ")} ${KEY_COMMENT}`,
+  );
   const save = (): Promise<void> => {
     const write = lastWrite.then(() => writeKeys(path));
     lastWrite = write.catch(() => undefined);
     return write;
   };
   const revoke = async (): Promise<void> => {
-    authorizedLines.delete(line);
-    // If the write fails, the key stays in the file. That is harmless: its command only opens named pipes, which are
-    // deleted afterwards.
+    authorizedLines.delete(lines);
+    // If the write fails, the key stays in the file. That is harmless: its command only opens named pipes or a
+    // socket, which are deleted afterwards.
     await save().catch(() => undefined);
   };
-  authorizedLines.add(line);
+  authorizedLines.add(lines);
   await save().catch((error: unknown) => {
-    authorizedLines.delete(line);
+    authorizedLines.delete(lines);
     throw error;
   });
   return revoke;
@@ -65,7 +67,7 @@ async function writeKeys(path: string): Promise<void> {
   const file = await open(`${path}.new`, "w");
   try {
     await file.chmod(0o644);
-    await file.writeFile(`${[...permanentLines, ...authorizedLines].join("\n")}\n`);
+    await file.writeFile(`${[...permanentLines, ...[...authorizedLines].flat()].join("\n")}\n`);
     await file.sync();
   } finally {
     await file.close();

@@ -6,7 +6,7 @@ import { closeSync, constants, openSync } from "node:fs";
 import { chmod, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { PeerListener, PeerRoute } from "../../../src/core/protocol/volume-operations.ts";
-import { authorizeKey, SSH_USER } from "./one-time-keys.ts";
+import { authorizeKeys, SSH_USER } from "./one-time-keys.ts";
 import { type OperationContext, PeerConnectionError } from "./operation.ts";
 import bridgeScript from "./pipe-bridge.sh" with { type: "text" };
 import { runProgramOrThrow, type ProgramOptions, type ProgramResult, runProgram } from "./program.ts";
@@ -105,7 +105,7 @@ export async function servePeer(
   const descriptors: number[] = [];
   try {
     const bridgeCommand = await createPipes(folder);
-    const revoke = await authorizeKey(listener.publicKey, `exec ${bridgeCommand}`).catch((error: unknown) => {
+    const revoke = await authorizeKeys([listener.publicKey], `exec ${bridgeCommand}`).catch((error: unknown) => {
       throw new PeerConnectionError(`cannot authorize a one-time SSH key: ${reasonOf(error)}`, error);
     });
     await output(PROGRESS_BYTE);

@@ -66,8 +66,11 @@ export function nodeRemovalChanges(state: State, node: Node, removal: NodeRemova
     .flatMap((volume) => releaseBackupRepositories(state, volume.id));
   const changes = [...pins, ...deletions, ...backups];
   const { id, name, address, hostKey, jump } = node;
-  const cleanup = removal.isHostCleaned ? {} : { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } };
-  const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...cleanup };
+  const site = node.edge === undefined ? {} : { site: node.edge.site };
+  // The gateways drop a removed edge node, so its host cannot be reached any more.
+  const needsCleanup = !removal.isHostCleaned && node.edge === undefined;
+  const cleanup = needsCleanup ? { cleanup: { untilMs: nowMs + CLEANUP_TIMEOUT_MS } } : {};
+  const record: RemovedNode = { id, name, address, hostKey, jump, removedAtMs: nowMs, ...site, ...cleanup };
   if (!isRemovedNodeNeeded(stateAfter(state, changes), record)) return changes;
   return [...changes, { op: "put", kind: "removedNode", record }];
 }
@@ -190,7 +193,9 @@ export type HostIdentity = {
   readonly hostKey: string;
   readonly address: SshAddress;
   /** The previous node ID, according to davit's own files on the host. */
-  readonly formerId?: string;
+  readonly formerId?: string | undefined;
+  /** Set if the host joins as an edge node. */
+  readonly edge?: { readonly site: string };
 };
 
 /**
@@ -199,14 +204,21 @@ export type HostIdentity = {
  * address is compared instead. A known address with a different key means that the host was reinstalled. It still
  * counts as that node, and a later check of its volumes shows whether it still has the data.
  */
-export function findFormerNode(state: State, { hostKey, address, formerId }: HostIdentity): RemovedNode | undefined {
-  const byFormerId = state.removedNode.get(formerId ?? "");
+export function findFormerNode(
+  state: State,
+  { hostKey, address, formerId, edge }: HostIdentity,
+): RemovedNode | undefined {
+  // An invited device names its keys without proof, so it cannot take the place of a node of the main site.
+  const removedNodes = [...state.removedNode.values()]
+    .filter(({ site }) => edge === undefined || site !== undefined)
+    .sort((a, b) => b.removedAtMs - a.removedAtMs || (a.id < b.id ? -1 : 1));
+  const byFormerId = removedNodes.find(({ id }) => id === formerId);
   if (byFormerId !== undefined) return byFormerId;
-  const removedNodes = [...state.removedNode.values()].sort(
-    (a, b) => b.removedAtMs - a.removedAtMs || (a.id < b.id ? -1 : 1),
-  );
   const nodeAtAddress = removedNodes.find(
-    (candidate) => candidate.address.host === address.host && candidate.address.port === address.port,
+    (candidate) =>
+      candidate.site === edge?.site &&
+      candidate.address.host === address.host &&
+      candidate.address.port === address.port,
   );
   const nodesWithSameKey = removedNodes.filter((candidate) => candidate.hostKey === hostKey);
   const isKeyShared = nodesWithSameKey.length > 1 || [...state.node.values()].some((node) => node.hostKey === hostKey);

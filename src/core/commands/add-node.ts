@@ -1,0 +1,111 @@
+// Defines the command that records a host as a new node, once davit is installed there. The node gets a subnet, and the
+// volumes that the host had as an earlier node. Pure.
+
+import { clusterOf } from "../facts/nodes.ts";
+import { DavitError } from "../model/errors.ts";
+import type { NodeId } from "../model/ids.ts";
+import { parseCidr } from "../model/ip-address.ts";
+import type { Node } from "../model/records.ts";
+import { nextSubnet } from "../model/subnets.ts";
+import type { State } from "../model/world.ts";
+import { ChangeSet } from "./change-set.ts";
+import type { Command } from "./command.ts";
+import { awaitVolumesOf, findFormerNode, reassignVolumeData, type ReassignedVolumeData } from "./volumes/node-data.ts";
+
+export type NewNode = Pick<
+  Node,
+  "id" | "name" | "address" | "hostKey" | "agentKey" | "jump" | "labels" | "meshEndpoint" | "edge"
+>;
+
+/** What a join has found out about the data on a host. */
+export type HostData = {
+  /** The previous node ID, if the host's files show that it was a node that has since been removed. */
+  readonly formerId?: string | undefined;
+  /** For each volume that may be on the host of a removed node, whether this host has it. */
+  readonly volumeExistsByName: ReadonlyMap<string, boolean>;
+  /** True if the host has volumes that another davit cluster has created or may have used. */
+  readonly hasVolumesOfOtherCluster: boolean;
+};
+
+/** `dataMessage` says which volume data a returning host has or has lost. It is empty for other hosts. */
+export type AddedNode = { readonly node: Node; readonly dataMessage: string };
+
+export function addNode(fields: NewNode, data: HostData): Command<AddedNode> {
+  return (state, { nowMs }) => {
+    checkIsNewHost(state, fields);
+    const node: Node = {
+      ...fields,
+      index: 1,
+      availability: "active",
+      subnet: freeSubnet(state),
+      reserved: { cpus: 0, memoryBytes: 0, generic: {} },
+      joinedAtMs: nowMs,
+    };
+    const changeSet = new ChangeSet();
+    changeSet.create("node", node);
+    const formerNode = findFormerNode(state, { ...node, formerId: data.formerId });
+    const recovered = formerNode && reassignVolumeData(state, formerNode, node.id, data.volumeExistsByName);
+    for (const change of recovered?.changes ?? []) changeSet.addChange(change);
+    if (data.hasVolumesOfOtherCluster) changeSet.addChange(awaitVolumesOf(state, node));
+    const dataMessage = recovered === undefined ? "" : describeRecoveredData(recovered);
+    changeSet.addEvent({
+      type: "node.joined",
+      subject: { kind: "node", id: node.id, name: node.name },
+      message: [`${node.name} joined`, dataMessage].filter((text) => text !== "").join("; "),
+    });
+    return changeSet.finish({ node, dataMessage });
+  };
+}
+
+const NODE_NAME = /^[a-z0-9][a-z0-9.-]{0,62}$/;
+
+/** Throws `invalid_input` unless a new node can have this name. */
+export function checkNewNodeName(name: string, prefix: string): void {
+  if (!NODE_NAME.test(name))
+    throw new DavitError("invalid_input", `${prefix}: '${name}' is not a valid name for a node`, {
+      hint: "use 1–63 characters of [a-z0-9.-], starting with a letter or digit",
+    });
+}
+
+/** Whether the host of a node has volumes of another cluster that it has not reported yet. */
+export function hasUnreportedVolumes(state: State, id: NodeId): boolean {
+  return clusterOf(state).unreportedHosts?.some(({ name }) => name === state.node.get(id)?.name) === true;
+}
+
+function checkIsNewHost(state: State, { name, address, hostKey, edge }: NewNode): void {
+  for (const other of state.node.values()) {
+    const isAtSameAddress =
+      other.address.host === address.host && other.address.port === address.port && other.edge?.site === edge?.site;
+    if (isAtSameAddress && other.hostKey === hostKey)
+      throw new DavitError("already_exists", `cannot join ${address.host}: it is already node ${other.name}`, {
+        hint: `davit node inspect ${other.name}`,
+      });
+    if (other.name === name)
+      throw new DavitError("already_exists", `cannot join ${address.host}: there is already a node '${name}'`, {
+        hint: "choose another name",
+      });
+  }
+}
+
+function freeSubnet(state: State): string {
+  const pool = clusterOf(state).addressPool;
+  const used = new Set([...[...state.node.values()].map((node) => node.subnet), ...state.quarantinedAddress.keys()]);
+  const subnet = nextSubnet(parseCidr(pool), used);
+  if (subnet !== undefined) return subnet;
+  throw new DavitError("conflict", `cannot join the host: the address pool ${pool} has no free subnet`, {
+    hint: "remove nodes that no longer exist: davit node rm --force",
+  });
+}
+
+function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedVolumeData): string {
+  const missingMessages = missing.map(
+    (name) => `it no longer has volume ${name} (to continue with an empty volume, run 'davit volume forget ${name}')`,
+  );
+  return [
+    ...(found.length === 0 ? [] : [`it has the data of ${found.join(", ")}`]),
+    ...missingMessages,
+    ...(awaitingDeletion.length === 0
+      ? []
+      : [`the deletion of ${awaitingDeletion.join(", ")} has waited for it, and goes on now`]),
+  ].join("; ");
+}
