@@ -1,6 +1,7 @@
-// Streams the access log of a service's ingress routes, merged from all nodes. Without `follow` the lines are sorted by
+// Streams the access log of a service's ingress routes, merged from all nodes that serve them. Without `follow` the lines are sorted by
 // time; with it they are sent as they arrive. An unreachable node is reported as a `note` event.
 
+import { isOfflineEdgeNode, nodesAroundTasks } from "../core/facts/nodes.ts";
 import { reasonOf } from "../core/model/errors.ts";
 import type { Node, Service } from "../core/model/records.ts";
 import { versionKey } from "../core/model/world.ts";
@@ -43,8 +44,11 @@ async function sendAccessLog(
   const send = (node: Node, { at, text, stream }: TaskLogLine): void =>
     sink.send("log", { task: service.name, node: node.name, stream, at, text });
   const collected: { readonly node: Node; readonly line: TaskLogLine }[] = [];
+  const tasks = [...state.task.values()].filter(({ serviceId }) => serviceId === service.id);
   await Promise.all(
-    [...state.node.values()].map(async (node) => {
+    nodesAroundTasks(state, tasks).map(async (node) => {
+      if (isOfflineEdgeNode(backend.world(), node.id))
+        return sink.send("note", { message: `${node.name}: no log: the node is offline` });
       const onLine = (line: TaskLogLine): void => {
         if (follow) send(node, line);
         else collected.push({ node, line });

@@ -5,6 +5,7 @@ import type { ImageCheckView } from "../contract/images.ts";
 import type { Command, DigestLookup, DigestSource } from "../core/commands/command.ts";
 import { shouldResolveTag, runningDigest } from "../core/commands/image-digests.ts";
 import { currentVersion } from "../core/commands/versions.ts";
+import { mainSiteNodes } from "../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { NodeId } from "../core/model/ids.ts";
 import type { ResolveImageResponse } from "../core/protocol/image-calls.ts";
@@ -98,10 +99,15 @@ export async function checkImages(backend: Backend, stack: string | undefined): 
   return await Promise.all(views);
 }
 
-/** Unless `refresh` is set, the image that the nodes already have under the tag is preferred to the registry's. */
+/**
+ * Unless `refresh` is set, the image that the nodes already have under the tag is preferred to the registry's. Edge
+ * nodes are not asked: they are slow, and a stolen one must not choose the image of other nodes.
+ */
 async function resolveTag(backend: Backend, { image, refresh }: DigestLookup): Promise<ResolveImageResponse> {
   const { state, presence } = backend.world();
-  const nodeIds = [...state.node.values()].map(({ id }) => id).filter((id) => presence.get(id) === "ready");
+  const nodeIds = mainSiteNodes(state)
+    .map(({ id }) => id)
+    .filter((id) => presence.get(id) === "ready");
   const inspections = await Promise.all(
     nodeIds.slice(0, MAX_INSPECTED_NODES).map(async (id) => {
       const local = await backend.inspectImage(id, { image }).catch(() => undefined);

@@ -3,7 +3,12 @@
 
 import type { ProgressView } from "../contract/system.ts";
 import { unmetDependency } from "../core/facts/dependencies.ts";
-import { engineDownCondition, isAnyNodeUnresponsive, isAnyWatchdogUntested } from "../core/facts/nodes.ts";
+import {
+  engineDownCondition,
+  isAnyNodeUnresponsive,
+  isAnyWatchdogUntested,
+  isOfflineEdgeNode,
+} from "../core/facts/nodes.ts";
 import { CLEAN_EXIT_RESTART_HINT } from "../core/facts/restarts.ts";
 import { isPaused } from "../core/facts/rollouts.ts";
 import {
@@ -24,6 +29,7 @@ import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import type { Rollout } from "../core/model/rollout.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { State, World } from "../core/model/world.ts";
+import { nodesForTemplates } from "../core/place/node-constraints.ts";
 import { describeUnhealthy } from "../core/plan/rollout/rollout.ts";
 import { isDataUnavailable } from "./data-hint.ts";
 import { jobProgress } from "./jobs.ts";
@@ -70,7 +76,7 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     (task) => (summary.healthy.includes(task) && !isResizing(state, task)) || isCompleted(state, task),
   );
   const updatedTasks = healthyOrCompletedTasks.filter((task) => isTaskUpToDate(state, service, summary.version, task));
-  const outcome = serviceOutcome(world, summary, updatedTasks.length, tasks, waitMonitor);
+  const outcome = outcomeWithoutOfflineNodes(world, summary, updatedTasks, waitMonitor);
   return {
     service: service.name,
     serviceId,
@@ -80,6 +86,35 @@ export function progressView(world: World, serviceId: string, waitMonitor: boole
     updated: updatedTasks.length,
     tasks: views,
   };
+}
+
+/**
+ * Returns the outcome as if the tasks that wait for offline edge nodes did not exist, because those nodes may be away
+ * for days. The message names the nodes.
+ */
+function outcomeWithoutOfflineNodes(
+  world: World,
+  summary: ServiceSummary,
+  updatedTasks: readonly Task[],
+  waitMonitor: boolean,
+): Outcome {
+  const { service, tasks } = summary;
+  const isOnline = ({ nodeId }: Task): boolean => !isOfflineEdgeNode(world, nodeId);
+  const offlineTasks = summary.activeTasks.filter((task) => !isOnline(task));
+  if (offlineTasks.length === 0) return serviceOutcome(world, summary, updatedTasks.length, tasks, waitMonitor);
+  const onlineTasks = tasks.filter(isOnline);
+  const online = summarizeService(world, service, onlineTasks);
+  const offlineSlots = new Set(offlineTasks.map(({ slot }) => slot).filter((slot) => slot !== 0));
+  for (const { slot } of online.activeTasks) offlineSlots.delete(slot);
+  const desiredTaskCount = Math.max(0, online.desiredTaskCount - offlineSlots.size);
+  const updatedCount = updatedTasks.filter(isOnline).length;
+  const outcome = serviceOutcome(world, { ...online, desiredTaskCount }, updatedCount, onlineTasks, waitMonitor);
+  if (!["converged", "watching"].includes(outcome.state) || !outcome.ok) return outcome;
+  const names = new Set(offlineTasks.map(({ nodeId }) => world.state.node.get(nodeId ?? "")?.name ?? ""));
+  const onlineText =
+    desiredTaskCount === 0 ? "none of its nodes is online" : "every task on a connected node is healthy";
+  const message = `${onlineText}; edge nodes that are offline get changes when they are back: ${[...names].sort().join(", ")}`;
+  return { ...outcome, message };
 }
 
 function removedServiceName(state: State, serviceId: string): string {
@@ -127,10 +162,11 @@ function stoppingMessage(count: number): string {
   return count === 1 ? "1 task is stopping" : `${count} tasks are stopping`;
 }
 
-/** Whether the task's node is lost, or the node's container engine does not answer. */
+/** Whether the task's node is lost or is an offline edge node, or the node's container engine does not answer. */
 function cannotBeStopped(world: World, task: Task): boolean {
   return (
     isOnLostNode(world, task) ||
+    isOfflineEdgeNode(world, task.nodeId) ||
     (task.desired !== "running" && engineDownCondition(world.state, task.nodeId) !== undefined)
   );
 }
@@ -195,9 +231,10 @@ function serviceOutcome(
   if (placementFailure !== undefined) {
     // An unresponsive node is not lost yet, and may still run the task. A task with `onLeaseLost: "stop"` must never
     // run twice. It needs a node whose watchdog can stop it, and a new agent may still be testing its watchdog.
+    const { template } = summary.version.spec;
+    const nodes = nodesForTemplates(world.state, [template]);
     const mayFitSoon =
-      isAnyNodeUnresponsive(world) ||
-      (summary.version.spec.template.onLeaseLost === "stop" && isAnyWatchdogUntested(world));
+      isAnyNodeUnresponsive(world, nodes) || (template.onLeaseLost === "stop" && isAnyWatchdogUntested(world, nodes));
     const done = !hasStartingTask(world, summary) && !mayFitSoon;
     return { state: "unplaceable", done, ok: false, message: placementFailure };
   }

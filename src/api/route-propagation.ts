@@ -1,9 +1,10 @@
 // Delays the completion of a waiting CLI command until all nodes route traffic to its services. Tasks become healthy
-// shortly before the routes arrive, so a request sent right after a deploy could otherwise fail. Each waiting command
-// has its own instance.
+// shortly before the routes arrive, so a request sent right after a deploy could otherwise fail. Edge nodes count only
+// in the sites where the service runs. Each waiting command has its own instance.
 
 import type { ProgressView } from "../contract/system.ts";
-import { nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
+import { nodesAroundTasks, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
+import type { Task } from "../core/model/records.ts";
 import { isJobMode } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
@@ -51,9 +52,12 @@ export class RoutePropagation {
     if (this.#propagated.has(view.serviceId)) return view;
     const firstDone = this.#firstDone.get(view.serviceId) ?? { revision, nowMs };
     this.#firstDone.set(view.serviceId, firstDone);
-    const laggingNodes = nodesWithOutdatedRoutes(world, firstDone.revision).map(({ name }) => name);
+    const tasks = [...world.state.task.values()].filter(
+      ({ serviceId, desired }) => serviceId === view.serviceId && desired === "running",
+    );
+    const laggingNodes = nodesWithOutdatedRoutes(world, firstDone.revision, tasks).map(({ name }) => name);
     const waitedMs = nowMs - firstDone.nowMs;
-    const reloadingNodes = nodesAwaitingReload(world, view.serviceId).join(", ");
+    const reloadingNodes = nodesAwaitingReload(world, view.serviceId, tasks).join(", ");
     if (reloadingNodes !== "") {
       if (waitedMs >= RELOAD_TIMEOUT_MS)
         return {
@@ -82,8 +86,12 @@ export class RoutePropagation {
 }
 
 /** Returns the sorted names of the connected nodes that answer 404 for a route of the service until their proxy reloads. */
-function nodesAwaitingReload({ state, presence, appliedGenerations }: World, serviceId: string): readonly string[] {
-  return [...state.node.values()]
+function nodesAwaitingReload(
+  { state, presence, appliedGenerations }: World,
+  serviceId: string,
+  tasks: readonly Task[],
+): readonly string[] {
+  return nodesAroundTasks(state, tasks)
     .filter(
       ({ id }) =>
         presence.get(id) === "ready" && appliedGenerations.get(id)?.servicesAwaitingReload?.includes(serviceId),

@@ -173,7 +173,7 @@ function reasonFor(world: World, task: Task, status: TaskStatus | undefined): st
   if (isUnreachableWithoutFailover(world, task))
     return `${world.state.node.get(task.nodeId ?? "")?.name} is silent, and failover is suspended`;
   if (task.desired === "running" && task.deregistration !== undefined) {
-    const laggingNodes = nodesWithOutdatedRoutes(world, task.deregistration.routesGeneration);
+    const laggingNodes = nodesWithOutdatedRoutes(world, task.deregistration.routesGeneration, [task]);
     if (laggingNodes.length > 0)
       return `stops once it is removed from load balancing on ${laggingNodes.map((node) => describeLaggingNode(world, node)).join(", ")}`;
   }

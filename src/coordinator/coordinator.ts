@@ -2,7 +2,9 @@
 // module makes no decisions itself. Nodes can accept or refuse a coordinator, and their answers are called votes.
 
 import type { CoordinatorPause } from "../core/lease/acceptance.ts";
-import { isLost, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
+import { isLost, isOfflineEdgeNode, nodesWithOutdatedRoutes } from "../core/facts/nodes.ts";
+import { siteOf } from "../core/facts/sites.ts";
+import { deepEqual } from "../core/model/canonical.ts";
 import type { ConnectionFailure, DavitError } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, type NodeId } from "../core/model/ids.ts";
 import type { NextRunTime } from "../core/model/job.ts";
@@ -61,7 +63,7 @@ export type CoordinatorInput = {
 /** `isReadyWithRoutes` counts only routes (the network configuration) that the node applied in its latest session. */
 export type ConnectionStatus = { readonly sessionCount: number; readonly isReadyWithRoutes: boolean };
 
-type AppliedRevisions = { readonly byLiveNodes: number; readonly byAllNodes: number };
+type AppliedRevisions = { readonly bySite: Readonly<Record<string, number>>; readonly byAllNodes: number };
 
 export class Coordinator {
   readonly context: ControllerContext;
@@ -164,6 +166,7 @@ export class Coordinator {
       metrics: this.#metrics,
       appliedGenerations: this.#progress,
       unresponsiveMs: this.#presence.unresponsiveMs,
+      steadyContactMs: this.#presence.steadyContactMs,
       failoverSuspended: this.#presence.failoverSuspended,
       routesGeneration: this.#input.queue.revision,
       epoch: this.#input.epochHistory.at(-1)?.epoch ?? 0,
@@ -243,9 +246,9 @@ export class Coordinator {
     return this.#sessions.needsUpgrade(id);
   }
 
-  /** Returns the names of the connected nodes that have not yet applied the routes of this revision. */
+  /** Returns the names of the main site's connected nodes that have not yet applied the routes of this revision. */
   laggingNodes(revision: number): readonly string[] {
-    return nodesWithOutdatedRoutes(this.worldOf(this.#input.queue.state), revision).map(({ name }) => name);
+    return nodesWithOutdatedRoutes(this.worldOf(this.#input.queue.state), revision, []).map(({ name }) => name);
   }
 
   /** Returns the network errors that nodes have reported, keyed by node name. */
@@ -294,27 +297,26 @@ export class Coordinator {
     this.#isRoutesCheckScheduled = false;
     const previousRevisions = this.#lastAppliedRevisions;
     this.#lastAppliedRevisions = this.#appliedRevisions();
-    // The planner depends only on these two values.
-    if (
-      this.#lastAppliedRevisions.byLiveNodes !== previousRevisions?.byLiveNodes ||
-      this.#lastAppliedRevisions.byAllNodes !== previousRevisions.byAllNodes
-    )
+    // The planner depends only on these values.
+    if (previousRevisions === undefined || !deepEqual(this.#lastAppliedRevisions, previousRevisions))
       this.#scheduler.recheckClusterWide();
   }
 
   /**
    * Returns the newest revision of the routes that every node has applied. `byAllNodes` includes lost nodes;
-   * `byLiveNodes` leaves them out.
+   * `bySite` leaves them out, and offline edge nodes too.
    */
   #appliedRevisions(): AppliedRevisions {
     const world = this.worldOf(this.#input.queue.state);
-    let [byLiveNodes, byAllNodes] = [Infinity, Infinity];
-    for (const { id } of world.state.node.values()) {
-      const applied = this.#progress.get(id)?.routesApplied ?? 0;
+    const bySite = new Map<string, number>();
+    let byAllNodes = Infinity;
+    for (const node of world.state.node.values()) {
+      const applied = this.#progress.get(node.id)?.routesApplied ?? 0;
       byAllNodes = Math.min(byAllNodes, applied);
-      if (!isLost(world, id)) byLiveNodes = Math.min(byLiveNodes, applied);
+      if (isLost(world, node.id) || isOfflineEdgeNode(world, node.id)) continue;
+      bySite.set(siteOf(node), Math.min(bySite.get(siteOf(node)) ?? Infinity, applied));
     }
-    return { byLiveNodes, byAllNodes };
+    return { bySite: Object.fromEntries(bySite), byAllNodes };
   }
 
   #createVotes(): CoordinatorVotes {

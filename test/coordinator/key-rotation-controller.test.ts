@@ -10,6 +10,7 @@ import {
 import { asId } from "../../src/core/model/ids.ts";
 import type { IssuerKey } from "../../src/core/model/records.ts";
 import { applyChanges, emptyState, type MutableState } from "../../src/core/model/world.ts";
+import { withSites } from "../fakes/sites.ts";
 
 function key(id: string, createdAtMs: number): IssuerKey {
   return { id, publicJwk: "{}", encryptedPrivateJwk: "", createdAtMs };
@@ -29,6 +30,18 @@ describe("signing key rotation", () => {
     expect([...state.issuerKey.keys()]).toEqual(["a", "b"]);
     expect(state.issuerKey.get("a")?.retiredAtMs).toBe(KEY_LIFETIME_MS);
     expect(rotateKeys(state, KEY_LIFETIME_MS + 1, key("c", KEY_LIFETIME_MS + 1)).changes).toEqual([]);
+  });
+
+  test("the key that a lost edge node trusts is kept until the node is back", () => {
+    const { world, shop1 } = withSites();
+    world.lose(shop1);
+    const nowMs = 400 * KEY_LIFETIME_MS;
+    const trusted = { ...key("a", 0), retiredAtMs: KEY_LIFETIME_MS };
+    const later = { ...key("b", KEY_LIFETIME_MS), retiredAtMs: 2 * KEY_LIFETIME_MS };
+    for (const one of [trusted, later, key("c", nowMs)]) world.state.issuerKey.set(one.id, one);
+    expect(planKeyRotation(world.state, nowMs).keysToDelete).toEqual([later]);
+    world.reconnect(shop1);
+    expect(planKeyRotation(world.state, nowMs).keysToDelete).toEqual([later, trusted]);
   });
 
   test("a retired signing key is dropped only when neither nodes nor tokens need it", () => {

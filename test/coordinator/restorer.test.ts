@@ -11,7 +11,7 @@ import { unpackBackup } from "../../src/cli/system/backup-file.ts";
 import { createRestorer, type RestorerInput } from "../../src/coordinator/restore/restorer.ts";
 import { clusterOf } from "../../src/core/facts/nodes.ts";
 import type { EpochHistory } from "../../src/core/model/lease.ts";
-import type { Change } from "../../src/core/model/records.ts";
+import type { Change, Node } from "../../src/core/model/records.ts";
 import type { Restorer, UnpackedBackup } from "../../src/ports/restorer.ts";
 import { openStore, replaceStoreData } from "../../src/store/open.ts";
 import { packBackup } from "../../src/store/pack-backup.ts";
@@ -25,6 +25,7 @@ import { refusal } from "../api/serving.ts";
 
 const SECRET = new Uint8Array(32).fill(5);
 const CLOCK = { nowMs: () => 1_800_000_000_000 };
+const EDGE_FIELDS = { edge: { site: "shop", meshKey: "key" } };
 
 let keys: Keys;
 beforeAll(async () => {
@@ -43,7 +44,7 @@ function chainTo(last: number, branch = "a", from: EpochHistory = []): EpochHist
 }
 
 /** Writes the data directory of a coordinator that has one node and has started with these epochs. */
-async function writeData(dataDir: string, chain: EpochHistory): Promise<void> {
+async function writeData(dataDir: string, chain: EpochHistory, nodeFields: Partial<Node> = {}): Promise<void> {
   const { store } = await openStore({ dataDir, clock: CLOCK });
   for (const epoch of chain) await store.beginEpoch(epoch);
   const side = new CoordinatorSide(keys, chain, agentWith(keys).clock);
@@ -54,7 +55,7 @@ async function writeData(dataDir: string, chain: EpochHistory): Promise<void> {
       kind: "cluster",
       record: { id: CLUSTER_ID as never, name: "default", createdAtMs: 0, addressPool: "10.210.0.0/16" },
     },
-    { op: "put", kind: "node", record: side.node },
+    { op: "put", kind: "node", record: { ...side.node, ...nodeFields } },
     {
       op: "put",
       kind: "issuerKey",
@@ -199,6 +200,37 @@ describe("davit restore", () => {
     const prepared = await restorerFor(world).prepare({ dataDir, backup, force: true });
     await prepared.finish();
     await startWith(dataDir, world);
+  });
+
+  test("a restore is not refused because an edge node still has the lease of the previous coordinator", async () => {
+    const world = await agentWith(keys).start();
+    await new CoordinatorSide(keys, chainTo(3), world.clock).connect(world).opening;
+    await world.clock.advance(10);
+    const dataDir = folder();
+    await writeData(dataDir, chainTo(2), EDGE_FIELDS);
+    const prepared = await restorerFor(world).prepare({ dataDir, force: false });
+    expect(prepared.preview.nodes).toMatchObject([{ name: "n1", problem: "" }]);
+    await prepared.finish();
+    await startWith(dataDir, world);
+  });
+
+  test("a restore waits at most 15 s for an edge node", async () => {
+    const { clock } = agentWith(keys);
+    const dataDir = folder();
+    await writeData(dataDir, chainTo(2), EDGE_FIELDS);
+    const openControlStream = (): Promise<never> => {
+      queueMicrotask(() => void clock.advance(15_000));
+      return new Promise(() => undefined);
+    };
+    const connections = {
+      close: () => undefined,
+      readLegacyAgentState: openControlStream,
+      dialer: { openControlStream },
+    };
+    const restorer = restorerFor(undefined, { clock, openNodeConnections: () => connections });
+    const prepared = await restorer.prepare({ dataDir, force: false });
+    await prepared.discard();
+    expect(prepared.preview.nodes).toMatchObject([{ problem: "it did not answer within 15 s" }]);
   });
 
   test("a coordinator restore replaces newer data only when forced, keeps the replaced files, and detects when the backup has already been restored", async () => {

@@ -12,6 +12,8 @@ import type {
   Task,
   TaskStatus,
 } from "../../src/core/model/records.ts";
+import { leaseMsOf } from "../../src/core/facts/sites.ts";
+import { edgeLostAfterMs } from "../../src/core/lease/leases.ts";
 import { LEASE_MS } from "../../src/core/model/lease.ts";
 import type { JobSpec } from "../../src/core/model/job.ts";
 import {
@@ -116,6 +118,8 @@ export class WorldModel {
   readonly leaving = new Set<NodeId>();
   /** The time of the last contact with each lost node. */
   readonly heardMs = new Map<NodeId, number>();
+  /** The time at which each node that was lost has returned. */
+  readonly returnedMs = new Map<NodeId, number>();
   nowMs = 1_000_000;
   failoverSuspended = false;
   routesGeneration = 0;
@@ -151,6 +155,7 @@ export class WorldModel {
       nowMs,
     } = this;
     const [heardMs, leaving] = [new Map(this.heardMs), new Set(this.leaving)];
+    const returnedMs = new Map(this.returnedMs);
     const unresponsiveMs = (id: NodeId): number => nowMs - (heardMs.get(id) ?? nowMs);
     return {
       state,
@@ -158,6 +163,7 @@ export class WorldModel {
       connecting,
       shuttingDown: leaving,
       unresponsiveMs,
+      steadyContactMs: (id) => nowMs - (returnedMs.get(id) ?? 0),
       metrics: measured,
       appliedGenerations,
       failoverSuspended,
@@ -230,7 +236,8 @@ export class WorldModel {
    */
   lose(id: NodeId): void {
     this.presence.set(id, "lost");
-    this.heardMs.set(id, this.nowMs - LEASE_MS);
+    const node = this.state.node.get(id);
+    this.heardMs.set(id, this.nowMs - (node?.edge === undefined ? LEASE_MS : edgeLostAfterMs(leaseMsOf(node))));
     const status = this.state.nodeStatus.get(id);
     if (status === undefined) return;
     const lostAtMs = [...status.lostAtMs, this.nowMs].slice(-5);
@@ -242,6 +249,7 @@ export class WorldModel {
     this.leaving.delete(id);
     this.presence.set(id, "ready");
     this.heardMs.delete(id);
+    this.returnedMs.set(id, this.nowMs);
     const status = this.state.nodeStatus.get(id);
     if (status === undefined) return;
     const { lastSeenAtMs: _since, ...otherFields } = status;

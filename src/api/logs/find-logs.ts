@@ -3,10 +3,12 @@
 
 import { isAllowed, stackOfScopes } from "../../auth/roles.ts";
 import type { LogNote } from "../../contract/tasks.ts";
-import { isLost } from "../../core/facts/nodes.ts";
+import { isLost, isOfflineEdgeNode } from "../../core/facts/nodes.ts";
+import { isEdgeNode } from "../../core/facts/sites.ts";
 import {
   type LogSelection,
   needsAllNodes,
+  nodesWithPossibleLogs,
   type NodeLog,
   recentTaskLogs,
   selectedTaskLogs,
@@ -18,6 +20,12 @@ import type { Node } from "../../core/model/records.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
 import { optionalField } from "../view-helpers.ts";
+
+/**
+ * How long the logs of other nodes wait for an edge node. It counts as ready for a while after its link has failed. The
+ * time is enough for a login over a slow link.
+ */
+const EDGE_TIMEOUT_MS = 8_000;
 
 /** A node's response. If `kind` is "listed", `nowMs` is the node's time when it made the list. */
 export type NodeListing = { readonly node: Node; readonly logs: readonly NodeLog[] } & (
@@ -37,10 +45,16 @@ export async function findLogs(deps: ApiDependencies, actor: Actor, selection: L
   const { state } = deps.backend.world();
   const queriesAllNodes = needsAllNodes(state, selection);
   const taskLogs = (selection.includesHistory ? selectedTaskLogs : recentTaskLogs)(state, selection);
+  const otherNodes = new Set(queriesAllNodes ? nodesWithPossibleLogs(state, selection) : []);
   const nodes = [...state.node.values()].filter(
-    ({ id }) => queriesAllNodes || taskLogs.some(({ node }) => node.id === id),
+    (node) => otherNodes.has(node) || taskLogs.some((log) => log.node.id === node.id),
   );
-  const listings = await Promise.all(nodes.map((node) => listLogs(deps, node, selection, taskLogs)));
+  const listings = await Promise.all(
+    nodes.map((node) => {
+      const listing = listLogs(deps, node, selection, taskLogs);
+      return isEdgeNode(node) && nodes.length > 1 ? withEdgeTimeout(deps, node, listing) : listing;
+    }),
+  );
   const listed = listings.flatMap(({ logs }) => logs);
   const selected = selectLogs(deps.backend.world().state, selection, listed);
   const stack = stackOfScopes(actor.scopes);
@@ -53,6 +67,17 @@ export async function findLogs(deps: ApiDependencies, actor: Actor, selection: L
   return { listings, logs, notes };
 }
 
+function withEdgeTimeout(
+  { options }: ApiDependencies,
+  node: Node,
+  listing: Promise<NodeListing>,
+): Promise<NodeListing> {
+  const { promise, resolve } = Promise.withResolvers<NodeListing>();
+  const reason = `it did not answer within ${EDGE_TIMEOUT_MS / 1_000} s; name one of its tasks to wait longer`;
+  const timer = options.clock.after(EDGE_TIMEOUT_MS, () => resolve({ kind: "failed", node, logs: [], reason }));
+  return Promise.race([listing, promise]).finally(() => timer.cancel());
+}
+
 async function listLogs(
   { backend }: ApiDependencies,
   node: Node,
@@ -60,6 +85,7 @@ async function listLogs(
   taskLogs: readonly NodeLog[],
 ): Promise<NodeListing> {
   if (isLost(backend.world(), node.id)) return { kind: "failed", node, logs: [], reason: "the node is down" };
+  if (isOfflineEdgeNode(backend.world(), node.id)) return { kind: "failed", node, logs: [], reason: "it is offline" };
   try {
     const request = { ...optionalField("stack", stack), ...optionalField("services", services) };
     const { nowMs, logs } = await backend.listLogs(node.id, request);

@@ -1,6 +1,7 @@
 // Rotates the key that signs tokens (the issuer key) every month, without a restart. An old key is kept while its
 // tokens may still be in use. Pure functions decide what to do, and the controller calls them periodically.
 
+import { isEdgeNode } from "../../core/facts/sites.ts";
 import type { IssuerKey, UserToken } from "../../core/model/records.ts";
 import type { State } from "../../core/model/world.ts";
 import type { CommitRequest } from "../commit-queue.ts";
@@ -29,10 +30,21 @@ export function planKeyRotation(
   const tokens = [...state.userToken.values()].filter(
     (token) => token.revokedAtMs === undefined && token.expiresAtMs > nowMs,
   );
-  const keysToDelete = olderKeys.filter(
-    (key) => nowMs - (key.retiredAtMs ?? nowMs) >= KEY_RETENTION_MS && !tokens.some((token) => wasSignedBy(key, token)),
-  );
+  const keysToDelete = olderKeys
+    .filter((key) => nowMs - (key.retiredAtMs ?? nowMs) >= KEY_RETENTION_MS)
+    .filter((key) => !tokens.some((token) => wasSignedBy(key, token)) && !isNeededByLostEdgeNode(state, key));
   return { needsNewKey, keysToRetire, keysToDelete };
+}
+
+/**
+ * Whether a lost edge node may trust no newer key. Nobody may be there to add the device again, however long it was
+ * off. A node counts as lost some time after its last session, so a key that was retired shortly before is kept too.
+ */
+function isNeededByLostEdgeNode(state: State, { createdAtMs, retiredAtMs = Infinity }: IssuerKey): boolean {
+  return [...state.node.values()].filter(isEdgeNode).some(({ id }) => {
+    const lostAtMs = state.nodeStatus.get(id)?.lastSeenAtMs;
+    return lostAtMs !== undefined && createdAtMs <= lostAtMs && lostAtMs <= retiredAtMs + KEY_LIFETIME_MS;
+  });
 }
 
 function wasSignedBy(key: IssuerKey, token: UserToken): boolean {

@@ -1,7 +1,9 @@
 // Queries nodes for their stored state without becoming their coordinator. A query can use the keys from a backup, as
 // long as the node still trusts one of those keys.
 
+import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
+import { scaledTimeoutMs } from "../../core/model/lease.ts";
 import type { NodeStateReport } from "../../core/model/node-state-report.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { AgentFrame } from "../../core/protocol/frames.ts";
@@ -10,8 +12,10 @@ import type { Clock } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
 import type { AgentAuth } from "../keys/trust.ts";
 
-/** Timeout for each frame of the agent's response. */
+/** Timeout for each frame of the agent's response, in the main site. */
 const RESPONSE_TIMEOUT_MS = 5_000;
+/** Timeout for the whole query of an edge node: enough for a login over a slow link, but not for an outage. */
+const EDGE_QUERY_TIMEOUT_MS = 15_000;
 
 export type NodeQueryInput = {
   readonly dialer: AgentDialer<Node>;
@@ -28,7 +32,7 @@ export type NodeQueryInput = {
 async function queryAgent({ dialer, agentAuth, clock }: NodeQueryInput, node: Node): Promise<NodeStateReport> {
   const stream = await dialer.openControlStream(node);
   try {
-    const frames = createFrameReader(stream, clock);
+    const frames = createFrameReader(stream, clock, scaledTimeoutMs(RESPONSE_TIMEOUT_MS, leaseMsOf(node)));
     const challenge = await frames.next();
     if (challenge.type !== "challenge") throw unexpectedFrameError(node, challenge);
     if (challenge.nodeId !== node.id)
@@ -61,6 +65,7 @@ function unexpectedFrameError({ name }: Node, frame: AgentFrame): DavitError {
 function createFrameReader(
   stream: ControlStream,
   clock: Pick<Clock, "after">,
+  timeoutMs: number,
 ): { readonly next: () => Promise<AgentFrame> } {
   const buffered: AgentFrame[] = [];
   let closeReason: string | undefined;
@@ -78,8 +83,8 @@ function createFrameReader(
       if (buffered.length === 0 && closeReason === undefined) {
         const { promise, resolve } = Promise.withResolvers<void>();
         wake = resolve;
-        const timer = clock.after(RESPONSE_TIMEOUT_MS, () => {
-          closeReason ??= `no answer within ${RESPONSE_TIMEOUT_MS / 1_000} s`;
+        const timer = clock.after(timeoutMs, () => {
+          closeReason ??= `no answer within ${Math.round(timeoutMs / 1_000)} s`;
           resolve();
         });
         await promise;
@@ -109,11 +114,18 @@ async function queryWithFallback(input: NodeQueryInput, node: Node): Promise<Nod
   }
 }
 
-/** Queries all nodes in parallel. */
+async function queryEdgeNode(input: NodeQueryInput, node: Node): Promise<NodeStateReport> {
+  const { promise: timeout, reject } = Promise.withResolvers<never>();
+  const message = `it did not answer within ${EDGE_QUERY_TIMEOUT_MS / 1_000} s`;
+  const timer = input.clock.after(EDGE_QUERY_TIMEOUT_MS, () => reject(new DavitError("unavailable", message)));
+  return await Promise.race([queryAgent(input, node), timeout]).finally(() => timer.cancel());
+}
+
+/** Queries the nodes in parallel. */
 export async function queryNodes(input: NodeQueryInput, nodes: readonly Node[]): Promise<readonly NodeQueryResult[]> {
   return await Promise.all(
     nodes.map((node) =>
-      queryWithFallback(input, node).then(
+      (isEdgeNode(node) ? queryEdgeNode(input, node) : queryWithFallback(input, node)).then(
         (report): NodeQueryResult => ({ node, report, problem: "" }),
         (error: unknown): NodeQueryResult => ({ node, problem: reasonOf(error) }),
       ),

@@ -8,6 +8,7 @@ import { decryptStateBackup } from "../../auth/recovery-key.ts";
 import { decrypt } from "../../auth/encryption.ts";
 import { createVerifier } from "../../auth/verifier.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
+import { isEdgeNode, mainSiteNodes } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeStateReport } from "../../core/model/node-state-report.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId } from "../../core/model/ids.ts";
@@ -209,7 +210,10 @@ function unpack(dataDir: string, { files }: UnpackedBackup): string {
   return directory;
 }
 
-/** Queries all nodes. Throws `conflict` if another coordinator is connected to one of them, unless `force` is set. */
+/**
+ * Queries all nodes. Throws `conflict` if another coordinator is connected to a node of the main site, unless `force`
+ * is set. Edge nodes do not count, because their leases outlast a dead coordinator by minutes.
+ */
 async function queryAllNodes(
   { clock, random, openNodeConnections }: RestorerInput,
   directory: string,
@@ -227,11 +231,13 @@ async function queryAllNodes(
     ...createSigners(() => state, signerFactory(decryptValue)),
   });
   const startedMs = clock.bootMs();
+  const input = { ...connections, agentAuth, clock };
   try {
+    const edgeResults = queryNodes(input, [...state.node.values()].filter(isEdgeNode));
     for (;;) {
-      const results = await queryNodes({ ...connections, agentAuth, clock }, [...state.node.values()]);
+      const results = await queryNodes(input, mainSiteNodes(state));
       const connected = results.find(({ report }) => report?.hasCoordinator === true);
-      if (connected === undefined || force) return results;
+      if (connected === undefined || force) return [...results, ...(await edgeResults)];
       if (clock.bootMs() - startedMs > LEASE_WAIT_MS) throw connectedError(connected.node.name, isTakeover === true);
       await clock.sleep(QUERY_RETRY_MS);
     }

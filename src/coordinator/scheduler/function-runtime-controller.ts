@@ -12,7 +12,7 @@ export class FunctionRuntimeController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { queue, clock } = this.context;
-    if (syncFunctionRuntime(queue.state, clock.nowMs()).changes.length > 0)
+    while (syncFunctionRuntime(queue.state, clock.nowMs()).changes.length > 0)
       await queue.commit((state) => syncFunctionRuntime(state, clock.nowMs()));
     return undefined;
   }

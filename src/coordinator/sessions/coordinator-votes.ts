@@ -9,6 +9,7 @@ import {
   type NodeVote,
   evaluateAcceptance,
 } from "../../core/lease/acceptance.ts";
+import { isEdgeNode } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
@@ -55,9 +56,11 @@ export class CoordinatorVotes {
   /** If the node refuses this coordinator, returns a message with the command that fixes it. */
   refusalReasonOf(id: NodeId): string | undefined {
     const node = this.#input.queue.state.node.get(id);
-    return node !== undefined && (this.#votes.get(id) ?? "accepts") !== "accepts"
-      ? describeRefusal(node.name)
-      : undefined;
+    const vote = this.#votes.get(id) ?? "accepts";
+    if (node === undefined || vote === "accepts") return undefined;
+    return isEdgeNode(node) && vote === "refusesWithoutProof"
+      ? describeUnprovenRefusal(node.name)
+      : describeRefusal(node.name);
   }
 
   /** Returns why the coordinator is paused and whether this node accepts it. Undefined if there is no pause. */
@@ -74,22 +77,24 @@ export class CoordinatorVotes {
   /**
    * Records a node's refusal. `message` is the agent's reason. With a standby, the refusal counts only if the node
    * proves that another coordinator exists. Otherwise an attacker with root on some nodes could stop both coordinators.
-   * A node needs no proof if it has never run an agent that can send one.
+   * A node needs no proof if it has never run an agent that can send one. An edge node always needs proof, and its
+   * refusal concerns only itself.
    */
   recordRefusal(id: NodeId, message: string, hasProof: boolean): void {
     const { queue, log, hasStandby } = this.#input;
     const status = queue.state.nodeStatus.get(id);
+    const isEdge = isEdgeNode(queue.state.node.get(id));
     const needsProof =
-      hasStandby() && (status?.formerProtocol ?? status?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_EPOCH_PROOF;
+      isEdge || (hasStandby() && (status?.formerProtocol ?? status?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_EPOCH_PROOF);
     const vote = hasProof || !needsProof ? "refuses" : "refusesWithoutProof";
     if (this.#votes.get(id) === vote) return;
     this.#votes.set(id, vote);
     const node = queue.state.node.get(id)?.name ?? id;
     log.warn(`${node} refuses this coordinator`, { reason: message });
-    if (vote === "refuses") this.#evaluate();
+    if (vote === "refuses" && !isEdge) this.#evaluate();
     else this.recountIfUndecided();
     if (this.#acceptance.verdict === "refused") return;
-    const event = nodeEvent(queue.state, id, "node.refused", describeRefusal(node));
+    const event = nodeEvent(queue.state, id, "node.refused", this.refusalReasonOf(id) ?? describeRefusal(node));
     queue
       .commit(() => ({ changes: [], events: [event], result: undefined }))
       .catch((error: unknown) => log.error("cannot save the node.refused event", { node, reason: reasonOf(error) }));
@@ -124,6 +129,10 @@ export class CoordinatorVotes {
 function describeRefusal(name: string): string {
   const command = `cd ${STATE_DIR} && rm -rf ${COORDINATOR_STATE_FILES.join(" ")} && systemctl restart davit-agent`;
   return `refuses this coordinator, because it has accepted another coordinator. To keep this coordinator, stop the other (on its host: systemctl disable --now davit), then run as root on ${name}: ${command}`;
+}
+
+function describeUnprovenRefusal(name: string): string {
+  return `refuses this coordinator, but cannot prove that it has accepted another one. Its files may be damaged, or somebody else may control it. To shut it out, run davit node rm --force ${name}`;
 }
 
 function refusedByMajorityError({ refusingNodeNames, voterCount }: Acceptance): DavitError {

@@ -16,6 +16,7 @@ import {
   indirectProbeFailed,
   unresponsiveMsOf,
   startLeases,
+  steadyContactMsOf,
   tickLeases,
 } from "../../core/lease/leases.ts";
 import type { Timer } from "../../ports/clock.ts";
@@ -90,6 +91,11 @@ export class PresenceController extends Controller {
     const table = this.#leases;
     const nowMs = this.context.clock.bootMs();
     return (id) => unresponsiveMsOf(table, id, nowMs, TICK_MS);
+  }
+
+  get steadyContactMs(): (id: NodeId) => number {
+    const table = this.#leases;
+    return (id) => steadyContactMsOf(table, id);
   }
 
   get failoverSuspended(): boolean {

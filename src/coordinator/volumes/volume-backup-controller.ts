@@ -55,6 +55,7 @@ import {
   unconfirmedRetentionWarning,
   dataLossWarning,
 } from "../../core/facts/volume-backups.ts";
+import { nodesAroundTasks } from "../../core/facts/nodes.ts";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, VolumeId } from "../../core/model/ids.ts";
 import type { Volume } from "../../core/model/records.ts";
@@ -328,7 +329,7 @@ export class VolumeBackupController extends Controller {
     const target = this.#targetOf(readiness);
     if (usedSettings?.repository === target.repositoryAsWritten) return target;
     if (run?.isForced !== true) await this.#checkOtherBackupsExist(readiness, target.repositoryAsWritten);
-    await restic.createRepository(target, [...queue.state.node.values()]);
+    await restic.createRepository(target, nodesAroundTasks(queue.state, [{ nodeId: readiness.node.id }]));
     return target;
   }
 

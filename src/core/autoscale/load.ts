@@ -1,7 +1,7 @@
 // Measures the total load of a service between two readings of the nodes' counters. A task or node that could not be
 // measured is left out, and the sample records the reason. So a sample is never higher than the true load. Pure.
 
-import { isLost } from "../facts/nodes.ts";
+import { isLost, nodesAroundTasks } from "../facts/nodes.ts";
 import { isHealthy, taskName } from "../facts/tasks.ts";
 import type { NodeId, ServiceId } from "../model/ids.ts";
 import type { Node, Task } from "../model/records.ts";
@@ -46,10 +46,10 @@ export type LoadInput = {
 
 /**
  * Returns the nodes whose counters are needed to measure the service's load. Requests are counted where they enter the
- * cluster, which can be any node.
+ * cluster, which can be any node of the main site or of the tasks' sites.
  */
 export function nodesToRead(world: World, autoscale: AutoscaleSpec, tasks: readonly Task[]): readonly Node[] {
-  const nodes = [...world.state.node.values()].filter(({ id }) => !isLost(world, id));
+  const nodes = nodesAroundTasks(world.state, servingTasks(world, tasks)).filter(({ id }) => !isLost(world, id));
   if (autoscale.requestsPerSecond !== undefined) return nodes;
   const withTasks = new Set(servingTasks(world, tasks).map(({ nodeId }) => nodeId));
   return nodes.filter(({ id }) => withTasks.has(id));

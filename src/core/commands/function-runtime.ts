@@ -3,6 +3,7 @@
 // commit, so the restart happens exactly once, even if the coordinator is killed. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
+import { isEdgeNode } from "../facts/sites.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { isServerlessFunction } from "../model/function.ts";
 import type { Service } from "../model/records.ts";
@@ -15,22 +16,33 @@ import { serviceEvent, withoutLastChangeFields } from "./services.ts";
 import { currentVersion } from "./versions.ts";
 
 /**
- * Records the nodes' function runtimes. Restarts the functions when all nodes have the same new runtime. Ignores lost
- * nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `forceUpdateCount` counter.
+ * Records the nodes' function runtimes. Restarts the functions when all nodes have the same new runtime. The main site
+ * and the edge nodes are considered separately, so that neither waits for the other.
  */
 export function syncFunctionRuntime(state: State, nowMs: number): CommandOutcome<void> {
+  const mainSiteOutcome = syncGroup(state, nowMs, false);
+  return mainSiteOutcome.changes.length > 0 ? mainSiteOutcome : syncGroup(state, nowMs, true);
+}
+
+/** Ignores lost nodes (`lastSeenAtMs` is set). Restarts a service by incrementing its `forceUpdateCount` counter. */
+function syncGroup(state: State, nowMs: number, isEdge: boolean): CommandOutcome<void> {
+  const isInGroup = (id: string | undefined): boolean => isEdgeNode(state.node.get(id ?? "")) === isEdge;
   const liveNodes = [...state.nodeStatus.values()].filter(
-    ({ id, lastSeenAtMs }) => state.node.has(id) && lastSeenAtMs === undefined,
+    ({ id, lastSeenAtMs }) => state.node.has(id) && isInGroup(id) && lastSeenAtMs === undefined,
   );
   const runtimes = [...new Set(liveNodes.flatMap(({ functionRuntime = [] }) => functionRuntime))].toSorted();
   const cluster = clusterOf(state);
-  if (runtimes.length === 0 || deepEqual(runtimes, cluster.functionRuntimes)) return unchanged(undefined);
+  const field = isEdge ? "edgeFunctionRuntimes" : "functionRuntimes";
+  if (runtimes.length === 0 || deepEqual(runtimes, cluster[field])) return unchanged(undefined);
   const changeSet = new ChangeSet();
-  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, functionRuntimes: runtimes } });
-  if (runtimes.length > 1 || cluster.functionRuntimes === undefined) return changeSet.finish(undefined);
+  changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, [field]: runtimes } });
+  if (runtimes.length > 1 || cluster[field] === undefined) return changeSet.finish(undefined);
   const changeReason = `the nodes have a new runtime for functions (${runtimes.join("")})`;
+  const runningTasks = [...state.task.values()].filter(({ desired }) => desired === "running");
+  const tasksByService = Map.groupBy(runningTasks, ({ serviceId }) => serviceId);
   for (const service of state.service.values()) {
-    if (!isRunningFunction(state, service)) continue;
+    const isConcerned = tasksByService.get(service.id)?.some(({ nodeId }) => isInGroup(nodeId)) ?? !isEdge;
+    if (!isConcerned || !isRunningFunction(state, service)) continue;
     // Skip a service whose update is paused (after a failure, or by a user), because a restart would resume the update.
     if (state.rollout.get(service.id)?.state.endsWith("paused") === true) {
       changeSet.addEvent(serviceEvent("service.not_restarted", service, `${changeReason}, but its update is paused`));

@@ -4,9 +4,9 @@
 // the reduced number of replicas. A service that is scaled down is said to sleep. With `sleep: light`, the service
 // keeps one task, whose container is frozen (paused) instead of removed. Pure.
 
-import { isLost } from "../facts/nodes.ts";
+import { isLost, nodesAroundTasks } from "../facts/nodes.ts";
 import type { ServiceId } from "../model/ids.ts";
-import type { Service } from "../model/records.ts";
+import type { Node, Service } from "../model/records.ts";
 import { clampToBounds, desiredReplicas, withoutIdleReplicas } from "../model/scale.ts";
 import type { ServiceMode } from "../model/service-spec.ts";
 import type { State, World } from "../model/world.ts";
@@ -121,16 +121,27 @@ export function planIdleScaleDown(
 ): ScaleDownPlan {
   const idleServiceIds: ServiceId[] = [];
   let nextCheckMs: number | undefined;
-  // Scale down only if all live nodes are connected, because a disconnected node cannot report its traffic.
-  const areAllNodesReporting = [...world.state.node.values()].every(
-    ({ id }) => world.presence.get(id) === "ready" || isLost(world, id),
-  );
   for (const service of world.state.service.values()) {
     if (!canScaleDown(world.state, service)) continue;
     const { scale } = currentVersion(world.state, service).spec;
     const idleAtMs = lastActivityMs(service.id) + (scale?.idleMs ?? 0);
     if (idleAtMs > nowMs) nextCheckMs = Math.min(nextCheckMs ?? idleAtMs, idleAtMs);
-    else if (areAllNodesReporting) idleServiceIds.push(service.id);
+    else if (isAllTrafficReported(world, service)) idleServiceIds.push(service.id);
   }
   return { idleServiceIds, nextCheckMs };
+}
+
+/**
+ * A disconnected node cannot report its traffic. A lost node of the main site probably has none, but a site that is cut
+ * off keeps calling its own tasks.
+ */
+function isAllTrafficReported(world: World, { id: serviceId }: Service): boolean {
+  const tasks = [...world.state.task.values()].filter(
+    (task) => task.serviceId === serviceId && task.desired === "running",
+  );
+  const hasNoTraffic = (node: Node): boolean =>
+    node.edge === undefined ? isLost(world, node.id) : node.confirmedDeadAtMs !== undefined;
+  return nodesAroundTasks(world.state, tasks).every(
+    (node) => world.presence.get(node.id) === "ready" || hasNoTraffic(node),
+  );
 }

@@ -189,7 +189,9 @@ export function confirmUnknownHostDead(name: string): Command<void> {
     const dead = hosts.find((host) => host.name === name);
     if (dead === undefined) throw new DavitError("not_found", `no volume waits for a host named ${name}`);
     // The host stays in the list, but loses its `hasJoinedAfterBackup` flag.
-    const unreportedHosts = hosts.map((host) => (host === dead ? { name, host: host.host } : host));
+    const unreportedHosts = hosts.map((host) =>
+      host === dead ? { name, host: host.host, ...(host.site && { site: host.site }) } : host,
+    );
     const changeSet = new ChangeSet();
     changeSet.addChange({ op: "put", kind: "cluster", record: { ...cluster, unreportedHosts } });
     changeSet.addEvent({

@@ -4,6 +4,8 @@
 // any host uses a port, the error names that owner. Pure.
 
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
+import { nodesAroundTasks } from "../facts/nodes.ts";
+import { nodesForTemplates } from "../place/node-constraints.ts";
 import { DavitError } from "../model/errors.ts";
 import { matchesPortSpec, type PublishedPort, portUnlessRange } from "../model/published-port.ts";
 import { DEFAULT_MESH_PORT, type Listener } from "../model/records.ts";
@@ -29,7 +31,7 @@ export function assignPublishedPorts(
 ): ReadonlyMap<string, readonly PublishedPort[]> {
   const services = [...state.service.values()];
   const usedPorts = new PortClaims([...otherStacksPorts(state, stack), ...stackHostPorts(specs)]);
-  const listeners = new PortClaims(hostListenerPorts(state, isConfined));
+  const listeners = new PortClaims(hostListenerPorts(state, specs, isConfined));
   const currentPorts = new Map(services.map((service) => [service.name, service.ports ?? []]));
   const assignedPorts = new Map<string, PublishedPort[]>();
   // Assign single ports first, so that a range cannot take a port that another service of the stack requires.
@@ -89,10 +91,8 @@ function stackHostPorts(specs: readonly ServiceSpec[]): readonly UsedPort[] {
  * Returns the ports that programs on the hosts listen on, plus the port of the network between the nodes (the mesh).
  * Publishing one of these ports would divert its connections to the service.
  */
-function hostListenerPorts(
-  { cluster: clusters, node, nodeStatus }: State,
-  hidesPrograms: boolean,
-): readonly UsedPort[] {
+function hostListenerPorts(state: State, specs: readonly ServiceSpec[], hidesPrograms: boolean): readonly UsedPort[] {
+  const { cluster: clusters, nodeStatus } = state;
   const [cluster] = clusters.values();
   const pool = cluster === undefined ? undefined : parseCidr(cluster.addressPool);
   const mesh: UsedPort = {
@@ -101,7 +101,10 @@ function hostListenerPorts(
     usedByText: "used by the network between the nodes",
     hint: "publish another port",
   };
-  const nodePorts = [...node.values()].flatMap(({ id, name, confirmedDeadAtMs }) => {
+  const templates = specs.map(({ template }) => template);
+  // A site publishes only the ports of services that run there.
+  const tasks = nodesForTemplates(state, templates).map(({ id }) => ({ nodeId: id }));
+  const nodePorts = nodesAroundTasks(state, tasks).flatMap(({ id, name, confirmedDeadAtMs }) => {
     const listeners = confirmedDeadAtMs === undefined ? (nodeStatus.get(id)?.listeners ?? []) : [];
     return listeners
       .filter((listener) => !isInAddressPool(listener, pool))

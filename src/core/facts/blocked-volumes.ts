@@ -2,9 +2,9 @@
 // mount such a volume, and its data is not copied or pruned. Running tasks continue. Pure.
 
 import { DavitError } from "../model/errors.ts";
-import type { NodeId } from "../model/ids.ts";
+import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Task, Volume } from "../model/records.ts";
-import type { VolumePin } from "../model/volume-pin.ts";
+import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { isMountedByTyingService } from "./tied-nodes.ts";
 import { uncopyableReason } from "./volume-transfers.ts";
@@ -40,8 +40,13 @@ export function hadGenerationOn(pin: VolumePin | undefined, nodeId: NodeId): boo
 export function unknownHostsThatMayHaveData(state: State, { id }: Volume): readonly string[] {
   const [cluster] = state.cluster.values();
   if (cluster?.unreportedHosts === undefined || hasRecordedData(state, id)) return [];
-  return cluster.unreportedHosts
-    .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
+  return hostsJoinedAfterBackup(cluster.unreportedHosts, id);
+}
+
+/** Returns the names of the hosts that joined after the restored backup was made, and may have data of the volume. */
+export function hostsJoinedAfterBackup(hosts: readonly UnreportedHost[], id: VolumeId): readonly string[] {
+  return hosts
+    .filter(({ hasJoinedAfterBackup, volumeIds }) => hasJoinedAfterBackup === true && (volumeIds?.includes(id) ?? true))
     .map(({ name }) => name);
 }
 

@@ -5,7 +5,7 @@ import { deepEqual } from "../model/canonical.ts";
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { NodeCondition } from "../model/node-conditions.ts";
-import type { Cluster, Node } from "../model/records.ts";
+import type { Cluster, Node, Task } from "../model/records.ts";
 import type { State, World } from "../model/world.ts";
 
 /**
@@ -26,30 +26,49 @@ export function engineDownCondition(state: State, nodeId: NodeId | undefined): N
   return nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.conditions?.engine;
 }
 
-/** Whether any node is not responding but does not count as lost yet. An unplaced task may fit on such a node soon. */
-export function isAnyNodeUnresponsive(world: World): boolean {
-  for (const { id } of world.state.node.values()) {
-    if (world.presence.get(id) !== "ready" && !isLost(world, id)) return true;
-  }
-  return false;
+/**
+ * Whether one of these nodes is not responding but does not count as lost yet. An unplaced task may fit on such a node
+ * soon.
+ */
+export function isAnyNodeUnresponsive(world: World, nodes: readonly Node[]): boolean {
+  return nodes.some(({ id }) => world.presence.get(id) !== "ready" && !isLost(world, id));
 }
 
 /**
  * Whether an agent that has just started is still testing its watchdog, which stops tasks whose lease (time limit) has
  * expired. A task with a lease may fit on that agent's node soon.
  */
-export function isAnyWatchdogUntested({ state, presence }: World): boolean {
-  return [...state.nodeStatus.values()].some(({ id, watchdog }) => watchdog?.isTesting && presence.get(id) === "ready");
+export function isAnyWatchdogUntested({ state, presence }: World, nodes: readonly Node[]): boolean {
+  return nodes.some(({ id }) => state.nodeStatus.get(id)?.watchdog?.isTesting && presence.get(id) === "ready");
+}
+
+/**
+ * Returns the nodes of the main site, and those of the sites in which these tasks are. Nothing that concerns the tasks
+ * waits for any other edge node.
+ */
+export function nodesAroundTasks(state: State, tasks: readonly Pick<Task, "nodeId">[]): readonly Node[] {
+  const sites = new Set(tasks.map(({ nodeId }) => state.node.get(nodeId ?? "")?.edge?.site));
+  return [...state.node.values()].filter(({ edge }) => edge === undefined || sites.has(edge.site));
+}
+
+/** Whether the node is an edge node without a valid lease or without a session. */
+export function isOfflineEdgeNode({ state, presence }: World, id: NodeId | undefined): boolean {
+  return id !== undefined && state.node.get(id)?.edge !== undefined && presence.get(id) !== "ready";
 }
 
 /**
  * Returns the nodes that are not lost and have not applied this generation (version number) of the routes, sorted by
- * name.
+ * name. An edge node counts only if it is online and in the site of one of `tasks`.
  */
-export function nodesWithOutdatedRoutes(world: World, generation: number): readonly Node[] {
+export function nodesWithOutdatedRoutes(
+  world: World,
+  generation: number,
+  tasks: readonly Pick<Task, "nodeId">[],
+): readonly Node[] {
   if (generation === 0) return [];
-  return [...world.state.node.values()]
+  return nodesAroundTasks(world.state, tasks)
     .filter(({ id }) => !isLost(world, id) && (world.appliedGenerations.get(id)?.routesApplied ?? 0) < generation)
+    .filter(({ id }) => !isOfflineEdgeNode(world, id))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 

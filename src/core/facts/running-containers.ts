@@ -3,6 +3,7 @@
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion } from "../model/records.ts";
 import { versionKey, type World } from "../model/world.ts";
+import { isEdgeNode } from "./sites.ts";
 
 export type RunningContainer = {
   readonly nodeId: NodeId;
@@ -10,7 +11,7 @@ export type RunningContainer = {
   readonly version: ServiceVersion;
 };
 
-/** Returns the containers by service ID. */
+/** Returns the containers by service ID, those of the main site first. */
 export function runningContainersByService({
   state,
   presence,
@@ -22,5 +23,7 @@ export function runningContainersByService({
     if (nodeId === undefined || presence.get(nodeId) !== "ready" || version === undefined) return [];
     return [{ nodeId, containerId: status.containerId, version }];
   });
+  const rankOf = ({ nodeId }: RunningContainer): number => (isEdgeNode(state.node.get(nodeId)) ? 1 : 0);
+  containers.sort((a, b) => rankOf(a) - rankOf(b));
   return Map.groupBy(containers, ({ version }) => version.serviceId);
 }

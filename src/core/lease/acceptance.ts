@@ -1,8 +1,9 @@
 // Decides whether a coordinator may run the cluster when some nodes refuse it. Each coordinator start has a number
 // (epoch), and a node refuses a coordinator whose history lacks an epoch that the node has accepted. Then either the
-// coordinator's data is outdated, or the node was connected to an outdated coordinator. The majority of the nodes
-// decides. Pure.
+// coordinator's data is outdated, or the node was connected to an outdated coordinator. The majority of the main
+// site's nodes decides. Pure.
 
+import { isEdgeNode } from "../facts/sites.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 
@@ -30,8 +31,12 @@ export type Acceptance = {
  */
 export type CoordinatorPause = { readonly reason: string; readonly isAcceptedByNode: boolean };
 
-/** Counts the votes. Nodes that were confirmed dead do not vote, unless there are no other nodes. */
-export function evaluateAcceptance(nodes: readonly Node[], votes: ReadonlyMap<NodeId, NodeVote>): Acceptance {
+/**
+ * Counts the votes. Nodes that were confirmed dead do not vote, unless there are no other nodes. Edge nodes never vote,
+ * because they may be offline or stolen.
+ */
+export function evaluateAcceptance(allNodes: readonly Node[], votes: ReadonlyMap<NodeId, NodeVote>): Acceptance {
+  const nodes = allNodes.filter((node) => !isEdgeNode(node));
   const liveNodes = nodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
   const voters = liveNodes.length === 0 ? nodes : liveNodes;
   const acceptingCount = voters.filter(({ id }) => votes.get(id) === "accepts").length;

@@ -44,6 +44,8 @@ export type NodeLease = {
   readonly durationMs: number;
   /** The node has sent a heartbeat since the coordinator started, and its session is open. */
   readonly isConnected: boolean;
+  /** When the heartbeats began that have since arrived without a gap. Absent before the first one. */
+  readonly steadySinceMs?: number;
   readonly indirectProbe: IndirectProbe;
   /** When the last indirect probe began. */
   readonly probedAtMs?: number;
@@ -87,7 +89,16 @@ export function heartbeatReceived(table: LeaseTable, node: LeaseHolder, bootMs: 
   const previous = table.nodes.get(node.id);
   const remainingMs = previous === undefined ? 0 : previous.durationMs - (bootMs - previous.renewedAtMs);
   const durationMs = Math.max(leaseMsOf(node), remainingMs);
-  return setLease(table, node.id, { renewedAtMs: bootMs, durationMs, isConnected: true, indirectProbe: "none" });
+  const hasGap = previous?.isConnected !== true || previous.indirectProbe !== "none";
+  const steadySinceMs = hasGap ? bootMs : (previous.steadySinceMs ?? bootMs);
+  const lease = { renewedAtMs: bootMs, durationMs, steadySinceMs, isConnected: true, indirectProbe: "none" } as const;
+  return setLease(table, node.id, lease);
+}
+
+/** Returns for how long a node had sent heartbeats without a gap, at its last one. */
+export function steadyContactMsOf({ nodes }: LeaseTable, id: NodeId): number {
+  const lease = nodes.get(id);
+  return lease?.steadySinceMs === undefined ? 0 : lease.renewedAtMs - lease.steadySinceMs;
 }
 
 /** Whether a node has a `formerLeaseMs` that is no longer needed, because its present lease lasts at least as long. */
@@ -172,7 +183,9 @@ export function tickLeases(
  */
 function restartLease(node: LeaseHolder, lease: NodeLease, bootMs: number): NodeLease {
   const isReady = isEdgeNode(node) && lease.isConnected && bootMs - lease.renewedAtMs < lease.durationMs;
-  return isReady ? { ...lease, renewedAtMs: bootMs, indirectProbe: "none" } : initialLease(node, bootMs);
+  return isReady
+    ? { ...lease, renewedAtMs: bootMs, steadySinceMs: bootMs, indirectProbe: "none" }
+    : initialLease(node, bootMs);
 }
 
 /** A node of the main site is probed once. An edge node is probed repeatedly until it is lost. */

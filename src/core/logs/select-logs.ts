@@ -5,6 +5,7 @@
 import { isDesiredOrNotTerminated } from "../facts/tasks.ts";
 import type { Node, Service, Task } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { nodesForTemplates } from "../place/node-constraints.ts";
 import type { AttemptLog } from "../protocol/log-calls.ts";
 
 /** A log must match every field that is set. */
@@ -96,6 +97,23 @@ export function needsAllNodes(state: State, selection: LogSelection): boolean {
   const names = selection.services ?? servicesOf(state, selection).map(({ name }) => name);
   const namesWithTasks = new Set(selectedTaskLogs(state, selection).map(({ service }) => service));
   return names.length === 0 || names.some((name) => !namesWithTasks.has(name));
+}
+
+/**
+ * Returns the nodes that may have logs of deleted tasks. An edge node is among them if a stored version of a selected
+ * service asks for it. Nothing is known about a removed service, so its logs may be on any node.
+ */
+export function nodesWithPossibleLogs(state: State, selection: LogSelection): readonly Node[] {
+  const { services: names } = selection;
+  const services = servicesOf(state, selection).filter(({ name }) => names?.includes(name) ?? true);
+  if (services.length < (names?.length ?? 1)) return [...state.node.values()];
+  const versions = [...state.serviceVersion.values()].filter(({ serviceId }) =>
+    services.some(({ id }) => id === serviceId),
+  );
+  return nodesForTemplates(
+    state,
+    versions.map(({ spec }) => spec.template),
+  );
 }
 
 /** Chooses among the logs that the nodes have listed. */

@@ -63,6 +63,8 @@ export type Cluster = {
   readonly limits?: readonly LimitSetting[];
   /** The versions of the serverless function runtime that the nodes reported at the last check, sorted. */
   readonly functionRuntimes?: readonly string[];
+  /** The same for the edge nodes, which `functionRuntimes` leaves out. */
+  readonly edgeFunctionRuntimes?: readonly string[];
   /**
    * The wall clock and boot clock of the coordinator's machine. Recorded at the first clock check after a boot, and
    * after each jump of the wall clock.

@@ -100,8 +100,10 @@ export type UnreportedHost = {
    * Set if the host joined after the backup was made, so the restored state has no record of it.
    */
   readonly hasJoinedAfterBackup?: true;
-  /** The site, if the host is an edge node that joined after the backup was made. */
+  /** Set for an edge node, whose `host` is not unique. */
   readonly site?: string;
+  /** For an edge node that joined after the backup: the only volumes that may have data there. */
+  readonly volumeIds?: readonly VolumeId[];
 };
 
 /** A removed volume whose data was left on the nodes. `nodeIds` lists those nodes, with the newest data first. */

@@ -59,7 +59,9 @@ export type World = {
    * that counts since boot. The count restarts when the coordinator starts or stalls, and when failover resumes.
    */
   readonly unresponsiveMs: (id: NodeId) => number;
-  /** True while more than half of the nodes are not responding. No task is replaced then. */
+  /** Returns for how long a node had sent heartbeats without a gap, at its last one. */
+  readonly steadyContactMs: (id: NodeId) => number;
+  /** True while more than half of the main site's nodes are not responding. No task is replaced then. */
   readonly failoverSuspended: boolean;
   /** The generation of the newest routes, or 0 if there are none yet. */
   readonly routesGeneration: number;

@@ -162,17 +162,20 @@ export function nextAddress(world: World, usage: NodeUsage): string | undefined 
 }
 
 /**
- * Returns the oldest quarantined address as a last resort, but only if all nodes that may still route to it are lost.
- * Without this exception, a node that is down for days would block placements on other nodes. A lost node gets new
+ * Returns the oldest quarantined address as a last resort, but only if all nodes that may still route to it are lost or
+ * are edge nodes of another site. Without this exception, a node that is down for days would block placements on other nodes. A lost node gets new
  * routes as soon as it returns.
  */
-function oldestQuarantinedAddress(world: World, { quarantinedAddresses, addresses }: NodeUsage): string | undefined {
+function oldestQuarantinedAddress(
+  world: World,
+  { node, quarantinedAddresses, addresses }: NodeUsage,
+): string | undefined {
   // The quarantine record itself is one reservation. A second one belongs to a task.
   const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.reservationCount ?? 0) < 2);
   const [oldest] = unused.sort(([a, generationA], [b, generationB]) => generationA - generationB || (a < b ? -1 : 1));
   if (oldest === undefined) return undefined;
   const [address, generation] = oldest;
-  return nodesWithOutdatedRoutes(world, generation).length === 0 ? address : undefined;
+  return nodesWithOutdatedRoutes(world, generation, [{ nodeId: node.id }]).length === 0 ? address : undefined;
 }
 
 /** Finds a free host port for each port in host mode, or returns the first port that is taken. */

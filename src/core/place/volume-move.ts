@@ -1,6 +1,7 @@
 // Checks a target node before volumes are moved to it: every service that mounts the volumes must be able to run there.
 // This avoids stopping a service for a move to a node that cannot run it. Pure.
 
+import { mainSiteNodes } from "../facts/sites.ts";
 import type { NodeId, VolumeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 import { copyState, versionKey, type World } from "../model/world.ts";
@@ -32,6 +33,7 @@ export function bestNodeFor(
 
 /**
  * Returns all nodes, ranked for a service that mounts the volumes. The ranking ignores where the volumes' data is now.
+ * Volumes that no service mounts stay in the main site.
  * A volume's `replica` field is set if the volume belongs to one replica (slot) of a service.
  */
 function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]): readonly Node[] {
@@ -47,7 +49,7 @@ function nodesByRank(world: World, nowMs: number, volumeIds: readonly VolumeId[]
     const cluster = new ClusterUsage(state, world.routesGeneration > 0);
     return explainPlacement({ ...world, state }, cluster, nowMs, request).map(({ node }) => node);
   }
-  return [...state.node.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  return mainSiteNodes(state).toSorted((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /**

@@ -4,10 +4,15 @@
 
 import { unmetDependency, findServiceByName } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
-import { engineDownCondition, isAnyNodeUnresponsive, isLost, nodesWithOutdatedRoutes } from "../facts/nodes.ts";
+import {
+  engineDownCondition,
+  isAnyNodeUnresponsive,
+  isLost,
+  isOfflineEdgeNode,
+  nodesWithOutdatedRoutes,
+} from "../facts/nodes.ts";
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
-import { isEdgeNode } from "../facts/sites.ts";
 import {
   taskReplacementDelayMs,
   hasTaskLease,
@@ -25,8 +30,9 @@ import { invariant } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { type Presence, versionKey, type World } from "../model/world.ts";
-import { colocatedTask } from "../place/scheduling-context.ts";
-import { nodesForGlobalService, sidecarFailure } from "../place/filters.ts";
+import { colocatedTask, schedulingContext } from "../place/scheduling-context.ts";
+import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../place/filters.ts";
+import { nodesForTemplates } from "../place/node-constraints.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../protocol/agent-features.ts";
 import { ClusterUsage } from "../place/cluster-usage.ts";
 import {
@@ -78,6 +84,8 @@ type PlacementTarget = {
   readonly boundNodeId?: NodeId | undefined;
   /** An existing task whose resources count as free. */
   readonly replacedTask?: EvaluatedTask;
+  /** Nodes to use only if no other is eligible. */
+  readonly nodesToAvoid?: ReadonlySet<NodeId>;
 };
 
 export class ClusterView {
@@ -246,12 +254,13 @@ export class ClusterView {
     return isLost(this.#world, id);
   }
 
-  isOfflineEdgeNode(id: NodeId): boolean {
-    return isEdgeNode(this.node(id)) && this.#world.presence.get(id) !== "ready";
+  isOfflineEdgeNode(id: NodeId | undefined): boolean {
+    return isOfflineEdgeNode(this.#world, id);
   }
 
-  isAnyNodeUnresponsive(): boolean {
-    return isAnyNodeUnresponsive(this.#world);
+  /** Whether a node that might take the task is not responding, but is not lost yet. */
+  isAnyNodeUnresponsiveFor({ template }: EvaluatedTask): boolean {
+    return isAnyNodeUnresponsive(this.#world, nodesForTemplates(this.#world.state, template ? [template] : []));
   }
 
   /**
@@ -274,6 +283,22 @@ export class ClusterView {
     return this.isDue(this.nowMs + Math.max(0, remainingMs));
   }
 
+  /** Makes the planner check this service in every plan, and run again after `ms` at the latest. */
+  recheckIn(ms: number): void {
+    this.#needsRecheck = true;
+    this.planAgainAt(this.nowMs + ms);
+  }
+
+  /** Returns the time since a node's last heartbeat, and for how long it had sent heartbeats without a gap until then. */
+  contactOf(id: NodeId): { readonly silentMs: number; readonly steadyMs: number } {
+    return { silentMs: this.#world.unresponsiveMs(id), steadyMs: this.#world.steadyContactMs(id) };
+  }
+
+  readyEdgeNodeIds(): readonly NodeId[] {
+    const nodes = [...this.#world.state.node.values()];
+    return nodes.flatMap(({ id, edge }) => (edge !== undefined && this.isNodeReady(id) ? id : []));
+  }
+
   /** Returns the nodes on which a global service with this version runs, sorted by ID. */
   eligibleNodes(version: ServiceVersion, tasks: readonly EvaluatedTask[]): readonly NodeId[] {
     const records = tasks.map(({ record }) => record);
@@ -282,11 +307,11 @@ export class ClusterView {
 
   /**
    * Returns the names of the nodes that have not applied this generation (version) of the routes yet. Lost nodes are
-   * left out.
+   * left out, and so are edge nodes outside the task's site.
    */
-  nodesWithOutdatedRoutes(generation: number): readonly string[] {
+  nodesWithOutdatedRoutes(generation: number, task: Task): readonly string[] {
     this.#hasReadClusterState = true;
-    return nodesWithOutdatedRoutes(this.#world, generation).map(({ name }) => name);
+    return nodesWithOutdatedRoutes(this.#world, generation, [task]).map(({ name }) => name);
   }
 
   /** The first routes generation that will reflect this plan's removals, or 0 while there are no routes. */
@@ -390,22 +415,31 @@ export class ClusterView {
   }
 
   /** Returns where another task of this version would be placed now, or undefined if no node is eligible. */
-  simulatePlacement(
-    service: Service,
-    version: number,
-    { slot, boundNodeId, replacedTask }: PlacementTarget,
-  ): Allocation | undefined {
-    const serviceVersion = this.requireVersion(service.id, version);
-    const request = placementRequest(
-      service,
-      serviceVersion,
-      { forceUpdateCount: service.forceUpdateCount, boundNodeId, slot },
-      new Set(),
-    );
+  simulatePlacement(service: Service, version: number, target: PlacementTarget): Allocation | undefined {
+    const { replacedTask } = target;
+    const request = this.#requestFor(service, version, target);
     if (this.findBlockingLeasedTask(request) !== undefined) return undefined;
     const tryPlace = (): Placement => this.place(request, replacedTask?.record.nodeId);
     const placement = replacedTask === undefined ? tryPlace() : this.usage.withoutTask(replacedTask.record, tryPlace);
     return "placed" in placement ? placement.placed : undefined;
+  }
+
+  /** Whether a task of this version would fit on a node that is not to be avoided, if that node had no other tasks. */
+  wouldFitIfEmpty(service: Service, version: number, target: PlacementTarget): boolean {
+    const request = this.#requestFor(service, version, target);
+    const context = schedulingContext(this.#world, this.usage, this.nowMs, request);
+    return [...this.usage.nodes].some(
+      (usage) => !request.nodesToAvoid.has(usage.node.id) && isEligibleIfEmpty(context, usage),
+    );
+  }
+
+  #requestFor(
+    service: Service,
+    version: number,
+    { slot, boundNodeId, nodesToAvoid }: PlacementTarget,
+  ): PlacementRequest {
+    const task = { forceUpdateCount: service.forceUpdateCount, boundNodeId, slot };
+    return placementRequest(service, this.requireVersion(service.id, version), task, nodesToAvoid ?? new Set());
   }
 
   /**

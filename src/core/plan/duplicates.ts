@@ -131,7 +131,7 @@ function resolveForcedMove(
   const mayWait = drainUntilMs(view, original) !== undefined || original.isOnShuttingDownNode;
   const { nodeId, waitReason } = replacement.record;
   const isWaiting = nodeId === undefined && waitReason !== undefined && !builder.isPlacedInThisPlan(replacement);
-  const isUnplaceable = isWaiting && !view.isAnyNodeUnresponsive();
+  const isUnplaceable = isWaiting && !view.isAnyNodeUnresponsiveFor(replacement);
   const reason = reasonToMove(view, original) ?? "its replacement is healthy";
   if (isReadyToStart(replacement)) return builder.stopForReplacement(snapshot, original, reason);
   const mayStop = isHealthyOrCompleted(replacement) || (isUnplaceable && !mayWait);

@@ -237,7 +237,9 @@ export class PlanBuilder {
   finishDeregistration(task: EvaluatedTask): void {
     const { deregistration, desired, desiredReason } = task.record;
     if (deregistration === undefined || desired !== "running") return;
-    const laggingNodes = task.isOnLostNode ? [] : this.view.nodesWithOutdatedRoutes(deregistration.routesGeneration);
+    const laggingNodes = task.isOnLostNode
+      ? []
+      : this.view.nodesWithOutdatedRoutes(deregistration.routesGeneration, task.record);
     if (laggingNodes.length > 0 && !this.view.isDue(deregistration.startedAtMs + DEREGISTRATION_TIMEOUT_MS)) return;
     const timeoutNote =
       laggingNodes.length === 0

@@ -257,8 +257,10 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
 
 /**
  * Whether a rollout waits for this slot. The rollout of a global service skips nodes that are lost or whose engine is
- * down, and edge nodes that are offline, however long their lease is.
+ * down. Every rollout skips the slots on edge nodes that are offline, however long their lease is.
  */
-function countsForRollout(view: ClusterView, { boundNodeId: id }: Slot): boolean {
-  return id === undefined || (!view.isLost(id) && !view.isOfflineEdgeNode(id) && view.isEngineUp(id));
+function countsForRollout(view: ClusterView, { boundNodeId: id, active }: Slot): boolean {
+  if (id !== undefined) return !view.isLost(id) && !view.isOfflineEdgeNode(id) && view.isEngineUp(id);
+  const nodeIds = active.flatMap(({ record }) => record.nodeId ?? []);
+  return nodeIds.length === 0 || !nodeIds.every((nodeId) => view.isOfflineEdgeNode(nodeId));
 }

@@ -17,6 +17,7 @@ import type { TaskTemplate } from "../model/service-spec.ts";
 import { type ClusterView, ENGINE_RESTART_MS } from "./cluster-view.ts";
 import { reasonToRetryElsewhere } from "./create-failures.ts";
 import { resolveDuplicates, stopLostDuplicates } from "./duplicates.ts";
+import { nodesSharingOutage, reasonToStayOnEdgeNode } from "./lost-edge-tasks.ts";
 import { drainUntilMs, isDrainDeadlinePassed, type MoveBudget, reasonToMove, requestedMove } from "./moves.ts";
 import type { PlanBuilder } from "./plan-builder.ts";
 import { mayBePrepared, startWhenUnblocked } from "./prepared.ts";
@@ -43,6 +44,7 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
     // A task whose container engine is down was just stopped. The next plan fills the slot, and can then record that
     // task as the predecessor.
     if (slot.active.some((task) => task.isDownDuringEngineOutage && !unstoppedTasks.includes(task))) return;
+    if (staysOnEdgeNode(builder, snapshot, replaceableTasks.at(-1))) return;
     const predecessor =
       replaceableTasks.at(-1) ?? tasksWithExpiredLease.at(-1) ?? slot.terminating.find((task) => task.isOnLostNode);
     if (predecessor === undefined || !builder.view.failoverSuspended) refill(builder, snapshot, slot, predecessor);
@@ -130,6 +132,14 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
   return true;
 }
 
+/** Whether a task stays on its lost edge node. Updates the task's wait reason. */
+function staysOnEdgeNode(builder: PlanBuilder, snapshot: ServiceSnapshot, task: EvaluatedTask | undefined): boolean {
+  if (task === undefined || !builder.view.isOfflineEdgeNode(task.record.nodeId)) return false;
+  const reason = reasonToStayOnEdgeNode(builder.view, snapshot, task, versionFor(snapshot, task));
+  builder.setWaitReason(task, { reason: reason ?? "" });
+  return reason !== undefined;
+}
+
 /** Returns the reason why a task is not replaced yet, if its service has a failover delay. */
 function failoverDelayReason(view: ClusterView, replaceAfterMs?: number, nodeId?: NodeId): string | undefined {
   if (replaceAfterMs === undefined || nodeId === undefined || view.isUnresponsiveFor(nodeId, replaceAfterMs))
@@ -177,7 +187,7 @@ function refill(
     slot,
     version,
     reason: refillReason(view, snapshot, lostTask, lastEndedTask),
-    nodesToAvoid: nodesOf(failures),
+    nodesToAvoid: nodesOf(failures).union(nodesSharingOutage(view, lostTask)),
     replaces: predecessor?.record.id,
     boundNodeId,
     waitReason:

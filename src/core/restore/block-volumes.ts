@@ -3,10 +3,13 @@
 // `unreportedHosts` lists the hosts that joined after the backup was made. This file also cancels the volume operations
 // that were in progress at the time of the backup, and pauses the removal of old snapshots. Pure.
 
+import { mayHaveDataOf } from "../commands/volumes/volume-users.ts";
 import { withoutBrackets } from "../model/ip-address.ts";
 import { clusterOf } from "../facts/nodes.ts";
+import { mainSiteNodes } from "../facts/sites.ts";
 import { unfinishedMovesOf } from "../facts/staging-volumes.ts";
 import type { Change } from "../model/records.ts";
+import type { MeshNode } from "../model/routes.ts";
 import type { VolumeBackup } from "../model/volume-backup.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import { applyChanges, copyState, type State } from "../model/world.ts";
@@ -17,8 +20,11 @@ import { majorityRoutes, type NodeReports } from "./reports.ts";
 export function blockVolumesUntilReported(backup: State, reports: NodeReports, adoption: Adoption): Adoption {
   const state = copyState(backup);
   applyChanges(state, adoption.changes);
-  const nodes = [...state.node.values()];
-  const unreportedHosts = hostsJoinedAfterBackup(state, reports);
+  const nodes = mainSiteNodes(state);
+  const unreportedHosts = majorityRoutes(state, reports)
+    .flatMap((section) => (section.kind === "mesh" ? section.nodes : []))
+    .filter(({ nodeId }) => !state.node.has(nodeId))
+    .map((node) => hostJoinedAfterBackup(state, node));
   const nodesUnreportedSinceRestore = nodes.map(({ name }) => name).sort();
   const deadInBackupNodeIds = nodes.flatMap(({ id, confirmedDeadAtMs }) => (confirmedDeadAtMs === undefined ? [] : id));
   // The source of a move may have been lost together with the coordinator, so the data that has arrived must stay.
@@ -68,14 +74,12 @@ export function blockVolumesUntilReported(backup: State, reports: NodeReports, a
   return { changes: [...adoption.changes, ...changes], notes };
 }
 
-function hostsJoinedAfterBackup(state: State, reports: NodeReports): readonly UnreportedHost[] {
-  return majorityRoutes(state, reports)
-    .flatMap((section) => (section.kind === "mesh" ? section.nodes : []))
-    .filter(({ nodeId }) => !state.node.has(nodeId))
-    .map(({ name, endpoint, site }): UnreportedHost => ({
-      name,
-      host: withoutBrackets(endpoint.host),
-      ...(site === undefined ? {} : { site }),
-      hasJoinedAfterBackup: true,
-    }));
+function hostJoinedAfterBackup(state: State, { nodeId, name, endpoint, site }: MeshNode): UnreportedHost {
+  const host = { name, host: withoutBrackets(endpoint.host), hasJoinedAfterBackup: true } as const;
+  const [anyNode] = state.node.values();
+  if (site === undefined || anyNode === undefined) return host;
+  // Only these three fields of an edge node decide whether a service asks for it.
+  const node = { ...anyNode, id: nodeId, name, edge: { site, meshKey: "" } };
+  const volumes = [...state.volume.values()].filter((volume) => mayHaveDataOf(state, volume, node));
+  return { ...host, site, volumeIds: volumes.map(({ id }) => id) };
 }

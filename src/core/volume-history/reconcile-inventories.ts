@@ -1,9 +1,11 @@
 // Updates the coordinator's volume records from the inventories (volume lists) that nodes report. After a restore of
-// the coordinator, no new task may use a volume until every node has answered or is confirmed dead. Pure.
+// the coordinator, no new task may use a volume until every node of the main site has answered or is confirmed dead.
+// Pure.
 
 import { ChangeSet } from "../commands/change-set.ts";
 import type { CommandContext, CommandOutcome } from "../commands/command.ts";
 import { remainingRemovedVolumesWithData } from "../commands/volumes/kept-volumes.ts";
+import { unreportedHostOf } from "../commands/volumes/node-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { primaryNodeOf } from "../facts/volume-replicas.ts";
@@ -46,18 +48,20 @@ export function reconcileInventories(
   const nodes = [...state.node.values()];
   const nodesWithoutInventory = nodes.filter(({ id }) => !inventories.has(id));
   const isAfterRestore = nodesUnreportedSinceRestore !== undefined;
+  // An edge node blocks only the volumes that it may have, which `reconcileVolumePin` decides.
   const stillAwaited = nodesWithoutInventory.filter(
-    ({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined || deadInBackupNodeIds.includes(id),
+    ({ id, edge, confirmedDeadAtMs }) =>
+      edge === undefined && (confirmedDeadAtMs === undefined || deadInBackupNodeIds.includes(id)),
   );
   const nodesWithInventory = nodes.filter(({ id }) => inventories.has(id));
   if (isAfterRestore && stillAwaited.length > 0) {
-    recordEarlyAnswers({ state, inventories, changeSet, nowMs, newId, unknownNodes: [] }, nodesWithInventory);
+    recordEarlyAnswers({ state, inventories, changeSet, nowMs, newId, unreportedHosts: [] }, nodesWithInventory);
     putCluster({ ...clusterOf(state), nodesUnreportedSinceRestore: stillAwaited.map(({ name }) => name).sort() });
     return changeSet.finish(undefined);
   }
   const stillUnreported: readonly UnreportedHost[] = [
     ...unreportedHosts.filter((host) => !nodesWithInventory.some((node) => isSameHost(node, host))),
-    ...(isAfterRestore ? nodesWithoutInventory.map(({ name, address }) => ({ name, host: address.host })) : []),
+    ...(isAfterRestore ? nodesWithoutInventory.map(unreportedHostOf) : []),
   ];
   const removedVolumesWithData = remainingRemovedVolumesWithData(state, inventories);
   putCluster({
@@ -65,11 +69,7 @@ export function reconcileInventories(
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });
-  // `hasJoinedAfterBackup` means that the host joined after the backup was made, so it has no node record.
-  const unknownNodes = stillUnreported
-    .filter(({ hasJoinedAfterBackup }) => hasJoinedAfterBackup === true)
-    .map(({ name }) => name);
-  const context: PinReconcileContext = { state, inventories, changeSet, nowMs, newId, unknownNodes };
+  const context = { state, inventories, changeSet, nowMs, newId, unreportedHosts: stillUnreported };
   for (const replica of state.volumeReplica.values()) if (!isAfterRestore) reconcileReplica(context, replica);
   const newlyReportedNodes = nodesWithInventory.filter(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),

@@ -7,18 +7,18 @@ import type { ChangeSet } from "../commands/change-set.ts";
 import { updateLastBackupOrigin } from "../commands/volumes/kept-backups.ts";
 import { putPin, repin } from "../commands/volumes/node-data.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
+import { isMountedByGlobalService, mayHaveDataOf } from "../commands/volumes/volume-users.ts";
 import { stopTasksOnNodes, stopTasksOnOtherNodes } from "../commands/volumes/volumes.ts";
 import { clusterOf } from "../facts/nodes.ts";
-import { hadGenerationOn, unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
-import { tiedNodesOf, tiesVolumes } from "../facts/tied-nodes.ts";
+import { hadGenerationOn, hostsJoinedAfterBackup, unknownHostsThatMayHaveData } from "../facts/blocked-volumes.ts";
+import { isMountedByTyingService, tiedNodesOf, tiesVolumes } from "../facts/tied-nodes.ts";
 import { volumeReplicaOf } from "../facts/volume-replicas.ts";
 import { transferOf } from "../facts/volume-transfers.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { includesGeneration } from "../model/data-history.ts";
 import type { IdSource, NodeId } from "../model/ids.ts";
-import type { Volume } from "../model/records.ts";
-import type { VolumePin } from "../model/volume-pin.ts";
+import type { Node, Volume } from "../model/records.ts";
+import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
 import { type CopyChoice, checkCopiesAgainstPin, findNewestCopy, reportedLineages } from "./choose-copy.ts";
 import { copiesOf, type DataCopy, type Inventories, isMissingOnNode, nodesUsingVolume } from "./inventory.ts";
@@ -29,13 +29,13 @@ export type PinReconcileContext = {
   readonly changeSet: ChangeSet;
   readonly nowMs: number;
   readonly newId: IdSource;
-  /** The names of nodes that joined after the restored backup was made, and have not been added again. */
-  readonly unknownNodes: readonly string[];
+  /** The hosts that have not reported their volumes since a restore. */
+  readonly unreportedHosts: readonly UnreportedHost[];
 };
 
 /**
- * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node has
- * answered or is confirmed dead. The volume is skipped during a transfer, or if its data is mounted from somewhere else
+ * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node of
+ * the main site has answered or is confirmed dead. The volume is skipped during a transfer, or if its data is mounted from somewhere else
  * (`isMounted`), for example by a volume driver.
  */
 export function reconcileVolumePin(context: PinReconcileContext, volume: Volume, isAfterRestore: boolean): void {
@@ -57,7 +57,7 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
   // host is added again. So the volume stays blocked until the host's data has been compared.
   else if (!mayPinBeWrong && unknownHosts.length > 0)
     next = applyChoice(context, volume, pin, copies, { kind: "missing", nodes: unknownHosts });
-  else if (mayPinBeWrong) next = rebuildPin(context, volume, pin, copies);
+  else if (mayPinBeWrong) next = rebuildPin(context, volume, pin, copies, isAfterRestore);
   else if (pin.nodeIds.length <= 1) {
     // A conflict between copies stays until a user resolves it.
     const choice = pin.conflict === undefined ? checkCopiesAgainstPin(pin, copies) : ({ kind: "unchanged" } as const);
@@ -193,20 +193,29 @@ function withTieChecked(
 
 /** Whether the pin of a restored coordinator is known to tie the services to the right node. */
 function isTieCertain(
-  { state, unknownNodes }: PinReconcileContext,
+  context: PinReconcileContext,
   volume: Volume,
   pin: VolumePin,
   copies: readonly DataCopy[],
 ): boolean {
+  const { state, unreportedHosts } = context;
   const tiedNodeIds = tiedNodesOf(pin);
   const runningNodeIds = nodesUsingVolume(state, volume, tiesVolumes);
   if (runningNodeIds.length > 0) return runningNodeIds.every((id) => tiedNodeIds.includes(id));
-  if (pin.conflict !== undefined || unknownNodes.length > 0) return false;
+  if (pin.conflict !== undefined || hostsJoinedAfterBackup(unreportedHosts, volume.id).length > 0) return false;
+  if (isMountedByTyingService(state, volume) && awaitedNodesOf(context, volume).length > 0) return false;
   // A service may have been tied after the backup was made.
   if (tiedNodeIds.length === 0) return copies.length === 0 || state.node.size === 1;
   // A command that changes the tie starts a generation, which the node records when a task starts there.
   return reportedLineages(copies).every(
     ({ generation, supersedes }) => supersedes.length === 0 || includesGeneration(pin.lineage, generation),
+  );
+}
+
+/** Returns the nodes that may have data of the volume, and have neither answered nor been confirmed dead. */
+function awaitedNodesOf({ state, inventories }: PinReconcileContext, volume: Volume): readonly Node[] {
+  return [...state.node.values()].filter(
+    (node) => node.confirmedDeadAtMs === undefined && !inventories.has(node.id) && mayHaveDataOf(state, volume, node),
   );
 }
 
@@ -216,8 +225,10 @@ function rebuildPin(
   volume: Volume,
   pin: VolumePin,
   allCopies: readonly DataCopy[],
+  isAfterRestore: boolean,
 ): VolumePin {
-  const { state, inventories, unknownNodes } = context;
+  const { state, inventories } = context;
+  const unknownNodes = hostsJoinedAfterBackup(context.unreportedHosts, volume.id);
   const clusterId = clusterOf(state).id;
   const copies = allCopies.filter(
     ({ nodeId, history, labels }) =>
@@ -226,11 +237,12 @@ function rebuildPin(
   const mountingNodeIds = nodesUsingVolume(state, volume).filter((nodeId) => inventories.has(nodeId));
   const newest = findNewestCopy(pin, copies, mountingNodeIds);
   const awaitsUnknownNode = unknownNodes.length > 0 && mountingNodeIds.length === 0 && newest.kind !== "diverged";
-  const awaitedNodes = [...state.node.values()]
-    .filter(({ id, confirmedDeadAtMs }) => confirmedDeadAtMs === undefined && !inventories.has(id))
-    .map(({ name }) => name);
-  if (awaitedNodes.length > 0) {
-    if (pin.nodeIds.length > 0 || copies.length === 0) return pin;
+  const awaited = awaitedNodesOf(context, volume);
+  const awaitedNodes = awaited.map(({ name }) => name);
+  if (awaited.length > 0) {
+    // After a restore, the block of all volumes ends without the edge nodes, so this one needs a block of its own.
+    const awaitsEdgeNode = isAfterRestore && awaited.some(({ edge }) => edge !== undefined);
+    if (!awaitsEdgeNode && (pin.nodeIds.length > 0 || copies.length === 0)) return pin;
     // A volume that was just found on a host must not look new meanwhile. The conflict also makes davit decide again.
     return {
       ...pin,

@@ -3,7 +3,13 @@
 
 import { describe, expect, test } from "vitest";
 import { withLease } from "../../../src/core/facts/sites.ts";
-import { heartbeatReceived, type LeaseHolder, startLeases, tickLeases } from "../../../src/core/lease/leases.ts";
+import {
+  heartbeatReceived,
+  type LeaseHolder,
+  startLeases,
+  steadyContactMsOf,
+  tickLeases,
+} from "../../../src/core/lease/leases.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { scaledTimeoutMs } from "../../../src/core/model/lease.ts";
 import type { EdgeSettings } from "../../../src/core/model/records.ts";
@@ -99,6 +105,15 @@ describe("leases of edge nodes", () => {
   test("a coordinator that starts after a lease was shortened twice lets the longest one run out", () => {
     const scene = new Scene(withLease(withLease({ ...SHOP, leaseMs: 300_000 }, 120_000), undefined));
     expect([scene.presenceAt(419), scene.presenceAt(420)]).toEqual(["silent", "lost"]);
+  });
+
+  test("a gap in the heartbeats ends a node's steady contact", () => {
+    const scene = new Scene().heartbeat();
+    const steadyMsAt = (seconds: number): number => {
+      scene.presenceAt(seconds);
+      return steadyContactMsOf(scene.heartbeat().table, scene.pi.id);
+    };
+    expect([20, 40, 75, 95].map(steadyMsAt)).toEqual([20_000, 40_000, 0, 20_000]);
   });
 
   test("timeouts grow with the lease, but at most tenfold", () => {

@@ -270,11 +270,11 @@ export function checkRepositoryReachable(
   return { kind: "proceed", node, repository, repositoryNode };
 }
 
-/** Chooses a connected node for reading a volume's backups, preferably the node that has the volume's data. */
+/** Chooses a connected node for reading a volume's backups: the node with its data, or else one of the main site. */
 export function chooseReaderNode({ state, presence }: World, id: VolumeBackup["id"] | undefined): Node | undefined {
   const { nodeIds = [] } = state.volumePin.get(id ?? "") ?? {};
   const readyNodes = [...state.node.values()].filter((node) => presence.get(node.id) === "ready");
-  return readyNodes.find((node) => nodeIds.includes(node.id)) ?? readyNodes[0];
+  return readyNodes.find((node) => nodeIds.includes(node.id)) ?? readyNodes.find(({ edge }) => edge === undefined);
 }
 
 function fail(reason: string): Extract<BackupReadiness, { kind: "fail" }> {

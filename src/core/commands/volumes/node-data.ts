@@ -8,7 +8,7 @@ import { type Lineage, nextLineage } from "../../model/data-history.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { CLEANUP_TIMEOUT_MS, type RemovedNode } from "../../model/host-leftovers.ts";
 import type { Change, Node, SshAddress, Volume } from "../../model/records.ts";
-import type { VolumePin } from "../../model/volume-pin.ts";
+import type { UnreportedHost, VolumePin } from "../../model/volume-pin.ts";
 import type { State } from "../../model/world.ts";
 import { releaseBackupRepositories } from "./backup-ownership.ts";
 import { removeNodeFromDeletion, putDeletion } from "./volume-deletions.ts";
@@ -242,12 +242,16 @@ export function volumesOnRemovedNodes(state: State): readonly string[] {
  * Returns the change that makes davit record the volumes of a joining host. davit then uses the volumes' history files
  * to find the newest data of each volume.
  */
-export function awaitVolumesOf(state: State, { name, address: { host } }: Node): Change {
+export function awaitVolumesOf(state: State, node: Node): Change {
   const cluster = clusterOf(state);
   const others = (cluster.unreportedHosts ?? []).filter(
-    (other) => other.name !== name || other.hasJoinedAfterBackup === true,
+    (other) => other.name !== node.name || other.hasJoinedAfterBackup === true,
   );
-  return { op: "put", kind: "cluster", record: { ...cluster, unreportedHosts: [...others, { name, host }] } };
+  return { op: "put", kind: "cluster", record: { ...cluster, unreportedHosts: [...others, unreportedHostOf(node)] } };
+}
+
+export function unreportedHostOf({ name, address, edge }: Node): UnreportedHost {
+  return { name, host: address.host, ...(edge && { site: edge.site }) };
 }
 
 export type ReassignedVolumeData = {

@@ -12,6 +12,7 @@ import type { State, World } from "../../model/world.ts";
 import type { StoredVolume } from "../../protocol/volume-store-calls.ts";
 import { type CommandOutcome, unchanged } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
+import { mayHaveDataOf } from "./volume-users.ts";
 
 /**
  * The first protocol version in which agents can run commands on their host. These commands are needed to delete data.
@@ -27,7 +28,7 @@ export type DeletionPlan = {
 };
 
 /**
- * Marks a volume's data for deletion on every node. A node is known to have data if the volume was created there, or if
+ * Marks a volume's data for deletion on every node that may have it. A node is known to have data if the volume was created there, or if
  * the node has a stale copy.
  */
 export function planDataDeletion(state: State, volume: Volume, nowMs: number): DeletionPlan {
@@ -42,7 +43,7 @@ export function planDataDeletion(state: State, volume: Volume, nowMs: number): D
     volume,
     nodesWithData,
     nowMs,
-    [...state.node.values()].map(({ id }) => id),
+    [...state.node.values()].filter((node) => mayHaveDataOf(state, volume, node)).map(({ id }) => id),
   );
 }
 

@@ -1,7 +1,9 @@
 // Finds the services that mount a volume. Pure.
 
 import { isGlobalService, isMountedByTyingService } from "../../facts/tied-nodes.ts";
-import type { Service, Task, Volume } from "../../model/records.ts";
+import { volumeReplicaOf } from "../../facts/volume-replicas.ts";
+import type { Node, Service, Task, Volume } from "../../model/records.ts";
+import { asksForNode } from "../../place/node-constraints.ts";
 import { canMountTogether, perReplicaVolumesOf, templateMounts } from "../../facts/per-replica-volumes.ts";
 import type { State } from "../../model/world.ts";
 import { specOf } from "../versions.ts";
@@ -39,6 +41,20 @@ export function servicesWithOldTasksUsing(
     .flatMap(({ name }) => tasks.get(name) ?? [])
     .flatMap(({ serviceId }) => state.service.get(serviceId) ?? []);
   return [...new Set(services)].filter((service) => !mountsVolume(state, service, volume));
+}
+
+/**
+ * Whether the node may have data of the volume. Any node of the main site may. An edge node may if the volume's records
+ * name it, or if a service that mounts the volume asks for it.
+ */
+export function mayHaveDataOf(state: State, volume: Volume, node: Node): boolean {
+  if (node.edge === undefined) return true;
+  const { nodeIds = [], staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
+  if ([...nodeIds, ...staleNodeIds, volumeReplicaOf(state, volume.id)?.nodeId].includes(node.id)) return true;
+  return [...state.service.values()].some(
+    (service) =>
+      mountsVolume(state, service, volume) && asksForNode(state, specOf(state, service).template.placement, node),
+  );
 }
 
 /** Whether a global service mounts the volume, so that each node has separate data. */

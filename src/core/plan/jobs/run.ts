@@ -6,6 +6,7 @@ import { type JobRun, type JobSpec, type JobState, type NextRunTime, runKey, typ
 import type { ServiceVersion } from "../../model/records.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import { pruneHistory } from "../prune.ts";
+import { nodesSharingOutage, reasonToStayOnEdgeNode } from "../lost-edge-tasks.ts";
 import { drainUntilMs, isDrainDeadlinePassed } from "../moves.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import type { EvaluatedTask, ServiceSnapshot } from "../service-snapshot.ts";
@@ -61,7 +62,9 @@ export function planRun(context: JobContext, run: JobRun): void {
   const { timeoutMs } = version.spec.job ?? spec;
   if (timeoutMs > 0 && view.isDue(run.createdAtMs + timeoutMs))
     return finishRun(context, run, "failed", `it took longer than ${timeoutMs / 1_000} s`);
-  const tasks = snapshot.tasks.filter(({ record }) => record.run === run.number);
+  const tasks = snapshot.tasks
+    .filter(({ record }) => record.run === run.number)
+    .map((task) => (staysOnEdgeNode(context, task) ? { ...task, isOnLostNode: false } : task));
   for (const task of tasks) stopIfNodeUnavailable(builder, task);
   const slots = slotsOf(view, run, version, tasks);
   const failedSlot = slots.find(({ state }) => state.kind === "failed");
@@ -77,6 +80,12 @@ export function planRun(context: JobContext, run: JobRun): void {
     builder,
     tasks.filter((task) => task.hasEnded && !hasSucceeded(task)),
   );
+}
+
+/** Whether a task keeps working on its lost edge node, because no other node can take it. */
+function staysOnEdgeNode({ builder, snapshot }: JobContext, task: EvaluatedTask): boolean {
+  if (task.record.boundNodeId !== undefined || task.status?.exhausted === true) return false;
+  return reasonToStayOnEdgeNode(builder.view, snapshot, task, task.record.specVersion) !== undefined;
 }
 
 /** Stops all tasks of a run. */
@@ -206,6 +215,7 @@ function fillOpenSlots(
           : `replacement task for run ${run.number}: ${replacedTask.desiredReason}`,
       replaces: replacedTask?.id,
       boundNodeId,
+      nodesToAvoid: nodesSharingOutage(builder.view, state.replaces),
     });
   }
 }

@@ -26,7 +26,7 @@ export function outdatedSlotsOfCurrentSite(view: ClusterView, progress: SlotProg
 /** Returns the names of the offline edge nodes that still have a task of an earlier version. */
 export function offlineNodesWithOldTasks(view: ClusterView, tasks: readonly EvaluatedTask[]): readonly string[] {
   const nodeIds = tasks.flatMap(({ record, isActive, isCurrent }) =>
-    isActive && !isCurrent ? (record.boundNodeId ?? []) : [],
+    isActive && !isCurrent ? (record.boundNodeId ?? record.nodeId ?? []) : [],
   );
   return [...new Set(nodeIds)].flatMap((id) => (view.isOfflineEdgeNode(id) ? view.nodeName(id) : [])).sort();
 }

@@ -1,0 +1,25 @@
+// Tests what the refusal of an edge node does to the coordinator.
+
+import { expect, test } from "vitest";
+import type { CommitQueue } from "../../../src/coordinator/commit-queue.ts";
+import { CoordinatorVotes } from "../../../src/coordinator/sessions/coordinator-votes.ts";
+import { controllerContext } from "../../fakes/controller-context.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { withSites } from "../../fakes/sites.ts";
+
+test("edge nodes that refuse the coordinator do not pause it, and are believed only with proof", () => {
+  const { world, shop1, shop2, lab1 } = withSites();
+  const { queue, log } = controllerContext(new FakeClock(), world);
+  const votes = new CoordinatorVotes({
+    queue: queue as CommitQueue,
+    log,
+    onFatalError: (error) => expect.fail(error.message),
+    hasStandby: () => false,
+    pause: (reason) => expect.fail(reason),
+    resume: () => undefined,
+  });
+  for (const id of [shop1, shop2, lab1]) votes.recordRefusal(id, "forked", id !== lab1);
+  expect(votes.pauseReason).toBeUndefined();
+  expect(votes.refusalReasonOf(shop1)).toContain("because it has accepted another coordinator");
+  expect(votes.refusalReasonOf(lab1)).toContain("cannot prove");
+});
