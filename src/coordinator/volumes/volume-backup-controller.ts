@@ -278,6 +278,7 @@ export class VolumeBackupController extends Controller {
       secondPassword: hasSecondPassword ? undefined : this.#secondPasswordFor(volume, target),
       keepsAllUntilMs: keptBackups?.untilMs,
       previousAtMs: lastBackup?.atMs,
+      readsAllFiles: hasFailedVerification(record),
       refuseIfEmpty: run.isForced !== true && (existingBytes ?? lastBackup?.bytes ?? 0) > 0,
     });
     const keptNote = keptBackups && hasRetention ? [keptBackupsNote(volume.name, keptBackups)] : [];
@@ -442,6 +443,11 @@ function previousBackupOf(
   const newest = existingSnapshots.at(-1);
   if (newest?.bytes === undefined || newest.id === lastBackup?.snapshot) return lastBackup;
   return { snapshot: newest.id, atMs: newest.atMs, bytes: newest.bytes };
+}
+
+/** If the last backup has failed its trial restore, it may lack a change that a file's times do not show. */
+function hasFailedVerification({ lastBackup, lastFailures }: VolumeBackup): boolean {
+  return lastBackup !== undefined && (lastFailures?.verify?.atMs ?? -Infinity) >= lastBackup.atMs;
 }
 
 /** Returns a note if other nodes have separate data of the volume, as they do for a global service. */

@@ -45,6 +45,8 @@ export type SnapshotRequest = {
   readonly refuseIfEmpty: boolean;
   /** The time of the previous backup. Files that were last modified before it count as unchanged. */
   readonly previousAtMs?: number | undefined;
+  /** If true, restic also reads the files whose size and times have not changed. */
+  readonly readsAllFiles?: boolean;
 };
 
 export type SnapshotResult = {

@@ -126,6 +126,20 @@ describe("a copy", () => {
     expect(Number(to.sh(`stat -c %b ${INCOMING}/sparse`))).toBeLessThan(100);
   });
 
+  test("the last pass of a volume move sends what a program has written through a memory map since the pass before", async () => {
+    const mapped = Bun.mmap(`${from.root}/${DATA}/a/large`);
+    const counter = new Uint32Array(mapped.buffer, mapped.byteOffset, 1);
+    const writer = setInterval(() => Atomics.add(counter, 0, 1), 1);
+    // Only the source's steps run. The target shares its disk, so the target's flush would make the last write show.
+    const { call } = input.operations;
+    const names = { volume: "data", staging: "davit-incoming-v1" };
+    const scan = (isFinal: boolean) => call(from.node, "scanChanges", { ...names, isFinal, folderIds: ["f1"] });
+    await scan(false).finally(() => clearInterval(writer));
+    await call(from.node, "saveListing", { ...names, folderId: "f1", keep: [] });
+    Atomics.add(counter, 0, 1);
+    expect(await scan(true)).toMatchObject({ hasChanges: true, isIncremental: true });
+  });
+
   test("a volume transfer sends only the changed part of a large file, and nothing if no file has changed", async () => {
     write("head -c 20000000 /dev/urandom > big");
     await sync();

@@ -43,7 +43,7 @@ for last; do :; done
 [ $1 != init ] || [ -e password ] || printf %s "$RESTIC_PASSWORD" >password
 [ ! -e password ] || printf %s "$RESTIC_PASSWORD" | cmp -s - password || printf %s "$RESTIC_PASSWORD" | cmp -s - password2 || { echo "Fatal: wrong password or no key found" >&2; exit 1; }
 case $1 in
-  backup) id=0000000$(ls repo | wc -l); mkdir repo/$id; cp -a ${DATA} repo/$id; date -u +%FT%T.%NZ >repo/$id/time
+  backup) echo "$@" >backup-args; id=0000000$(ls repo | wc -l); mkdir repo/$id; cp -a ${DATA} repo/$id; date -u +%FT%T.%NZ >repo/$id/time
     (cd ${DATA}; sh ${host.root}/during-backup)
     echo '{"message_type":"summary","snapshot_id":"'$id'","total_bytes_processed":'$(find repo/$id/_data -type f -size +0 | wc -l)',"data_added":1}'
     [ ! -s errors ] || { cat errors >&2; exit 3; } ;;
@@ -62,7 +62,7 @@ beforeEach(() => {
   host.reset();
   host.program("restic", RESTIC);
   host.program("unshare", '#!/bin/sh\nshift 5\nexec restic "$@"\n');
-  host.program("systemctl", "#!/bin/sh\n");
+  for (const name of ["systemctl", "sync"]) host.program(name, "#!/bin/sh\n");
   host.sh(`mkdir -p repo ${DATA}/{a,b}; touch during-backup after-restore; echo 0.14.0 >version; cd ${DATA}
     head -c 1000 /dev/urandom > a/file; echo other > b/file; echo 1 > top; ln -s top link`);
 });
@@ -347,6 +347,23 @@ test("a restore and a trial restore fail if the repository has lost the last bac
   // A restored coordinator may know only a backup that `keep` has removed since.
   await restic.verify({ ...place, lastBackup: { snapshot: "abcdef12", atMs: atMs - 1 } });
   await restic.verify({ ...place, lastBackup: { snapshot, atMs: atMs + 1 } });
+});
+
+test("after a backup, a file that was written meanwhile has a new ctime, so that restic reads it again", async () => {
+  const attributesOf = (file: string): string => host.sh(`stat -c '%a %y|%z' ${DATA}/${file}`);
+  const untouched = attributesOf("a/file");
+  host.sh(`chmod 4750 ${DATA}/top`);
+  // The loop waits for the next tick of the kernel's clock.
+  const script = "echo 2 > top; stat -c '%a %y|%z' top > ../seen; until [ ../seen -nt top ]; do touch ../seen; done";
+  writeFileSync(join(host.root, "during-backup"), script);
+  await backUp();
+  const [seen, now] = [host.sh(`cat ${DATA}/../seen`).split("|"), attributesOf("top").split("|")];
+  expect([now[0], now[1] === seen[1], attributesOf("a/file")]).toEqual([seen[0], false, untouched]);
+});
+
+test.each([false, true])("a backup makes restic read unchanged files only on request (%s)", async (readsAllFiles) => {
+  await restic.backUp(place, { ...OPTIONS, readsAllFiles });
+  expect(host.sh("cat backup-args").includes("--force")).toBe(readsAllFiles);
 });
 
 test("a backup folder is unsafe if a symbolic link leads it into a folder that `node rm` deletes", async () => {

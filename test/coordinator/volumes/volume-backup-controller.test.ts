@@ -42,6 +42,7 @@ class Scenario {
   readonly repositories = new Set<string>();
   readonly snapshots: Snapshot[] = [];
   refusesEmpty = false;
+  readsAllFiles: boolean | undefined;
   volumeBytes = 5;
   fileCounts: { readonly files?: number; readonly unchangedFiles?: number } = {};
   hasAppliedRetention = false;
@@ -88,10 +89,12 @@ class Scenario {
             minUnchangedFiles = 0,
             keepsAllUntilMs,
             secondPassword,
+            readsAllFiles,
           },
         ) => {
           this.snapshots.push({ id: `a${this.snapshots.length}`, atMs: this.clock.nowMs(), bytes: 5 });
           this.refusesEmpty = refuseIfEmpty;
+          this.readsAllFiles = readsAllFiles;
           this.keep = retentionPolicy;
           this.keptIds = this.snapshots
             .filter(({ atMs }) => atMs <= (keepsAllUntilMs ?? -Infinity))
@@ -173,6 +176,22 @@ test("after the coordinator is killed, it repeats an interrupted volume backup o
     }),
     { seed: 5, numRuns: 20 },
   );
+});
+
+test("only the first backup after a failed trial restore reads all files again", async () => {
+  const story = new Scenario([]);
+  const { shop, worldOf, clock } = story;
+  const backUp = async (): Promise<boolean | undefined> => {
+    await clock.advance(1_000);
+    shop.run(backUpVolume({ ref: "data", repository: "/old", worldOf }));
+    await story.run();
+    return story.readsAllFiles;
+  };
+  expect(await backUp()).toBe(false);
+  const { volumeBackup } = shop.world.state;
+  const lastFailures = { verify: { atMs: clock.nowMs(), message: "ledger differs" } };
+  for (const record of volumeBackup.values()) volumeBackup.set(record.id, { ...record, lastFailures });
+  expect([await backUp(), await backUp()]).toEqual([true, false]);
 });
 
 /** Makes a backup to /old, changes the volume's repository to `configured`, and restores. */

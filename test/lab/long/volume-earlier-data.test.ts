@@ -49,6 +49,19 @@ test("a backup repository with a random password gets a second key, which uses t
   expect(await lab.on("n1", "ls /srv/backups/old_data/keys | wc -l")).toBe("2");
 });
 
+test("a backup has what a program wrote through a memory map during and after the backup before", async () => {
+  const { coordinator } = cluster;
+  const [node = ""] = (await coordinator.json<VolumeView>(["volume", "inspect", "old_data"])).nodes;
+  await inside(cluster, "head -c 4096 /dev/zero > /data/ledger");
+  const mapped = Bun.mmap(lab.pathOf(node, "/var/lib/docker/volumes/old_data/_data/ledger"));
+  const counter = new Uint32Array(mapped.buffer, mapped.byteOffset, 1);
+  const writer = setInterval(() => Atomics.add(counter, 0, 1), 1);
+  await coordinator.must(["volume", "backup", "old_data"]).finally(() => clearInterval(writer));
+  await coordinator.must(["volume", "backup", "old_data"]);
+  await coordinator.must(["volume", "restore", "old_data", "--yes"]);
+  expect(Number(await inside(cluster, "od -An -tu4 -N4 /data/ledger"))).toBe(counter[0]);
+}, 900_000);
+
 test("a new cluster that takes over the hosts starts a service on the newest copy of its volume", async () => {
   const { coordinator: lost, nodes } = cluster;
   const [former = ""] = (await lost.json<VolumeView>(["volume", "inspect", "old_data"])).nodes;

@@ -2,7 +2,8 @@
 // for that check. `restic` exits with 3 both if a file was unreadable and if a program deleted a file during the
 // backup.
 
-import { lstat } from "node:fs/promises";
+import { constants, type Stats } from "node:fs";
+import { lstat, open } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
@@ -13,12 +14,13 @@ import {
   formatTruncatedList,
   parseBackupSummary,
 } from "../../../../src/core/protocol/restic-output.ts";
+import { flushArgv, timeBeforeFlush } from "../flush.ts";
 import { dataPathOf } from "../transfer/volume-access.ts";
 import { withHooks } from "./hooks.ts";
 import { recordSnapshotId } from "./known-snapshots.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
-import { ignoreMissingFile, walk } from "./walk.ts";
+import { fullPath, ignoreMissingFile, walk } from "./walk.ts";
 
 const EXIT_INCOMPLETE = 3;
 /** Limits how many errors are kept in memory. Any further errors count as unreadable files. */
@@ -26,41 +28,51 @@ const MAX_FILE_ERRORS = 100_000;
 
 export async function backUp(
   restic: Restic,
-  { volume, hooks, refuseIfEmpty, previousAtMs = 0 }: SnapshotRequest,
+  { volume, hooks, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false }: SnapshotRequest,
 ): Promise<SnapshotResult> {
   const { host, access, signal } = restic;
   const path = await dataPathOf(host, volume);
-  const { result, ...hookMessages } = await withHooks(
-    host,
-    { volumeId: access.volumeId, volume, hooks, signal },
-    async () => {
-      if (refuseIfEmpty && (await isVolumeEmpty(path)))
-        throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
-      return await createSnapshot(restic, path);
+  let flushedAtMs = Infinity;
+  const flushAndCreateSnapshot = async (): ReturnType<typeof createSnapshot> => {
+    if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
+    flushedAtMs = await timeBeforeFlush(host.clock);
+    // The flush may report errors of other files on the same disk, which must not prevent this backup.
+    await host.run(flushArgv(path), { signal });
+    return await createSnapshot(restic, path, readsAllFiles);
+  };
+  const hookInput = { volumeId: access.volumeId, volume, hooks, signal };
+  const { result, ...hookMessages } = await withHooks(host, hookInput, flushAndCreateSnapshot).catch(
+    async (error: unknown) => {
+      // A snapshot may exist although the backup has failed, and restic would compare the next backup with it.
+      if (flushedAtMs !== Infinity) await reviewFiles(path, { previousAtMs, flushedAtMs });
+      throw error;
     },
   );
+  const fileCounts = await reviewFiles(path, { previousAtMs, flushedAtMs });
   await cacheSnapshotSize(restic, result.snapshot, result.bytes);
   const earlierSnapshots = result.readFailure === undefined ? await recordSnapshotId(path, result.snapshot) : undefined;
   return {
     ...result,
     ...hookMessages,
     ...(earlierSnapshots && { earlierSnapshots }),
-    ...(await countFiles(path, previousAtMs)),
+    ...fileCounts,
   };
 }
 
 /**
  * Counts the volume's files, and those that have not changed since the previous backup at `previousAtMs`. Returns no
- * counts if a folder cannot be read; the snapshot's `readFailure` reports that error.
+ * counts if a folder cannot be read; the snapshot's `readFailure` reports that error. Also makes the next backup read
+ * the files that were written after `flushedAtMs`, because they may change again with the same times.
  */
-async function countFiles(
+async function reviewFiles(
   path: string,
-  previousAtMs: number,
+  { previousAtMs, flushedAtMs }: { readonly previousAtMs: number; readonly flushedAtMs: number },
 ): Promise<Pick<SnapshotResult, "files" | "unchangedFiles">> {
   const total = { files: 0, unchangedFiles: 0 };
   try {
-    for await (const { stats } of walk(path)) {
+    for await (const { stats, path: file } of walk(path)) {
       if (!stats.isFile()) continue;
+      if (stats.ctimeMs > flushedAtMs) await renewCtime(fullPath(path, file), stats).catch(() => undefined);
       total.files++;
       if (stats.mtimeMs < previousAtMs) total.unchangedFiles++;
     }
@@ -68,6 +80,14 @@ async function countFiles(
   } catch {
     return {};
   }
+}
+
+/** Setting a file's mode to what it is changes only its ctime. restic reads a file again if its ctime has changed. Rejects if the file is gone or immutable. */
+async function renewCtime(path: Buffer, { ino }: Stats): Promise<void> {
+  // A program may replace the file with a link or a named pipe at any time.
+  await using file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  const stats = await file.stat();
+  if (stats.ino === ino) await file.chmod(stats.mode & 0o7777);
 }
 
 /** A volume counts as empty if it has no file with content. */
@@ -79,12 +99,14 @@ async function isVolumeEmpty(path: string): Promise<boolean> {
 async function createSnapshot(
   restic: Restic,
   path: string,
+  readsAllFiles: boolean,
 ): Promise<ReturnType<typeof parseBackupSummary> & { readonly readFailure?: string }> {
   const startedMs = restic.host.clock.nowMs();
   const errors: FileError[] = [];
   let [hasFileError, droppedErrorCount] = [false, 0];
+  const options = ["--json", "--host", restic.access.label, ...(readsAllFiles ? ["--force"] : [])];
   // The path is relative, so that the snapshot has the same layout wherever Docker keeps its volumes.
-  const result = await restic.run(["backup", "--json", "--host", restic.access.label, basename(path)], {
+  const result = await restic.run(["backup", ...options, basename(path)], {
     cwd: dirname(path),
     onErrorLine: (line) => {
       const error = parseFileError(line);

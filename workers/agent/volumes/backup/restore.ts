@@ -13,6 +13,7 @@ import {
   type VerifyResult,
 } from "../../../../src/core/protocol/backup-calls.ts";
 import { formatTruncatedList } from "../../../../src/core/protocol/restic-output.ts";
+import { CLOCK_TICK_MS } from "../flush.ts";
 import { checkUnused, deletePreviousData } from "../previous-data.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
@@ -21,8 +22,6 @@ import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { walk } from "./walk.ts";
 
-/** Tolerance for file timestamps. The kernel's clock for them can lag by one tick. */
-const CLOCK_TICK_MS = 20;
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
 const FIRST_MINOR_VERSION_WITH_SPARSE = 15;
 const BLOCK_BYTES = 512;

@@ -50,6 +50,8 @@ export type ListOptions = {
   readonly signal: AbortSignal;
   /** Optional output files: the sorted listing, and the paths of all entries that are not regular files. */
   readonly outputs?: { readonly listing: string; readonly nonRegular: string };
+  /** A regular file that has changed after this time gets a record that equals none of another listing. */
+  readonly flushedAtMs?: number | undefined;
 };
 
 /**
@@ -59,7 +61,7 @@ export type ListOptions = {
  */
 export async function listAndHashFiles(
   path: string,
-  { workDir, isVolumeIdle, signal, outputs }: ListOptions,
+  { workDir, isVolumeIdle, signal, outputs, flushedAtMs }: ListOptions,
 ): Promise<string> {
   await mkdir(workDir, { recursive: true, mode: 0o700 });
   const attributesPath = `${workDir}/attributes`;
@@ -69,7 +71,7 @@ export async function listAndHashFiles(
     ...(outputs === undefined
       ? []
       : [
-          ["-fprintf", outputs.listing, RECORD_FORMAT],
+          printRecordAction(outputs.listing, flushedAtMs),
           ["!", "-type", "f", "!", "-path", ".", "-fprint0", outputs.nonRegular],
         ]),
   ];
@@ -88,4 +90,12 @@ export async function listAndHashFiles(
   });
   await rm(attributesPath);
   return hash.digest("hex");
+}
+
+/** A file that was written after the flush may change again with the same ctime, so the next pass must send it again. */
+function printRecordAction(listing: string, flushedAtMs: number | undefined): readonly string[] {
+  const print = ["-fprintf", listing, RECORD_FORMAT];
+  if (flushedAtMs === undefined) return print;
+  const printUnique = ["-fprintf", listing, RECORD_FORMAT.replace("%C@", `%C@?${flushedAtMs}`)];
+  return ["-type", "f", "-newerct", `@${flushedAtMs / 1_000}`, ...printUnique, "-o", ...print];
 }

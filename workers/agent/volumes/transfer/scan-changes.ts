@@ -10,6 +10,7 @@ import { open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { ScanResult, CopyNames } from "../../../../src/core/protocol/volume-transfer-calls.ts";
+import { flushArgv, timeBeforeFlush } from "../flush.ts";
 import type { VolumeOperationDeps, VolumeOperation } from "../operation.ts";
 import { runProgramOrThrow } from "../program.ts";
 import { type FileRecord, listAndHashFiles, parseRecord, recordSplitter } from "./listing.ts";
@@ -46,13 +47,13 @@ export const scanChanges: VolumeOperation<"scanChanges"> = async (context, reque
       "unavailable",
       `container ${writers.map(({ name }) => name).join(", ")} uses volume ${volume}`,
     );
-  // Flush dirty pages first: a write through a memory map updates the file's ctime only if the page was clean.
-  await runProgramOrThrow("cannot sync the disk", ["sync", "--file-system", path], { signal });
+  const flushedAtMs = isVolumeIdle ? undefined : await timeBeforeFlush(context.clock);
+  await runProgramOrThrow("cannot sync the disk", flushArgv(path), { signal });
   const workDir = await listingsDirOf(context, request);
   // Entries that are not regular files, such as folders and symbolic links, are always sent. That restores the times of
   // folders, and costs little.
   const outputs = { listing: `${workDir}/scanned`, nonRegular: sendListPathOf(workDir) };
-  const digest = await listAndHashFiles(path, { workDir, isVolumeIdle, signal, outputs });
+  const digest = await listAndHashFiles(path, { workDir, isVolumeIdle, signal, outputs, flushedAtMs });
   const previousListing = folderIds.map((id) => `${workDir}/${LISTING_PREFIX}${id}`).find((file) => existsSync(file));
   const summary = await selectChangedFiles(previousListing ?? "/dev/null", outputs.listing, outputs.nonRegular, signal);
   return { ...summary, isIncremental: previousListing !== undefined, digest };
