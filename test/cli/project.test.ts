@@ -335,6 +335,16 @@ describe("habits from Docker Compose", () => {
     expect(await client("GET /v1/volumes")).toMatchObject([{ name: "shop_data" }]);
   });
 
+  test("`davit down -v` keeps a volume that the Compose file marks as external, even before that file is deployed", async () => {
+    const { davit, cwd, client } = await project();
+    writeFileSync(
+      join(cwd, "compose.yaml"),
+      "services: { db: { image: db:v1, volumes: [data:/data] } }\nvolumes: { data: { external: true, name: shop_data } }",
+    );
+    expect((await davit("down -v --detach")).stderr).toContain("these volumes stay: shop_data");
+    expect(await client("GET /v1/volumes")).toMatchObject([{ name: "shop_data" }]);
+  });
+
   test("a service that has exited is shown as completed, and `start` runs it again", async () => {
     const { davit, client, backend, running } = await project("services: { db: { image: db:v1, restart: 'no' } }");
     backend.run(20_000);

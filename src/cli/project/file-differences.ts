@@ -12,9 +12,9 @@ import { type ProjectFlags, toComposeFlags } from "./project.ts";
 import { REDACTED_ID_PREFIX } from "../../contract/constants.ts";
 
 /**
- * Returns the names of the given volumes that the Compose file does not declare. Such volumes may belong to another
- * project that uses the same stack name. Returns an empty list if there is no Compose file. Throws `invalid_input` if
- * the file has errors.
+ * Returns the names of the given volumes that the Compose file does not declare, or declares as external. An undeclared
+ * volume may belong to another project that uses the same stack name. Returns an empty list if there is no Compose
+ * file. Throws `invalid_input` if the file has errors.
  */
 export async function findUndeclaredVolumes(
   context: CliContext,
@@ -31,7 +31,7 @@ export async function findUndeclaredVolumes(
     const declaredName = replica === undefined ? name : name.replace(/\.\d+$/, "");
     return stack.volumes.some((declared) =>
       folder === undefined
-        ? declared.name === declaredName && !hasDerivedName(declared)
+        ? declared.name === declaredName && !declared.external && !hasDerivedName(declared)
         : declared.folder?.path === folder,
     );
   };

@@ -211,7 +211,10 @@ export const down = buildCommand<DownFlags, string[], CliContext>({
       return;
     await removeStack(this, stack, flags, undeclaredVolumeNames);
     if (undeclaredVolumeNames.length > 0)
-      printInfo(this, `to delete the volumes that the Compose file does not have: davit stack rm --volumes ${stack}`);
+      printInfo(
+        this,
+        `to delete the volumes that the Compose file does not have or marks as external: davit stack rm --volumes ${stack}`,
+      );
   },
 });
 
