@@ -30,6 +30,7 @@ import type { ApiDependencies, ViewDependencies } from "./dependencies.ts";
 import type * as contract from "../contract/nodes.ts";
 import { compareTasks, taskView } from "./tasks.ts";
 import { toIsoTime, optionalField } from "./view-helpers.ts";
+import { requestEdgeUpgrade } from "../core/commands/edge-upgrades.ts";
 
 const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 
@@ -141,9 +142,14 @@ function hostOperationHandlers(deps: ApiDependencies) {
       const node = findNode(deps, params.ref);
       const { id, name } = node;
       checkRecordVersion(name, node, ifMatch);
+      if (body.inBackground === true && (body.previous === true || body.login !== undefined))
+        throw new DavitError("invalid_input", "inBackground cannot be combined with previous or login");
       return progressStream(deps, actor, async (onProgress, signal) => {
-        await backend.upgradeNode(id, body, onProgress, signal);
-        await writeAuditEntry(deps, actor, "node.upgrade", name, body.previous === true ? "went back" : "upgraded");
+        if (body.inBackground === true) await mutate(deps, actor, "node.upgrade", requestEdgeUpgrade(id));
+        else {
+          await backend.upgradeNode(id, body, onProgress, signal);
+          await writeAuditEntry(deps, actor, "node.upgrade", name, body.previous === true ? "went back" : "upgraded");
+        }
         return { node: toNodeView(deps, findNode(deps, id)) };
       });
     },
@@ -270,7 +276,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     subnet: node.subnet,
     meshAddress: mesh?.meshAddress ?? "",
     meshEndpoint: mesh === undefined ? "" : `${mesh.endpoint.host}:${mesh.endpoint.port}`,
-    ...edgeFieldsOf(world.state, node),
+    ...edgeFieldsOf(world.state, node, sessionStatus),
     // For a confined token (one restricted to certain stacks), the address and the host key have already been blanked.
     hostKeyFingerprint: node.address.host === "" ? "" : fingerprintOf(node.hostKey),
     agentKey: node.agentKey,
@@ -283,12 +289,21 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
   };
 }
 
-function edgeFieldsOf(state: State, node: Node): Pick<NodeView, "gateway" | "edge"> {
+function edgeFieldsOf(
+  state: State,
+  node: Node,
+  { upgradeProgress }: NodeSessionStatus,
+): Pick<NodeView, "gateway" | "edge"> {
   const { gateway, edge } = node;
   if (edge === undefined) return optionalField("gateway", gateway && formatMeshEndpoint(gateway));
   const gateways = gatewaysOf(state).flatMap((other) => (hasReached(state, node, other) ? other.name : []));
   const { site, bitsPerSecond } = edge;
-  return { edge: { site, leaseMs: leaseMsOf(node), ...optionalField("bitsPerSecond", bitsPerSecond), gateways } };
+  const upgrade = edge.upgrade && {
+    hasFailed: edge.upgrade.error !== undefined,
+    message: edge.upgrade.error ?? upgradeProgress ?? "waiting for the node, or for another node of its site",
+  };
+  const optionalFields = { ...optionalField("bitsPerSecond", bitsPerSecond), ...optionalField("upgrade", upgrade) };
+  return { edge: { site, leaseMs: leaseMsOf(node), gateways, ...optionalFields } };
 }
 
 type ConditionViews = NonNullable<NodeView["conditions"]>;

@@ -101,7 +101,14 @@ const nodeSchema = z
     gateway: optional(text),
     /** Set for an edge node. `gateways` names the gateways that it has reached. */
     edge: optional(
-      z.object({ site: text, leaseMs: integer, bitsPerSecond: optional(integer), gateways: z.array(text) }),
+      z.object({
+        site: text,
+        leaseMs: integer,
+        bitsPerSecond: optional(integer),
+        gateways: z.array(text),
+        /** Set from `davit upgrade` until the agent has the coordinator's version. `message` is the step or the error. */
+        upgrade: optional(z.object({ hasFailed: z.boolean(), message: text })),
+      }),
     ),
     hostKeyFingerprint: text,
     agentKey: text,
@@ -234,6 +241,8 @@ const nodeUpgradeSchema = z
      * version.
      */
     previous: optional(z.boolean()),
+    /** For an edge node: return at once. The coordinator upgrades the node whenever it is connected. */
+    inBackground: optional(z.boolean()),
   })
   .openapi("NodeUpgradeRequest");
 export type NodeUpgradeRequest = Infer<typeof nodeUpgradeSchema>;

@@ -57,6 +57,7 @@ export type BackendInput = {
   readonly joins: Pick<NodeJoiner, "join" | "joiningHosts">;
   readonly invitations: { readonly invite: Backend["inviteNode"] };
   readonly upgrades: Pick<AgentUpgrades, "upgrade">;
+  readonly upgradeProgressOf?: (id: NodeId) => string | undefined;
   readonly calls: AgentCalls;
   readonly volumes: Pick<
     VolumeClient,
@@ -189,6 +190,7 @@ function nodeSessionStatusOf(input: BackendInput, id: NodeId): ReturnType<Backen
     rejectionReason: coordinator.refusalReasonOf(id),
     pause: coordinator.coordinatorPauseOf(id),
     routesLagMs: coordinator.routesLagMs(id),
+    upgradeProgress: input.upgradeProgressOf?.(id),
   };
 }
 

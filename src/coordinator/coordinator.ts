@@ -39,6 +39,7 @@ import { ReportBatcher } from "./sessions/report-batcher.ts";
 import { PresenceController } from "./sessions/presence-controller.ts";
 import { SessionsController } from "./sessions/sessions-controller.ts";
 import { type ReconnectPolicy, Sessions, NodeTaskIndex } from "./sessions/sessions.ts";
+import { isSentAsBlob } from "./images/blob-delivery-controller.ts";
 
 export type CoordinatorInput = {
   readonly queue: CommitQueue;
@@ -361,6 +362,7 @@ export class Coordinator {
             secretValueForTasks(queue.state, tasks, config, decrypt)
           );
         },
+        isSentAsBlob: (id, config) => isSentAsBlob(queue.state, id, config),
         newNonce: () => idFromBytes(random.bytes(ID_BYTES)),
         assignmentsOf: (id) => ({
           revision: queue.revision,

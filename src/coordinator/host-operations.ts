@@ -50,6 +50,7 @@ import { createVolumeStoreClient } from "./volumes/volume-store-client.ts";
 import { AddressChangeController } from "./nodes/address-change-controller.ts";
 import { answerDevice } from "./nodes/device-requests.ts";
 import { InvitationController } from "./nodes/invitation-controller.ts";
+import { EdgeUpgradeController } from "./nodes/edge-upgrade-controller.ts";
 
 /** The SSH connections to the nodes, and the cluster's SSH key with which the coordinator logs in. */
 export type SshConnections = {
@@ -106,6 +107,7 @@ type HostOperations = Pick<
   | "joins"
   | "invitations"
   | "upgrades"
+  | "upgradeProgressOf"
   | "calls"
   | "volumes"
   | "volumeStore"
@@ -122,7 +124,7 @@ type HostOperations = Pick<
 };
 
 export function createHostOperations(input: HostOperationsInput): HostOperations {
-  const { links, coordinator, agentAuth, blobs } = input;
+  const { links, coordinator, agentAuth } = input;
   const { context } = coordinator;
   const agents = createAgentClient({ dial: (node) => links.dialAgentHttp(node), createToken: agentAuth.agentToken });
   const agentShell = (node: Node): HostCommands => createAgentShell(agents, node);
@@ -131,6 +133,8 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   });
   const hostCleanup = createHostCleanupController(context, links);
   const { joins, invitations } = createJoins(input, agents, () => hostCleanup.pauseForJoin());
+  const upgrades = new AgentUpgrades({ ...input, agentShell });
+  const edgeUpgrades = new EdgeUpgradeController(context, { upgrades, commandContext: commandContextFactory(input) });
   const addressChanges = new AddressChangeController(context, { shell: agentShell, links });
   const transports = volumeTransports(input, agents);
   const volumes = createVolumeClient(transports);
@@ -153,7 +157,8 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
   return {
     joins,
     invitations,
-    upgrades: new AgentUpgrades({ ...input, agentShell }),
+    upgrades,
+    upgradeProgressOf: (id) => edgeUpgrades.progressOf(id),
     calls: createAgentCalls(agents),
     volumes,
     volumeStore,
@@ -167,12 +172,10 @@ export function createHostOperations(input: HostOperationsInput): HostOperations
     controllers: [
       hostCleanup,
       invitations,
+      edgeUpgrades,
       addressChanges,
       ...volumeControllers,
-      new DigestAdoptionController(context, createAgentCalls(agents)),
-      new ImageCleanupController(context, blobs),
-      new BlobDeliveryController(context, blobs, agents),
-      new ImageDeliveryController(context, { blobs, imageClient: createImageClient(agents, blobs) }),
+      ...createImageControllers(input, agents),
     ],
   };
 }
@@ -197,6 +200,17 @@ function createJoins(
     answer: (line) => answerDevice(joinInput, line),
   });
   return { joins: new NodeJoiner({ ...joinInput, pauseCleanup }), invitations };
+}
+
+function createImageControllers(input: HostOperationsInput, agents: AgentClient): readonly Controller[] {
+  const { blobs } = input;
+  const { context } = input.coordinator;
+  return [
+    new DigestAdoptionController(context, createAgentCalls(agents)),
+    new ImageCleanupController(context, blobs),
+    new BlobDeliveryController(context, blobs, agents),
+    new ImageDeliveryController(context, { blobs, imageClient: createImageClient(agents, blobs) }),
+  ];
 }
 
 function volumeTransports({ queue, clock, log }: HostOperationsInput, agents: AgentClient): VolumeClientInput {

@@ -18,3 +18,14 @@ test("the agent fetches configs one chunk at a time, even after one config was m
   expect(asked.map(({ configId }) => configId)).toEqual(["b", "c"]);
   expect((await ends).map(({ status }) => status)).toEqual(["fulfilled", "rejected", "rejected", "rejected"]);
 });
+
+test("a config that comes as a blob does not hold up the next fetch", async () => {
+  const asked: string[] = [];
+  const fetcher = new ConfigFetcher(({ configId }) => void asked.push(configId), new FakeClock());
+  const [large, small] = [fetcher.fetch("large"), fetcher.fetch("small")];
+  fetcher.handleFrame({ type: "configUnavailable", configId: "large", isSentAsBlob: true });
+  fetcher.handleFrame({ type: "config", configId: "small", offset: 0, length: 4, data: "AAAA" });
+  expect(await small).toHaveLength(3);
+  fetcher.complete("large", new Uint8Array(9));
+  expect([(await large).length, asked]).toEqual([9, ["large", "small"]]);
+});

@@ -1,13 +1,13 @@
 // Tests how a node gets the cluster's stored images from the coordinator or from its peers, and what happens if neither
 // has them.
 
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { asId } from "../../src/core/model/ids.ts";
-import { referenceOf } from "../../src/core/model/image.ts";
+import { blobsOf, referenceOf, type StoredImage } from "../../src/core/model/image.ts";
 import { readArchive } from "../../src/images/read-archive.ts";
 import { manifestDigest } from "../../src/images/write-archive.ts";
 import type { EngineImage } from "../../src/ports/container-engine.ts";
@@ -17,6 +17,14 @@ import { ensureAgentKey, loadAgentSigner } from "../../workers/agent/session/age
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { silentLog as log } from "../fakes/silent-log.ts";
 import { classicFiles, digestOf, layerOf, pieces, tarOf, readAll } from "../images/archives.ts";
+import type { AgentClient } from "../../src/coordinator/agent-client/client.ts";
+import { createImageClient } from "../../src/coordinator/images/image-client.ts";
+import type { Node } from "../../src/core/model/records.ts";
+import type { AgentRequest } from "../../src/core/protocol/agent-api.ts";
+import { BlobStore } from "../../src/images/blob-store.ts";
+import { decompressed } from "../../src/images/streams.ts";
+import { PIECE_BYTES } from "../../src/ssh/bootstrap/binary-pieces.ts";
+import { StagedImages } from "../../workers/agent/images/staged-images.ts";
 
 /** A fake engine that keeps the archives that it loads. */
 class Engine {
@@ -50,7 +58,7 @@ async function imageOf(seeds: string[], name?: string) {
   return { reference, layers: layers.map(digestOf), archive: () => pieces(bytes) };
 }
 
-function nodeWithoutPeers(assigned: string[] = []) {
+function nodeWithoutPeers(assigned: string[] = [], link?: { isUp: boolean }) {
   const [engine, clock, asked] = [new Engine(), new FakeClock(), [] as string[]];
   const fromPeers = (reference: string) => (asked.push(reference), Promise.reject(new Error("there are none")));
   const images = new NodeImages({
@@ -58,7 +66,8 @@ function nodeWithoutPeers(assigned: string[] = []) {
     clock,
     log,
     fetchFromPeers: fromPeers,
-    isCoordinatorConnected: () => true,
+    isCoordinatorConnected: () => link?.isUp ?? true,
+    isEdgeNode: () => link !== undefined,
     assignedImages: () => assigned,
     onLoaded: () => undefined,
   });
@@ -89,6 +98,56 @@ test("fetching an image from the coordinator fails after a timeout if no data ar
   const lost = images.fetch(reference).catch(String);
   await images.checkImage({ reference });
   expect(await lost).toContain("send it again with davit deploy --build");
+});
+
+test("an edge node waits for an image while it is cut off or parts of it arrive", async () => {
+  const [{ reference }, link] = [await imageOf(["base"]), { isUp: false }];
+  const { images, clock } = nodeWithoutPeers([reference], link);
+  let failure = "";
+  void images.fetch(reference).catch((error: unknown) => (failure = String(error)));
+  await clock.advance(3 * FETCH_TIMEOUT_MS);
+  link.isUp = true;
+  for (let part = 0; part < 4; part++) {
+    await clock.advance(FETCH_TIMEOUT_MS / 2);
+    images.noteProgress(reference);
+  }
+  expect(failure).toBe("");
+  await clock.advance(2 * FETCH_TIMEOUT_MS);
+  expect(failure).toContain("has not sent it");
+});
+
+test("the transfer of an image to an edge node continues after a cut, and ends when no task needs it", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "davit-staged-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const { images, engine, clock } = nodeWithoutPeers();
+  const blobs = new BlobStore(join(folder, "coordinator"));
+  const layer = layerOf("large", 3.5 * PIECE_BYTES);
+  await using archive = await readArchive(pieces(await tarOf(classicFiles("app:1", [layer]))), tmpdir());
+  const content = archive.images[0] ?? expect.fail("the archive is empty");
+  for (const blob of blobsOf(content)) await blobs.receive(blob, 0, archive.read(blob));
+  const image = { ...content, reference: referenceOf("app:1", manifestDigest(content)) } as unknown as StoredImage;
+  const offsets: number[] = [];
+  // Each request gets a new instance, as after a reboot.
+  const staged = (): StagedImages => new StagedImages(join(folder, "node"), images, clock);
+  const requestJson = async (
+    _node: Node,
+    _name: string,
+    request: AgentRequest<"putBlob"> | AgentRequest<"offerImage">,
+  ) => {
+    if ("json" in request) return await staged().offer(request.json);
+    const { digest, size, offset } = request.query;
+    if (digest === digestOf(layer) && offsets.push(Number(offset) / PIECE_BYTES) === 2) throw new Error("cut");
+    const bytes = decompressed(request.bytes as AsyncIterable<Uint8Array>);
+    return await staged().receive(image.reference, { digest, sizeBytes: Number(size) }, Number(offset), bytes);
+  };
+  const client = createImageClient({ requestJson } as AgentClient, blobs);
+  const node = { name: "pi1", edge: { site: "shop" } } as Node;
+  await expect(client.sendImage(node, image, 0, () => true)).rejects.toThrow("cut");
+  await expect(client.sendImage(node, image, 0, () => false)).rejects.toThrow("no task on pi1 waits for it");
+  await client.sendImage(node, image, 0, () => true);
+  expect(offsets).toEqual([0, 1, 1, 2, 3]);
+  expect(engine.images.get(image.reference)?.layers).toEqual([digestOf(layer)]);
+  expect(readdirSync(join(folder, "node"))).toEqual([]);
 });
 
 test("a node removes an image that was pushed to the cluster only if neither the coordinator nor the node's tasks need it", async () => {

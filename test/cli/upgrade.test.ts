@@ -60,6 +60,18 @@ describe("davit upgrade", () => {
     },
   );
 
+  test("davit upgrade leaves edge nodes to the coordinator, and does not wait for those that are offline", async () => {
+    const { run, upgraded, backend, cli } = await createUpgradeFixture(new CoordinatorMachine());
+    const { model } = backend;
+    model.edgeNode("pi1", "shop");
+    model.presence.set(model.edgeNode("pi2", "lab"), "silent");
+    expect(await run("--yes", "--user", "admin"), cli.stderr).toBe(0);
+    expect(upgraded()).toEqual(["n1", "n2", "n3"]);
+    expect(cli.stdout).toContain("the coordinator and all other nodes run this version");
+    await cli.run("node", "ls");
+    expect(cli.stdout.match(/^pi\d .*upgrade: waiting for the node/gm)).toHaveLength(2);
+  });
+
   test("davit upgrade replaces and restarts the coordinator, then upgrades the agents one by one, using the user's SSH login for old agents", async () => {
     const machine = new CoordinatorMachine();
     const { run, knows, upgraded, backend, cli } = await createUpgradeFixture(machine, ["y"]);

@@ -46,7 +46,7 @@ export class FakePair {
       },
       listen: () => Promise.resolve(),
       sendBlobs: () => Promise.resolve(),
-      binaryFor: async () => ({ sha256: SHA256, compress: async () => new Uint8Array() }),
+      binaryFor: async () => ({ sha256: SHA256, path: "", compress: async () => new Uint8Array() }),
       shellFor: ({ name }) => ({
         target: name,
         exec: async ([program, , verb = ""], { stdin = "" } = {}) => {

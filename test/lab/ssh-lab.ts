@@ -41,7 +41,7 @@ export async function agentBinary(): Promise<CompressibleBinary> {
   const path = process.env["DAVIT_BINARY"] ?? new URL("../../dist/davit-linux-x64", import.meta.url).pathname;
   binary ??= compressBinary(path);
   const { gz, sha256 } = await binary;
-  return { sha256, compress: async () => gz };
+  return { sha256, path, compress: async () => gz };
 }
 
 export const clusterKey = createKeyPair("cluster").privateKey;

@@ -10,6 +10,7 @@ import type { HostCommands } from "../../src/ports/host-shell.ts";
 import { ensureBinary } from "../../src/ssh/bootstrap/agent.ts";
 import { uploadBinary } from "../../src/ssh/bootstrap/binary.ts";
 import { KilledHost } from "../fakes/killed-host.ts";
+import { PIECE_BYTES, uploadInPieces } from "../../src/ssh/bootstrap/binary-pieces.ts";
 
 const PROGRAMS = ["mkdir", "dirname", "rm", "nice", "gzip", "sha256sum", "cut", "chmod", "sync", "ln", "mv"];
 const OLD = "#!/bin/sh\n# old\n";
@@ -51,7 +52,7 @@ test("uploading the agent binary reports progress and speed, and neither compres
   const notes: string[] = [];
   let atMs = 0;
   let packs = 0;
-  const source = { sha256: "new", compress: async () => (packs++, new Uint8Array(6_000_000)) };
+  const source = { sha256: "new", path: "", compress: async () => (packs++, new Uint8Array(6_000_000)) };
   const telling = { reportProgress: (message: string) => void notes.push(message), nowMs: () => atMs };
   const shell: HostCommands = {
     target: "n1",
@@ -96,4 +97,24 @@ test("when the uploaded agent binary crashes with an illegal instruction, the er
   await expect(uploadBinary(host.shell, path, dying)).rejects.toMatchObject({
     hint: expect.stringContaining("SSE4.2"),
   });
+});
+
+test("an upload in pieces sends only the pieces that differ, and continues after a cut in the middle of one", async () => {
+  const { host, path, read, names } = hostWithOld();
+  const programOf = (letters: string): string =>
+    `#!/bin/sh\nexit\n${letters.replaceAll(/./g, (letter) => letter.repeat(PIECE_BYTES))}`.slice(0, -100);
+  const [old, next] = [programOf("aaaaaa"), programOf("aabbb")];
+  const source = { path: join(host.folder, "next"), sha256: createHash("sha256").update(next).digest("hex") };
+  writeFileSync(path, old);
+  writeFileSync(source.path, next);
+  let pieceCount = 0;
+  const shell: HostCommands = {
+    target: "pi1",
+    exec: (argv, { stdin = "" } = {}) =>
+      host.shell.exec(argv, { stdin: stdin.length > 0 && ++pieceCount === 2 ? stdin.slice(0, 100) : stdin }),
+  };
+  await expect(uploadInPieces(shell, path, source, () => undefined)).rejects.toThrow("cannot copy davit to pi1");
+  expect(read("davit") === old).toBe(true);
+  await uploadInPieces(shell, path, source, () => undefined);
+  expect([read("davit") === next, pieceCount, names()]).toEqual([true, 4, ["davit", "davit.previous"]]);
 });

@@ -86,6 +86,7 @@ import type { MeshRoutes } from "../../src/core/model/routes.ts";
 import { JoinTunnel } from "./http/join-tunnel.ts";
 import { storeJoinedMesh } from "./network/mesh/join-mesh.ts";
 import { RoutesStore } from "./state/routes-store.ts";
+import { StagedImages } from "./images/staged-images.ts";
 
 /** Time between notifications to systemd's watchdog: a third of the unit's WatchdogSec=30. */
 const WATCHDOG_INTERVAL_MS = 10_000;
@@ -192,6 +193,7 @@ async function serve(paths: AgentPaths): Promise<number> {
     ...httpContext,
     ...lowerPriorityOption(core),
     volumeOperationDeps,
+    stagedImages: new StagedImages(`${paths.stateDir}/staged-images`, images, core.clock),
     joins: createJoinTunnel(paths, groupId),
   });
   const stopRequest = createStopSignal(systemd, core);

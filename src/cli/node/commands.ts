@@ -102,8 +102,14 @@ function nodeRow(
     Object.entries(node.labels)
       .map(([key, value]) => `${key}=${value}`)
       .join(","),
-    [node.message, describeVersionMismatch(node, coordinator)].filter((text) => text !== "").join("; "),
+    [node.message, describeEdgeUpgrade(node) ?? describeVersionMismatch(node, coordinator)]
+      .filter((text) => text !== "")
+      .join("; "),
   ];
+}
+
+function describeEdgeUpgrade({ edge }: NodeView): string | undefined {
+  return edge?.upgrade && `upgrade${edge.upgrade.hasFailed ? " failed" : ""}: ${edge.upgrade.message}`;
 }
 
 function joiningHostRow({ name = "-", address, startedAt, steps }: JoiningHostView, nowMs: number, paint: Colorize) {

@@ -228,14 +228,17 @@ async function downgradeCluster(
   const isPackaged = installation.debianPackage !== "";
   if (!(await confirmPlan(context, flags, renderPlan(isPackaged ? "package" : "replace", steps)))) return;
   await upgradeNodes(context, upgrader, steps, true);
+  // Edge nodes get the version that the coordinator has, so they come after it.
+  const edgeSteps = planNodes(nodes).filter(({ method }) => method === "background");
   if (isPackaged)
     return printResult(
       context,
-      `the nodes have the previous version. Now install that version of the package ${installation.debianPackage} with apt`,
+      `the nodes have the previous version. Now install that version of the package ${installation.debianPackage} with apt${edgeSteps.length === 0 ? "" : ", and then run davit upgrade for the edge nodes"}`,
     );
   printInfo(context, "coordinator  restart: returning to the previous version with the current data …");
   await downgradeCoordinator(host.shell, installation, formats.schema);
   await waitForReconnect(context, nodes);
+  await upgradeNodes(context, upgrader, edgeSteps, true);
   printResult(context, "the previous version is running again");
 }
 
@@ -315,12 +318,19 @@ async function upgradeNodes(
     }
   }
   const disconnectedNodes = steps.filter(({ method }) => method === "skip").map(({ node }) => node.name);
+  const edgeNodeCount = steps.filter(({ method }) => method === "background").length;
+  if (edgeNodeCount > 0)
+    printInfo(
+      context,
+      "edge nodes get the coordinator's version in the background, when they are connected: see davit node ls",
+    );
   if (disconnectedNodes.length > 0)
     printInfo(
       context,
       `skipped these nodes, because they are not connected: ${disconnectedNodes.join(", ")}. Run the same command again when they are back`,
     );
-  else if (!isDowngrade) printResult(context, "the coordinator and all nodes run this version");
+  else if (!isDowngrade)
+    printResult(context, `the coordinator and all ${edgeNodeCount === 0 ? "" : "other "}nodes run this version`);
 }
 
 /**
@@ -356,14 +366,14 @@ async function findTargetBinaries(
 }
 
 /**
- * Waits until every node is either ready or lost, and returns the nodes. After the coordinator or an agent starts, a
- * node can briefly be neither.
+ * Waits until every node of the main site is either ready or lost, and returns the nodes. After the coordinator or an
+ * agent starts, a node can briefly be neither.
  */
 async function waitForSettledNodes(context: CliContext): Promise<readonly NodeView[]> {
   const client = await context.client();
   return await poll(context, {
     read: () => client("GET /v1/nodes"),
-    isDone: (nodes) => nodes.every(({ presence }) => presence !== "silent"),
+    isDone: (nodes) => nodes.every(({ presence, edge }) => presence !== "silent" || edge !== undefined),
     timeoutMs: UNRESPONSIVE_NODE_TIMEOUT_MS,
   });
 }
@@ -387,10 +397,12 @@ async function listNodesIfReachable(
   return [];
 }
 
-/** Waits until the coordinator responds, and all nodes that were ready before are ready again. */
+/** Waits until the coordinator responds, and the main site's nodes that were ready are ready again. */
 async function waitForReconnect(context: CliContext, nodesBefore: readonly NodeView[]): Promise<void> {
   const client = await context.client();
-  const expectedNames = nodesBefore.filter(({ presence }) => presence === "ready").map(({ name }) => name);
+  const expectedNames = nodesBefore
+    .filter(({ presence, edge }) => presence === "ready" && edge === undefined)
+    .map(({ name }) => name);
   const missingNodesOrError = await poll(context, {
     read: () =>
       client("GET /v1/nodes").then(

@@ -60,6 +60,8 @@ export class NodeUpgrader {
     const onProgress = (progress: Parameters<JoinProgressPrinter["printStep"]>[1]): void =>
       this.#printer.printStep(node.name, progress);
     try {
+      if (method === "background")
+        return void (await client.upgradeNode(node.name, { inBackground: true }, onProgress));
       if (method === "agent") return void (await client.upgradeNode(node.name, versionOption, onProgress));
       let { request, lockedKeys } = await this.#resolveLogin(client, node);
       for (;;) {

@@ -19,9 +19,10 @@ export type CoordinatorStep = "none" | "restart" | "replace";
 
 /**
  * How a node is upgraded. `agent`: through the agent, with the cluster's key. `ssh`: over SSH as a user, because the
- * agent is too old. `skip`: not at all, because the node is disconnected.
+ * agent is too old. `skip`: not at all, because the node is disconnected. `background`: by the coordinator, whenever
+ * the edge node is connected.
  */
-export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "ssh" | "skip" };
+export type NodeStep = { readonly node: NodeView; readonly method: "agent" | "ssh" | "skip" | "background" };
 
 /**
  * Decides what to do with the coordinator, or returns why it cannot be upgraded. `formats` holds the versions of the
@@ -58,9 +59,10 @@ export function planCoordinator(
   return "replace";
 }
 
-/** Returns one step per node, in upgrade order. Disconnected nodes come last. */
+/** Returns one step per node, in upgrade order. Disconnected nodes and edge nodes come last. */
 export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
   const steps = nodes.map((node): NodeStep => {
+    if (node.edge !== undefined) return { node, method: "background" };
     // An agent that is incompatible with the coordinator can still be replaced over SSH.
     if (node.presence !== "ready") return { node, method: node.needsUpgrade === true ? "ssh" : "skip" };
     return { node, method: (node.protocol ?? 1) > 1 ? "agent" : "ssh" };
@@ -69,7 +71,7 @@ export function planNodes(nodes: readonly NodeView[]): readonly NodeStep[] {
 }
 
 function rank({ method }: NodeStep): number {
-  return method === "skip" ? 1 : 0;
+  return { agent: 0, ssh: 0, skip: 1, background: 2 }[method];
 }
 
 /** Returns the problems on nodes: no binary for the architecture, or too little disk space. */
@@ -78,7 +80,8 @@ export function findNodeProblems(
   targets: ReadonlyMap<Architecture | undefined, TargetBinary>,
 ): readonly ErrorDetail[] {
   return steps.flatMap(({ node, method }): readonly ErrorDetail[] => {
-    if (method === "skip") return [];
+    // An edge node that has never connected has no architecture yet.
+    if (method === "skip" || (method === "background" && node.platform.arch === "")) return [];
     const architecture = architectureOf(node.platform.arch);
     const target = targets.get(architecture);
     if (target === undefined)
@@ -89,6 +92,7 @@ export function findNodeProblems(
           hint: `put davit-linux-${architecture ?? node.platform.arch} of the same version next to the new davit`,
         },
       ];
+    if (method === "background") return [];
     const freeBytes = node.measured?.diskFreeBytes ?? Infinity;
     return freeBytes < target.bytes + RESERVED_DISK_BYTES
       ? [{ where: node.name, ...diskSpaceProblem("its disk", freeBytes, target.bytes) }]

@@ -22,6 +22,7 @@ const NODE_STEP_LABELS: Readonly<Record<NodeStep["method"], string>> = {
   agent: "replace and restart the agent, unless it already has this version",
   ssh: "replace and restart the agent over SSH, with your keys",
   skip: "not connected: skip",
+  background: "edge node: replace the agent in the background, when it is connected",
 };
 
 export function renderPlan(

@@ -19,6 +19,7 @@ import {
   type EndpointWithFormat,
   EXEC_PROTOCOL,
 } from "../../core/protocol/agent-api.ts";
+import { scaledTimeoutMs } from "../../core/model/lease.ts";
 
 /** Timeout for the response headers of a stream. An agent that takes longer is hung, or its node is down. */
 const HEADERS_TIMEOUT_MS = 10_000;
@@ -84,9 +85,9 @@ type Connection = {
 };
 type Reply = { readonly response: IncomingMessage; readonly upgradedSocket?: Duplex };
 
-/** Adds half a lease to the timeout for an edge node. Its link may be slow, and a login may be needed first. */
+/** Adds 30 s to the timeout for an edge node with the default lease. Its link is slow, and a login may come first. */
 export function timeoutFor(node: Node, timeoutMs: number): number {
-  return isEdgeNode(node) ? timeoutMs + leaseMsOf(node) / 2 : timeoutMs;
+  return isEdgeNode(node) ? timeoutMs + scaledTimeoutMs(3_000, leaseMsOf(node)) : timeoutMs;
 }
 
 export function createAgentClient(input: AgentClientInput): AgentClient {

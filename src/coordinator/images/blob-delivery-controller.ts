@@ -1,21 +1,24 @@
 // Sends blobs to the nodes whose tasks wait for them: the layers of stored folders (large mounted folders, which the
 // coordinator stores as images), and large configs, such as the bundled code of a serverless function. Blobs use the
 // SSH connection for bulk data, which runs at the network's full speed. A node also fetches its configs over its slower
-// control stream (24 KiB for each round trip), and uses the copy that arrives first.
+// control stream (24 KiB for each round trip), and uses the copy that arrives first. An edge node gets only the blob.
 
 import { usedConfigIds } from "../../core/assignments/assignments.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { digestHex, type ImageBlob } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
 import { storedFoldersOf } from "../../core/model/stored-folder.ts";
-import { versionKey, type World } from "../../core/model/world.ts";
+import { type State, versionKey } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_BLOBS } from "../../core/protocol/image-calls.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { hasAllBlobs } from "../../images/config.ts";
-import { type ByteStream, forEachConcurrently, gzipped } from "../../images/streams.ts";
+import { type ByteStream, forEachConcurrently } from "../../images/streams.ts";
 import type { AgentClient } from "../agent-client/client.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
+import { blobsAtOnce, sendBlob } from "./send-blob.ts";
+import { leaseMsOf } from "../../core/facts/sites.ts";
+import { scaledTimeoutMs } from "../../core/model/lease.ts";
 
 const IDLE_INTERVAL_MS = 60_000;
 /**
@@ -25,9 +28,6 @@ const IDLE_INTERVAL_MS = 60_000;
 const OFFER_INTERVAL_MS = 2_000;
 /** A config up to this Base64 length is not sent as a blob, because the control stream delivers it about as fast. */
 const SMALL_CONFIG_CHARS = 48 * 1024;
-/** Each blob costs round trips, so several blobs are sent in parallel. */
-const BLOBS_AT_ONCE = 8;
-const GZIP_LEVEL = 2;
 
 /** What one task needs: a stored folder's reference, or else the IDs of its large configs. */
 type BlobRequirement = { readonly node: Node; readonly folder?: string; readonly configIds: readonly string[] };
@@ -44,7 +44,7 @@ export class BlobDeliveryController extends Controller {
 
   protected override reconcile(): NextRunMs {
     const world = this.context.worldOf(this.context.queue.state);
-    const requirements = findRequirements(world);
+    const requirements = findRequirements(world.state);
     for (const requirement of requirements) {
       const { node, folder, configIds } = requirement;
       if (world.presence.get(node.id) === "ready")
@@ -66,13 +66,13 @@ export class BlobDeliveryController extends Controller {
         const blob = blobs?.find((candidate) => candidate.digest === digest);
         return blob === undefined ? [] : [{ blob, offset }];
       });
-      await forEachConcurrently(parts, BLOBS_AT_ONCE, ({ blob, offset }) => this.#send(requirement, blob, offset));
+      await forEachConcurrently(parts, blobsAtOnce(node), ({ blob, offset }) => this.#send(requirement, blob, offset));
       if (parts.length > 0) {
         const bytes = parts.reduce((sum, { blob, offset }) => sum + blob.sizeBytes - offset, 0);
         log.info("files sent", { node: node.name, folder, blobs: parts.length, bytes });
         if (folder !== undefined) await this.#agents.requestJson(node, "offerBlobs", offer);
       }
-      await clock.sleep(OFFER_INTERVAL_MS);
+      await clock.sleep(scaledTimeoutMs(OFFER_INTERVAL_MS, leaseMsOf(node)));
       return undefined;
     } catch (error) {
       log.warn("cannot send files", { node: node.name, folder, reason: reasonOf(error) });
@@ -92,22 +92,16 @@ export class BlobDeliveryController extends Controller {
   }
 
   async #send({ node, folder }: BlobRequirement, blob: ImageBlob, offset: number): Promise<void> {
-    const query = {
-      digest: blob.digest,
-      size: String(blob.sizeBytes),
-      offset: String(offset),
-      ...(folder && { folder }),
-    };
-    const bytes = folder === undefined ? this.#readConfig(blob) : this.#readLayer(blob, offset);
-    await this.#agents.requestJson(node, "putBlob", { query, bytes: gzipped(bytes, GZIP_LEVEL) });
+    // A damaged layer is deleted, so that the next deployment uploads it again.
+    if (folder !== undefined) await this.#blobs.verify(blob);
+    const read = (start: number, end: number): ByteStream =>
+      folder === undefined ? this.#readConfig(blob) : this.#blobs.readPart(blob, start, end);
+    const isNeeded = (): boolean =>
+      findRequirements(this.context.queue.state).some((other) => other.node.id === node.id && other.folder === folder);
+    await sendBlob(this.#agents, node, { blob, offset, owner: { ...(folder && { folder }) }, read, isNeeded });
   }
 
-  /** A damaged layer is deleted, so that the next deployment uploads it again. */
-  async *#readLayer(layer: ImageBlob, offset: number): ByteStream {
-    await this.#blobs.verify(layer);
-    yield* this.#blobs.readPart(layer, offset, layer.sizeBytes);
-  }
-
+  /** A config is always sent whole. It is smaller than a piece. */
   async *#readConfig({ digest }: ImageBlob): ByteStream {
     yield Buffer.from(this.#configData(digestHex(digest)), "base64");
   }
@@ -117,7 +111,12 @@ export class BlobDeliveryController extends Controller {
   }
 }
 
-function findRequirements({ state }: World): readonly BlobRequirement[] {
+/** Whether a config is on its way to the node as a blob. */
+export function isSentAsBlob(state: State, nodeId: string, configId: string): boolean {
+  return findRequirements(state).some(({ node, configIds }) => node.id === nodeId && configIds.includes(configId));
+}
+
+function findRequirements(state: State): readonly BlobRequirement[] {
   const requirements: BlobRequirement[] = [];
   for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
     if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;

@@ -6,13 +6,15 @@ import { imageReferencesToKeep } from "../../core/commands/images.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import { isClusterImage } from "../../core/model/image.ts";
 import type { Node } from "../../core/model/records.ts";
-import { versionKey, type World } from "../../core/model/world.ts";
+import { type State, versionKey } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_STORED_IMAGES } from "../../core/protocol/image-calls.ts";
 import type { BlobStore } from "../../images/blob-store.ts";
 import { hasAllBlobs } from "../../images/config.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
 import type { Retry } from "../controllers/work-queue.ts";
 import type { ImageClient } from "./image-client.ts";
+import { leaseMsOf } from "../../core/facts/sites.ts";
+import { scaledTimeoutMs } from "../../core/model/lease.ts";
 
 /** Time between runs while no image is needed. This limits the delay before a reconnected node is noticed. */
 const IDLE_INTERVAL_MS = 60_000;
@@ -47,7 +49,7 @@ export class ImageDeliveryController extends Controller {
     const world = this.context.worldOf(this.context.queue.state);
     const references = [...imageReferencesToKeep(world.state)].sort();
     const keepList = references.join(" ");
-    const required = requiredImages(world);
+    const required = requiredImages(world.state);
     this.#usesStoredImages = references.length > 0;
     for (const node of world.state.node.values()) {
       const protocol = world.state.nodeStatus.get(node.id)?.protocol ?? 1;
@@ -73,11 +75,12 @@ export class ImageDeliveryController extends Controller {
           layers: image.layers.map(({ digest }) => digest),
         });
         if (!hasImage) {
-          const sentBytes = await imageClient.sendImage(node, image, knownLayers);
+          const isNeeded = (): boolean => requiredImages(queue.state).get(node.id)?.has(reference) === true;
+          const sentBytes = await imageClient.sendImage(node, image, knownLayers, isNeeded);
           log.info("image sent", { node: node.name, image: reference, knownLayers, sentBytes });
         }
       }
-      await clock.sleep(ANNOUNCE_INTERVAL_MS);
+      await clock.sleep(scaledTimeoutMs(ANNOUNCE_INTERVAL_MS, leaseMsOf(node)));
       return undefined;
     } catch (error) {
       log.warn("cannot send an image", { node: node.name, image: reference, reason: reasonOf(error) });
@@ -98,7 +101,7 @@ export class ImageDeliveryController extends Controller {
 }
 
 /** Returns the stored images that each node needs for its tasks in the state "preparing", keyed by node ID. */
-function requiredImages({ state }: World): ReadonlyMap<string, ReadonlySet<string>> {
+function requiredImages(state: State): ReadonlyMap<string, ReadonlySet<string>> {
   const required = new Map<string, Set<string>>();
   for (const { id, nodeId, serviceId, specVersion } of state.task.values()) {
     if (nodeId === undefined || state.taskStatus.get(id)?.state !== "preparing") continue;

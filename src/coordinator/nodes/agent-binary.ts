@@ -74,6 +74,7 @@ export function createAgentBinaryProvider(
     const path = join(dataDir, `agent-${architecture}-${sha256.slice(0, 16)}.gz`);
     return {
       sha256,
+      path: source,
       compress: async () => {
         await ensureCompressed(source, sha256, path);
         const gz = mapFile(path);

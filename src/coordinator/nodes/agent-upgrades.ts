@@ -13,6 +13,7 @@ import type { HandshakeLimits } from "../../ssh/handshake-limits.ts";
 import { AGENT_BINARY, AGENT_UNIT_NAME } from "../../ssh/paths.ts";
 import type { Coordinator } from "../coordinator.ts";
 import type { AgentBinaryProvider } from "./agent-binary.ts";
+import { timeoutFor } from "../agent-client/client.ts";
 
 /**
  * How long to wait for a node to become ready after an upgrade. The new agent must adopt the running containers and
@@ -86,6 +87,7 @@ export class AgentUpgrades {
       const { wasRestarted, sha256 } = await updateAgent({
         shell: rootAccess.shell,
         isInsideAgent: login === undefined,
+        hasSlowLink: isEdgeNode(node),
         binaryFor: (architecture) => binaryFor(architecture, usePreviousVersion),
         clusterKey: clusterKey.publicKey,
         nowMs: () => clock.bootMs(),
@@ -109,9 +111,11 @@ export class AgentUpgrades {
     report({ step: "ready", state: "done", message: `${node.name} is ready with the new agent`, elapsedMs });
   }
 
-  async #waitUntilReady({ id, name }: Node, sessionsBefore: number): Promise<void> {
+  async #waitUntilReady(node: Node, sessionsBefore: number): Promise<void> {
+    const { id, name } = node;
+    const timeoutMs = timeoutFor(node, READY_TIMEOUT_MS);
     const { clock, coordinator } = this.#input;
-    const deadlineMs = clock.bootMs() + READY_TIMEOUT_MS;
+    const deadlineMs = clock.bootMs() + timeoutMs;
     for (;;) {
       const { sessionCount, isReadyWithRoutes } = coordinator.connectionStatusOf(id);
       if (sessionCount > sessionsBefore && isReadyWithRoutes) return;
@@ -120,13 +124,9 @@ export class AgentUpgrades {
           sessionCount > sessionsBefore
             ? "its agent is connected, but its network is not ready"
             : `its agent does not answer: ${coordinator.statusMessageOf(id)}`;
-        throw new DavitError(
-          "timeout",
-          `${name} is not ready ${READY_TIMEOUT_MS / 1_000} s after its upgrade: ${reason}`,
-          {
-            hint: `see davit node ls, and on the host: journalctl -u ${AGENT_UNIT_NAME}`,
-          },
-        );
+        throw new DavitError("timeout", `${name} is not ready ${timeoutMs / 1_000} s after its upgrade: ${reason}`, {
+          hint: `see davit node ls, and on the host: journalctl -u ${AGENT_UNIT_NAME}`,
+        });
       }
       await clock.sleep(POLL_INTERVAL_MS);
     }

@@ -3,7 +3,7 @@
 // tasks). It also sends the node its assignments (tasks to run) and routes (network configuration). The agent's reports
 // are passed to the `SessionEvents` callbacks.
 
-import { leaseMsOf } from "../../core/facts/sites.ts";
+import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import type { EpochHistory } from "../../core/model/lease.ts";
@@ -86,6 +86,7 @@ export type SessionContext = {
   readonly imagesToKeep: () => readonly string[];
   /** Returns a config's content as Base64, if the node's assignments need it. */
   readonly configOf: (id: NodeId, config: string) => string | undefined;
+  readonly isSentAsBlob?: (id: NodeId, config: string) => boolean;
   /** Returns the node's current assignments and their revision. */
   readonly assignmentsOf: (id: NodeId) => { readonly revision: number; readonly sections: Assignments["sections"] };
   /** Returns the last reported status of a task. */
@@ -323,6 +324,8 @@ export class NodeSession {
   #sendConfigPart({ configId, offset }: ConfigRequest): void {
     const text = this.#context.configOf(this.node.id, configId);
     if (text === undefined) return this.#stream.send({ type: "configUnavailable", configId });
+    if (isEdgeNode(this.node) && this.#context.isSentAsBlob?.(this.node.id, configId) === true)
+      return this.#stream.send({ type: "configUnavailable", configId, isSentAsBlob: true });
     const data = text.slice(offset, offset + CONFIG_PART_CHARS);
     this.#stream.send({ type: "config", configId, offset, length: text.length, data });
   }

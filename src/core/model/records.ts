@@ -396,6 +396,8 @@ export type EdgeSettings = {
   readonly formerLeaseMs?: number;
   /** The limit for images, files and upgrades that are sent to the node. Absent if there is none. */
   readonly bitsPerSecond?: number;
+  /** Set from `davit upgrade` until the agent has the coordinator's version. With `error`, it is not tried again. */
+  readonly upgrade?: { readonly error?: string };
 };
 
 /** A host that has joined the cluster. This is desired state, written by API commands. */

@@ -255,8 +255,17 @@ function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemD
   };
 }
 
-function outdatedProblem({ presence, agentVersion }: NodeView, coordinatorVersion: string): ProblemDetails | undefined {
-  if (presence !== "ready" || agentVersion === "") return undefined;
+function outdatedProblem(node: NodeView, coordinatorVersion: string): ProblemDetails | undefined {
+  const { presence, agentVersion, edge } = node;
+  if (edge?.upgrade?.hasFailed === true)
+    return {
+      kind: "node_agent_outdated",
+      severity: "warning",
+      summary: "could not be upgraded",
+      reason: edge.upgrade.message,
+      remedy: "See journalctl -u davit-agent on the node. Solve the problem, then run davit upgrade again.",
+    };
+  if (presence !== "ready" || agentVersion === "" || edge?.upgrade !== undefined) return undefined;
   if (agentVersion.localeCompare(coordinatorVersion, "en", { numeric: true }) >= 0) return undefined;
   return {
     kind: "node_agent_outdated",

@@ -11,6 +11,7 @@ import type {
   PruneImagesResponse,
   OfferBlobsRequest,
   OfferBlobsResponse,
+  OfferImageRequest,
   PutBlobQuery,
   PruneImagesRequest,
   CheckImageResponse,
@@ -107,7 +108,8 @@ type Messages = {
   /** The body is a compressed image archive. */
   loadImage: { request: { query: { readonly reference: string }; bytes: ByteStream }; json: Record<string, never> };
   offerBlobs: { request: { json: OfferBlobsRequest }; json: OfferBlobsResponse };
-  /** The body is the compressed blob, from the offset on. */
+  offerImage: { request: { json: OfferImageRequest }; json: OfferBlobsResponse };
+  /** The body is the compressed blob or a part of it, from the offset on. */
   putBlob: { request: { query: PutBlobQuery; bytes: ByteStream }; json: Record<string, never> };
   pruneImages: { request: { json: PruneImagesRequest }; json: PruneImagesResponse };
   inspectImage: { request: { json: InspectImageRequest }; json: InspectImageResponse };
@@ -164,6 +166,7 @@ export const AGENT_ROUTES: { readonly [Name in AgentEndpoint]: Route<Name> } = {
   checkImage: { method: "POST", path: "/v1/images/offer", scope: "agent:host" },
   loadImage: { method: "POST", path: "/v1/images/load", scope: "agent:host" },
   offerBlobs: { method: "POST", path: "/v1/blobs/offer", scope: "agent:host" },
+  offerImage: { method: "POST", path: "/v1/images/stage", scope: "agent:host" },
   putBlob: { method: "POST", path: "/v1/blobs", scope: "agent:host" },
   pruneImages: { method: "POST", path: "/v1/images/keep", scope: "agent:host" },
   inspectImage: { method: "POST", path: "/v1/images/inspect", scope: "agent:observe" },

@@ -262,7 +262,12 @@ export type ConfigPart = {
   readonly data: string;
 };
 /** The node may not read this config, or the config no longer exists. */
-export type ConfigUnavailable = { readonly type: "configUnavailable"; readonly configId: string };
+export type ConfigUnavailable = {
+  readonly type: "configUnavailable";
+  readonly configId: string;
+  /** For edge nodes: the config does exist, and comes over the bulk connection instead. */
+  readonly isSentAsBlob?: true;
+};
 
 /**
  * Asks which images the node must keep because stored service versions refer to them. The agent sends this when its

@@ -2,7 +2,7 @@
 // replies with the layers it already has, and the coordinator sends the rest. If the coordinator is unavailable, an
 // agent fetches images from other nodes.
 
-import type { ImageBlob } from "../model/image.ts";
+import type { ImageBlob, ImageContent } from "../model/image.ts";
 
 /** The lowest PROTOCOL_VERSION whose agents support stored images. */
 export const FIRST_PROTOCOL_WITH_STORED_IMAGES = 4;
@@ -31,6 +31,18 @@ export type PutBlobQuery = {
   readonly size: string;
   readonly offset: string;
   readonly folder?: string;
+  /** The reference of the image that was offered with this blob. */
+  readonly image?: string;
+};
+
+/**
+ * Asks a node which blobs of an image it lacks, apart from the first `knownLayers` layers. If it lacks none, it loads
+ * the image before it answers. Only agents of edge nodes get this request.
+ */
+export type OfferImageRequest = {
+  readonly reference: string;
+  readonly content: ImageContent;
+  readonly knownLayers: number;
 };
 
 /** The stored images that the node must keep. It removes all others. */

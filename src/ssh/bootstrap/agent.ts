@@ -21,6 +21,7 @@ import { SSH_COMMAND_FILE, SSH_COMMAND_SCRIPT } from "./access.ts";
 import { scriptArgv, withVariables } from "../script.ts";
 import startAgentScript from "../scripts/start-agent.sh" with { type: "text" };
 import writeFilesScript from "../scripts/write-files.sh" with { type: "text" };
+import { uploadInPieces } from "./binary-pieces.ts";
 
 /**
  * Timeout for starting the agent. It allows for a rollback: a hung agent times out after a minute, and then the
@@ -80,6 +81,20 @@ export async function ensureBinaryFromFile(
   if (facts.davitInstallation.binarySha256 === sha256) return binaryIsCurrent(sha256);
   await installBinaryFrom(shell, AGENT_BINARY, source, sha256);
   return { value: true, message: `copied ${source} to ${AGENT_BINARY}` };
+}
+
+/** Like `ensureBinary`, for a slow link. `binary.path` is the uncompressed file on this machine. */
+export async function ensureBinaryInPieces(
+  shell: HostCommands,
+  installedSha256: string,
+  binary: { readonly path: string; readonly sha256: string },
+  { reportProgress }: UploadReporter,
+): Promise<StepOutcome<boolean>> {
+  if (installedSha256 === binary.sha256) return binaryIsCurrent(binary.sha256);
+  const sentBytes = await uploadInPieces(shell, AGENT_BINARY, binary, ({ sentCount, totalCount, sentBytes: bytes }) =>
+    reportProgress(`upload the agent: ${sentCount} of ${totalCount} changed pieces, ${formatMegabytes(bytes)}`),
+  );
+  return { value: true, message: `uploaded the changed pieces of the agent (${formatMegabytes(sentBytes)})` };
 }
 
 function binaryIsCurrent(sha256: string): StepOutcome<boolean> {

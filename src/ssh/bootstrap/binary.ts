@@ -26,6 +26,8 @@ export async function hashOfFile(path: string): Promise<string> {
 export type CompressibleBinary = {
   /** SHA-256 of the uncompressed binary, in lower-case hex. */
   readonly sha256: string;
+  /** The uncompressed file. */
+  readonly path: string;
   /** Returns the gzip-compressed binary. */
   readonly compress: () => Promise<Uint8Array>;
 };
@@ -80,7 +82,7 @@ export async function uploadBinary(
   checkInstallation(shell, path, result);
 }
 
-/** Like `uploadBinary`, but copies the binary from the file `source` on the host. */
+/** Like `uploadBinary`, but takes the binary from the file `source` on the host. */
 export async function installBinaryFrom(
   shell: HostCommands,
   path: string,

@@ -8,7 +8,7 @@ import type { HostCommands } from "../../ports/host-shell.ts";
 import { TRANSFER_KEEP_ALIVE, connect, type Hop } from "../connection.ts";
 import type { HandshakeLimits } from "../handshake-limits.ts";
 import { ensureSshAccess } from "./access.ts";
-import { ensureBinary, ensureCommonFiles, ensureAgentRunning } from "./agent.ts";
+import { ensureBinary, ensureBinaryInPieces, ensureCommonFiles, ensureAgentRunning } from "./agent.ts";
 import { type Architecture, architectureOfHost } from "./architecture.ts";
 import type { CompressibleBinary } from "./binary.ts";
 import { ensureEngine } from "./engine.ts";
@@ -23,6 +23,7 @@ export type UpdateInput = {
   readonly shell: HostCommands;
   /** True if the shell runs inside the agent, so that restarting the agent kills it. */
   readonly isInsideAgent: boolean;
+  readonly hasSlowLink?: boolean;
   readonly binaryFor: (architecture: Architecture) => Promise<CompressibleBinary>;
   /** The cluster's public key, as an OpenSSH line. */
   readonly clusterKey: string;
@@ -55,8 +56,9 @@ export async function updateAgent(
   await steps.run("access", "allow logins with the cluster's key", () =>
     ensureSshAccess(shell, facts, input.clusterKey),
   );
+  const upload = input.hasSlowLink === true ? ensureBinaryInPieces : ensureBinary;
   const wasUploaded = await steps.run("agent", "upload the agent", (reportProgress) =>
-    ensureBinary(shell, facts.davitInstallation.binarySha256, binary, { reportProgress, nowMs: input.nowMs }),
+    upload(shell, facts.davitInstallation.binarySha256, binary, { reportProgress, nowMs: input.nowMs }),
   );
   const wasRestarted = await steps.run("start", "restart the agent", () =>
     ensureAgentRunning(shell, facts, wasUploaded || changedFiles.length > 0, isInsideAgent),

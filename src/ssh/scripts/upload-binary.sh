@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs the compressed binary from standard input, and keeps the old one as PATH.previous.
 # "$1": the path. "$2": the expected hash. "$3": the argument for a test run, or empty to skip it.
-# "$4", if given: an uncompressed file to install instead of standard input.
+# "$4", if given: an uncompressed file to install instead of standard input. PATH.staged is moved, not copied.
 # Exits with 3 if the test run fails.
 
 set -eu
@@ -9,7 +9,11 @@ mkdir -p "$(dirname "$1")"
 new=$1.$$.part
 trap 'rm -f "$new"' EXIT
 rm -f "$1".*.part
-if [ $# -ge 4 ]; then nice cat "$4"; else nice gzip -dc; fi >"$new"
+case ${4:-} in
+  "") nice gzip -dc >"$new" ;;
+  "$1.staged") mv "$4" "$new" ;;
+  *) nice cat "$4" >"$new" ;;
+esac
 if [ "$(nice sha256sum "$new" | cut -c1-64)" != "$2" ]; then
   echo "the hash differs after the upload" >&2
   exit 1

@@ -123,7 +123,7 @@ async function upgrade(host: NodeHost): Promise<void> {
     clock: host.clock,
     handshakeLimits: new HandshakeLimits(),
     clusterKey: { publicKey: KEY, privateKey: "" },
-    binaryFor: async () => ({ sha256: NEW, compress: async () => gzipSync("new") }),
+    binaryFor: async () => ({ sha256: NEW, path: "", compress: async () => gzipSync("new") }),
     agentShell: () => ({ target: "n1", exec: (argv, options) => host.exec(argv, options) }),
     coordinator: { connectionStatusOf: () => host.contact, statusMessageOf: () => "" },
   });

@@ -1,6 +1,6 @@
-// Serves the coordinator's requests that bring blobs to this node: large configs, and the layers of stored folders
-// (uploaded folders that tasks mount). The coordinator first offers the blobs, and then sends those that the node
-// lacks.
+// Serves the coordinator's requests that bring blobs to this node: large configs, the layers of stored folders
+// (uploaded folders that tasks mount), and on edge nodes those of images. The coordinator first offers the blobs, and
+// then sends those that the node lacks.
 
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { digestHex } from "../../../src/core/model/image.ts";
@@ -20,14 +20,15 @@ export async function offerBlobs(
 }
 
 export async function receiveBlob(
-  { core, folders }: HttpHandlerContext,
+  { core, folders, stagedImages }: HttpHandlerContext,
   query: QueryReader<"putBlob">,
   compressed: AsyncIterable<Uint8Array>,
 ): Promise<void> {
   const { decompressed, limited, withIdleTimeout } = await import("../../../src/images/streams.ts");
   const bytes = decompressed(withIdleTimeout(compressed, core.clock, IDLE_TIMEOUT_MS));
   const blob = { digest: query.get("digest") ?? "", sizeBytes: Number(query.get("size")) };
-  const folder = query.get("folder");
+  const [folder, image] = [query.get("folder"), query.get("image")];
+  if (image !== null) return await stagedImages.receive(image, blob, Number(query.get("offset")), bytes);
   if (folder !== null) return await folders.receive(folder, blob, Number(query.get("offset")), bytes);
   const tooLarge = (): Error => new DavitError("too_large", `${blob.digest} is too large for a config`);
   const chunks = await Array.fromAsync(limited(bytes, MAX_CONFIG_BYTES, tooLarge));

@@ -12,10 +12,12 @@ import type { VolumeOperationDeps } from "../volumes/operation.ts";
 import type { VolumeStore } from "../volumes/store/volume-store.ts";
 import type { LogArchive } from "../logs/log-archive.ts";
 import type { JoinTunnel } from "./join-tunnel.ts";
+import type { StagedImages } from "../images/staged-images.ts";
 
 export type HttpHandlerContext = {
   readonly core: AgentCore;
   readonly images: NodeImages;
+  readonly stagedImages: StagedImages;
   readonly folders: NodeFolders;
   readonly engine: ContainerEngine & AttachedContainers;
   readonly logArchive: LogArchive;

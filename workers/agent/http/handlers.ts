@@ -137,6 +137,7 @@ const HANDLERS: {
   inspectImage: { format: "json", handle: async (context, { json }) => await inspectImage(context, await json()) },
   resolveImage: { format: "json", handle: async (context, { json }) => await resolveImage(context, await json()) },
   offerBlobs: { format: "json", handle: async (context, { json }) => await offerBlobs(context, await json()) },
+  offerImage: { format: "json", handle: async ({ stagedImages }, { json }) => await stagedImages.offer(await json()) },
   putBlob: {
     format: "json",
     handle: async (context, { query, bytes }) => {
@@ -146,8 +147,9 @@ const HANDLERS: {
   },
   pruneImages: {
     format: "json",
-    handle: async ({ images, folders }, { json }) => {
+    handle: async ({ images, folders, stagedImages }, { json }) => {
       const request = await json();
+      if (!images.isWaitingForImage) await stagedImages.deleteAbandoned();
       const areFoldersDone = await folders.prune(request.references);
       return { isDone: (await images.pruneImages(request)).isDone && areFoldersDone };
     },

@@ -58,6 +58,7 @@ export function createNodeImages(core: AgentCore, input: CreateImagesInput): Nod
     clock,
     log,
     isCoordinatorConnected: () => core.lease.isValid,
+    isEdgeNode: () => nodes().some((node) => node.nodeId === nodeId && node.site !== undefined),
     assignedImages: () => [...core.assignments.tasks.values()].map((assignment) => assignment.container.image),
     fetchFromPeers: (reference, load) => peers.fetch(reference, load),
     onLoaded: () => listenLoop.wake(),

@@ -21,7 +21,7 @@ const POLL_INTERVAL_MS = 3_000;
  */
 export const PEER_FALLBACK_DELAY_MS = 15_000;
 /**
- * How long a task waits for its image. This is longer than a restart of the coordinator, so that a restart does not
+ * How long a task waits without any progress. This is longer than a restart of the coordinator, so that a restart does not
  * make an update fail.
  */
 export const FETCH_TIMEOUT_MS = 120_000;
@@ -35,6 +35,8 @@ export type NodeImagesInput = {
   readonly clock: Clock;
   readonly log: Log;
   readonly isCoordinatorConnected: () => boolean;
+  /** An edge node waits for as long as it is cut off, because that is normal there. */
+  readonly isEdgeNode?: () => boolean;
   /** Returns the images of this node's tasks. */
   readonly assignedImages: () => readonly string[];
   /** Passes the archive from the first peer that has the image to `load`. Rejects with the errors of all peers. */
@@ -44,7 +46,13 @@ export type NodeImagesInput = {
 };
 
 /** The state of an image that a task is waiting for. */
-type PendingImage = { wake: () => void; isMissingOnCoordinator: boolean; readonly failures: string[] };
+type PendingImage = {
+  wake: () => void;
+  isMissingOnCoordinator: boolean;
+  /** The time at which a part of the image last arrived. */
+  progressAtMs: number;
+  readonly failures: string[];
+};
 
 export class NodeImages {
   readonly #input: NodeImagesInput;
@@ -58,7 +66,12 @@ export class NodeImages {
   /** Resolves when the engine has the image. Calls for the same image must not overlap. */
   async fetch(reference: string): Promise<void> {
     const { engine, clock } = this.#input;
-    const pending: PendingImage = { wake: () => undefined, isMissingOnCoordinator: false, failures: [] };
+    const pending: PendingImage = {
+      wake: () => undefined,
+      isMissingOnCoordinator: false,
+      progressAtMs: -Infinity,
+      failures: [],
+    };
     this.#pendingImages.set(reference, pending);
     try {
       for (let waitStartMs = clock.bootMs(); ;) {
@@ -100,6 +113,21 @@ export class NodeImages {
       knownLayers = Math.max(knownLayers, firstDifference === -1 ? layers.length : firstDifference);
     }
     return { hasImage, knownLayers };
+  }
+
+  /** Records that a part of the image has arrived, which restarts the timeout of a task that waits for it. */
+  noteProgress(reference: string): void {
+    const pending = this.#pendingImages.get(reference);
+    if (pending !== undefined) pending.progressAtMs = this.#input.clock.bootMs();
+  }
+
+  /** Records a failed attempt to get the image. After a few, a task that waits for it fails with the last reason. */
+  noteFailure(reference: string, reason: string): void {
+    this.#pendingImages.get(reference)?.failures.push(reason);
+  }
+
+  get isWaitingForImage(): boolean {
+    return this.#pendingImages.size > 0;
   }
 
   /** Loads an archive into the engine. If the image is already being loaded, returns that load's promise. */
@@ -145,7 +173,7 @@ export class NodeImages {
       await engine.loadImage(archive);
       onLoaded();
     } catch (error) {
-      this.#pendingImages.get(reference)?.failures.push(reasonOf(error));
+      this.noteFailure(reference, reasonOf(error));
       // Remove the broken image. The containerd image store tags an image before the image is unpacked.
       await engine.removeImage(reference).catch(() => undefined);
       throw error;
@@ -158,10 +186,10 @@ export class NodeImages {
    */
   async #tryPeers(
     reference: string,
-    { isMissingOnCoordinator, failures }: PendingImage,
+    { isMissingOnCoordinator, failures, progressAtMs }: PendingImage,
     waitedMs: number,
   ): Promise<boolean> {
-    const { isCoordinatorConnected, fetchFromPeers } = this.#input;
+    const { isCoordinatorConnected, fetchFromPeers, clock, isEdgeNode, assignedImages } = this.#input;
     const image = shortReference(reference);
     if (failures.length >= MAX_FAILED_LOADS) throw new EngineError("failed", `image ${image}: ${failures.at(-1)}`);
     if (!isMissingOnCoordinator && isCoordinatorConnected() && waitedMs < PEER_FALLBACK_DELAY_MS) return false;
@@ -169,7 +197,10 @@ export class NodeImages {
       await fetchFromPeers(reference, (archive) => this.load(reference, archive));
       return true;
     } catch (error) {
-      if (!isMissingOnCoordinator && waitedMs < FETCH_TIMEOUT_MS) return false;
+      if (isEdgeNode?.() === true && !isCoordinatorConnected() && assignedImages().includes(reference))
+        this.noteProgress(reference);
+      const idleMs = Math.min(waitedMs, clock.bootMs() - progressAtMs);
+      if (!isMissingOnCoordinator && idleMs < FETCH_TIMEOUT_MS) return false;
       const reason = isMissingOnCoordinator
         ? "the coordinator does not have it; send it again with davit deploy --build or davit image push"
         : "the coordinator has not sent it; check that the coordinator is running, and read its log";

@@ -20,6 +20,8 @@ type PendingFetch = {
   timer?: Timer;
   /** True if the contents have arrived over the separate connection for bulk data (see `complete`). */
   isComplete?: boolean;
+  /** True if the coordinator sends the contents only over that connection. The next fetch does not wait for them. */
+  isSentAsBlob?: boolean;
   readonly resolve: (bytes: Uint8Array) => void;
   readonly reject: (error: DavitError) => void;
 };
@@ -53,6 +55,10 @@ export class ConfigFetcher {
   handleFrame(frame: ConfigPart | ConfigUnavailable): void {
     const fetch = this.#fetches.get(frame.configId);
     if (fetch?.timer === undefined) return;
+    if (frame.type === "configUnavailable" && frame.isSentAsBlob === true) {
+      fetch.isSentAsBlob = true;
+      return this.#startNext();
+    }
     if (frame.type === "configUnavailable")
       return this.#fail(frame.configId, "not_found", "the coordinator does not have it for this node");
     if (frame.offset !== fetch.text.length) return;
@@ -82,7 +88,7 @@ export class ConfigFetcher {
   }
 
   #startNext(): void {
-    const [first] = this.#fetches;
+    const first = [...this.#fetches].find(([, { isSentAsBlob }]) => isSentAsBlob !== true);
     if (first === undefined || first[1].timer !== undefined) return;
     const [configId, fetch] = first;
     fetch.timer = this.#startTimeout(configId);
