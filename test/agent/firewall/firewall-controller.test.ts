@@ -97,6 +97,7 @@ class FakeHost implements FirewallHost {
   }
   readonly ruleWatcher = {
     changeCount: undefined as number | undefined,
+    foreignEditCount: 0,
     close: () => (this.onChange = () => undefined),
   };
   watchRules(onChange: () => void): RuleWatcher {
@@ -249,6 +250,18 @@ describe("repair of rules and settings that other programs remove", () => {
     await clock.advance(0);
     expect(host.isThere).toBe(true);
     expect(host.loads[1]).toBe(host.loads[0]);
+  });
+
+  test("the firewall loads both of its tables again, once, when another program edits one", async () => {
+    await part.apply(viewWith("10.210.1.10"));
+    await clock.advance(2_000);
+    host.ruleWatcher.foreignEditCount += 1;
+    for (let event = 0; event < 2; event++) {
+      host.onChange();
+      await settle();
+      await clock.advance(3_000);
+    }
+    expect([host.loads, portLoads.length]).toEqual([[host.loads[0], host.loads[0]], 2]);
   });
 
   test("when davit's nftables table is deleted right after loading, the firewall restores it after a delay and ignores events caused by its own changes", async () => {

@@ -1,7 +1,8 @@
 // Tests which output lines of the kernel monitors (links and nftables rules) trigger a check of the firewall.
 
 import { expect, test } from "vitest";
-import { BRIDGE_MONITOR, KernelWatch, RULE_MONITOR } from "../../../workers/agent/network/firewall/kernel-watch.ts";
+import { BRIDGE_MONITOR, KernelWatch, ruleMonitor } from "../../../workers/agent/network/firewall/kernel-watch.ts";
+import { ForeignEdits } from "../../../workers/agent/network/firewall/foreign-edits.ts";
 import { ROUTING_DELETIONS } from "../../../workers/agent/network/mesh/deletion-watch.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 
@@ -29,7 +30,23 @@ test("deleting an nftables table or a rule in Docker's chain triggers a firewall
     "delete rule ip filter DOCKER handle 7",
     "add element ip davit x { 10.0.0.1 }",
   ];
-  expect(lines.map(RULE_MONITOR.isRelevant)).toEqual([true, true, false]);
+  expect(lines.map(ruleMonitor(new ForeignEdits()).isRelevant)).toEqual([true, true, false]);
+});
+
+const DELETION = "delete rule ip davit forward handle 7";
+test.each([
+  ["another program deletes a rule of davit", [DELETION], true],
+  ["another program adds an element to davit's bridge table", ["add element bridge davit x { 10.0.0.1 }"], true],
+  ["the agent deletes a rule", [DELETION, "add table ip davit_marker", "delete table ip davit_marker"], false],
+  ["events of the transaction were lost", ["# ERROR: We lost some netlink events!", DELETION], false],
+  ["another program edits its own table", ["delete rule ip davits forward handle 7"], false],
+])("if %s, the transaction %j triggers a reload: %s", (_, lines, isForeign) => {
+  const edits = new ForeignEdits();
+  const { isRelevant } = ruleMonitor(edits);
+  const end = "# new generation 85 by process 3839 (nft)";
+  expect([...lines, end].filter(isRelevant)).toEqual(isForeign ? [end] : []);
+  expect([DELETION, end].filter(isRelevant)).toEqual([end]);
+  expect(edits.count).toBe(isForeign ? 2 : 1);
 });
 
 test("every change to another program's rules is counted, but a change inside davit's own tables is not", () => {
@@ -37,9 +54,10 @@ test("every change to another program's rules is counted, but a change inside da
   const own = [
     "add element ip davit x { 10.0.0.1 }",
     "delete rule ip davit_mesh tunnel_guard handle 4",
+    "delete table ip davit_marker",
     "# new generation 85 by process 3839 (nft)",
   ];
-  expect([...foreign, ...own].filter((line) => RULE_MONITOR.isCounted?.(line))).toEqual(foreign);
+  expect([...foreign, ...own].filter((line) => ruleMonitor(new ForeignEdits()).isCounted?.(line))).toEqual(foreign);
 });
 
 test("the firewall is checked when the kernel's network rules change, and again when the process that watches them exits and is restarted", async () => {

@@ -371,6 +371,14 @@ describe("recovery of packet rules", () => {
     await expectRulesIntact();
   });
 
+  test.each(["ip davit", "bridge davit"])("davit's rules are restored after the table %s is emptied", async (table) => {
+    const countLines = async (): Promise<string> => await lab.on("n1", `nft list table ${table} | wc -l`);
+    const before = await countLines();
+    await lab.on("n1", `nft flush table ${table}`);
+    await waitUntil("the rules are back", 10_000, async () => (await countLines()) === before);
+    await expectRulesIntact();
+  });
+
   test("davit's bridge is set up again after another program sets it down", async () => {
     await lab.on("n1", "ip link set davit0 down");
     await waitUntil("the bridge is up", 5_000, async () => /state UP/.test(await lab.on("n1", "ip link show davit0")));

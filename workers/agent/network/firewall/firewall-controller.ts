@@ -1,5 +1,5 @@
 // Maintains the node's nftables rules. It plans the table from the network view (the desired network state), applies
-// the difference in one transaction, and recreates the table if another program removed it. It also tracks changes to
+// the difference in one transaction, and recreates the table if another program removed or edited it. It also tracks changes to
 // the containers' bridge and its ports.
 
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
@@ -67,6 +67,7 @@ export class FirewallController implements NetworkController {
   #lastCleanedUpView: NetworkView | undefined;
   /** The rules that are loaded in the kernel, or undefined if unknown. */
   #appliedRules: Ruleset | undefined;
+  #seenForeignEditCount = 0;
   #isDockerFirewallOpen = false;
   /** The time (since boot) of the last full reload. */
   #reloadedAtMs = Number.NEGATIVE_INFINITY;
@@ -219,6 +220,7 @@ export class FirewallController implements NetworkController {
    */
   async #applyRules(nextRules: Ruleset): Promise<void> {
     const { host, log, clock } = this.#deps;
+    this.#forgetRulesIfEdited();
     const difference = this.#appliedRules === undefined ? undefined : renderDifference(this.#appliedRules, nextRules);
     if (difference === "" && (await this.#tableExists())) return;
     this.#appliedRules = undefined;
@@ -235,6 +237,18 @@ export class FirewallController implements NetworkController {
       this.#reloadedAtMs = clock.bootMs();
     }
     this.#appliedRules = nextRules;
+  }
+
+  /** After another program has edited one of davit's tables, their content is unknown, so both are loaded again. */
+  #forgetRulesIfEdited(): void {
+    const editCount = this.#watchers?.rules.foreignEditCount ?? 0;
+    if (editCount === this.#seenForeignEditCount) return;
+    this.#seenForeignEditCount = editCount;
+    this.#deps.log.warn("the firewall rules were changed by another program: creating all of them again");
+    this.#appliedRules = undefined;
+    this.#isDockerFirewallOpen = false;
+    this.#deps.antiSpoofing.invalidate();
+    this.#resetBridgePolling();
   }
 
   async #openDockerFirewall(nodeName: string): Promise<void> {

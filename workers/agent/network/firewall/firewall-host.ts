@@ -6,6 +6,8 @@ import type { NodeAddresses } from "./rule-inputs.ts";
 export type RuleWatcher = {
   /** Increases when another program changes any rule. Undefined if such changes cannot be observed. */
   readonly changeCount?: number | undefined;
+  /** Increases when another program changes one of davit's own tables. */
+  readonly foreignEditCount?: number;
   close(): void;
 };
 

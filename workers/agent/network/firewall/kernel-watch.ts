@@ -6,6 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { backoffMs } from "../../../../src/core/facts/restarts.ts";
 import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
+import { type ForeignEdits, MARKER_TABLE } from "./foreign-edits.ts";
 import { FIREWALL_TABLE } from "./names.ts";
 
 /**
@@ -23,6 +24,7 @@ const RESTART_DELAY_MS = 1_000;
 /** A command that prints one line per change, and a filter for the relevant lines. */
 export type Monitor = {
   readonly argv: readonly [string, ...string[]];
+  /** Called once for each line, in order. */
   readonly isRelevant: (line: string) => boolean;
   /** Selects the lines that increase `changeCount`. Counting a line does not trigger a check. Default: all lines. */
   readonly isCounted?: (line: string) => boolean;
@@ -36,11 +38,14 @@ const RULE_CHANGE_PATTERN = new RegExp(
 const OWN_CHANGE_PATTERN = /^#|^\w+ (?!table )\w+ \w+ davit(_\w+)? /;
 
 /** Matches changes that may have removed davit's rules, and counts all changes to the rules of other programs. */
-export const RULE_MONITOR: Monitor = {
-  argv: ["nft", "monitor"],
-  isRelevant: (line) => RULE_CHANGE_PATTERN.test(line),
-  isCounted: (line) => !OWN_CHANGE_PATTERN.test(line),
-};
+export function ruleMonitor(foreignEdits: ForeignEdits): Monitor {
+  const isMarker = (line: string): boolean => line.includes(MARKER_TABLE);
+  return {
+    argv: ["nft", "monitor"],
+    isRelevant: (line) => foreignEdits.read(line) || (RULE_CHANGE_PATTERN.test(line) && !isMarker(line)),
+    isCounted: (line) => !OWN_CHANGE_PATTERN.test(line) && !isMarker(line),
+  };
+}
 
 const BRIDGE_CHANGE_PATTERN = new RegExp(`^(Deleted )?\\d+: ${BRIDGE}: |^\\d+: .* master ${BRIDGE} `);
 
@@ -88,7 +93,7 @@ export class KernelWatch {
       const lines = (partialLine + text).split("\n");
       partialLine = lines.pop() ?? "";
       if (lines.some(this.#monitor.isCounted ?? (() => true))) this.#changeCount += 1;
-      if (lines.some(this.#monitor.isRelevant)) this.#debounce();
+      if (lines.filter(this.#monitor.isRelevant).length > 0) this.#debounce();
     });
     process.on("error", () => undefined);
     process.on("close", () => {

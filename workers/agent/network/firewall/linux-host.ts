@@ -11,9 +11,10 @@ import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { type DockerFirewall, IPTABLES_PROGRAMS, type IptablesProgram } from "./docker-firewall.ts";
 import type { NodeAddresses } from "./rule-inputs.ts";
 import type { FirewallHost, RuleWatcher } from "./firewall-host.ts";
+import { ForeignEdits, OWN_TRANSACTION_MARKER } from "./foreign-edits.ts";
 import { parseForwardChains } from "./forward-filter.ts";
 import { FIREWALL_TABLE, SERVICE_ROUTE_PROTOCOL } from "./names.ts";
-import { BRIDGE_MONITOR, KernelWatch, type Monitor, RULE_MONITOR } from "./kernel-watch.ts";
+import { BRIDGE_MONITOR, KernelWatch, type Monitor, ruleMonitor } from "./kernel-watch.ts";
 
 const BRIDGE_FILTERING_PATH = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 /** The settings for how long the kernel keeps the conntrack entry of a connection that was closed or reset. */
@@ -184,8 +185,12 @@ export class LinuxFirewallHost implements FirewallHost {
   }
 
   watchRules(onChange: () => void): RuleWatcher {
-    const watch = this.#watch(RULE_MONITOR, onChange);
+    const foreignEdits = new ForeignEdits();
+    const watch = this.#watch(ruleMonitor(foreignEdits), onChange);
     return {
+      get foreignEditCount() {
+        return foreignEdits.count;
+      },
       // The kernel reports no changes to the tables of iptables-legacy.
       get changeCount() {
         const hasLegacyTables = existsSync(LEGACY_TABLES_PATH) && readFileSync(LEGACY_TABLES_PATH, "utf8") !== "";
@@ -208,7 +213,7 @@ export class LinuxFirewallHost implements FirewallHost {
 
 /** Loads nftables rules in one transaction. Returns undefined on success, otherwise the error output. */
 export async function loadRules(run: RunHostCommand, rules: string): Promise<string | undefined> {
-  const result = await run(["nft", "-f", "-"], { stdin: rules, timeoutMs: LOAD_TIMEOUT_MS });
+  const result = await run(["nft", "-f", "-"], { stdin: rules + OWN_TRANSACTION_MARKER, timeoutMs: LOAD_TIMEOUT_MS });
   return result.exitCode === 0 ? undefined : result.stderr.trim().slice(0, 1_000) || `exit code ${result.exitCode}`;
 }
 

@@ -320,7 +320,7 @@ export class MeshController implements NetworkController {
     const { run } = this.#deps;
     if (
       this.#appliedRules === text &&
-      (await run(["nft", "list", "chain", "ip", MESH_NFT_TABLE, "tunnel_guard"])).exitCode === 0
+      (await run(["nft", "list", "chain", "ip", MESH_NFT_TABLE, "tunnel_guard"])).stdout.includes("drop")
     )
       return;
     await runOrThrow(run, ERROR_PREFIX, ["nft", "-f", "-"], { stdin: text });
