@@ -1,7 +1,7 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
 // [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [light] [scaling] [functions] [logs] [swarm]
-// [takeover] [standby] [volumes] [restore] [limits] [blobs]]. It builds davit, unless DAVIT_BINARY names a
+// [takeover] [standby] [volumes] [restore] [limits] [blobs] [idle-ten]]. It builds davit, unless DAVIT_BINARY names a
 // binary.
 
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -45,6 +45,7 @@ type Benchmark = (lab: Lab, runs: number) => Promise<readonly Row[]>;
 const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   replicas: inCluster(measureReplicas),
   idle: inCluster(measureIdle),
+  "idle-ten": inCluster(measureIdle, 10),
   api: inCluster(measureApi),
   joins: inCluster((cluster, runs) => measureJoins(cluster.lab, cluster.coordinator, runs), 0),
   healing: measureHealing,

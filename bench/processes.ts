@@ -13,7 +13,9 @@ const TICKS_PER_SECOND = 100;
 const KIB_PER_MIB = 1024;
 const SECONDS_PER_DAY = 86_400;
 const FILES = ["status", "stat", "net/dev"] as const;
+/** With three nodes. With ten, twice as much is allowed. */
 const MAX_MEGABYTES_PER_DAY = 100;
+const DEPLOY_TIMEOUT_MS = 600_000;
 const CONTAINERS_PER_NODE = 10;
 const LIMITS = { agent: { mib: 60, percent: 0.3 }, coordinator: { mib: 100, percent: 1 } } as const;
 
@@ -76,10 +78,14 @@ async function measure(runs: number, sample: () => Promise<Sample>): Promise<Rat
   };
 }
 
-function processRow(name: keyof typeof LIMITS, { mib, percent, childPercent, wakeUpsPerSecond }: Rates): Row {
+function processRow(
+  name: keyof typeof LIMITS,
+  { mib, percent, childPercent, wakeUpsPerSecond }: Rates,
+  nodeCount: number,
+): Row {
   const limit = LIMITS[name];
   return {
-    what: `${name}, idle, ${CONTAINERS_PER_NODE} containers a node`,
+    what: `${name}, idle, ${nodeCount} nodes with ${CONTAINERS_PER_NODE} containers each`,
     davit: `${mib.toFixed(0)} MiB, ${percent.toFixed(2)} % of a core, its programs ${childPercent.toFixed(2)} %, ${wakeUpsPerSecond.toFixed(0)} wake-ups a second`,
     target: `≤ ${limit.mib} MiB, ≤ ${limit.percent} % in all`,
     holds: mib <= limit.mib && percent + childPercent <= limit.percent,
@@ -90,7 +96,7 @@ export async function measureIdle(cluster: Cluster, runs: number): Promise<reado
   const replicas = CONTAINERS_PER_NODE * cluster.nodes.length;
   const services = { web: { image: `${cluster.lab.registry}/web:v1`, stop_grace_period: "0s", deploy: { replicas } } };
   const stdin = JSON.stringify({ name: "idle", services });
-  await cluster.coordinator.must(["deploy", "-f", "-", "--name", "idle"], { stdin });
+  await cluster.coordinator.must(["deploy", "-f", "-", "--name", "idle"], { stdin, timeoutMs: DEPLOY_TIMEOUT_MS });
   const [node = ""] = cluster.nodes;
   // Wait until the effects of the start-up have worn off.
   await Bun.sleep(SETTLE_MS);
@@ -99,17 +105,19 @@ export async function measureIdle(cluster: Cluster, runs: number): Promise<reado
     measure(runs, async () => parseSample(await cluster.lab.on(node, `cat ${paths}`))),
     measure(runs, () => coordinatorSample(cluster)),
   ]);
-  await cluster.coordinator.must(["stack", "rm", "idle"]);
+  await cluster.coordinator.must(["stack", "rm", "idle"], { timeoutMs: DEPLOY_TIMEOUT_MS });
   await waitUntil(
     "the stack is gone",
     60_000,
     async () => (await cluster.lab.containers(node, "davit.stack=idle")).length === 0,
   );
+  const nodeCount = cluster.nodes.length;
+  const maxMegabytes = (nodeCount > 3 ? 2 : 1) * MAX_MEGABYTES_PER_DAY;
   const traffic = {
-    what: `traffic of an idle node, ${cluster.nodes.length} nodes`,
+    what: `traffic of an idle node, ${nodeCount} nodes`,
     davit: `${agent.megabytesPerDay.toFixed(0)} MB a day`,
-    target: `≤ ${MAX_MEGABYTES_PER_DAY} MB`,
-    holds: agent.megabytesPerDay <= MAX_MEGABYTES_PER_DAY,
+    target: `≤ ${maxMegabytes} MB`,
+    holds: agent.megabytesPerDay <= maxMegabytes,
   };
-  return [processRow("agent", agent), processRow("coordinator", coordinator), traffic];
+  return [processRow("agent", agent, nodeCount), processRow("coordinator", coordinator, nodeCount), traffic];
 }

@@ -31,6 +31,8 @@ export type NetworkView = {
    * endpoint. Absent if there are no such services.
    */
   readonly wakeListeners?: ReadonlyMap<ServiceId, WakeListener>;
+  /** The nodes of this node's site. Absent if the cluster has only one site. */
+  readonly siteNodeIds?: readonly NodeId[];
   /** Set on an edge node: the nodes of its site. Its published ports and its ingress lead only to them. */
   readonly entryNodeIds?: readonly NodeId[];
   /** The tasks on this node, including those that have been told to stop. */

@@ -18,13 +18,14 @@ export type Hop = {
   readonly hostKeyRule: HostKeyRule;
 };
 
+/** A keep-alive is sent after `intervalMs` without any data from the host. */
 export type KeepAlive = { readonly intervalMs: number; readonly maxMissed: number };
 /**
  * The keep-alive for control connections, which carry heartbeats and must detect a dead peer within the node's lease
- * time. The connection closes after 6 s of silence: 1.5 s until the first keep-alive, and 1.5 s for each of three
- * unanswered keep-alives.
+ * time. The interval is a little longer than that of heartbeats, so a working session needs no keep-alives. The
+ * connection closes after 6.6 s of silence: 2.2 s until the first keep-alive, and 2.2 s for each of two unanswered ones.
  */
-export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 1_500, maxMissed: 3 };
+export const CONTROL_KEEP_ALIVE: KeepAlive = { intervalMs: 2_200, maxMissed: 2 };
 /**
  * The keep-alive for bulk connections, which carry logs and uploads. It is more tolerant, because on a slow link a
  * keep-alive can be queued behind megabytes of data.
@@ -130,9 +131,31 @@ function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
     socket.once("connect", () => {
       clearTimeout(timer);
       socket.off("error", fail);
-      resolve(socket);
+      resolve(withJoinedWrites(socket));
     });
   });
+}
+
+/**
+ * Joins all writes of one turn of the event loop. ssh2 writes the length, the content and the checksum of a message one
+ * by one. Each would be a packet of its own, and the packets' headers would be most of an idle node's traffic.
+ */
+export function withJoinedWrites<Stream extends Duplex>(stream: Stream): Stream {
+  const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;
+  stream.write = (...args: unknown[]): boolean => {
+    if (stream.writableCorked === 0) {
+      stream.cork();
+      process.nextTick(() => stream.uncork());
+    }
+    return write(...args);
+  };
+  return stream;
+}
+
+/** Makes any data from the host count as an answer to keep-alives. ssh2 has no public way to restart their timer. */
+function postponeKeepAlivesOnData(client: Client, socket: Duplex): void {
+  const { _resetKA: restartTimer } = client as Client & { readonly _resetKA: () => void };
+  socket.on("data", restartTimer);
 }
 
 /** Opens a TCP stream to `target` through the SSH connection `from`. */
@@ -212,6 +235,7 @@ async function handshake(
       reject(hostKeyFailure ?? handshakeError(target, new Error(lastError), options));
       for (const jumpHost of jumpConnections.toReversed()) jumpHost.close();
     });
+    client.once("ready", () => postponeKeepAlivesOnData(client, socket));
     client.once("ready", () =>
       resolve({
         target,

@@ -26,6 +26,7 @@ class MeteredCluster {
   readonly clock = new FakeClock();
   readonly warnings: string[] = [];
   asked = 0;
+  askedEdgeNodes = 0;
   /** Replaces the reading that n2 returns. */
   answer: (reading: UsageReading) => unknown = (reading) => reading;
 
@@ -44,6 +45,7 @@ class MeteredCluster {
       fetchCounters: async (node) => {
         const reading = steadyReading(model.state, node, clock.bootMs());
         if (node.name === "n1") this.asked += 1;
+        if (node.edge !== undefined) this.askedEdgeNodes += 1;
         return node.name === "n2" ? await this.answer(reading) : reading;
       },
     });
@@ -82,6 +84,16 @@ test("a node's resource usage is polled once a minute when no client asks for it
   expect(usage.services).toMatchObject([{ cpuCores: 0.1, memoryBytes: 64 * 2 ** 20, sentBytesPerSecond: 8_192 }]);
   await cluster.present(meter);
   expect(cluster.asked).toBe(14);
+});
+
+test("an edge node is asked for its usage only every ten minutes, and its history has no gaps", async () => {
+  const cluster = new MeteredCluster();
+  const id = cluster.model.edgeNode("pi1", "shop");
+  const meter = await cluster.start();
+  await cluster.clock.advance(25 * 60_000 + 5_000);
+  // The first result needs two readings.
+  expect(cluster.askedEdgeNodes).toBe(4);
+  expect((await meter.history(id, 20 * 60)).cpuCores).toEqual(Array.from({ length: 20 }, () => expect.any(Number)));
 });
 
 test.each([

@@ -2,12 +2,20 @@
 
 import { createHash } from "node:crypto";
 import { createServer, type Server } from "node:net";
+import { Duplex } from "node:stream";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { DavitError } from "../../src/core/model/errors.ts";
-import { TRANSFER_KEEP_ALIVE, connect, type Connection, type Hop, type KeepAlive } from "../../src/ssh/connection.ts";
+import {
+  TRANSFER_KEEP_ALIVE,
+  connect,
+  type Connection,
+  type Hop,
+  type KeepAlive,
+  withJoinedWrites,
+} from "../../src/ssh/connection.ts";
 import { dialSocket } from "../../src/ssh/dial.ts";
 import { HandshakeLimits } from "../../src/ssh/handshake-limits.ts";
 import { SshHostShell } from "../../src/ssh/host-shell.ts";
@@ -158,6 +166,33 @@ test("an SSH connection is closed when the host stops answering keep-alives", as
   expect(await connection.closed).toBe("the host stopped answering");
   expect((await running).message).toContain("the connection ended: the host stopped answering");
   relay.close();
+});
+
+test("data from the host restarts the timer of keep-alives", async () => {
+  const host = await startFakeHost({ authorized: [key.publicKey] });
+  const { client } = await open([hopTo(host)]);
+  const { _sock: socket, _resetKA: restartTimer } = client as unknown as { _sock: Duplex; _resetKA: unknown };
+  expect(restartTimer).toBeTypeOf("function");
+  expect(socket.listeners("data")).toContain(restartTimer);
+});
+
+test("the writes of one turn of the event loop reach an SSH connection's socket together", async () => {
+  const batches: string[] = [];
+  const socket = new Duplex({
+    writev: (chunks, done) => {
+      batches.push(chunks.map(({ chunk }) => String(chunk)).join(""));
+      done();
+    },
+  });
+  withJoinedWrites(socket);
+  for (const parts of [
+    ["a", "b", "c"],
+    ["d", "e"],
+  ]) {
+    for (const part of parts) socket.write(part);
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+  expect(batches).toEqual(["abc", "de"]);
 });
 
 test("an SSH command receives its input and returns its exit code, stdout and stderr", async () => {

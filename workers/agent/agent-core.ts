@@ -98,6 +98,7 @@ export class AgentCore implements SharedSessionState {
   #hostShutdown: HostShutdown | undefined;
   readonly #appliedVersions: AppliedVersions;
   #resolveKeptImages: ((images: readonly string[]) => void) | undefined;
+  onHeartbeat: SharedSessionState["onHeartbeat"] = () => {};
   #reportedNetworkFacts: NetworkFacts = {};
 
   private constructor(ports: AgentPorts, identity: AgentIdentity, loaded: LoadedStores) {
@@ -521,7 +522,7 @@ export class AgentCore implements SharedSessionState {
   }
 
   #onNetworkChanged(): void {
-    this.sendAppliedVersions();
+    this.#appliedVersions.report("ifChanged");
     this.#reconciler.wake();
     const facts = this.#networkFacts();
     if (deepEqual(facts, this.#reportedNetworkFacts)) return;

@@ -4,6 +4,7 @@
 
 import type { ServiceId, TaskId } from "../../src/core/model/ids.ts";
 import { compareDocumentVersions, type DocumentVersion } from "../../src/core/model/assignments.ts";
+import { deepEqual } from "../../src/core/model/canonical.ts";
 import type { AppliedFrame } from "../../src/core/protocol/frames.ts";
 import type { RoutesStore } from "./state/routes-store.ts";
 import type { AssignmentStore } from "./state/assignment-store.ts";
@@ -26,6 +27,7 @@ export class AppliedVersions {
   /** The keys ("task/ID") of the assignment sections that have changed but are not applied yet. */
   readonly #pendingSections: Set<string>;
   #appliedVersion: DocumentVersion | undefined;
+  #lastFrame: AppliedFrame | undefined;
 
   constructor(input: AppliedVersionsInput) {
     this.#input = input;
@@ -58,7 +60,7 @@ export class AppliedVersions {
   }
 
   /** Reports the versions to the coordinator. Does nothing until the first assignments have arrived. */
-  report(): void {
+  report(when: "always" | "ifChanged" = "always"): void {
     const { assignments, routes, appliedRoutes, sendFrame } = this.#input;
     if (assignments.version === undefined) return;
     const applied = appliedRoutes();
@@ -67,12 +69,14 @@ export class AppliedVersions {
       routes.version === undefined
         ? {}
         : { routes: { received: routes.version, ...(applied === undefined ? {} : { applied }) } };
-    sendFrame({
+    const frame: AppliedFrame = {
       type: "applied",
       received: assignments.version,
       applied: this.#appliedVersion ?? { epoch: 0, generation: 0 },
       ...routesField,
       ...(servicesAwaitingReload.length === 0 ? {} : { servicesAwaitingReload }),
-    });
+    };
+    if (when === "always" || !deepEqual(frame, this.#lastFrame)) sendFrame(frame);
+    this.#lastFrame = frame;
   }
 }

@@ -23,6 +23,8 @@ const FIRST_SAMPLE_INTERVAL_MS = 1_000;
  */
 const RESPONSE_TIMEOUT_MS = 4_000;
 
+type TimedSample = NodeSample & { readonly atBootMs: number };
+
 export type SamplerInput = {
   readonly clock: Clock;
   readonly world: () => World;
@@ -53,16 +55,29 @@ export async function readNodeCounters(
 
 /**
  * Returns a function that measures the mean usage since its previous call. If that call was more than
- * `maxReadingAgeMs` ago, the function takes two new readings. The function never rejects.
+ * `maxReadingAgeMs` ago, the function takes two new readings. The function never rejects. `reuseMs` says for how long a
+ * connected node's last result is returned without asking the node again.
  */
-export function createSampler(input: SamplerInput, maxReadingAgeMs: number): () => Promise<UsageView> {
+export function createSampler(
+  input: SamplerInput,
+  maxReadingAgeMs: number,
+  reuseMs: (node: Node) => number = () => 0,
+): () => Promise<UsageView> {
   const { clock, world } = input;
-  let lastReadings = new Map<string, UsageReading>();
-  const sample = async (node: Node): Promise<NodeSample> => {
-    const before = lastReadings.get(node.id);
+  let lastSamples = new Map<string, TimedSample>();
+  const sampleOrReuse = async (node: Node): Promise<TimedSample> => {
+    const last = lastSamples.get(node.id);
+    const atBootMs = clock.bootMs();
+    const isConnected = world().presence.get(node.id) === "ready";
+    if (last !== undefined && "after" in last && isConnected && atBootMs - last.atBootMs < reuseMs(node))
+      return { ...last, node };
+    return { ...(await sample(node, last !== undefined && "after" in last ? last.after : undefined)), atBootMs };
+  };
+  const sample = async (node: Node, before: UsageReading | undefined): Promise<NodeSample> => {
     const first = await readNodeCounters(input, node);
     if (typeof first === "string") return { node, reason: first };
-    if (before !== undefined && canComputeRates(before, first, maxReadingAgeMs)) return { node, before, after: first };
+    if (before !== undefined && canComputeRates(before, first, maxReadingAgeMs + reuseMs(node)))
+      return { node, before, after: first };
     await clock.sleep(FIRST_SAMPLE_INTERVAL_MS);
     const second = await readNodeCounters(input, node);
     if (typeof second === "string") return { node, reason: second };
@@ -71,8 +86,8 @@ export function createSampler(input: SamplerInput, maxReadingAgeMs: number): () 
       : { node, reason: "it restarted" };
   };
   return async () => {
-    const samples = await Promise.all([...world().state.node.values()].map(sample));
-    lastReadings = new Map(samples.flatMap((entry) => ("after" in entry ? [[entry.node.id, entry.after]] : [])));
+    const samples = await Promise.all([...world().state.node.values()].map(sampleOrReuse));
+    lastSamples = new Map(samples.map((entry) => [entry.node.id, entry]));
     return usageView(world().state, samples, toIsoTime(clock.nowMs()));
   };
 }

@@ -3,7 +3,9 @@
 
 import { toIsoTime } from "../../api/view-helpers.ts";
 import type { UsageBackend } from "../../api/usage-backend.ts";
+import { isEdgeNode, pollIntervalMsOf } from "../../core/facts/sites.ts";
 import { reasonOf } from "../../core/model/errors.ts";
+import type { Node } from "../../core/model/records.ts";
 import { emptyHistory, historyView, MINUTE_MS, recordUsage } from "../../core/usage/history.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { Controller, type ControllerContext, type NextRunMs } from "../controllers/controller.ts";
@@ -42,7 +44,9 @@ export class UsageController extends Controller implements UsageBackend {
         [...queue.state.node.values()].map(async (node) => ({ node, reading: await readNodeCounters(input, node) })),
       ),
     );
-    this.#sampleForHistory = createSampler(input, 2 * MINUTE_MS);
+    // Between two readings of an edge node, the history repeats its last values.
+    const reuseMs = (node: Node): number => (isEdgeNode(node) ? pollIntervalMsOf(node, MINUTE_MS) - MINUTE_MS / 2 : 0);
+    this.#sampleForHistory = createSampler(input, 2 * MINUTE_MS, reuseMs);
     this.#fileQueue = file.read().then(
       (history) => void (this.#history = history),
       (error: unknown) =>

@@ -5,6 +5,7 @@
 // the coordinator was restored from a backup.
 
 import { clusterOf } from "../../core/facts/nodes.ts";
+import { pollIntervalMsOf } from "../../core/facts/sites.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { IdSource, NodeId } from "../../core/model/ids.ts";
 import type { Node } from "../../core/model/records.ts";
@@ -24,7 +25,7 @@ import type { VolumeStoreClient } from "./volume-store-client.ts";
 
 /** How often the controller checks whether a node must be queried, for example because it has just connected. */
 const CHECK_INTERVAL_MS = 1_000;
-/** How often every node is asked, to notice volumes that were deleted outside davit. */
+/** How often a node of the main site is asked, to notice volumes that were deleted outside davit. */
 const REFRESH_INTERVAL_MS = 30_000;
 
 export type VolumeInventoryControllerInput = {
@@ -77,7 +78,7 @@ export class VolumeInventoryController extends Controller {
       const isDue =
         cached === undefined ||
         cached.cacheKey !== keys.get(node.id) ||
-        clock.bootMs() - cached.requestedAtBootMs >= REFRESH_INTERVAL_MS;
+        clock.bootMs() - cached.requestedAtBootMs >= pollIntervalMsOf(node, REFRESH_INTERVAL_MS);
       if (isDue && presence.get(node.id) === "ready")
         this.jobs.run(node.id, () => this.#read(node, keys.get(node.id)), "read");
     }

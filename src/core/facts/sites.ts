@@ -10,6 +10,8 @@ import { clusterOf } from "./nodes.ts";
 
 /** The name of the site of all ordinary nodes. No edge node can have it. */
 export const MAIN_SITE = "main";
+/** The ratio of the default leases of edge nodes and other nodes. */
+const EDGE_POLL_FACTOR = EDGE_LEASE_MS / LEASE_MS;
 
 export function isEdgeNode(node: Pick<Node, "edge"> | undefined): boolean {
   return node?.edge !== undefined;
@@ -70,4 +72,9 @@ export function addAgainCommand(node: {
 }): string {
   const { name, host, site } = node;
   return site === undefined ? `davit node add root@${host}` : `davit node invite ${name} --site ${site}`;
+}
+
+/** Returns how often the coordinator asks a node for something routine. An edge node's link may be metered. */
+export function pollIntervalMsOf(node: Pick<Node, "edge">, mainSiteIntervalMs: number): number {
+  return isEdgeNode(node) ? EDGE_POLL_FACTOR * mainSiteIntervalMs : mainSiteIntervalMs;
 }

@@ -9,7 +9,8 @@ import { AGENT_BINARY, RUNTIME_DIR, STATE_DIR, AGENT_UNIT_NAME, SSH_USER } from 
  * systemd restarts a hung agent, with no limit on restarts. The OOM killer kills containers before it kills the agent.
  * Only the main process receives SIGTERM, because the agent still needs child processes to detect a host shutdown and
  * to move tasks away. The `Environment` settings turn off Bun's optimising JIT and make memory purges less frequent.
- * The agent is mostly idle, so the JIT and the purges would cost more than they save.
+ * The agent is mostly idle, so the JIT and the purges would cost more than they save. For the same reason, the baseline JIT
+ * compiles only code that has run thousands of times, such as that of a busy DNS server.
  */
 export const AGENT_UNIT = `[Unit]
 Description=davit agent
@@ -40,6 +41,7 @@ OOMScoreAdjust=-900
 LimitNOFILE=65536
 Environment=BUN_RUNTIME_TRANSPILER_CACHE_PATH=0
 Environment=BUN_JSC_useDFGJIT=0 MIMALLOC_PURGE_HOLES_MIN_INTERVAL=5000
+Environment=BUN_JSC_thresholdForJITAfterWarmUp=50000 BUN_JSC_thresholdForJITSoon=10000
 
 [Install]
 WantedBy=multi-user.target

@@ -9,6 +9,7 @@ import { renderResolvConf } from "../../../workers/agent/network/dns/resolv-conf
 import { Zone } from "../../../workers/agent/network/dns/zone.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
 import { renderRuleset } from "../../../workers/agent/network/firewall/ruleset.ts";
+import { planServers } from "../../../workers/agent/network/ingress/plan-servers.ts";
 import { proxyConfig } from "../../../workers/agent/network/ingress/proxy-config.ts";
 import { preferOwnSite } from "../../../workers/agent/network/site-preference.ts";
 import { meshWithSites } from "../network/network-fixtures.ts";
@@ -56,6 +57,17 @@ test("connections stay in the caller's site if it has a ready task, and tasks.NA
   const endpoints = [endpoint(IN_MAIN), endpoint(IN_SHOP)];
   expect(targetsAt(1, endpoints)).toEqual({ ...everywhere(IN_MAIN), allTasks: [IN_MAIN, IN_SHOP] });
   expect(targetsAt(4, endpoints)).toMatchObject(everywhere(IN_SHOP));
+});
+
+test("the ingress switches health checks off for a task in another site, and on for one in its own", () => {
+  const healthCommands = (address: string, isChecked: boolean) => {
+    const servers = proxyConfig(viewAt(1, service(1, "web", [endpoint(address)]))).routes[0]?.servers ?? [];
+    const slot = { name: "s1", address: "0.0.0.0", port: 1, weight: 1, isDisabled: true, secondsSinceChange: 0 };
+    const [plan] = planServers(new Map([["b1", [{ ...slot, isChecked }]]]), () => servers);
+    return plan?.enable.filter((command) => command.includes("health"));
+  };
+  expect([healthCommands(IN_SHOP, true), healthCommands(IN_SHOP, false)]).toEqual([["disable health b1/s1"], []]);
+  expect([healthCommands(IN_MAIN, true), healthCommands(IN_MAIN, false)]).toEqual([[], ["enable health b1/s1"]]);
 });
 
 test("the main site uses an edge site's tasks while none of its own is ready", () => {

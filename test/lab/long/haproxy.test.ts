@@ -5,13 +5,14 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { planIdleClose, planDeregistration } from "../../../workers/agent/network/ingress/plan-servers.ts";
+import { planIdleClose, planDeregistration, planServers } from "../../../workers/agent/network/ingress/plan-servers.ts";
 import {
   DEFAULT_BACKEND_INPUT,
   renderBackendBody,
   renderServers,
 } from "../../../workers/agent/network/ingress/render-backend.ts";
 import { parseConnections, parseServers } from "../../../workers/agent/network/ingress/parse-runtime.ts";
+import type { ProxyServer } from "../../../workers/agent/network/ingress/proxy-config.ts";
 import { cleanLab, waitUntil } from "../cluster.ts";
 import { testLab } from "../lab.ts";
 
@@ -71,6 +72,22 @@ describe.each(["n1", "n2"])("HAProxy on the lab host %s", (host) => {
       for (const command of commands) await ask(command);
       return isDrained && connection.destroyed;
     });
+  });
+
+  test("a server in another site gets requests but no health checks, and its slot is checked again for a near server", async () => {
+    const { port } = await start(host, (socket) => socket.end(ANSWER));
+    const near = { address: lab.gateway, port, weight: 1 };
+    const use = async (...desired: readonly ProxyServer[]) => {
+      const plans = planServers(await servers(), () => desired);
+      for (const command of plans.flatMap(({ enable, disable }) => [...enable, ...disable])) await ask(command);
+      return (await servers()).get("b1")?.[0]?.isChecked;
+    };
+    await use();
+    expect([await use({ ...near, isInOtherSite: true }), await status()]).toEqual([false, 200]);
+    expect(await ask("show stat")).toContain("no check");
+    await use();
+    expect([await use(near), await status()]).toEqual([true, 200]);
+    await waitUntil("a check has passed", 20_000, async () => (await ask("show stat")).includes("L4OK"));
   });
 
   test("after a task has refused a hundred connections, HAProxy still sends it the next request", async () => {

@@ -3,9 +3,8 @@
 // would move the node's tasks to other nodes. So the check passes if the path of containerd's socket is unknown, or if
 // a connection error does not show that containerd is stopped.
 
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { createConnection } from "node:net";
 import { basename, isAbsolute } from "node:path";
 import { EngineError } from "../../../src/ports/container-engine.ts";
 
@@ -34,6 +33,8 @@ export class ContainerdCheck {
    * containerd listens.
    */
   #stoppedSinceMs: number | undefined;
+  /** Containerd's socket according to the Docker daemon with this process ID. */
+  #known: { readonly pid: string; readonly socketPath: string } | undefined;
 
   constructor(dockerSocketPath: string, timeoutMs: number) {
     this.#dockerSocketPath = dockerSocketPath;
@@ -42,7 +43,7 @@ export class ContainerdCheck {
 
   /** Throws if Docker's containerd does not answer in time, or has been stopped for longer than a restart takes. */
   async run(): Promise<void> {
-    const socketPath = await findContainerdSocket(this.#dockerSocketPath);
+    const socketPath = await this.#findSocket();
     if (socketPath === undefined) return;
     const probe =
       this.#pendingProbes.get(socketPath) ??
@@ -65,45 +66,68 @@ export class ContainerdCheck {
       throw new EngineError("failed", "containerd is not running; run 'systemctl start containerd'");
   }
 
+  /** The process ID of the running Docker daemon is in docker.pid next to docker.sock, on tmpfs. */
+  async #findSocket(): Promise<string | undefined> {
+    const pid = readOrEmpty(`${this.#dockerSocketPath.replace(/\.sock$/, "")}.pid`).trim();
+    // While containerd seems stopped, the daemon may be another process that has got the same ID.
+    if (this.#known?.pid === pid && this.#stoppedSinceMs === undefined) return this.#known.socketPath;
+    const socketPath = /^\d+$/.test(pid) ? await findContainerdSocket(pid) : undefined;
+    this.#known = socketPath === undefined ? undefined : { pid, socketPath };
+    return socketPath;
+  }
+
   #removePendingProbe(socketPath: string): void {
     this.#pendingProbes.delete(socketPath);
   }
 }
 
 /**
- * Returns the `--containerd` option of the running Docker daemon, whose process ID is in docker.pid next to
- * docker.sock. Docker's `/info` cannot be used: only new versions include the socket path, and the call blocks if
- * containerd hangs.
+ * Returns the `--containerd` option of a Docker daemon. Docker's `/info` cannot be used: only new versions include the
+ * socket path, and the call blocks if containerd hangs.
  */
-async function findContainerdSocket(dockerSocketPath: string): Promise<string | undefined> {
-  const pid = await readOrEmpty(`${dockerSocketPath.replace(/\.sock$/, "")}.pid`);
-  if (!/^\d+$/.test(pid.trim())) return undefined;
-  const commandLine = await readOrEmpty(`/proc/${pid.trim()}/cmdline`);
+async function findContainerdSocket(pid: string): Promise<string | undefined> {
+  const commandLine = await readFile(`/proc/${pid}/cmdline`, "utf8").catch(() => "");
   const [program = "", ...args] = commandLine.replaceAll("\0--containerd=", "\0--containerd\0").split("\0");
   const optionIndex = args.lastIndexOf("--containerd");
   if (basename(program) !== "dockerd" || optionIndex === -1) return undefined;
   const socketPath = (args[optionIndex + 1] ?? "").replace(/^unix:\/\//, "");
   // A Docker in its own mount namespace may have a socket that the agent cannot see.
-  const isHidden = !existsSync(socketPath) && existsSync(`/proc/${pid.trim()}/root${socketPath}`);
+  const isHidden = !existsSync(socketPath) && existsSync(`/proc/${pid}/root${socketPath}`);
   return isAbsolute(socketPath) && !isHidden ? socketPath : undefined;
 }
 
-function readOrEmpty(path: string): Promise<string> {
-  return readFile(path, "utf8").catch(() => "");
+function readOrEmpty(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
 }
 
-/** Resolves when the server sends something, or when the connection fails or closes. */
+/**
+ * Resolves when the server sends something, or when the connection fails or closes. It uses Bun's own sockets, because
+ * those of node:net cost several times the processor time, every two seconds.
+ */
 function probeSocket(socketPath: string): Promise<ProbeResult> {
   return new Promise((resolve) => {
-    const socket = createConnection({ path: socketPath }, () => socket.write(HTTP2_GREETING));
-    const finish = (): void => {
-      socket.destroy();
+    const finish = (socket: { terminate(): void }): void => {
       resolve("passed");
+      socket.terminate();
     };
-    socket.on("error", ({ code }: NodeJS.ErrnoException) => {
-      if (code === "ENOENT" || code === "ECONNREFUSED") resolve("stopped");
-    });
-    // An unanswered connection must not keep a stopping agent alive.
-    socket.on("data", finish).on("error", finish).on("close", finish).unref();
+    Bun.connect({
+      unix: socketPath,
+      socket: {
+        open: (socket) => {
+          // An unanswered connection must not keep a stopping agent alive.
+          socket.unref();
+          socket.write(HTTP2_GREETING);
+        },
+        data: finish,
+        error: finish,
+        close: () => resolve("passed"),
+      },
+    }).catch(({ code }: NodeJS.ErrnoException) =>
+      resolve(code === "ENOENT" || code === "ECONNREFUSED" ? "stopped" : "passed"),
+    );
   });
 }

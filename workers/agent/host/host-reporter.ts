@@ -1,4 +1,4 @@
-// Reports the node's metrics to the connected coordinator every 5 s, in "metrics" frames. Every 30 s, the reporter
+// Reports the node's metrics to the coordinator with every third heartbeat, in "metrics" frames. Every 30 s, the reporter
 // also reads the node info (Docker version, resources, ports in use), and sends the info if it has changed.
 
 import type { Welcome } from "../../../src/core/protocol/frames.ts";
@@ -6,8 +6,8 @@ import type { AgentCore } from "../agent-core.ts";
 import type { NodeInfoReader } from "./node-info.ts";
 import { cpuBusyFraction, type CpuTimes, cpuTimes, diskBytes, memoryUsedBytes } from "./proc.ts";
 
-const METRICS_INTERVAL_MS = 5_000;
-const REPORTS_PER_NODE_INFO_CHECK = 6;
+const HEARTBEATS_PER_METRICS = 3;
+const NODE_INFO_INTERVAL_MS = 30_000;
 
 export class HostReporter {
   readonly #core: AgentCore;
@@ -15,7 +15,6 @@ export class HostReporter {
   readonly #fallbackDir: string;
   #timer: ReturnType<typeof setInterval> | undefined;
   #lastCpuTimes: CpuTimes = cpuTimes();
-  #reportCount = 0;
   #lastNodeInfoJson = "";
 
   /** The file system of `fallbackDir` is measured until Docker has reported its data directory. */
@@ -26,15 +25,19 @@ export class HostReporter {
   }
 
   start(): void {
-    this.#timer = setInterval(() => void this.#report(), METRICS_INTERVAL_MS);
+    this.#core.onHeartbeat = (index) => {
+      if (index % HEARTBEATS_PER_METRICS === 1) this.#reportMetrics();
+      // The facts often change soon after a start, when the ingress opens its ports.
+      if (index === 2) void this.#reportNodeInfo();
+    };
+    this.#timer = setInterval(() => void this.#reportNodeInfo(), NODE_INFO_INTERVAL_MS);
   }
 
   stop(): void {
     clearInterval(this.#timer);
   }
 
-  async #report(): Promise<void> {
-    if (!this.#core.isConnected) return;
+  #reportMetrics(): void {
     const cpu = cpuTimes();
     const disk = diskBytes(this.#nodeInfo.engineDataDir ?? this.#fallbackDir);
     this.#core.sendFrame({
@@ -47,10 +50,10 @@ export class HostReporter {
       },
     });
     this.#lastCpuTimes = cpu;
-    if (this.#reportCount++ % REPORTS_PER_NODE_INFO_CHECK === 0) await this.#reportNodeInfo();
   }
 
   async #reportNodeInfo(): Promise<void> {
+    if (!this.#core.isConnected) return;
     await this.#nodeInfo.refresh();
     const node: Welcome["node"] = await this.#core.readNodeInfo();
     const text = JSON.stringify(node);

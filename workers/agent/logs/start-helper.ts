@@ -35,8 +35,10 @@ export function startLogHelper(
   job: HelperInput["job"],
   signal: AbortSignal,
 ): ChildProcessWithoutNullStreams {
-  // The agent's systemd unit turns off the optimising JIT compiler, which the helper needs for speed.
-  const { BUN_JSC_useDFGJIT: _jitSetting, NOTIFY_SOCKET: _notifySocket, ...env } = process.env;
+  // The agent's systemd unit restricts the JIT compilers, which the helper needs for speed.
+  const isInherited = ([name]: readonly [string, unknown]): boolean =>
+    !name.startsWith("BUN_JSC_") && name !== "NOTIFY_SOCKET";
+  const env = Object.fromEntries(Object.entries(process.env).filter(isInherited));
   // `detached` gives the helper a process group, by which its priority can be lowered.
   const helper = spawn(program, args, { env, detached: true });
   const kill = (): void => void helper.kill("SIGKILL");

@@ -20,7 +20,7 @@ export function preferOwnSite(view: NetworkView): NetworkView {
       : service,
   );
   const isEdgeNode = edgeSiteOf(view.mesh, view.node.nodeId) !== undefined;
-  return { ...view, services, ...(isEdgeNode ? { entryNodeIds: siteNodeIds } : {}) };
+  return { ...view, services, siteNodeIds, ...(isEdgeNode ? { entryNodeIds: siteNodeIds } : {}) };
 }
 
 /** Returns the endpoints that get new connections from this node's published ports and ingress. */

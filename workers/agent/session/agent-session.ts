@@ -46,6 +46,7 @@ export class AgentSession implements OpenSession {
   /** The duration of the last lease that the coordinator granted in this session. */
   #leaseMs = LEASE_MS;
   #nextHeartbeat: { readonly timer: Timer; readonly lastSentMs: number; readonly intervalMs: number } | undefined;
+  #heartbeatCount = 0;
   #batchTimer: Timer | undefined;
   /** When the last "taskStatus" frame was sent, in milliseconds since boot. */
   #flushedAtMs = Number.NEGATIVE_INFINITY;
@@ -259,6 +260,7 @@ export class AgentSession implements OpenSession {
 
   #heartbeat(): void {
     if (this.#isClosed) return;
+    this.#shared.onHeartbeat(this.#heartbeatCount++);
     const seq = this.#shared.lease.recordHeartbeat();
     this.#stream.send({ type: "heartbeat", seq });
     const { clock } = this.#shared;

@@ -70,6 +70,8 @@ export interface SharedSessionState {
   removedTaskIds(): readonly string[];
   /** Called when a session has opened. The new session replaces any previous session. */
   onSessionOpened(session: OpenSession): void;
+  /** Called before each heartbeat, with the number of the session's earlier ones. Periodic reports are sent here. */
+  onHeartbeat(index: number): void;
   onSessionEnded(session: OpenSession, reason: string): void;
   /** Called when new assignments (what the node must run) are on disk, with the keys of the changed sections. */
   onAssignmentsReceived(changed: readonly string[]): void;

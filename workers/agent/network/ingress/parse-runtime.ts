@@ -12,6 +12,8 @@ export type ServerSlot = {
   readonly weight: number;
   /** The server is in maintenance mode: it gets no new requests but finishes its open ones. */
   readonly isDisabled: boolean;
+  /** Whether health checks are switched on. Absent if the backend has none. */
+  readonly isChecked?: boolean;
   /** Seconds since its state last changed. */
   readonly secondsSinceChange: number;
 };
@@ -24,6 +26,8 @@ export type RunningServers = ReadonlyMap<string, readonly ServerSlot[]>;
  * name resolution.
  */
 const MAINTENANCE_FLAGS = 0x01 | 0x02 | 0x20;
+/** Bits of `srv_check_state`. */
+const CHECK_FLAGS = { configured: 0x02, enabled: 0x04 } as const;
 
 export type Workers = {
   /** The pid of the worker that accepts new connections. */
@@ -56,16 +60,19 @@ export function parseServers(text: string): RunningServers {
     columnOf("srv_uweight"),
     columnOf("srv_time_since_last_change"),
   ];
+  const checkStateColumn = columnOf("srv_check_state");
   const servers = new Map<string, ServerSlot[]>();
   for (const line of lines) {
     const fields = line.split(" ");
     const slots = servers.get(fields[backend] ?? "") ?? [];
+    const checkState = Number(fields[checkStateColumn]);
     slots.push({
       name: fields[name] ?? "",
       address: fields[address] ?? "",
       port: Number(fields[port]),
       weight: Number(fields[weight]),
       isDisabled: (Number(fields[adminStateColumn]) & MAINTENANCE_FLAGS) !== 0,
+      ...((checkState & CHECK_FLAGS.configured) !== 0 && { isChecked: (checkState & CHECK_FLAGS.enabled) !== 0 }),
       secondsSinceChange: Number(fields[lastChangeColumn]),
     });
     servers.set(fields[backend] ?? "", slots);

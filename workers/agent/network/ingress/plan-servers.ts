@@ -100,6 +100,8 @@ function planBackend(
         ? raiseWeightCommands
         : lowerWeightCommands;
     if (slot.weight !== server.weight) weightCommands.push(`set server ${name} weight ${server.weight}`);
+    const needsChecks = server.isInOtherSite !== true;
+    if (slot.isChecked === !needsChecks) enable.push(`${needsChecks ? "enable" : "disable"} health ${name}`);
     if (slot.isDisabled) enable.push(`set server ${name} state ready`);
   }
   return { backend, enable: [...raiseWeightCommands, ...enable], disable: [...disable, ...lowerWeightCommands] };

@@ -21,6 +21,8 @@ export type ProxyServer = {
    * sixteen tree entries per unit of weight.
    */
   readonly weight: number;
+  /** Such a server gets no health checks, because the link to it may be metered. */
+  readonly isInOtherSite?: true;
 };
 
 export type ProxyRoute = {
@@ -59,7 +61,10 @@ export type ProxyConfig = {
 
 /** Returns everything that this node's proxy must serve. */
 export function proxyConfig(
-  view: Pick<NetworkView, "services" | "ingress" | "certificates" | "challenges" | "wakeListeners" | "entryNodeIds">,
+  view: Pick<
+    NetworkView,
+    "services" | "ingress" | "certificates" | "challenges" | "wakeListeners" | "entryNodeIds" | "siteNodeIds"
+  >,
 ): ProxyConfig {
   const routes = new Map<string, ProxyRoute>();
   const services = new Map(view.services.map((service) => [service.serviceId, service]));
@@ -69,7 +74,12 @@ export function proxyConfig(
       const key = routeKey(spec);
       if (routes.has(key)) continue;
       const servers = [
-        ...endpoints.map(({ address, weight }) => ({ address, port: spec.port, weight })),
+        ...endpoints.map(({ address, weight, nodeId }) => ({
+          address,
+          port: spec.port,
+          weight,
+          ...(view.siteNodeIds?.includes(nodeId) === false && { isInOtherSite: true as const }),
+        })),
         ...(endpoints.length === 0 ? wakeListenerServers(view.wakeListeners?.get(serviceId), spec.port) : []),
       ];
       routes.set(key, {
