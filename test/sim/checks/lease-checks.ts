@@ -68,14 +68,16 @@ export class LeaseChecks extends BaseObserver {
   }
 
   /**
-   * Records heartbeats. Those of a lost node are ignored, because it counts as back only after its task report is
-   * committed. A coordinator that has just started accepts heartbeats from all nodes, whatever the store says.
+   * Records heartbeats. That of a lost node only perhaps renews its lease, because it counts as back only after its task
+   * report is committed. A coordinator that has just started accepts heartbeats from all nodes, whatever the store says.
    */
   override coordinatorReceived(coordinating: RunningCoordinator, id: NodeId, frame: AgentFrame): void {
     const { coordinator, queue } = coordinating;
     const isLost = coordinator.worldOf(queue.state).presence.get(id) === "lost";
-    if (frame.type !== "heartbeat" || (isLost && isMarkedLost(coordinating, id))) return;
-    this.#watches.get(coordinating.nonce)?.heardMs.set(id, this.#cluster.simulation.nowMs);
+    if (frame.type !== "heartbeat") return;
+    const watch = this.#watches.get(coordinating.nonce);
+    const times = isLost && isMarkedLost(coordinating, id) ? watch?.perhapsRenewedMs : watch?.heardMs;
+    times?.set(id, this.#cluster.simulation.nowMs);
   }
 
   /**
