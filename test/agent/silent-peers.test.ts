@@ -3,6 +3,7 @@
 
 import { beforeEach, describe, expect, test } from "vitest";
 import { createVerifier } from "../../src/auth/verifier.ts";
+import { MeshTraffic } from "../../workers/agent/peers/mesh-traffic.ts";
 import { PEER_INTERVAL_MS } from "../../workers/agent/peers/peers.ts";
 import { settle } from "../fakes/fake-clock.ts";
 import { taskId } from "./agent-world.ts";
@@ -182,6 +183,17 @@ describe("heartbeats", () => {
       await world.reportReady(stream, 2);
     }
   });
+});
+
+test.each([
+  ["nothing but keep-alives", [0, 2, 0, 0, 2, 0], false],
+  ["two bursts", [0, 500, 500, 0, 0, 0], false],
+  ["a request each second", [0, 6, 6, 6, 6, 6], true],
+])("if a node's mesh carries %s (packets each second: %j), it counts as having traffic: %s", (_, packets, isActive) => {
+  const traffic = new MeshTraffic();
+  let count = 0;
+  for (const [second, added] of packets.entries()) traffic.record((count += added), 3, second * 1_000);
+  expect([traffic.isActive(6_000), traffic.isActive(66_000)]).toEqual([isActive, false]);
 });
 
 describe("the local node", () => {

@@ -6,17 +6,25 @@ const WINDOW_MS = 30_000;
 const IDLE_PACKETS = 20;
 /** The counter includes WireGuard's keep-alives and handshakes. */
 const IDLE_PACKETS_PER_NODE = 3;
+/** Traffic must show in more readings than this. One burst is none: it may be the answers to other nodes' probes. */
+const BURST_READINGS = 4;
 
 export class MeshTraffic {
-  #window: { readonly startMs: number; readonly startCount: number } | undefined;
+  #lastCount: number | undefined;
+  #windowStartMs = Number.NEGATIVE_INFINITY;
+  #packetsInWindow = 0;
   #activeUntilMs = Number.NEGATIVE_INFINITY;
 
   /** Records a reading of `PeerLinks.countOtherPackets`. */
   record(packetCount: number, nodeCount: number, nowMs: number): void {
-    const { startMs, startCount } = (this.#window ??= { startMs: nowMs, startCount: packetCount });
-    const isActive = packetCount - startCount > IDLE_PACKETS + IDLE_PACKETS_PER_NODE * nodeCount;
+    const limit = IDLE_PACKETS + IDLE_PACKETS_PER_NODE * nodeCount;
+    this.#packetsInWindow += Math.min(packetCount - (this.#lastCount ?? packetCount), limit / BURST_READINGS);
+    this.#lastCount = packetCount;
+    const isActive = this.#packetsInWindow > limit;
     if (isActive) this.#activeUntilMs = nowMs + 2 * WINDOW_MS;
-    if (isActive || nowMs - startMs >= WINDOW_MS) this.#window = { startMs: nowMs, startCount: packetCount };
+    if (!isActive && nowMs - this.#windowStartMs < WINDOW_MS) return;
+    this.#windowStartMs = nowMs;
+    this.#packetsInWindow = 0;
   }
 
   /** Stays true for a minute after the last traffic, also because a broken link ends the traffic. */
