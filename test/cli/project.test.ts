@@ -297,6 +297,13 @@ describe("habits from Docker Compose", () => {
     expect((await davit("deploy")).stderr).toContain("shop_web is published on every node: 127.0.0.1:8090→80");
   });
 
+  test("in a cluster with edge nodes, `deploy` does not claim that a port is published on all of them", async () => {
+    const { davit, backend } = await project(WEB);
+    backend.model.edgeNode("pi1", "shop");
+    await davit("stop");
+    expect((await davit("deploy")).stderr).toContain("on every node of the main site and of the sites where it runs:");
+  });
+
   test("the progress output of `davit restart` reports only the new task as healthy, and repeats no line", async () => {
     const { davit } = await project("services: { db: { image: db:v1, volumes: [data:/data] } }\nvolumes: { data: {} }");
     const lines = (await davit("restart")).stderr.split("\n");

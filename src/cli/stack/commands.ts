@@ -186,7 +186,7 @@ export async function deployStack(
   await waitForDeployment(context, plan, [...awaitedById.values()], flags);
   if (flags.detach || isDetached(context)) return;
   await warnAboutVolumes();
-  for (const line of servicesAfter.flatMap((service) => describePorts(service, plan))) printInfo(context, line);
+  await printPorts(context, servicesAfter, plan);
 }
 
 /**
@@ -224,11 +224,20 @@ function waitForDeployment(
   return waitUnlessDetached(context, services, { ...flags, ...rollback });
 }
 
-/** Returns a line that lists the published ports of a new or changed service. */
-function describePorts({ name, publishedPorts = [] }: ServiceView, { steps }: DeployView): readonly string[] {
-  const isChanged = steps.some(({ kind, subject }) => kind !== "unchanged" && subject.name === name);
-  if (!isChanged || publishedPorts.length === 0) return [];
-  return [`${name} is published on every node: ${publishedPorts.map(formatHostPort).join(" ")}`];
+/** Lists the published ports of the new and changed services. */
+async function printPorts(context: CliContext, services: readonly ServiceView[], { steps }: DeployView): Promise<void> {
+  const published = services.filter(
+    ({ name, publishedPorts = [] }) =>
+      publishedPorts.length > 0 && steps.some(({ kind, subject }) => kind !== "unchanged" && subject.name === name),
+  );
+  if (published.length === 0) return;
+  const client = await context.client();
+  // The deployment has succeeded, so a failure of this request must not fail the command.
+  const nodes = await client("GET /v1/nodes").catch(() => []);
+  const hasEdgeNodes = nodes.some(({ edge }) => edge !== undefined);
+  const where = hasEdgeNodes ? "every node of the main site and of the sites where it runs" : "every node";
+  for (const { name, publishedPorts = [] } of published)
+    printInfo(context, `${name} is published on ${where}: ${publishedPorts.map(formatHostPort).join(" ")}`);
 }
 
 /**
