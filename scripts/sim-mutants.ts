@@ -1,6 +1,6 @@
 // Runs the simulator with each mutant (a deliberate bug) and prints the invariant and seed that caught it. Exits with 1
 // if a mutant survives, or if the unmodified code violates an invariant. Usage: npm run sim:mutants [-- --seeds N]
-// [--workers N] [--only PART_OF_NAME] [--volumes] [--pair]
+// [--workers N] [--only PART_OF_NAME] [--volumes] [--pair] [--sites]
 
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -21,6 +21,7 @@ const { values } = parseArgs({
     only: { type: "string", default: "" },
     volumes: { type: "boolean", default: false },
     pair: { type: "boolean", default: false },
+    sites: { type: "boolean", default: false },
   },
 });
 
@@ -43,7 +44,8 @@ async function run(mutant: Mutant): Promise<Outcome> {
 }
 
 /** Returns the flags that select the simulation which runs the mutant's code. */
-function kindFlags({ actions, isAboutPair }: Mutant): readonly string[] {
+function kindFlags({ actions, isAboutPair, isAboutSites }: Mutant): readonly string[] {
+  if (isAboutSites === true) return ["--sites"];
   if (isAboutPair === true) return ["--pair"];
   return actions === undefined ? [] : ["--volumes"];
 }
@@ -96,9 +98,10 @@ async function watchProgress(child: {
 async function main(): Promise<number> {
   const startedMs = performance.now();
   const chosen = MUTANTS.filter(
-    ({ name, actions, isAboutPair }) =>
+    ({ name, actions, isAboutPair, isAboutSites }) =>
       name.includes(values.only) &&
       (!values.volumes || actions !== undefined) &&
+      (!values.sites || isAboutSites === true) &&
       (!values.pair || isAboutPair === true),
   );
   for (const flags of new Map(chosen.map((mutant) => [kindFlags(mutant).join(), kindFlags(mutant)])).values()) {

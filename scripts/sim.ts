@@ -1,10 +1,11 @@
 // Runs the simulator with a range of seeds and prints the violations. Exits with 1 if an invariant is violated, and
 // with 2 on invalid arguments. `--seed` alone runs one seed; with `--seeds` it sets the first seed. Usage: npm run sim
 // -- [--seeds N] [--seed SEED] [--trace] [--json] [--workers N] [--storm SECONDS] [--nodes N] [--faults a,b] [--jobs N]
-// [--stop] [--progress] [--pair] [--volumes [--actions a,b]]
+// [--stop] [--progress] [--pair] [--sites] [--volumes [--actions a,b]]
 
 import { parseArgs } from "node:util";
 import { runSeed, type RunOptions } from "../test/sim/run-seed.ts";
+import { SITE_FAULTS } from "../test/sim/sites/site-workload.ts";
 import { ACTION_NAMES } from "../test/sim/volumes/data-operator.ts";
 import { FAULTS } from "../test/sim/workload/faults.ts";
 import { PAIR_FAULTS } from "../test/sim/workload/pair-faults.ts";
@@ -38,6 +39,7 @@ const { values } = parseArgs({
     workers: { type: "string", default: "1" },
     volumes: { type: "boolean", default: false },
     pair: { type: "boolean", default: false },
+    sites: { type: "boolean", default: false },
     stop: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
     json: { type: "boolean", default: false },
@@ -45,12 +47,15 @@ const { values } = parseArgs({
   },
 });
 
-if (values.pair && values.volumes) {
-  console.error("sim: the simulation of volumes has no standby; use either --pair or --volumes");
+const MODES = (["pair", "sites", "volumes"] as const).filter((name) => values[name]);
+if (MODES.length > 1) {
+  console.error("sim: use only one of --pair, --sites and --volumes");
   process.exit(2);
 }
-const FAULT_NAMES = [...FAULTS, ...(values.pair ? PAIR_FAULTS : [])].map(({ name }) => name);
-const MODE_FLAG = values.volumes ? "--volumes " : values.pair ? "--pair " : "";
+const FAULT_NAMES = [...FAULTS, ...(values.pair ? PAIR_FAULTS : []), ...(values.sites ? SITE_FAULTS : [])].map(
+  ({ name }) => name,
+);
+const MODE_FLAG = MODES.map((name) => `--${name} `).join("");
 
 function integerOption(name: "seeds" | "seed" | "storm" | "nodes" | "jobs" | "workers", least: number): number {
   const value = Number(values[name]);
@@ -65,6 +70,7 @@ function optionsOf(seed: number): RunOptions {
     isTraced: values.trace,
     isAboutVolumes: values.volumes,
     hasStandby: values.pair,
+    hasSites: values.sites,
     ...(values.storm === undefined ? {} : { stormMs: integerOption("storm", 1) * 1_000 }),
     ...(values.nodes === undefined ? {} : { nodes: integerOption("nodes", 1) }),
     ...(values.jobs === undefined ? {} : { jobs: integerOption("jobs", 0) }),
@@ -133,7 +139,7 @@ async function sweepInChildProcess(first: number, count: number): Promise<Sweep>
   const passed = (["storm", "nodes", "faults", "jobs", "actions"] as const).flatMap((name) =>
     values[name] === undefined ? [] : [`--${name}`, values[name]],
   );
-  const flags = (["stop", "volumes", "pair"] as const).flatMap((name) => (values[name] ? [`--${name}`] : []));
+  const flags = (["stop", ...MODES] as const).flatMap((name) => (values[name] ? [`--${name}`] : []));
   const argv = ["--seeds", `${count}`, "--seed", `${first}`, "--json", ...passed, ...flags];
   const child = Bun.spawn([process.execPath, import.meta.filename, ...argv], { stdout: "pipe", stderr: "inherit" });
   const text = await new Response(child.stdout).text();

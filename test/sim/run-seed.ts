@@ -15,6 +15,8 @@ import { PlanChecks } from "./checks/plan-checks.ts";
 import { missedPlanSteps, unmetConditions } from "./checks/steady-state-checks.ts";
 import { ViolationRecorder, type Violation } from "./checks/violation.ts";
 import { NEEDLESS_WAIT_RULE } from "./checks/wait-checks.ts";
+import { FAILOVER_RULE, SiteChecks } from "./sites/site-checks.ts";
+import { SITE_FAULTS } from "./sites/site-workload.ts";
 import { runVolumeSeed } from "./volumes/run-seed.ts";
 import { type Fault, FaultInjector, FAULTS, type CoverageMatrix } from "./workload/faults.ts";
 import { Operator } from "./workload/operator.ts";
@@ -26,6 +28,8 @@ import type { ActionName } from "./volumes/data-operator.ts";
 import { Cluster } from "./world/cluster.ts";
 
 const FAULT_PHASE_MS = 240_000;
+/** The leases of edge nodes last minutes. */
+const SITES_FAULT_PHASE_MS = 600_000;
 /** A coordinator whose wake-up is due has planned within this time. */
 const WAKE_MS = 50;
 /** The simulated time allowed to reach a steady state after the faults. Backoffs are capped at one minute. */
@@ -57,6 +61,8 @@ export type RunOptions = {
   readonly isAboutVolumes?: boolean;
   /** Gives the coordinator a standby, and adds the faults and checks of a pair. */
   readonly hasStandby?: boolean;
+  /** Adds edge nodes in two sites, with their faults, commands and checks. `nodes` then counts the main site. */
+  readonly hasSites?: boolean;
   /** The user of that simulation does only these things, and no faults happen unless `faults` names some. */
   readonly actions?: readonly ActionName[];
 };
@@ -85,7 +91,7 @@ export type RunResult = {
 export function runSeed(options: RunOptions): RunResult {
   if (options.isAboutVolumes === true) return runVolumeSeed(options);
   const run = new Run(options);
-  run.runWithFaults(options.stormMs ?? FAULT_PHASE_MS);
+  run.runWithFaults(options.stormMs ?? (options.hasSites === true ? SITES_FAULT_PHASE_MS : FAULT_PHASE_MS));
   run.runRecovery();
   return run.result();
 }
@@ -127,7 +133,10 @@ class Run {
       new MoveChecks(this.#findings),
     );
     this.#pair = PairChecks.of(this.#findings, this.cluster);
+    const sites = this.cluster.sites && new SiteChecks(this.#findings, this.cluster);
+    if (sites !== undefined) simulation.observers.push(sites);
     simulation.scheduler.afterEach = () => {
+      sites?.poll();
       this.#pair?.poll();
       leases.poll();
       history.poll();
@@ -150,6 +159,7 @@ class Run {
       new DeadlineCheck(this.#findings, this.cluster, LOST_NODE_RULE),
       new DeadlineCheck(this.#findings, this.cluster, ENGINE_DOWN_RULE),
       new DeadlineCheck(this.#findings, this.cluster, NEEDLESS_WAIT_RULE),
+      ...(sites === undefined ? [] : [new DeadlineCheck(this.#findings, this.cluster, FAILOVER_RULE)]),
     ]);
   }
 
@@ -281,22 +291,23 @@ class RandomSetup {
   readonly areBadImagesMade: boolean;
   readonly actEveryMs: number;
 
-  constructor({ seed, nodes, isTraced, faults, hasStandby = false }: RunOptions) {
+  constructor({ seed, nodes, isTraced, faults, hasStandby = false, hasSites = false }: RunOptions) {
     const first = new Cluster({ seed: `${seed}`, nodes: 0 }).simulation.chance.fork("draw");
     this.cluster = new Cluster({
       seed: `${seed}`,
-      nodes: nodes ?? (hasStandby ? first.oneOf(2, 3, 3, 3, 4, 5) : 1 + first.below(12)),
+      nodes: nodes ?? (hasStandby ? first.oneOf(2, 3, 3, 3, 4, 5) : 1 + first.below(hasSites ? 3 : 12)),
+      edgeSites: hasSites ? ["shop", "shop", "lab", "shop"].slice(0, 2 + first.below(3)) : [],
       hasStandby,
       isTraced: isTraced ?? false,
       drift: first.oneOf(0, 0.0005, 0.002),
     });
-    const part = first.oneOf(0.05, 0.2, 0.4, 0.7);
+    const part = hasSites ? first.oneOf(0, 0.05, 0.2) : first.oneOf(0.05, 0.2, 0.4, 0.7);
     this.areBadImagesMade = first.happens(0.5);
     this.actEveryMs = first.oneOf(3_000, 8_000, 20_000, 60_000);
-    const known = hasStandby ? [...FAULTS, ...PAIR_FAULTS] : FAULTS;
+    const known = [...FAULTS, ...(hasStandby ? PAIR_FAULTS : []), ...(hasSites ? SITE_FAULTS : [])];
     this.faults =
       faults === undefined
-        ? known.filter(() => first.happens(part))
+        ? known.filter((kind) => first.happens(SITE_FAULTS.includes(kind) ? 0.7 : part))
         : known.filter((kind) => faults.includes(kind.name));
   }
 }

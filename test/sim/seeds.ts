@@ -13,10 +13,15 @@ export function seedBlocks(first: number, last: number): readonly (readonly [num
 }
 
 /** Runs the seeds and returns a message for each violation, with the command that reproduces it. */
-export function violationsOf(first: number, last: number, mode?: "volumes" | "pair"): readonly string[] {
+export function violationsOf(first: number, last: number, mode?: "volumes" | "pair" | "sites"): readonly string[] {
   const found: string[] = [];
   for (let seed = first; seed <= last; seed++) {
-    const { violation, lines } = runSeed({ seed, isAboutVolumes: mode === "volumes", hasStandby: mode === "pair" });
+    const { violation, lines } = runSeed({
+      seed,
+      isAboutVolumes: mode === "volumes",
+      hasStandby: mode === "pair",
+      hasSites: mode === "sites",
+    });
     if (violation === undefined) continue;
     const { invariant, sentence } = violation;
     const flags = `${mode === undefined ? "" : `--${mode} `}--seed ${seed} --trace`;

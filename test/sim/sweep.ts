@@ -3,6 +3,7 @@
 
 import { FAULTS, type CoverageMatrix } from "./workload/faults.ts";
 import { PAIR_FAULTS } from "./workload/pair-faults.ts";
+import { SITE_FAULTS } from "./sites/site-workload.ts";
 import { PHASES } from "./workload/phases.ts";
 import { type AtMostOneStats, runSeed, type RunOptions, type RunResult } from "./run-seed.ts";
 
@@ -106,7 +107,7 @@ export function emptyCells(matrix: ReadonlyMap<string, number>): readonly string
 export function renderMatrix(matrix: ReadonlyMap<string, number>): string {
   const faults = [
     ...FAULTS,
-    ...PAIR_FAULTS.filter(({ name }) => PHASES.some((phase) => matrix.has(`${name}/${phase}`))),
+    ...[...PAIR_FAULTS, ...SITE_FAULTS].filter(({ name }) => PHASES.some((phase) => matrix.has(`${name}/${phase}`))),
   ];
   const width = Math.max(...faults.map(({ name }) => name.length));
   const row = (name: string, cells: readonly string[]): string =>

@@ -1,7 +1,8 @@
 // Checks the lease invariants. S4: while an agent's lease is valid, its coordinator does not treat the node as lost.
-// S20: while most nodes are silent no task is replaced, and afterwards each node that is still silent gets a full lease
+// S20: while most nodes of the main site are silent no task is replaced, and afterwards each node that is still silent gets a full lease
 // again.
 
+import { leaseMsOf } from "../../../src/core/facts/sites.ts";
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
 import { LEASE_MS } from "../../../src/core/model/lease.ts";
 import type { Task } from "../../../src/core/model/records.ts";
@@ -120,7 +121,7 @@ export class LeaseChecks extends BaseObserver {
     const isActingMember = this.#cluster.pair !== undefined && coordinating === this.#cluster.running;
     if (core.epochs.newest?.nonce !== coordinating.nonce && !isActingMember) return;
     // A paused virtual machine does not notice that its lease has expired.
-    if (host.clock.hasStoodStillWithin(LEASE_MS * 2)) return;
+    if (host.clock.hasStoodStillWithin(host.plan.site === undefined ? LEASE_MS * 2 : Infinity)) return;
     const leftMs = core.lease.endsBootMs - host.clock.bootMs();
     this.#findings.check(
       "S4",
@@ -171,7 +172,9 @@ export class LeaseChecks extends BaseObserver {
     if (before.desired === "running") this.#checkDataAvailable(coordinating, before, task);
     // The coordinator still counts a node that was removed since its last presence check.
     const judged = coordinating.coordinator.worldOf(state).presence.keys();
-    const counted = [...judged].filter((id) => state.node.get(id)?.confirmedDeadAtMs === undefined);
+    const counted = [...judged].filter(
+      (id) => state.node.get(id)?.confirmedDeadAtMs === undefined && this.#hostOf.get(id)?.plan.site === undefined,
+    );
     const { nowMs } = this.#cluster.simulation;
     const perhapsRenewedMs = this.#watches.get(coordinating.nonce)?.perhapsRenewedMs;
     const unresponsiveMs = (id: NodeId): number =>
@@ -222,7 +225,7 @@ export class LeaseChecks extends BaseObserver {
     const name = this.#hostOf.get(id)?.name ?? id;
     this.#findings.check(
       "S20",
-      unresponsiveMs >= LEASE_MS - CLOCK_ERROR_MS,
+      unresponsiveMs >= leaseMsOf(coordinating.queue.state.node.get(id) ?? {}) - CLOCK_ERROR_MS,
       () => `${name} is declared lost ${Math.round(unresponsiveMs)} ms after it had a full lease`,
     );
   }

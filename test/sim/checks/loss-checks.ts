@@ -1,12 +1,13 @@
 // Checks invariant L1 during faults: soon after a working coordinator detects a lost node, each of its tasks has a
 // replacement, placed or waiting.
 
-import type { Service, Task } from "../../../src/core/model/records.ts";
+import type { Node, Service, Task } from "../../../src/core/model/records.ts";
 import { desiredReplicas } from "../../../src/core/model/scale.ts";
 import { versionKey, type World } from "../../../src/core/model/world.ts";
 import type { DeadlineRule } from "./deadline-check.ts";
 import { isDownWithEngine } from "./node-gone.ts";
 import { isFinished } from "./slot-facts.ts";
+import { needlessWait } from "./wait-checks.ts";
 
 /** Time for a plan, a commit, and a stall in between. */
 const REPLACED_WITHIN_MS = 10_000;
@@ -18,9 +19,18 @@ export const LOST_NODE_RULE: DeadlineRule = {
     unreplacedSlots(
       coordinator.worldOf(queue.state),
       "is lost",
-      ({ presence }, { nodeId }) => nodeId !== undefined && presence.get(nodeId) === "lost",
+      (world, task) => task.nodeId !== undefined && world.presence.get(task.nodeId) === "lost" && mayLeave(world, task),
     ),
 };
+
+/** A task must leave a lost edge node only if it fits on a node of the main site. */
+function mayLeave({ state, presence, shuttingDown }: World, { nodeId, ...task }: Task): boolean {
+  if (state.node.get(nodeId ?? "")?.edge === undefined) return true;
+  const isReady = ({ id, edge }: Node): boolean =>
+    edge === undefined && presence.get(id) === "ready" && shuttingDown?.has(id) !== true;
+  const specVersion = state.service.get(task.serviceId)?.version ?? 0;
+  return [task, { ...task, specVersion }].every((one) => needlessWait(state, one, isReady) !== undefined);
+}
 
 /**
  * The same rule for tasks that are down on a connected node whose engine is down. They first wait 10 s for the engine.

@@ -11,7 +11,7 @@ import type { Cluster } from "../world/cluster.ts";
 import type { RunningCoordinator } from "../world/coordinator-machine.ts";
 import type { Host } from "../world/host.ts";
 import { BaseObserver } from "../world/simulation.ts";
-import { isDownWithEngine } from "./node-gone.ts";
+import { isDownWithEngine, isInOtherSite } from "./node-gone.ts";
 import type { ViolationRecorder } from "./violation.ts";
 
 /** The longest time that the coordinator waits for nodes to acknowledge new routes. */
@@ -75,6 +75,7 @@ export class NetworkChecks extends BaseObserver {
       for (const host of this.#members()) {
         // The coordinator does not wait for a node that the operator declared dead, even if it is alive.
         if (!coordinator.isReady(host.id) || state.node.get(host.id)?.confirmedDeadAtMs !== undefined) continue;
+        if (isInOtherSite(state, host.id, change.record)) continue;
         const rule = [...host.rules.table.values()].find(({ taskId }) => taskId === id);
         if (rule?.standing === "in")
           this.#findings.report("S15", `a task of ${rule.name} is stopped, and ${host.name} still routes to it`);
@@ -126,7 +127,8 @@ export class NetworkChecks extends BaseObserver {
     // An agent that lost its files does not know its kernel's rules until a coordinator sends routes.
     if (!isAwake(host) || host.core?.routes.version === undefined || host.rules.trouble > 0 || network.isDegraded)
       return undefined;
-    if (owner === host || !this.#cluster.state.node.has(owner.id)) return undefined;
+    if (owner === host || owner.plan.site !== host.plan.site || !this.#cluster.state.node.has(owner.id))
+      return undefined;
     const isSilent = !owner.isUp || owner.agentLife?.isAlive !== true;
     // An idle node relies on other nodes to watch its peers. Only a test connection shows that it is cut off from them.
     const isRelyingOnOthers = !host.hasMeshTraffic && (network.hasCuts || host.dropsMeshInput);

@@ -18,6 +18,22 @@ export function isNodeGone(coordinating: RunningCoordinator | undefined, state: 
   return presence === "lost" || state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
 }
 
+/** Whether the node is an edge node that the coordinator does not see as ready. Rollouts and stops do not wait for it. */
+export function isEdgeNodeOffline(
+  coordinating: RunningCoordinator | undefined,
+  state: State,
+  id: NodeId | undefined,
+): boolean {
+  if (id === undefined || state.node.get(id)?.edge === undefined) return false;
+  return coordinating?.coordinator.worldOf(state).presence.get(id) !== "ready";
+}
+
+/** Whether the node is an edge node in another site than the task. */
+export function isInOtherSite(state: State, id: NodeId, task: Task): boolean {
+  const site = state.node.get(id)?.edge?.site;
+  return site !== undefined && site !== state.node.get(task.nodeId ?? "")?.edge?.site;
+}
+
 /** Whether the node has reported that its engine does not respond. */
 export function isEngineDown(state: State, id: NodeId | undefined): boolean {
   return state.nodeStatus.get(id ?? "")?.conditions?.engine !== undefined;

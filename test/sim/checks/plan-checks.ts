@@ -3,7 +3,7 @@
 // rollback is not rolled back. S12, S13: no task is placed where it does not fit or is not allowed.
 
 import { asId, type NodeId } from "../../../src/core/model/ids.ts";
-import type { Change, Node, Service, Task } from "../../../src/core/model/records.ts";
+import type { Change, Service, Task } from "../../../src/core/model/records.ts";
 import type { Rollout } from "../../../src/core/model/rollout.ts";
 import type { UpdatePolicy } from "../../../src/core/model/update-policy.ts";
 import { applyChange, copyState, type MutableState, type State, versionKey } from "../../../src/core/model/world.ts";
@@ -11,11 +11,12 @@ import type { Commit } from "../../../src/ports/store.ts";
 import { predecessorOnSameNode, reservedCpus } from "../../fakes/preparation.ts";
 import type { RunningCoordinator, CoordinatorMachine } from "../world/coordinator-machine.ts";
 import { BaseObserver } from "../world/simulation.ts";
-import { isEngineDown, isNodeGone, isTaskGone } from "./node-gone.ts";
+import { isEdgeNodeOffline, isEngineDown, isInOtherSite, isNodeGone, isTaskGone } from "./node-gone.ts";
 import { ParallelismChecks } from "./parallelism-checks.ts";
 import { hasHandedOver, isFinished, nameOf, type Slot, slotOf, specOf } from "./slot-facts.ts";
 import { TrialChecks } from "./trial-checks.ts";
 import type { ViolationRecorder } from "./violation.ts";
+import { meetsConstraints } from "./wait-checks.ts";
 
 const ENDED: ReadonlySet<string> = new Set(["shutdown", "remove", "complete", "failed", "rejected"]);
 /** The longest time that the coordinator waits for nodes to acknowledge new routes. */
@@ -152,6 +153,8 @@ export class PlanChecks extends BaseObserver {
     const isKnown = [...state.node.values()].every(
       ({ id }) =>
         isNodeGone(this.#coordinating, state, id) ||
+        isEdgeNodeOffline(this.#coordinating, state, id) ||
+        isInOtherSite(state, id, task) ||
         (progress?.get(id)?.routesApplied ?? 0) >= deregistration.routesGeneration,
     );
     const waitedMs = this.#nowMs - (this.#withdrawnMs.get(task.id) ?? 0);
@@ -192,13 +195,10 @@ export class PlanChecks extends BaseObserver {
     );
     const spec = specOf(state, task);
     if (node === undefined || spec === undefined) return;
-    const failed = spec.template.placement.constraints.find(
-      ({ attribute, operator, value }) => (labelOf(node, attribute) === value) !== (operator === "=="),
-    );
     this.#findings.check(
       "S13",
-      failed === undefined,
-      () => `${name} is placed on ${node.name} against ${failed?.attribute}`,
+      meetsConstraints(node, spec.template),
+      () => `${name} is placed on ${node.name} against its constraints`,
     );
   }
 
@@ -254,12 +254,13 @@ export class PlanChecks extends BaseObserver {
     return [...nodes].filter((node) => !this.#isSkipped(state, node)).length;
   }
 
-  /** Groups the service's tasks by slot. For a global service, nodes that are down are left out. */
+  /** Groups the service's tasks by slot. Offline edge nodes are left out, and for a global service all nodes that are down. */
   #slotsOf(state: MutableState, service: Service): readonly Slot[] {
     const tasks = [...state.task.values()].filter((task) => task.serviceId === service.id);
     if (service.mode.kind === "replicated") {
       const { replicas } = service.mode;
-      return Array.from({ length: replicas }, (_, at) => slotOf(tasks.filter((task) => task.slot === at + 1)));
+      const slots = Array.from({ length: replicas }, (_, at) => slotOf(tasks.filter((task) => task.slot === at + 1)));
+      return slots.filter((slot) => !this.#isOnOfflineEdgeNodes(state, slot));
     }
     const groups = Map.groupBy(tasks, (task) => task.boundNodeId ?? task.nodeId);
     return [...groups].flatMap(([id, those]) => {
@@ -268,9 +269,18 @@ export class PlanChecks extends BaseObserver {
     });
   }
 
+  #isOnOfflineEdgeNodes(state: MutableState, { live }: Slot): boolean {
+    const nodeIds = live.flatMap(({ nodeId }) => nodeId ?? []);
+    return nodeIds.length > 0 && nodeIds.every((id) => isEdgeNodeOffline(this.#coordinating, state, id));
+  }
+
   /** Whether a rollout of a global service skips this node. */
   #isSkipped(state: MutableState, id: NodeId): boolean {
-    return isNodeGone(this.#coordinating, state, id) || isEngineDown(state, id);
+    return (
+      isNodeGone(this.#coordinating, state, id) ||
+      isEngineDown(state, id) ||
+      isEdgeNodeOffline(this.#coordinating, state, id)
+    );
   }
 
   #isHealthy(state: MutableState, task: Task): boolean {
@@ -384,11 +394,6 @@ function hasFailedDurably(state: State, key: string): boolean {
   if (service === undefined || `${service.id}/${service.version}/${service.forceUpdateCount}` !== key) return true;
   const rollout = state.rollout.get(service.id);
   return rollout?.state === "paused" && rollout.paused?.isManual !== true;
-}
-
-function labelOf(node: Node, attribute: string): string | undefined {
-  if (attribute === "node.hostname") return node.name;
-  return node.labels[attribute.replace("node.labels.", "")];
 }
 
 /** Whether the task has ended for good. A completed task may still be desired, but it holds no resources. */

@@ -1,6 +1,7 @@
 // Checks invariant L6: a waiting task is placed soon after a node has room for it, even during faults. The check does
 // not use the planner's filters, so it covers only tasks that need nothing but CPUs and labels.
 
+import { leaseMsOf } from "../../../src/core/facts/sites.ts";
 import { hasTerminated } from "../../../src/core/facts/tasks.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
 import type { Node, NodeStatus, Task } from "../../../src/core/model/records.ts";
@@ -59,6 +60,7 @@ function hasRoomFor(state: State, node: Node, template: TaskTemplate): boolean {
     node.confirmedDeadAtMs === undefined &&
     meetsConstraints(node, template) &&
     (template.onLeaseLost === "keep" || hasWorkingWatchdog(state.nodeStatus.get(node.id))) &&
+    (template.leaseMs ?? Infinity) >= leaseMsOf(node) &&
     // Generic resources have their own check, and a user must add them first.
     Object.keys(template.resources.reservations.generic).length === 0 &&
     taken + cpus <= (state.nodeStatus.get(node.id)?.resources.cpus ?? 0)
@@ -79,8 +81,17 @@ function cpusOf(state: State, { serviceId, specVersion, resize }: Task): number 
 }
 
 export function meetsConstraints(node: Node, template: TaskTemplate): boolean {
-  return template.placement.constraints.every(
+  const { constraints } = template.placement;
+  if (node.edge !== undefined && constraints.every(({ attribute }) => attribute.startsWith("node.labels.")))
+    return false;
+  return constraints.every(
     ({ attribute, operator, value }) =>
-      (node.labels[attribute.replace("node.labels.", "")] === value) === (operator === "=="),
+      (value === "*" || attributeOf(node, attribute) === value) === (operator === "=="),
   );
+}
+
+function attributeOf({ name, edge, labels }: Node, attribute: string): string | undefined {
+  if (attribute === "node.hostname") return name;
+  if (attribute === "node.site") return edge?.site ?? "main";
+  return attribute === "node.edge" ? String(edge !== undefined) : labels[attribute.replace("node.labels.", "")];
 }

@@ -29,6 +29,8 @@ const NEVER_REPEATED: ReadonlySet<string> = new Set([
 ]);
 /** The longest delay until TCP retransmits after a partition has healed. */
 const RETRY_MS = 1_000;
+/** A connection to an edge node outlasts long partitions. TCP doubles its delay meanwhile, up to this limit. */
+const MAX_RETRY_MS = 120_000;
 
 type Message = { readonly bytes: Uint8Array; readonly what: string; readyMs: number };
 export type Side = "coordinator" | "agent";
@@ -147,6 +149,8 @@ export class Connection {
   readonly #flows: Readonly<Record<Side, MessageQueue>>;
   readonly #stopListening: () => void;
   readonly observer: FrameObserver;
+  /** Set for the connection to an edge node, whose keep-alives scale with its lease. */
+  edgeLeaseMs: number | undefined;
   #brokenSinceMs: number | undefined;
   #isOver = false;
 
@@ -194,7 +198,8 @@ export class Connection {
       this.#ends.coordinator.close(`stuck: ${flow.bytes} bytes are queued and the agent is not reading`);
       return;
     }
-    flow.messages.push({ bytes, what, readyMs: this.#network.scheduler.nowMs + this.#network.delayMs(flow.way) });
+    const sentMs = this.#network.scheduler.nowMs + this.#network.transferMs(flow.way, flow.bytes + bytes.length);
+    flow.messages.push({ bytes, what, readyMs: sentMs + this.#network.delayMs(flow.way) });
     flow.bytes += bytes.length;
     this.#pump(side);
   }
@@ -279,10 +284,12 @@ export class Connection {
       for (const side of ["coordinator", "agent"] as const)
         if (!this.#ends[side].lifetime.isAlive) this.processEnded(side);
       if (this.#brokenSinceMs === undefined) return;
+      const brokenMs = scheduler.nowMs - this.#brokenSinceMs;
+      const retryMs = this.edgeLeaseMs === undefined ? RETRY_MS : Math.min(brokenMs, MAX_RETRY_MS);
       this.#brokenSinceMs = undefined;
       for (const side of ["coordinator", "agent"] as const) {
         const [head] = this.#flows[side].messages;
-        if (head !== undefined) head.readyMs = Math.max(head.readyMs, scheduler.nowMs + chance.fraction() * RETRY_MS);
+        if (head !== undefined) head.readyMs = Math.max(head.readyMs, scheduler.nowMs + chance.fraction() * retryMs);
         this.#pump(side);
       }
       return;
@@ -292,8 +299,10 @@ export class Connection {
     const sinceMs = scheduler.nowMs;
     this.#brokenSinceMs = sinceMs;
     const { coordinator } = this.#ends;
-    scheduler.after(KEEP_ALIVE_MS * (MAX_MISSED_KEEP_ALIVES + chance.fraction()), coordinator.lifetime, () => {
-      if (this.#brokenSinceMs === sinceMs) coordinator.close("no answer to 3 keep-alives");
+    const [intervalMs, maxMissed] =
+      this.edgeLeaseMs === undefined ? [KEEP_ALIVE_MS, MAX_MISSED_KEEP_ALIVES] : [this.edgeLeaseMs / 2, 2];
+    scheduler.after(intervalMs * (maxMissed + chance.fraction()), coordinator.lifetime, () => {
+      if (this.#brokenSinceMs === sinceMs) coordinator.close(`no answer to ${maxMissed} keep-alives`);
     });
   }
 

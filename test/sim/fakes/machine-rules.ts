@@ -23,6 +23,8 @@ export class MachineRules {
   trouble = 0;
   /** Whether another program has a port of the ingress. */
   isIngressPortTaken = false;
+  /** The mesh always works, unless the simulation of sites replaces it. */
+  mesh: NetworkController = { name: "mesh", apply: async () => {}, remove: async () => {} };
   onChange: () => void = () => undefined;
   readonly #scheduler: Scheduler;
   readonly #chance: SeededRandom;
@@ -32,9 +34,9 @@ export class MachineRules {
     this.#chance = chance;
   }
 
-  /** Returns the network controllers for one agent process: a mesh that always works, the rules and the ingress. */
+  /** Returns the network controllers for one agent process: the mesh, the rules and the ingress. */
   partsOf(lifetime: Lifetime): readonly NetworkController[] {
-    return [{ name: "mesh", apply: async () => {}, remove: async () => {} }, this.#partOf(lifetime), this.#ingress()];
+    return [this.mesh, this.#partOf(lifetime), this.#ingress()];
   }
 
   #ingress(): NetworkController {

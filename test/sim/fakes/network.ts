@@ -17,6 +17,14 @@ export type LinkQuality = {
   readonly loss: number;
 };
 
+/** Further rules for single hops, in a cluster with sites. */
+export interface HopModel {
+  isOpen(from: string, to: string): boolean;
+  /** Returns undefined unless the hop leads over a slow link. */
+  slowLinkOf(from: string, to: string): { readonly delayMs: number; readonly bitsPerSecond: number } | undefined;
+  healAll(): void;
+}
+
 export const GOOD_LINK: LinkQuality = { delayMs: 1, loss: 0 };
 /** TCP's first retransmission timeout. It doubles with each retry. */
 const RESEND_MS = 200;
@@ -31,6 +39,7 @@ export class Network {
   readonly #congested = new Map<string, number>();
   readonly #listeners = new Set<() => void>();
   linkQuality: LinkQuality = GOOD_LINK;
+  hops: HopModel | undefined;
 
   constructor(scheduler: Scheduler, chance: SeededRandom) {
     this.scheduler = scheduler;
@@ -88,6 +97,7 @@ export class Network {
   healAll(): void {
     this.#cuts.clear();
     this.#congested.clear();
+    this.hops?.healAll();
     this.linkQuality = GOOD_LINK;
     this.notifyChange();
   }
@@ -107,7 +117,9 @@ export class Network {
     return way.every((address, at) => {
       if (this.#machines.get(address)?.isUp !== true) return false;
       const next = way[at + 1];
-      return next === undefined || !this.#cuts.has(`${address}>${next}`);
+      return (
+        next === undefined || (!this.#cuts.has(`${address}>${next}`) && this.hops?.isOpen(address, next) !== false)
+      );
     });
   }
 
@@ -116,10 +128,17 @@ export class Network {
     let delayMs = 0;
     for (let hop = 1; hop < way.length; hop++) {
       delayMs += this.linkQuality.delayMs * (0.5 + this.#chance.fraction()) + 0.05;
+      delayMs += this.hops?.slowLinkOf(way[hop - 1] ?? "", way[hop] ?? "")?.delayMs ?? 0;
       if (this.linkQuality.loss > 0) delayMs += this.#resendsMs();
     }
     if (this.#congested.size > 0) for (const address of way) delayMs += this.#congested.get(address) ?? 0;
     return delayMs;
+  }
+
+  /** Returns how long the slow links on a path need to carry this many bytes. */
+  transferMs(way: readonly string[], bytes: number): number {
+    const links = way.slice(1).flatMap((to, at) => this.hops?.slowLinkOf(way[at] ?? "", to) ?? []);
+    return links.reduce((sum, { bitsPerSecond }) => sum + (bytes * 8_000) / bitsPerSecond, 0);
   }
 
   #resendsMs(): number {

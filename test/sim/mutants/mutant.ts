@@ -18,4 +18,6 @@ export type Mutant = {
   readonly actions?: readonly ActionName[];
   /** The bug needs a standby coordinator. */
   readonly isAboutPair?: true;
+  /** The bug needs edge nodes. */
+  readonly isAboutSites?: true;
 };

@@ -2,6 +2,7 @@
 // is checked by `npm run sim:mutants`, which takes minutes.
 
 import { describe, expect, test } from "vitest";
+import { SITE_FAULTS } from "../sites/site-workload.ts";
 import { FAULTS } from "../workload/faults.ts";
 import { PAIR_FAULTS } from "../workload/pair-faults.ts";
 import type { Mutant } from "./mutant.ts";
@@ -16,7 +17,11 @@ describe("mutants", () => {
     (_, mutant) => {
       const { path, text } = mutate(mutant, CODE);
       expect(text).not.toBe(CODE.files.find((file) => file.path === path)?.text);
-      const known = [...FAULTS, ...(mutant.isAboutPair === true ? PAIR_FAULTS : [])].map(({ name }) => name);
+      const known = [
+        ...FAULTS,
+        ...(mutant.isAboutPair === true ? PAIR_FAULTS : []),
+        ...(mutant.isAboutSites === true ? SITE_FAULTS : []),
+      ].map(({ name }) => name);
       for (const fault of mutant.faults ?? []) expect(known).toContain(fault);
     },
   );

@@ -8,6 +8,7 @@ import { MOVE_MUTANTS } from "./move-mutants.ts";
 import { PAIR_MUTANTS } from "./pair-mutants.ts";
 import { ROUTE_MUTANTS } from "./route-mutants.ts";
 import type { Mutant } from "./mutant.ts";
+import { SITE_MUTANTS } from "./site-mutants.ts";
 import { TRIAL_MUTANTS } from "./trial-mutants.ts";
 import { VOLUME_MUTANTS } from "./volume-mutants.ts";
 
@@ -360,4 +361,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...MOVE_MUTANTS,
   ...VOLUME_MUTANTS,
   ...PAIR_MUTANTS,
+  ...SITE_MUTANTS,
 ];

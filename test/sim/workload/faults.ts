@@ -13,7 +13,7 @@ import { phasesOf, type Phase } from "./phases.ts";
 import type { UntrustedClients } from "./untrusted-clients.ts";
 
 /** In a pair, `machine` is either member. */
-type FaultTarget = Pick<Cluster, "simulation" | "nodes" | "machine" | "pair">;
+type FaultTarget = Pick<Cluster, "simulation" | "nodes" | "machine" | "pair" | "sites">;
 
 /** Starts a fault. Returns a function that ends it, or undefined if it needs none. */
 type StartFault = (
@@ -341,14 +341,14 @@ export class FaultInjector {
   }
 
   #inject(kind: Fault): void {
-    const { simulation, nodes, state, pair } = this.#cluster;
+    const { simulation, nodes, state, pair, sites } = this.#cluster;
     const witness = pair !== undefined && this.#chance.happens(0.3) ? pair.witness : undefined;
     const host = witness ?? this.#chance.pick(nodes);
     if (host === undefined) return;
     const machine = (pair === undefined ? undefined : this.#chance.pick(pair.machines)) ?? this.#cluster.machine;
     simulation.journal.write("fault", `${kind.name} (${host.name}${pair === undefined ? "" : `, ${machine.address}`})`);
     for (const phase of phasesOf(state)) this.#count(kind.name, phase);
-    const end = kind.begin({ simulation, nodes, machine, pair }, host, this.#chance, this.#untrustedClients);
+    const end = kind.begin({ simulation, nodes, machine, pair, sites }, host, this.#chance, this.#untrustedClients);
     if (end === undefined) return;
     simulation.scheduler.after(this.#chance.exponential(kind.lastsMs), undefined, () => {
       if (this.#isOver) return;

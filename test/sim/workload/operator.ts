@@ -3,6 +3,7 @@
 
 import type { Command } from "../../../src/core/commands/command.ts";
 import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { checkGatewayIsNotNeeded } from "../../../src/core/commands/edge-settings.ts";
 import { runJob, setJobSuspended } from "../../../src/core/commands/jobs.ts";
 import { confirmDead, removeNode, updateNode } from "../../../src/core/commands/nodes.ts";
 import { abandonVolumeData } from "../../../src/core/commands/volumes/volumes.ts";
@@ -15,6 +16,7 @@ import { versionKey } from "../../../src/core/model/world.ts";
 import type { EngineChecks } from "../checks/engine-checks.ts";
 import type { HistoryChecks } from "../checks/history-checks.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
+import { randomSiteAction } from "../sites/site-workload.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 import { setGpusAction, randomPlacementAction, withRandomResources } from "./placement-actions.ts";
@@ -45,6 +47,7 @@ export class Operator {
   /** Performs one random action. */
   act(): void {
     const chance = this.#chance;
+    if (this.#cluster.sites !== undefined && chance.happens(0.35)) return this.#changeSites();
     if (this.#stacks.size > 0 && chance.happens(0.15)) return this.#changePlacement();
     const dice = chance.below(100);
     if (this.#stacks.size === 0 || (dice < 12 && this.#stacks.size < MAX_STACKS)) this.deployNew();
@@ -61,6 +64,11 @@ export class Operator {
     else if (dice < 95) this.#confirmDead();
     else if (dice < 97) this.#removeNode();
     else this.#deployTwice();
+  }
+
+  #changeSites(): void {
+    const act = randomSiteAction(this.#cluster, this.#chance);
+    if (act !== undefined) void this.run(act.what, act.command);
   }
 
   #changePlacement(): void {
@@ -215,7 +223,8 @@ export class Operator {
     const { state, machine } = this.#cluster;
     const lost = this.#cluster.nodes.filter((host) => state.nodeStatus.get(host.id)?.lastSeenAtMs !== undefined);
     const host = this.#chance.pick(lost);
-    if (host === undefined) return;
+    // A dead edge node no longer keeps its gateway from being removed.
+    if (host === undefined || host.plan.site !== undefined) return;
     const isInContact = machine.running?.coordinator.isReady(host.id) === true;
     void this.run(`confirm ${host.name} dead`, confirmDead({ ref: host.id, isConnected: isInContact }), () =>
       this.#engines.giveUp(host),
@@ -240,7 +249,12 @@ export class Operator {
   }
 
   #remove(host: Host): void {
-    void this.run(`remove ${host.name}`, removeNode(host.id), () => this.#engines.giveUp(host)).then(() => {
+    const command: Command<unknown> = (state, context) => {
+      const node = state.node.get(host.id);
+      if (node !== undefined) checkGatewayIsNotNeeded(state, node, `cannot remove ${host.name}`);
+      return removeNode(host.id)(state, context);
+    };
+    void this.run(`remove ${host.name}`, command, () => this.#engines.giveUp(host)).then(() => {
       if (this.#cluster.state.node.has(host.id)) return;
       host.leave();
       this.#forgetDataOf(host);

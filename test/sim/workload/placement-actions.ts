@@ -10,7 +10,7 @@ import type { SeededRandom } from "../kernel/seeded-random.ts";
 import type { Cluster } from "../world/cluster.ts";
 import type { Host } from "../world/host.ts";
 
-type UserAction = { readonly what: string; readonly command: Command<unknown> };
+export type UserAction = { readonly what: string; readonly command: Command<unknown> };
 
 /** Returns a random action, or undefined if there is nothing to apply it to. */
 export function randomPlacementAction(cluster: Cluster, chance: SeededRandom): UserAction | undefined {

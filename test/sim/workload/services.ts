@@ -8,6 +8,7 @@ import { template } from "../../fakes/world-model.ts";
 import type { Program } from "../fakes/machine-engine.ts";
 import { randomJobProgram, randomJob } from "./jobs.ts";
 import type { SeededRandom } from "../kernel/seeded-random.ts";
+import { withRandomSites } from "../sites/site-workload.ts";
 import type { Simulation } from "../world/simulation.ts";
 import { withRandomDependencies } from "./placement-actions.ts";
 import { randomDeadline, randomPolicyOptions } from "./rollouts.ts";
@@ -80,7 +81,9 @@ export class ServiceGenerator {
   stack(name: string): StackSpec {
     const count = 1 + this.#chance.below(3);
     const services = Array.from({ length: count }, (_, at) => this.service(name, `s${at + 1}`));
-    return stackOf(name, [...withRandomDependencies(services, this.#chance), ...this.#jobs(name)]);
+    const specs = [...withRandomDependencies(services, this.#chance), ...this.#jobs(name)];
+    const hasSites = this.#simulation.hosts.some(({ plan }) => plan.site !== undefined);
+    return stackOf(name, hasSites ? specs.map((spec) => withRandomSites(spec, this.#chance)) : specs);
   }
 
   #jobs(stack: string): readonly ServiceSpec[] {

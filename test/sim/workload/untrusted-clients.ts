@@ -112,7 +112,7 @@ export class UntrustedClients extends BaseObserver {
         "S2",
         // A node that lost its files cannot know about a newer epoch.
         old.refused !== undefined ||
-          this.#cluster.nodes.every((host) => host.hasLostFiles) ||
+          this.#cluster.nodes.every((host) => host.hasLostFiles || host.plan.site !== undefined) ||
           this.#isBlockedWithoutMajority(old),
         () => `${old.address}, with old data, was not refused by most nodes`,
       );
@@ -126,7 +126,7 @@ export class UntrustedClients extends BaseObserver {
   #isBlockedWithoutMajority({ running }: CoordinatorMachine): boolean {
     if (running === undefined) return false;
     const nodes = [...running.queue.state.node.values()];
-    const voters = nodes.filter(({ confirmedDeadAtMs }) => confirmedDeadAtMs === undefined);
+    const voters = nodes.filter(({ confirmedDeadAtMs, edge }) => confirmedDeadAtMs === undefined && edge === undefined);
     const remaining = voters.filter(({ id }) => this.#cluster.state.node.has(id));
     const hasLostMajority = remaining.length < voters.length && remaining.length * 2 <= voters.length;
     return hasLostMajority && !nodes.some(({ id }) => running.coordinator.isReady(id));

@@ -7,6 +7,8 @@ import { meshAddress, nextSubnet } from "../../../src/core/model/subnets.ts";
 import { applyChanges, type State } from "../../../src/core/model/world.ts";
 import { PROTOCOL_VERSION } from "../../../src/core/protocol/frames.ts";
 import { FIRST_PROTOCOL_WITH_PREPARATION } from "../../../src/core/protocol/agent-features.ts";
+import { buildMeshSection } from "../../../src/core/routes/cluster-routes.ts";
+import { publicNameOf, SiteNetwork } from "../sites/site-network.ts";
 import { StoreFile } from "../fakes/sim-store.ts";
 import { issuerKey, publicKey } from "../fakes/trust.ts";
 import { CoordinatorMachine, type RunningCoordinator } from "./coordinator-machine.ts";
@@ -27,6 +29,8 @@ export type ClusterOptions = {
   readonly hasOldAgents?: boolean;
   /** The coordinator belongs to n1, and gets a standby that belongs to n2. */
   readonly hasStandby?: boolean;
+  /** The sites of further nodes, which are edge nodes. n1 and n2 are then gateways. */
+  readonly edgeSites?: readonly string[];
 };
 
 export class Cluster {
@@ -36,6 +40,7 @@ export class Cluster {
   /** The one coordinator machine, or both of a pair. */
   readonly members: readonly [CoordinatorMachine, ...CoordinatorMachine[]];
   readonly pair: SimPair | undefined;
+  readonly sites: SiteNetwork | undefined;
   /** Stale coordinators, which were started from an old copy of the data. */
   readonly oldMachines: CoordinatorMachine[] = [];
   readonly #drift: number;
@@ -48,13 +53,19 @@ export class Cluster {
     applyChanges(file.state, initialRecords(this.simulation.nowMs));
     const first = new CoordinatorMachine(this.simulation, "coordinator", file, this.hosts, this.#randomClockRate());
     const nowMs = first.clock.nowMs();
-    for (let number = 1; number <= plan.nodes; number++) {
-      const host = this.#addHost(number, chance.oneOf(2, 4, 8), plan.hasOldAgents !== false && number % 4 === 0);
+    const { edgeSites = [] } = plan;
+    for (let number = 1; number <= plan.nodes + edgeSites.length; number++) {
+      const isOutdated = plan.hasOldAgents !== false && edgeSites.length === 0 && number % 4 === 0;
+      const host = this.#addHost(number, chance.oneOf(2, 4, 8), isOutdated, edgeSites[number - plan.nodes - 1]);
       const labels = { disk: chance.oneOf("ssd", "hdd"), zone: chance.oneOf("a", "b") };
       const record = host.record(this.#subnet(file.state), nowMs, labels);
       host.meshAddress = meshAddress(parseCidr(POOL), record.subnet);
-      applyChanges(file.state, [{ op: "put", kind: "node", record }]);
+      const isGateway = edgeSites.length > 0 && number <= Math.min(2, plan.nodes);
+      const gatewayField = isGateway ? { gateway: { host: publicNameOf(host) } } : {};
+      applyChanges(file.state, [{ op: "put", kind: "node", record: { ...record, ...gatewayField } }]);
     }
+    const joinMesh = edgeSites.length === 0 ? undefined : buildMeshSection(file.state);
+    this.sites = joinMesh && new SiteNetwork(this.simulation, this.hosts, joinMesh);
     this.pair = plan.hasStandby === true ? new SimPair(this.simulation, first, this.hosts) : undefined;
     this.members = this.pair?.machines ?? [first];
   }
@@ -97,7 +108,7 @@ export class Cluster {
     return machine;
   }
 
-  #addHost(number: number, cpus: number, isOutdated: boolean): Host {
+  #addHost(number: number, cpus: number, isOutdated: boolean, site: string | undefined): Host {
     const host = new Host(this.simulation, {
       id: asId<"node">(`node${String(number).padStart(2, "0")}`.padEnd(25, "0")),
       name: `n${number}`,
@@ -107,6 +118,7 @@ export class Cluster {
       issuerKeys: [publicKey(FIRST_KEY)],
       // Every fourth agent is outdated, as during a rolling upgrade.
       protocol: isOutdated ? FIRST_PROTOCOL_WITH_PREPARATION - 1 : PROTOCOL_VERSION,
+      site,
     });
     this.hosts.set(host.address, host);
     return host;

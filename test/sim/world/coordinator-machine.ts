@@ -9,6 +9,7 @@ import type { AgentAuth } from "../../../src/coordinator/keys/trust.ts";
 import type { Coordinator } from "../../../src/coordinator/coordinator.ts";
 import { PairMember } from "../../../src/coordinator/pair/member.ts";
 import type { Command, CommandContext } from "../../../src/core/commands/command.ts";
+import { gatewaysOf, leaseMsOf } from "../../../src/core/facts/sites.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom } from "../../../src/core/model/ids.ts";
 import type { EpochHistory } from "../../../src/core/model/lease.ts";
@@ -387,25 +388,45 @@ export class CoordinatorMachine implements NetworkMachine {
     return connection.coordinator as unknown as DialedStream;
   }
 
-  async #logIn(lifetime: Lifetime, way: readonly string[], name: string): Promise<void> {
+  async #logIn(
+    lifetime: Lifetime,
+    way: readonly string[],
+    name: string,
+    timeoutMs = CONNECT_TIMEOUT_MS,
+  ): Promise<void> {
     const { scheduler, network } = this.#simulation;
     const back = way.toReversed();
     const isOpen = (): boolean => network.isOpen(way) && network.isOpen(back);
-    const untilMs = scheduler.nowMs + CONNECT_TIMEOUT_MS;
+    const untilMs = scheduler.nowMs + timeoutMs;
     for (let step = 0; step < HANDSHAKE_ROUND_TRIPS; step++) {
       const tripMs = network.delayMs(way) + network.delayMs(back);
       if (!isOpen() || scheduler.nowMs + tripMs > untilMs) {
         await scheduler.later(untilMs - scheduler.nowMs, lifetime, () => undefined);
-        throw new DavitError("ssh_failed", `connect to ${name}: no answer within ${CONNECT_TIMEOUT_MS / 1_000} s`);
+        throw new DavitError("ssh_failed", `connect to ${name}: no answer within ${timeoutMs / 1_000} s`);
       }
       await scheduler.later(tripMs, lifetime, () => undefined);
     }
   }
 
+  /** Tries one gateway after the other, as src/ssh does, and returns the path that works. */
+  async #logInThroughGateway(lifetime: Lifetime, target: Node, via: Node | undefined): Promise<readonly string[]> {
+    const timeoutMs = Math.max(5_000, leaseMsOf(target) / 6);
+    for (const gateway of via === undefined ? gatewaysOf(this.file.state) : [via]) {
+      const way = [this.address, gateway.address.host, target.address.host];
+      const isLoggedIn = await this.#logIn(lifetime, way, target.name, timeoutMs).then(
+        () => true,
+        () => false,
+      );
+      if (isLoggedIn) return way;
+    }
+    throw new DavitError("ssh_failed", `reach ${target.name}: no gateway leads there`);
+  }
+
   async #dial(lifetime: Lifetime, target: Node, via: Node | undefined): Promise<ControlStream> {
     const { network } = this.#simulation;
-    const way = [this.address, ...(via === undefined ? [] : [via.address.host]), target.address.host];
-    await this.#logIn(lifetime, way, target.name);
+    let way: readonly string[] = [this.address, ...(via === undefined ? [] : [via.address.host]), target.address.host];
+    if (target.edge === undefined) await this.#logIn(lifetime, way, target.name);
+    else way = await this.#logInThroughGateway(lifetime, target, via);
     const host = this.#hosts.get(target.address.host);
     const agent = host?.agentLife;
     if (host?.core === undefined || agent === undefined)
@@ -424,6 +445,7 @@ export class CoordinatorMachine implements NetworkMachine {
             frame as Parameters<typeof witness.agentReceived>[2],
           );
     });
+    if (target.edge !== undefined) connection.edgeLeaseMs = leaseMsOf(target);
     this.#connections.add(connection);
     host.connections.add(connection);
     host.accept(connection.agent);

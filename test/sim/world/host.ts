@@ -41,6 +41,8 @@ export type HostOptions = {
   readonly issuerKeys: readonly string[];
   /** The protocol version that the agent reports. */
   readonly protocol: number;
+  /** Set for an edge node. */
+  readonly site?: string | undefined;
 };
 
 export class Host implements NetworkMachine {
@@ -174,6 +176,7 @@ export class Host implements NetworkMachine {
       subnet,
       reserved: { cpus: 0, memoryBytes: 0, generic: {} },
       joinedAtMs: nowMs,
+      ...(this.plan.site === undefined ? {} : { edge: { site: this.plan.site, meshKey: `mesh-${this.name}` } }),
     };
   }
 

@@ -1,0 +1,78 @@
+// Lists the mutants about edge nodes: their way back, their leases, and that they delay nobody.
+
+import type { Mutant } from "./mutant.ts";
+
+const MUTANTS: readonly Mutant[] = [
+  {
+    name: "a gateway is removed although edge nodes have only heard of another one",
+    in: "checkGatewayIsNotNeeded",
+    find: "!others.some((other) => hasReached(state, edgeNode, other))",
+    replace: "others.length === 0",
+    faults: ["site cut off"],
+  },
+  {
+    name: "a gateway still counts as reached after its address has changed",
+    in: "hasReached",
+    find: "withoutBrackets(endpoint.host) === gateway?.host &&",
+    replace: "gateway !== undefined &&",
+    faults: ["site cut off"],
+  },
+  {
+    name: "an edge node is lost one lease after its last heartbeat",
+    in: "edgeLostAfterMs",
+    find: "return leaseMs + heartbeatIntervalMsOf(leaseMs) + EDGE_RECONNECT_MS;",
+    replace: "return leaseMs;",
+    faults: ["uplink flaps"],
+  },
+  {
+    name: "an edge node is probed only once",
+    in: "isProbeDue",
+    find: "return bootMs - (lease.probedAtMs ?? 0) >= EDGE_PROBE_INTERVAL_MS;",
+    replace: "return false;",
+    faults: ["uplink flaps"],
+  },
+  {
+    name: "a shorter lease counts at the next heartbeat",
+    in: "heartbeatReceived",
+    find: "Math.max(leaseMsOf(node), remainingMs)",
+    replace: "leaseMsOf(node)",
+    faults: ["uplink flaps", "site cut off"],
+  },
+  {
+    name: "a starting coordinator ignores a former, longer lease",
+    in: "initialLease",
+    find: "const durationMs = longestLeaseMsOf(node);",
+    replace: "const durationMs = leaseMsOf(node);",
+    faults: ["site cut off", "coordinator killed"],
+  },
+  {
+    name: "silent edge nodes suspend failover",
+    in: "areMostUnresponsive",
+    find: "if (deadNodeIds.has(node.id) || isEdgeNode(node)) continue;",
+    replace: "if (deadNodeIds.has(node.id)) continue;",
+    faults: ["site cut off"],
+  },
+  {
+    name: "a stop waits for the routes of every site",
+    in: "nodesAroundTasks",
+    find: "edge === undefined || sites.has(edge.site)",
+    replace: "true",
+    faults: ["uplink flaps"],
+  },
+  {
+    name: "a task on a lost edge node is replaced although it fits nowhere",
+    in: "staysOnEdgeNode",
+    find: "return reason !== undefined;",
+    replace: "return false;",
+    faults: ["site cut off"],
+  },
+  {
+    name: "the first edge node that returns gets the tasks of the others",
+    in: "nodesSharingOutage",
+    find: "steadyMs < STEADY_CONTACT_MS ||",
+    replace: "",
+    faults: ["site cut off"],
+  },
+];
+
+export const SITE_MUTANTS: readonly Mutant[] = MUTANTS.map((mutant) => ({ ...mutant, isAboutSites: true }));
