@@ -20,7 +20,8 @@ async function cluster() {
   for (const name of ["pi1", "pi2"]) model.edgeNode(name, "shop");
   const reach = (name: string, host: string) => {
     const status = model.state.nodeStatus.get(name) ?? expect.fail("no status");
-    const reachedGateways = [{ nodeId: asId<"node">("n2"), endpoint: { host, port: 51_820 } }];
+    const serial = model.state.node.get("n2")?.gatewaySerial ?? 0;
+    const reachedGateways = [{ nodeId: asId<"node">("n2"), endpoint: { host, port: 51_820, serial } }];
     model.state.nodeStatus.set(name, { ...status, reachedGateways });
   };
   return { model, run, reach };
@@ -109,4 +110,14 @@ test("node check leaves out edge nodes that are offline, unless they are named",
   expect(text).toContain("pi1 is not checked: it is an edge node that is offline");
   expect(text).not.toContain("n1 to pi1");
   expect((await run("node check n1 pi1")).text).toContain("n1 to pi1");
+});
+
+test("a gateway that gets its former address again counts only when the edge nodes have reached it anew", async () => {
+  const { run, reach } = await cluster();
+  await run("node update n2 --gateway n2.example.com");
+  for (const name of ["pi1", "pi2"]) reach(name, "n2.example.com");
+  for (const address of ["none", "n2.example.com"]) await run(`node update n2 --gateway ${address} --force`);
+  expect((await run("node update n1 --gateway none")).text).toContain("pi1, pi2 reached no other gateway yet");
+  for (const name of ["pi1", "pi2"]) reach(name, "n2.example.com");
+  expect((await run("node update n1 --gateway none")).exitCode).toBe(0);
 });

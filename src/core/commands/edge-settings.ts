@@ -18,7 +18,7 @@ const MIN_LEASE_MS = 15_000;
 const MAX_LEASE_MS = 3_600_000;
 const MIN_BITS_PER_SECOND = 32_000;
 
-type EdgeFields = Pick<Node, "gateway" | "edge">;
+type EdgeFields = Pick<Node, "gateway" | "gatewaySerial" | "edge">;
 
 /** Throws `invalid_input` unless an edge node's site can have this name. */
 export function checkSiteName(name: string): void {
@@ -36,12 +36,14 @@ export function checkSiteName(name: string): void {
 /** Returns the node's `gateway` and `edge` fields after the patch. Throws if the patch is not allowed. */
 export function patchedEdgeFields(state: State, node: Node, patch: NodePatch): EdgeFields {
   const gateway = patch.gateway === undefined ? node.gateway : (patch.gateway ?? undefined);
-  if (!deepEqual(gateway ?? {}, node.gateway ?? {})) {
+  const isChanged = !deepEqual(gateway ?? {}, node.gateway ?? {});
+  if (isChanged) {
     if (gateway !== undefined) checkNewGateway(state, node, meshEndpointProblem(gateway));
     if (patch.force !== true) checkGatewayIsNotNeeded(state, node, `cannot change the gateway ${node.name}`);
   }
   const edge = patchedEdgeSettings(node, patch);
-  return { ...(gateway && { gateway }), ...(edge && { edge }) };
+  const serialField = isChanged ? { gatewaySerial: (node.gatewaySerial ?? 0) + 1 } : {};
+  return { ...(gateway && { gateway }), ...serialField, ...(edge && { edge }) };
 }
 
 function checkNewGateway(state: State, node: Node, addressProblem: string | undefined): void {

@@ -49,11 +49,12 @@ export function gatewaysOf(state: State): readonly Node[] {
     .sort((a, b) => a.joinedAtMs - b.joinedAtMs);
 }
 
-/** Whether the edge node has reported a connection to the gateway at the gateway's current address. */
-export function hasReached(state: State, edgeNode: Node, { id, gateway }: Node): boolean {
+/** Whether the edge node has reported a connection to the gateway since the gateway got its current address. */
+export function hasReached(state: State, edgeNode: Node, { id, gateway, gatewaySerial }: Node): boolean {
   return (state.nodeStatus.get(edgeNode.id)?.reachedGateways ?? []).some(
     ({ nodeId, endpoint }) =>
       nodeId === id &&
+      endpoint.serial === gatewaySerial &&
       withoutBrackets(endpoint.host) === gateway?.host &&
       endpoint.port === (gateway.port ?? clusterOf(state).meshPort ?? DEFAULT_MESH_PORT),
   );

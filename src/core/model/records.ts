@@ -443,6 +443,11 @@ export type Node = {
   /** Set on a gateway: the public address at which edge nodes reach it. An edge node is never a gateway. */
   readonly gateway?: MeshEndpoint;
   /**
+   * Rises with each change of `gateway`, and edge nodes report it back. An edge node may have dropped an address that is
+   * set again later, so its earlier report of that address must not count.
+   */
+  readonly gatewaySerial?: number;
+  /**
    * Set on an edge node. Its `address` is then valid only inside its site, and the coordinator reaches it at its mesh
    * address, through a gateway.
    */
@@ -503,7 +508,10 @@ export type NodeStatus = {
   /** The node's WireGuard public key in base64. The private key never leaves the node. */
   readonly meshKey?: string;
   /** Of an edge node: the gateways of its routes with which it has completed a WireGuard handshake. */
-  readonly reachedGateways?: readonly { readonly nodeId: NodeId; readonly endpoint: Required<MeshEndpoint> }[];
+  readonly reachedGateways?: readonly {
+    readonly nodeId: NodeId;
+    readonly endpoint: Required<MeshEndpoint> & { readonly serial?: number };
+  }[];
   /** The error that prevents the node from applying its routes. Absent if there is none. */
   readonly networkError?: string;
   /**

@@ -55,8 +55,11 @@ export type MeshNode = {
   readonly agentKey?: string;
   /** The site of an edge node, whose `endpoint` is valid only inside that site. Absent for nodes of the main site. */
   readonly site?: string;
-  /** Set on a gateway: the public address that edge nodes send to, in the same form as `endpoint`. */
-  readonly gateway?: { readonly host: string; readonly port: number };
+  /**
+   * Set on a gateway: the public address that edge nodes send to, in the same form as `endpoint`. `serial` is the
+   * node's `gatewaySerial`.
+   */
+  readonly gateway?: { readonly host: string; readonly port: number; readonly serial?: number };
 };
 
 /**

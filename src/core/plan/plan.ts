@@ -151,7 +151,7 @@ function planService(builder: PlanBuilder, snapshot: ServiceSnapshot, nextRunTim
     return;
   }
   const slotSets = slotsOf(builder.view, snapshot);
-  const countedSlots = slotSets.currentSlots.filter((slot) => countsForRollout(builder.view, slot));
+  const countedSlots = slotSets.currentSlots.filter((slot) => countsForRollout(builder.view, snapshot, slot));
   const taskSets = taskSetsOf(snapshot, slotSets.oldSlots, countedSlots);
   fillSlots(builder, snapshot, slotSets.slots, taskSets);
   for (const slot of slotSets.slots) pruneHistory(builder, slot.ended);
@@ -257,10 +257,12 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
 
 /**
  * Whether a rollout waits for this slot. The rollout of a global service skips nodes that are lost or whose engine is
- * down. Every rollout skips the slots on edge nodes that are offline, however long their lease is.
+ * down. Every rollout skips the slots on edge nodes that are offline, however long their lease is. A
+ * replica with a task on trial is never skipped, because another replica would then get a second canary.
  */
-function countsForRollout(view: ClusterView, { boundNodeId: id, active }: Slot): boolean {
+function countsForRollout(view: ClusterView, { rollout }: ServiceSnapshot, { boundNodeId: id, active }: Slot): boolean {
   if (id !== undefined) return !view.isLost(id) && !view.isOfflineEdgeNode(id) && view.isEngineUp(id);
+  if (runsBothVersions(rollout) && active.some(({ isCurrent }) => isCurrent)) return true;
   const nodeIds = active.flatMap(({ record }) => record.nodeId ?? []);
   return nodeIds.length === 0 || !nodeIds.every((nodeId) => view.isOfflineEdgeNode(nodeId));
 }

@@ -58,7 +58,14 @@ function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshN
     ...(meshKey === undefined ? {} : { meshKey }),
     agentKey: node.agentKey,
     ...(node.edge === undefined ? {} : { site: node.edge.site }),
-    ...(node.gateway === undefined ? {} : { gateway: withPort(node.gateway) }),
+    ...(node.gateway === undefined
+      ? {}
+      : {
+          gateway: {
+            ...withPort(node.gateway),
+            ...(node.gatewaySerial === undefined ? {} : { serial: node.gatewaySerial }),
+          },
+        }),
   };
 }
 

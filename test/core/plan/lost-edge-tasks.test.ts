@@ -59,6 +59,22 @@ describe("a site that is cut off", () => {
     expect(world.running("web").map(({ nodeId }) => nodeId)).toEqual([shop2, shop2]);
   });
 
+  test("a canary on a silent edge node does not give another replica a second canary", () => {
+    const { world, shop1, shop2 } = shopWithTwoTasks();
+    const strategy = { kind: "canary", canaries: { tasks: 1 }, weight: 10 } as const;
+    world.availability(shop2, "pause");
+    world.deploy("web", TWO, templateFor(IN_SHOP, { image: "web:v2" }), { strategy });
+    world.run(5_000);
+    world.availability(shop2, "active");
+    world.presence.set(shop1, "silent");
+    world.run(5_000);
+    expect(world.live("web").map(({ nodeId, specVersion }) => `${nodeId} ${specVersion}`)).toEqual([
+      "shop1 1",
+      "shop2 1",
+      "shop1 2",
+    ]);
+  });
+
   test("a job's task that can run nowhere else keeps working", () => {
     const { world, lab1 } = withSites();
     world.deploy("web", { kind: "replicated-job", completions: 1, concurrency: 1 }, templateFor("node.site == lab"));

@@ -11,11 +11,11 @@ const MUTANTS: readonly Mutant[] = [
     faults: ["site cut off"],
   },
   {
-    name: "a gateway still counts as reached after its address has changed",
+    name: "a gateway that gets its former address again counts as reached at once",
     in: "hasReached",
-    find: "withoutBrackets(endpoint.host) === gateway?.host &&",
-    replace: "gateway !== undefined &&",
-    faults: ["site cut off"],
+    find: "endpoint.serial === gatewaySerial &&",
+    replace: "",
+    faults: ["site cut off", "uplink flaps", "agent's disk slow", "node cut one way"],
   },
   {
     name: "an edge node is lost one lease after its last heartbeat",
