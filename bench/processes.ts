@@ -48,23 +48,22 @@ function parseSample(text: string): Sample {
   };
 }
 
-/** The files are not read over SSH, because each login would add 14 kB to the measured traffic. */
-async function agentFolder(cluster: Cluster, node: string): Promise<string> {
-  const pid = await cluster.lab.on(node, "systemctl show -p MainPID --value davit-agent");
-  return cluster.lab.pathOn(node, `/proc/${pid}`);
+async function agentPaths(cluster: Cluster, node: string): Promise<string> {
+  const pid = (await cluster.lab.on(node, "systemctl show -p MainPID --value davit-agent")).trim();
+  return FILES.map((name) => `/proc/${pid}/${name}`).join(" ");
 }
 
-/** `folder` is the process's folder in /proc. */
-function readSample(folder: string): Sample {
-  return parseSample(FILES.map((name) => readFileSync(`${folder}/${name}`, "utf8")).join(""));
+function coordinatorSample(cluster: Cluster): Promise<Sample> {
+  const texts = FILES.map((name) => readFileSync(`/proc/${cluster.coordinator.pid}/${name}`, "utf8"));
+  return Promise.resolve(parseSample(texts.join("")));
 }
 
-async function measure(runs: number, folder: string): Promise<Rates> {
+async function measure(runs: number, sample: () => Promise<Sample>): Promise<Rates> {
   const windows: (readonly [Sample, Sample])[] = [];
   for (let run = 0; run < runs; run++) {
-    const before = readSample(folder);
+    const before = await sample();
     await Bun.sleep(WINDOW_MS);
-    windows.push([before, readSample(folder)]);
+    windows.push([before, await sample()]);
   }
   // This is the mean of all windows. A median would hide work that is rarer than once in a window.
   const sum = (name: keyof Sample): number =>
@@ -101,9 +100,10 @@ export async function measureIdle(cluster: Cluster, runs: number): Promise<reado
   const [node = ""] = cluster.nodes;
   // Wait until the effects of the start-up have worn off.
   await Bun.sleep(SETTLE_MS);
+  const paths = await agentPaths(cluster, node);
   const [agent, coordinator] = await Promise.all([
-    measure(runs, await agentFolder(cluster, node)),
-    measure(runs, `/proc/${cluster.coordinator.pid}`),
+    measure(runs, async () => parseSample(await cluster.lab.on(node, `cat ${paths}`))),
+    measure(runs, () => coordinatorSample(cluster)),
   ]);
   await cluster.coordinator.must(["stack", "rm", "idle"], { timeoutMs: DEPLOY_TIMEOUT_MS });
   await waitUntil(

@@ -357,14 +357,9 @@ export class Lab {
    * Returns the path of a host's Docker socket as seen from this machine. It is valid until the host is powered off.
    */
   engineSocket(host: string): string {
-    return this.pathOn(host, "/run/docker.sock");
-  }
-
-  /** Returns the path of a host's file as seen from this machine. Reading it causes no traffic on the host's link. */
-  pathOn(host: string, path: string): string {
     const pid = this.#initPid(host);
-    if (pid === undefined) throw new Error(`${host} is off: its ${path} cannot be reached`);
-    return `/proc/${pid}/root${path}`;
+    if (pid === undefined) throw new Error(`${host} is off: its engine cannot be asked`);
+    return `/proc/${pid}/root/run/docker.sock`;
   }
 
   /**
