@@ -209,7 +209,7 @@ describe("commands that change the cluster", () => {
     expect([first.address, first.availability]).toEqual(["10.0.0.99:2222", "active"]);
     expect(await cli.run("node", "update", "first")).toBe(2);
     expect(cli.stderr).toContain(
-      "nothing to change: give --address, --host-key, --endpoint, --name, --role or --generic",
+      "nothing to change: give --address, --host-key, --endpoint, --name, --role, --generic, --gateway, --site, --lease or --bandwidth",
     );
   });
 
