@@ -20,7 +20,10 @@ import { RoutesThrottle } from "./routes-throttle.ts";
  */
 export type ReconnectPolicy = (attempt: number, jitterFraction: number) => number;
 
-/** The number of other nodes through which an unresponsive node is probed at the same time. */
+/**
+ * The number of other nodes through which an unresponsive node is probed at the same time. An edge node is probed
+ * through all gateways, because it may reach only one of them.
+ */
 const MAX_INDIRECT_PROBES = 2;
 
 type NodeConnection = {
@@ -187,7 +190,7 @@ export class Sessions {
     if (connection.session === undefined) this.#retryNow(connection);
     const relayConnections = [...this.#connections.values()]
       .filter((other) => other.session !== undefined && canReach(other.node, connection.node))
-      .slice(0, MAX_INDIRECT_PROBES);
+      .slice(0, isEdgeNode(connection.node) ? Infinity : MAX_INDIRECT_PROBES);
     const sessionBefore = connection.session;
     const probes = relayConnections.map(async (other) => {
       const stream = await this.#input.dialer.openControlStream(connection.node, other.node);

@@ -32,6 +32,13 @@ const MUTANTS: readonly Mutant[] = [
     faults: ["uplink flaps"],
   },
   {
+    name: "an edge node is probed through only two gateways",
+    in: "Sessions.probeThrough",
+    find: "isEdgeNode(connection.node) ? Infinity : MAX_INDIRECT_PROBES",
+    replace: "MAX_INDIRECT_PROBES",
+    faults: ["uplink flaps", "site cut off"],
+  },
+  {
     name: "a shorter lease counts at the next heartbeat",
     in: "heartbeatReceived",
     find: "Math.max(leaseMsOf(node), remainingMs)",
