@@ -12,7 +12,7 @@ import type { EvaluatedTask, ServiceSnapshot } from "./service-snapshot.ts";
  */
 const STEADY_CONTACT_MS = 60_000;
 /** Heartbeats change no record, so the planner looks again after this time. */
-const RECHECK_MS = 5_000;
+export const RECHECK_MS = 5_000;
 
 /**
  * Returns the edge nodes that may share the outage of the task's node: they have only just returned, or have sent no

@@ -16,6 +16,7 @@ export type PlanQueries = {
   readonly slotsOf: (state: MutableState, service: Service) => readonly Slot[];
   readonly isHealthy: (state: MutableState, task: Task) => boolean;
   readonly isGone: (state: MutableState, task: Task) => boolean;
+  readonly isOnOfflineEdgeNode: (state: MutableState, task: Task) => boolean;
   readonly isSkipped: (state: MutableState, id: NodeId) => boolean;
 };
 
@@ -60,9 +61,10 @@ export class ParallelismChecks {
   }
 
   #mayReplaceAll(state: MutableState, service: Service): boolean {
-    // a rollout of a global service skips nodes that are gone or whose engine is down, so their tasks are not at risk
+    // The tasks on nodes that a rollout skips are not at risk.
     const isCounted = (task: Task): boolean =>
       (task.boundNodeId === undefined || !this.#queries.isSkipped(state, task.boundNodeId)) &&
+      !this.#queries.isOnOfflineEdgeNode(state, task) &&
       !this.#isUnhealthyInFailedSlot(state, service, task);
     if (areAllOldTasksBroken(state, service, (one) => this.#queries.isHealthy(state, one), isCounted))
       this.#brokenServices.add(service.id);

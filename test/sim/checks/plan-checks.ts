@@ -48,6 +48,7 @@ export class PlanChecks extends BaseObserver {
       slotsOf: (state, service) => this.#slotsOf(state, service),
       isHealthy: (state, task) => this.#isHealthy(state, task),
       isGone: (state, task) => isTaskGone(this.#coordinating, state, task),
+      isOnOfflineEdgeNode: (state, task) => isEdgeNodeOffline(this.#coordinating, state, task.nodeId),
       isSkipped: (state, id) => this.#isSkipped(state, id),
     });
   }

@@ -9,6 +9,8 @@ import { type Rollout } from "../../../src/core/model/rollout.ts";
 import { isJobMode } from "../../../src/core/model/service-spec.ts";
 import { applyChanges, copyState, type State, versionKey } from "../../../src/core/model/world.ts";
 import { clockJumpChanges } from "../../../src/core/plan/clock-jumps.ts";
+import { RECHECK_MS } from "../../../src/core/plan/lost-edge-tasks.ts";
+import { isLost } from "../../../src/core/facts/nodes.ts";
 import { plan } from "../../../src/core/plan/plan.ts";
 import { isPaused } from "../../../src/core/facts/rollouts.ts";
 import { stepToChanges } from "../../../src/core/plan/step.ts";
@@ -292,7 +294,16 @@ function hasBadSuccessor(state: State, container: SimContainer): boolean {
 
 /** Reports steps that a full plan contains but the coordinator's incremental planner missed. */
 export function missedPlanSteps(cluster: Cluster): readonly UnmetCondition[] {
-  return cluster.running?.coordinator.isIdle === true && !isPausedInClockStep(cluster) ? checkPlanIsEmpty(cluster) : [];
+  if (cluster.running?.coordinator.isIdle !== true) return [];
+  return isPausedInClockStep(cluster) || hasUnplannedHeartbeat(cluster) ? [] : checkPlanIsEmpty(cluster);
+}
+
+/** A heartbeat may let an edge node take the tasks of a lost one. The planner looks for that only at intervals. */
+function hasUnplannedHeartbeat({ running }: Cluster): boolean {
+  if (running === undefined) return false;
+  const world = running.coordinator.worldOf(running.queue.state);
+  const ids = [...world.state.node.values()].flatMap(({ id, edge }) => (edge === undefined ? [] : id));
+  return ids.some((id) => isLost(world, id)) && ids.some((id) => world.unresponsiveMs(id) <= RECHECK_MS);
 }
 
 /**

@@ -102,8 +102,9 @@ export class TrialChecks {
     const rollout = currentRollout(state, service);
     const strategy = strategyOf(state, service);
     if (rollout === undefined || strategy?.kind !== "canary" || service.mode.kind !== "replicated") return;
-    const slots = new Set(newTasksOf(state, rollout).map(({ slot }) => slot)).add(task.slot);
     const total = service.mode.replicas;
+    // After scaling down, the canary of a removed slot is stopped later in the same commit.
+    const slots = new Set(newTasksOf(state, rollout).flatMap(({ slot }) => (slot > total ? [] : slot))).add(task.slot);
     const { canaries } = strategy;
     const share = "tasks" in canaries ? canaries.tasks : Math.max(1, Math.floor((total * canaries.percent) / 100));
     this.#findings.check("S8", slots.size <= share, () => `${slots.size} canaries of ${service.name}, ${share} may be`);
