@@ -18,6 +18,8 @@ type GrantRule = {
   readonly includes?: (granted: string, needed: string) => boolean;
   /** Set if a container with this grant may be able to control its node. */
   readonly mayControlNode?: true;
+  /** Set if a container with this grant can use the data or the network of another stack. */
+  readonly reachesOtherStacks?: true;
 };
 
 const MAX_GRANT_CHARS = 1_024;
@@ -41,9 +43,9 @@ const GRANT_RULES = {
     isValid: (value) => matching(/^[^\s*@]+\*?$/)(value) && !/:[^/*]*$/.test(value),
     includes: coversImage,
   },
-  secret: named("secret=smtp_password"),
-  volume: named("volume=uploads"),
-  network: named("network=proxy"),
+  secret: { ...named("secret=smtp_password"), reachesOtherStacks: true },
+  volume: { ...named("volume=uploads"), reachesOtherStacks: true },
+  network: { ...named("network=proxy"), reachesOtherStacks: true },
   service: named("service=database_postgres"),
   backup: { example: "backup=n2:/backups", isValid: (value) => parseRepository(value) !== undefined },
   dns: { example: "dns=9.9.9.9", isValid: isWord },
@@ -123,6 +125,11 @@ export function isGranted(grants: readonly string[], needed: string): boolean {
 /** Whether a container with this grant may be able to control its node. */
 export function mayControlNode(grant: string): boolean {
   return splitGrant(grant).rule?.mayControlNode === true;
+}
+
+/** Whether code in a container with this grant gets at something outside its stack: its node, or others' data or networks. */
+export function reachesOutside(grant: string): boolean {
+  return mayControlNode(grant) || splitGrant(grant).rule?.reachesOtherStacks === true;
 }
 
 function splitGrant(text: string): { kind: string; value: string | undefined; rule: GrantRule | undefined } {
