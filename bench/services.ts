@@ -4,11 +4,12 @@
 import { type Cluster, startCluster, waitUntil } from "../test/lab/cluster.ts";
 import type { Lab } from "../test/lab/lab.ts";
 import { DirectEngine, runMany, untilRunning } from "./engine.ts";
+import { PARTS, type ProcessorMs, withProcessorTime } from "./processor-time.ts";
 import { median, type Row, seconds } from "./statistics.ts";
 
 const REPLICAS = 30;
 const PARALLEL = [1, 2, 4, 8] as const;
-const MAX_RATIO = 1.25;
+const MAX_RATIO = 1.15;
 const HEALED_WITHIN_MS = 8_000;
 const NETWORK = "davit0";
 const HEALING_REPLICAS = 9;
@@ -25,44 +26,66 @@ async function remove(cluster: Cluster, engines: readonly DirectEngine[], name: 
   await untilRunning(engines, `davit.stack=${name}`, 0);
 }
 
-/**
- * Starts 30 containers directly on the engines, `parallel` at a time on each. Returns the milliseconds until all run.
- */
-async function measureBaseline(engines: readonly DirectEngine[], image: string, parallel: number): Promise<number> {
-  const { tookMs, clean } = await runMany(engines, { image, network: NETWORK, count: REPLICAS, parallel });
-  await clean();
-  return tookMs;
+type Run = { readonly tookMs: number; readonly processorMs: ProcessorMs };
+
+/** Starts 30 containers directly on the engines, `parallel` at a time on each, and waits until all run. */
+async function measureBaseline(cluster: Cluster, engines: readonly DirectEngine[], parallel: number): Promise<Run> {
+  const wanted = { image: `${cluster.lab.registry}/web:v1`, network: NETWORK, count: REPLICAS, parallel };
+  const { result, processorMs } = await withProcessorTime(cluster, () => runMany(engines, wanted));
+  await result.clean();
+  return { tookMs: result.tookMs, processorMs };
+}
+
+async function measureDeployment(cluster: Cluster, engines: readonly DirectEngine[]): Promise<Run> {
+  const { result: tookMs, processorMs } = await withProcessorTime(cluster, async () => {
+    const started = performance.now();
+    await deploy(cluster, "thirty", REPLICAS);
+    await untilRunning(engines, "davit.stack=thirty", REPLICAS);
+    return performance.now() - started;
+  });
+  await remove(cluster, engines, "thirty");
+  return { tookMs, processorMs };
+}
+
+function medianMs(runs: readonly Run[]): number {
+  return median(runs.map(({ tookMs }) => tookMs));
+}
+
+/** These rows have no target. They show where the time goes. */
+function processorRows(ours: readonly Run[], baseline: readonly Run[]): readonly Row[] {
+  return PARTS.map((part) => {
+    const timeOf = (runs: readonly Run[]): string => seconds(median(runs.map(({ processorMs }) => processorMs[part])));
+    return { what: `processor time: ${part}`, davit: timeOf(ours), floor: timeOf(baseline), target: "", holds: true };
+  });
 }
 
 /** Measures the start of 30 replicas and the baseline in alternating runs. */
 export async function measureReplicas(cluster: Cluster, runs: number): Promise<readonly Row[]> {
   const engines = await Promise.all(cluster.nodes.map((node) => DirectEngine.open(cluster.lab, node)));
-  const image = `${cluster.lab.registry}/web:v1`;
-  const ours: number[] = [];
-  const theirs = new Map<number, number[]>(PARALLEL.map((parallel) => [parallel, []]));
+  const ours: Run[] = [];
+  const theirs = new Map<number, Run[]>(PARALLEL.map((parallel) => [parallel, []]));
   // Warm-up: pull the image and create the network before measuring.
   await deploy(cluster, "warm", engines.length);
   await untilRunning(engines, "davit.stack=warm", engines.length);
   await remove(cluster, engines, "warm");
   for (let run = 0; run < runs; run++) {
-    for (const [parallel, times] of theirs) times.push(await measureBaseline(engines, image, parallel));
-    const started = performance.now();
-    await deploy(cluster, "thirty", REPLICAS);
-    await untilRunning(engines, "davit.stack=thirty", REPLICAS);
-    ours.push(performance.now() - started);
-    await remove(cluster, engines, "thirty");
+    for (const [parallel, times] of theirs) times.push(await measureBaseline(cluster, engines, parallel));
+    ours.push(await measureDeployment(cluster, engines));
   }
-  const [best] = [...theirs].map(([parallel, times]) => ({ parallel, ms: median(times) })).sort((a, b) => a.ms - b.ms);
+  const [best] = [...theirs]
+    .map(([parallel, times]) => ({ parallel, times, ms: medianMs(times) }))
+    .sort((a, b) => a.ms - b.ms);
   const floorMs = best?.ms ?? Number.NaN;
-  const ratio = median(ours) / floorMs;
+  const ratio = medianMs(ours) / floorMs;
   return [
     {
       what: `${REPLICAS} replicas on ${engines.length} nodes, all running`,
-      davit: `${seconds(median(ours))} (× ${ratio.toFixed(2)})`,
+      davit: `${seconds(medianMs(ours))} (× ${ratio.toFixed(2)})`,
       floor: `${seconds(floorMs)} with ${best?.parallel} at once`,
       target: `≤ ${MAX_RATIO} × the engines' floor`,
       holds: ratio <= MAX_RATIO,
     },
+    ...processorRows(ours, best?.times ?? []),
   ];
 }
 

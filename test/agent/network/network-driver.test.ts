@@ -1,9 +1,9 @@
-// Tests how often the agent checks the node's network when nothing changes, on fast and on very slow hosts.
+// Tests how often the agent applies the node's network: without changes, on very slow hosts, and while many tasks start.
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { asId } from "../../../src/core/model/ids.ts";
 import type { NetworkView } from "../../../src/ports/node-network.ts";
-import { NetworkStages } from "../../../workers/agent/network/network-driver.ts";
+import { COLLECT_READY_TASKS_MS, NetworkStages } from "../../../workers/agent/network/network-driver.ts";
 import { FakeClock } from "../../fakes/fake-clock.ts";
 import { silentLog } from "../../fakes/silent-log.ts";
 
@@ -91,4 +91,58 @@ test("the agent reapplies its network configuration even if only the port of its
   }
   await clock.advance(1);
   expect(seen.passes).toBe(3);
+});
+
+describe("while the tasks of a service start", () => {
+  const STANDINGS: Readonly<Record<string, string>> = { i: "in", w: "waiting", o: "out" };
+
+  /** Each letter is the state of one task: in, waiting or out. */
+  function viewOf(letters: string): NetworkView {
+    const endpoints = letters
+      .split("")
+      .map((letter, at) => ({ taskId: `t${at}`, weight: 100, standing: STANDINGS[letter] }));
+    return { tasks: [], services: [{ serviceId: "web", endpoints }] } as unknown as NetworkView;
+  }
+
+  async function startWith(letters: string) {
+    const { clock, stages, seen, input } = startDriver(10, "works");
+    const change = async (next: string): Promise<void> => {
+      Object.assign(input, { view: viewOf(next), version: { epoch: 1, generation: input.version.generation + 1 } });
+      stages.wake();
+      await clock.advance(20);
+    };
+    await change(letters);
+    seen.passes = 0;
+    return { clock, stages, seen, change };
+  }
+
+  test("tasks that become ready are applied together within a second, and are not confirmed before", async () => {
+    const { clock, stages, seen, change } = await startWith("iiiwwww");
+    await change("iiiiwww");
+    await change("iiiiiww");
+    expect([seen.passes, stages.appliedVersion?.generation]).toEqual([0, 2]);
+    await clock.advance(COLLECT_READY_TASKS_MS);
+    expect([seen.passes, stages.appliedVersion?.generation]).toEqual([1, 4]);
+  });
+
+  test.each([
+    ["the first task becomes ready", "www", "iww"],
+    ["the number of ready tasks doubles", "iiwww", "iiiiw"],
+    ["the last task becomes ready", "iiiw", "iiii"],
+    ["a ready task fails", "iiiww", "wiiiw"],
+    ["a ready task is to stop", "iiiww", "oiiiw"],
+    ["a task is added", "iiiww", "iiiiww"],
+  ])("the agent applies the change at once if %s", async (_, before, after) => {
+    const { seen, change } = await startWith(before);
+    await change(after);
+    expect(seen.passes).toBe(1);
+  });
+
+  test("a change of the host's settings is checked at once, even while ready tasks are collected", async () => {
+    const { clock, stages, seen, change } = await startWith("iiiww");
+    await change("iiiiw");
+    stages.recheck();
+    await clock.advance(1);
+    expect(seen.passes).toBe(1);
+  });
 });

@@ -14,6 +14,7 @@ import type { Log } from "../../../src/ports/log.ts";
 import { Loop } from "../../../src/ports/loop.ts";
 import type { NetworkController, NetworkState, NetworkView } from "../../../src/ports/node-network.ts";
 import { isSameView, tasksWithReadyNetwork } from "./network-view.ts";
+import { mayPostpone } from "./postponed-changes.ts";
 
 const FIRST_RETRY_MS = 500;
 /**
@@ -30,6 +31,8 @@ const RECHECK_INTERVAL_MS = 30_000;
  * waiting for the retry.
  */
 const PAUSE = { recheck: { factor: 10, maxMs: 120_000 }, retry: { factor: 2, maxMs: 20_000 } } as const;
+/** For this long after a pass, tasks that become ready are collected for one pass, unless they are needed at once. */
+export const COLLECT_READY_TASKS_MS = 1_000;
 /** A controller that takes longer than this is reported as not finished yet. */
 export const SLOW_CONTROLLER_MS = 5_000;
 
@@ -59,6 +62,8 @@ class NetworkDriver {
   #retryMs = FIRST_RETRY_MS;
   /** The view that every controller has applied without a problem. The same view is not applied again. */
   #settledView: NetworkView | undefined;
+  /** The views that the controllers have applied in the last pass, and its end. Undefined if it had a problem. */
+  #lastPass: { readonly views: readonly NetworkView[]; readonly endedMs: number } | undefined;
   /** From this time, the controllers run even if the view has not changed. */
   #recheckAtMs = 0;
   #isRecheckRequested = false;
@@ -139,6 +144,8 @@ class NetworkDriver {
       this.#context.onPassFinished(input);
       return Math.ceil(this.#recheckAtMs - startedMs);
     }
+    const postponedMs = input === undefined ? 0 : this.#postponeMs(input.view, startedMs);
+    if (postponedMs > 0) return postponedMs;
     this.#isRecheckRequested = false;
     if (input !== undefined) {
       this.#stopWatchCallbacks ??= this.#context.controllers.flatMap(
@@ -176,18 +183,29 @@ class NetworkDriver {
     return isSameView(this.#settledView, view);
   }
 
+  /** Returns how long the pass for this view may wait, or 0. */
+  #postponeMs(view: NetworkView, nowMs: number): number {
+    if (this.#lastPass === undefined || this.#isRecheckRequested) return 0;
+    const { views, endedMs } = this.#lastPass;
+    const leftMs = Math.ceil(endedMs + COLLECT_READY_TASKS_MS - nowMs);
+    return leftMs > 0 && views.every((applied) => mayPostpone(applied, view)) ? leftMs : 0;
+  }
+
   /** Runs every controller. Returns true if all of them applied this view or a newer one. */
   async #applyAll(initialInput: NetworkInput): Promise<boolean> {
     let areAllApplied = true;
-    let hasViewChanged = false;
+    const views = [initialInput.view];
     this.#settledView = undefined;
+    this.#lastPass = undefined;
     for (const controller of this.#context.controllers) {
       if (this.#loop.isStopped) return false;
       const { view } = this.#context.input() ?? initialInput;
-      hasViewChanged ||= !isSameView(initialInput.view, view);
+      if (!views.some((known) => isSameView(known, view))) views.push(view);
       areAllApplied = (await this.#apply(controller, view)) && areAllApplied;
     }
-    if (!hasViewChanged && this.#problems.size === 0) this.#settledView = initialInput.view;
+    if (this.#problems.size > 0) return areAllApplied;
+    this.#lastPass = { views, endedMs: this.#context.clock.bootMs() };
+    if (views.length === 1) this.#settledView = initialInput.view;
     return areAllApplied;
   }
 

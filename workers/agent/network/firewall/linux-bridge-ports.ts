@@ -2,13 +2,13 @@
 // reports the containers on the bridge, their addresses and their network namespaces. The kernel reports which host
 // interface leads to each namespace.
 
-import { readdir, readFile } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
 import type { ContainerEngine, EngineNetwork, NetworkMember } from "../../../../src/ports/container-engine.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import { BRIDGE } from "../../plan/types.ts";
 import type { CommandResult, RunHostCommand } from "../run-command.ts";
-import { loadRules, readBridgeIndex } from "./linux-host.ts";
+import { loadRules, readBridgeIndex, readKernelFile } from "./linux-host.ts";
 import { gatewayOf } from "./rule-inputs.ts";
 import type { BridgePortHost } from "./anti-spoofing.ts";
 import type { BridgeRepairHost } from "./bridge-repair.ts";
@@ -102,11 +102,11 @@ export class LinuxBridgePorts implements BridgePortHost, BridgeRepairHost {
 /** Returns the name and index of each interface in a directory of /sys, ordered by index. */
 async function listInterfaces(directory: string): Promise<readonly (readonly [string, number])[]> {
   const names = await readdir(directory).catch(() => []);
-  const entries = names.map(async (name) => {
-    const index = await readFile(`/sys/class/net/${name}/ifindex`, "utf8").catch(() => "");
+  const entries = names.flatMap((name) => {
+    const index = readKernelFile(`/sys/class/net/${name}/ifindex`) ?? "";
     return index === "" ? [] : [[name, Number(index)] as const];
   });
-  return (await Promise.all(entries)).flat().toSorted(([, a], [, b]) => a - b);
+  return entries.toSorted(([, a], [, b]) => a - b);
 }
 
 /** Parses a line such as `12: eth0@if13: <BROADCAST,…` and returns the index of the veth peer on the host (13). */

@@ -2,7 +2,7 @@
 // and /sys.
 
 import { existsSync, readFileSync } from "node:fs";
-import { readdir, readFile, writeFile } from "node:fs/promises";
+import { readdir, writeFile } from "node:fs/promises";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { BRIDGE } from "../../plan/types.ts";
@@ -55,10 +55,10 @@ export class LinuxFirewallHost implements FirewallHost {
   }
 
   async requireBridgeFiltering(): Promise<void> {
-    if ((await readKernelFile(BRIDGE_FILTERING_PATH)) === "1") return;
+    if (readKernelFile(BRIDGE_FILTERING_PATH) === "1") return;
     await this.#run(["modprobe", "br_netfilter"]);
     const writeError = await writeKernelFile(BRIDGE_FILTERING_PATH, "1");
-    if ((await readKernelFile(BRIDGE_FILTERING_PATH)) === "1") return;
+    if (readKernelFile(BRIDGE_FILTERING_PATH) === "1") return;
     throw new DavitError(
       "unavailable",
       `cannot isolate the containers of this host from each other: net.bridge.bridge-nf-call-iptables is not 1${writeError === undefined ? "" : `: ${writeError}`}`,
@@ -93,7 +93,7 @@ export class LinuxFirewallHost implements FirewallHost {
    * alone, because Docker may be creating or removing it.
    */
   async setBridgeUp(): Promise<boolean> {
-    const flags = await readKernelFile(`/sys/class/net/${BRIDGE}/flags`);
+    const flags = readKernelFile(`/sys/class/net/${BRIDGE}/flags`);
     if (flags === undefined || (Number(flags) & LINK_UP_FLAG) !== 0) return false;
     if ((await bridgePorts()).length === 0) return false;
     await this.runOrThrow(`set the bridge ${BRIDGE} up`, ["ip", "link", "set", "dev", BRIDGE, "up"]);
@@ -126,7 +126,7 @@ export class LinuxFirewallHost implements FirewallHost {
   async shortenConntrackTimeouts(): Promise<string | undefined> {
     for (const name of CLOSED_CONNTRACK_SYSCTLS) {
       const path = `/proc/sys/net/netfilter/${name}`;
-      if (Number(await readKernelFile(path)) <= CLOSED_CONNTRACK_TIMEOUT_SECONDS) continue;
+      if (Number(readKernelFile(path)) <= CLOSED_CONNTRACK_TIMEOUT_SECONDS) continue;
       const writeError = await writeKernelFile(path, String(CLOSED_CONNTRACK_TIMEOUT_SECONDS));
       if (writeError !== undefined)
         return `cannot set net.netfilter.${name} to ${CLOSED_CONNTRACK_TIMEOUT_SECONDS}: ${writeError}`;
@@ -143,11 +143,11 @@ export class LinuxFirewallHost implements FirewallHost {
   }
 
   async readRouteTable(): Promise<string> {
-    return (await readKernelFile("/proc/net/route")) ?? "";
+    return readKernelFile("/proc/net/route") ?? "";
   }
 
   async isForwardingOff(link: string): Promise<boolean> {
-    return (await readKernelFile(`/proc/sys/net/ipv4/conf/${link}/forwarding`)) === "0";
+    return readKernelFile(`/proc/sys/net/ipv4/conf/${link}/forwarding`) === "0";
   }
 
   async enableForwarding(link: string): Promise<boolean> {
@@ -155,7 +155,7 @@ export class LinuxFirewallHost implements FirewallHost {
   }
 
   async readDockerFirewall(): Promise<DockerFirewall> {
-    const legacyTables = (await readKernelFile(LEGACY_TABLES_PATH))?.split("\n") ?? [];
+    const legacyTables = readKernelFile(LEGACY_TABLES_PATH)?.split("\n") ?? [];
     let legacyFilter = "";
     const listChain = async (table: string, chain: string): Promise<Partial<Record<IptablesProgram, string>>> => {
       const shouldQuery = (program: string): boolean => program !== "iptables-legacy" || legacyTables.includes(table);
@@ -218,7 +218,7 @@ export async function loadRules(run: RunHostCommand, rules: string): Promise<str
 }
 
 export function readBridgeIndex(): Promise<string | undefined> {
-  return readKernelFile(`/sys/class/net/${BRIDGE}/ifindex`);
+  return Promise.resolve(readKernelFile(`/sys/class/net/${BRIDGE}/ifindex`));
 }
 
 function bridgePorts(): Promise<readonly string[]> {
@@ -227,15 +227,16 @@ function bridgePorts(): Promise<readonly string[]> {
 
 async function portsWithoutHairpin(): Promise<readonly string[]> {
   const ports = await bridgePorts();
-  const modes = await Promise.all(ports.map((port) => readKernelFile(`${BRIDGE_PORTS_PATH}/${port}/hairpin_mode`)));
-  return ports.filter((_, index) => modes[index] === "0");
+  return ports.filter((port) => readKernelFile(`${BRIDGE_PORTS_PATH}/${port}/hairpin_mode`) === "0");
 }
 
-async function readKernelFile(path: string): Promise<string | undefined> {
-  return await readFile(path, "utf8").then(
-    (text) => text.trim(),
-    () => undefined,
-  );
+/** These files are in memory, and each pass reads dozens. Reading them in another thread would cost several times more. */
+export function readKernelFile(path: string): string | undefined {
+  try {
+    return readFileSync(path, "utf8").trim();
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns undefined on success, otherwise the error message. */
