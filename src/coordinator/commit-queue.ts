@@ -150,16 +150,18 @@ export class CommitQueue {
 
   #prepare(batch: readonly PendingCommit[]): PreparedCommit[] {
     const corrections = this.#clockCorrections();
-    // A mutation must see the changes of earlier mutations in its batch.
-    const draftState = batch.length + corrections.length > 1 ? copyState(this.#state) : undefined;
+    // A mutation must see the changes of earlier mutations in its batch. The state is copied only if there are any.
+    let draftState: MutableState | undefined;
+    let unappliedChanges: readonly Change[] = corrections.flatMap(({ request }) => request.changes);
     const prepared: PreparedCommit[] = [...corrections];
-    for (const { request } of corrections) if (draftState !== undefined) applyChanges(draftState, request.changes);
     for (const pending of batch) {
       try {
+        if (unappliedChanges.length > 0) applyChanges((draftState ??= copyState(this.#state)), unappliedChanges);
+        unappliedChanges = [];
         const state = draftState ?? this.#state;
         const { events = [], ...outcome } = pending.mutate(state);
         const request = { ...outcome, events: events.length === 0 ? [] : withStacks(state, outcome.changes, events) };
-        if (draftState !== undefined) applyChanges(draftState, request.changes);
+        unappliedChanges = request.changes;
         prepared.push({ ...pending, request });
       } catch (error) {
         pending.reject(error);

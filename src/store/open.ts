@@ -160,7 +160,8 @@ function workerUrl(): URL {
 type PendingCall = { readonly resolve: (value: never) => void; readonly reject: (error: unknown) => void };
 
 class StoreWorker {
-  readonly #worker = new Worker(workerUrl());
+  /** `smol` keeps the heap small. The worker holds no data between calls. */
+  readonly #worker = new Worker(workerUrl(), { smol: true });
   readonly #pending = new Map<number, PendingCall>();
   #nextId = 1;
   onWrite: (write: RecordedWrite) => void = () => {};

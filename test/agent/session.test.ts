@@ -36,6 +36,21 @@ async function connected(chain = CHAIN): Promise<{
   return { world, side, link, session };
 }
 
+test("assignments whose sending was postponed go out before the next renewal of the lease, which names their version", async () => {
+  const { world, side, link, session } = await connected();
+  session.sendAssignments();
+  await world.clock.advance(100);
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+  side.revision = 2;
+  session.markAssignmentsChanged();
+  const sentBefore = link.coordinator.sent.length;
+  await world.clock.advance(2_000);
+  expect(link.coordinator.sent.slice(sentBefore)).toMatchObject([
+    { type: "assignments", delta: { generation: 2 } },
+    { type: "leaseRenewal", assignmentsVersion: { generation: 2 } },
+  ]);
+});
+
 test("when large assignments are sent in chunks, the next chunk waits while the stream's buffer is full", async () => {
   const { world, side, link, session } = await connected();
   session.sendAssignments();

@@ -52,7 +52,7 @@ export class RoutesSender {
 
   constructor(input: RoutesSenderInput, routesOnAgent: Welcome["routes"]) {
     this.#input = input;
-    this.#sent = routesOnAgent === undefined ? NO_ROUTES : reportedRoutes(routesOnAgent);
+    this.#sent = routesOnAgent === undefined ? NO_ROUTES : input.updateCache.reportedRoutes(routesOnAgent);
   }
 
   /** The age of the oldest update that the agent has not applied, or 0 if there is none. */
@@ -135,13 +135,4 @@ export class RoutesSender {
     this.#reportedRevision = revision;
     this.#input.onApplied(revision);
   }
-}
-
-function reportedRoutes(routes: NonNullable<Welcome["routes"]>): AgentRoutes {
-  return {
-    version: routes.version,
-    sections: Object.fromEntries(Object.entries(routes.hashes).map(([key, hash]) => [key, { hash }])),
-    // The key also includes the hashes, because a restarted agent may lack sections that it had only in memory.
-    cacheKey: JSON.stringify(routes),
-  };
 }

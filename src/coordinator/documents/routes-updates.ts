@@ -4,7 +4,7 @@
 import type { DocumentVersion } from "../../core/model/assignments.ts";
 import { isSecretSection, type Routes, type RoutesDelta } from "../../core/model/routes.ts";
 import { encodeSection } from "../../core/protocol/codec.ts";
-import { ROUTES_PART_BYTES, type RoutesFrame } from "../../core/protocol/frames.ts";
+import { ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/protocol/frames.ts";
 import { describeChanges, type KnownSections } from "../../core/routes/routes-changes.ts";
 
 type Sections = Routes["sections"];
@@ -38,6 +38,18 @@ type CacheEntry = { readonly difference: Difference; readonly generation: number
 export class RoutesUpdateCache {
   readonly #byTarget = new WeakMap<Sections, { readonly id: number; readonly entries: Map<string, CacheEntry> }>();
   #lastId = 0;
+  /** The last routes that a connecting agent reported. When many connect at once, most report the same. */
+  #lastReported: AgentRoutes | undefined;
+
+  /** Returns what is known about the routes of an agent that has just connected. */
+  reportedRoutes(routes: NonNullable<Welcome["routes"]>): AgentRoutes {
+    // The key also includes the hashes, because a restarted agent may lack sections that it had only in memory.
+    const cacheKey = JSON.stringify(routes);
+    if (this.#lastReported?.cacheKey === cacheKey) return this.#lastReported;
+    const sections = Object.fromEntries(Object.entries(routes.hashes).map(([key, hash]) => [key, { hash }]));
+    this.#lastReported = { version: routes.version, sections, cacheKey };
+    return this.#lastReported;
+  }
 
   get(from: AgentRoutes, target: RoutesTarget, encoding: RoutesEncoding): RoutesUpdate {
     const { id, entries } = this.#byTarget.get(target.sections) ?? {

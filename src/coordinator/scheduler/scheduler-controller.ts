@@ -3,7 +3,7 @@
 // time. If a step is due at a later time, the controller wakes up at exactly that time. The planner skips services that
 // a cache lists as up to date, except for a periodic recheck.
 
-import { idFromBytes, ID_BYTES, idSourceFrom } from "../../core/model/ids.ts";
+import { batchIdSourceFrom, idFromBytes, ID_BYTES } from "../../core/model/ids.ts";
 import type { NextRunTime } from "../../core/model/job.ts";
 import type { Change, EventDraft } from "../../core/model/records.ts";
 import { applyChanges, copyState, type MutableState, type State } from "../../core/model/world.ts";
@@ -24,7 +24,7 @@ const MAX_PASSES = 20;
  * Maximum number of steps per commit. Larger plans are split, so that heartbeats and user requests are handled in
  * between.
  */
-const MAX_STEPS = 500;
+const MAX_STEPS = 300;
 /**
  * Threshold for a slow run. A slow run is followed by a pause of the same length, so that a flood of status reports
  * cannot keep the planner busy.
@@ -118,7 +118,7 @@ export class SchedulerController extends Controller {
   #planChanges(state: State): { changes: Change[]; events: EventDraft[]; result: RunResult } {
     const { clock, worldOf } = this.context;
     const { random, nextRunTime } = this.#input;
-    const newId = idSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
+    const newId = batchIdSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
     const nowMs = clock.nowMs();
     const startedMs = clock.bootMs();
     let recheckedIds: readonly string[] | undefined;

@@ -105,6 +105,7 @@ export class NodeSession {
   #assignments: AssignmentSender | undefined;
   #routes: RoutesSender | undefined;
   #closeReason: string | undefined;
+  #hasChangedAssignments = false;
 
   private constructor(node: Node, stream: ControlStream, context: SessionContext) {
     this.node = node;
@@ -278,6 +279,8 @@ export class NodeSession {
     const { clock, epochHistory } = this.#context;
     const currentEpoch = epochHistory.at(-1);
     if (currentEpoch === undefined) return;
+    // Otherwise the agent could renew the lease of a task that a commit has already taken from it.
+    if (this.#hasChangedAssignments) this.sendAssignments();
     const assignmentsVersion = this.#assignments?.targetVersion;
     this.#stream.send({
       type: "leaseRenewal",
@@ -295,8 +298,14 @@ export class NodeSession {
     if (this.#closeReason === undefined) this.#stream.send({ type: "shutdownProgress", tasks });
   }
 
+  /** Notes that a call of `sendAssignments` is due. If a heartbeat arrives first, the session makes that call itself. */
+  markAssignmentsChanged(): void {
+    this.#hasChangedAssignments = true;
+  }
+
   /** Sends the assignments that the agent does not have yet. */
   sendAssignments(): void {
+    this.#hasChangedAssignments = false;
     if (this.#closeReason === undefined) this.#assignments?.sendChanges();
   }
 

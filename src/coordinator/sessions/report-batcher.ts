@@ -166,7 +166,9 @@ function applyReports(
     const stored = state.taskStatus.get(status.id);
     const merged = mergeStatus(stored, status);
     if (merged === undefined) continue;
-    changes.push({ op: "put", kind: "taskStatus", record: withFailureHistory(stored, merged, nowMs) });
+    // Both records share one string as their ID, which makes the frequent lookup of a task's status faster.
+    const record = { ...withFailureHistory(stored, merged, nowMs), id: task.id };
+    changes.push({ op: "put", kind: "taskStatus", record });
     const event =
       stored?.state === merged.state &&
       stored.attempt === merged.attempt &&

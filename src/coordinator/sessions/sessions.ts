@@ -11,6 +11,7 @@ import type { Timer } from "../../ports/clock.ts";
 import type { AgentDialer, ControlStream } from "../../ports/node-session.ts";
 import type { Random } from "../../ports/random.ts";
 import { RoutesUpdateCache } from "../documents/routes-updates.ts";
+import { AssignmentsThrottle } from "./assignments-throttle.ts";
 import { NodeSession, type SessionContext } from "./node-session.ts";
 import { RoutesThrottle } from "./routes-throttle.ts";
 
@@ -25,6 +26,8 @@ export type ReconnectPolicy = (attempt: number, jitterFraction: number) => numbe
  * through all gateways, because it may reach only one of them.
  */
 const MAX_INDIRECT_PROBES = 2;
+/** Connections are spread over this time, because hundreds of handshakes at once would delay everything else. */
+const SPREAD_PER_HUNDRED_NODES_MS = 100;
 
 type NodeConnection = {
   node: Node;
@@ -54,11 +57,13 @@ export class Sessions {
   readonly #context: SessionContext;
   readonly #connections = new Map<NodeId, NodeConnection>();
   readonly #routesThrottle: RoutesThrottle;
+  readonly #assignmentsThrottle: AssignmentsThrottle;
   #isStopped = false;
 
   constructor(input: SessionsInput) {
     this.#input = input;
     this.#routesThrottle = new RoutesThrottle(input.context.clock);
+    this.#assignmentsThrottle = new AssignmentsThrottle(input.context.clock);
     this.#context = {
       ...input.context,
       events: {
@@ -164,7 +169,7 @@ export class Sessions {
 
   /** Sends changed assignments to these nodes. */
   pushAssignments(affectedNodes: ReadonlySet<NodeId>): void {
-    for (const id of affectedNodes) this.#connections.get(id)?.session?.sendAssignments();
+    this.#assignmentsThrottle.add([...affectedNodes].flatMap((id) => this.#connections.get(id)?.session ?? []));
   }
 
   /** Reports to a node that is shutting down how many of its tasks are still moving to other nodes. */
@@ -238,7 +243,9 @@ export class Sessions {
     )
       return;
     const { random, reconnectMs, context } = this.#input;
-    const waitMs = reconnectMs(connection.attempt, random.fraction());
+    const jitter = random.fraction();
+    const spreadMs = Math.floor(this.#connections.size / 100) * SPREAD_PER_HUNDRED_NODES_MS;
+    const waitMs = Math.max(reconnectMs(connection.attempt, jitter), Math.round(spreadMs * jitter));
     connection.attempt += 1;
     connection.timer = context.clock.after(waitMs, () => {
       connection.timer = undefined;

@@ -49,6 +49,7 @@ export function findCrashLoop(
   { tasks, hasEmptySlot }: { readonly tasks: readonly Task[]; readonly hasEmptySlot: boolean },
   nowMs: number,
 ): CrashLoop | undefined {
+  if (tasks.every(({ id }) => failureTimesOf(state.taskStatus.get(id)).length === 0)) return undefined;
   // A slot is the position of one replica. Failures before and after an update or forced restart are counted separately.
   const slots = Map.groupBy(tasks, (task) =>
     [task.slot, task.boundNodeId, task.specVersion, task.forceUpdateCount].join("/"),
@@ -75,9 +76,9 @@ function awaitsReplacement(state: State, service: Service, task: Task): boolean 
 }
 
 /** A status that was stored by davit 0.2.0 has no history. Its failures count as having happened at its last start. */
-function failureTimesOf(status: TaskStatus): readonly number[] {
-  if (status.failureHistory !== undefined) return status.failureHistory.atMs;
-  if (status.state !== "running") return [];
+function failureTimesOf(status: TaskStatus | undefined): readonly number[] {
+  if (status?.failureHistory !== undefined) return status.failureHistory.atMs;
+  if (status?.state !== "running" || failedAttempts(status) === 0) return [];
   return Array.from({ length: Math.min(failedAttempts(status), CRASH_LOOP_FAILURES) }, () => status.stateAtMs);
 }
 

@@ -28,6 +28,8 @@ export function hasTaskLease({ state }: World, task: Task): boolean {
 
 /** Returns the placed tasks that have a task lease. */
 export function leasedTasks(state: State): readonly Task[] {
+  const versions = [...state.serviceVersion.values()];
+  if (!versions.some(({ spec }) => spec.template.onLeaseLost === "stop")) return [];
   return [...state.task.values()].filter(
     (task) => task.nodeId !== undefined && templateOf(state, task)?.onLeaseLost === "stop",
   );

@@ -51,6 +51,25 @@ export function idSourceFrom(seed: string): IdSource {
   return <Kind extends string>() => idFromBytes<Kind>(hashToBytes(`${seed}/${counter++}`));
 }
 
+/** The characters in which the ids of one batch differ: 51 bits, and more than container names show. */
+const OWN_CHARS_IN_BATCH = 10;
+
+/**
+ * Like `idSourceFrom`, but all ids have the same end, which also depends on `seed`. Every node is sent the id of every
+ * task, and the shared end is sent only once.
+ */
+export function batchIdSourceFrom(seed: string): IdSource {
+  const newId = idSourceFrom(seed);
+  const sharedEnd = idFromBytes(hashToBytes(`${seed}/end`)).slice(OWN_CHARS_IN_BATCH);
+  const usedStarts = new Set<string>();
+  return <Kind extends string>() => {
+    let start = newId().slice(0, OWN_CHARS_IN_BATCH);
+    while (usedStarts.has(start)) start = newId().slice(0, OWN_CHARS_IN_BATCH);
+    usedStarts.add(start);
+    return asId<Kind>(start + sharedEnd);
+  };
+}
+
 /**
  * Hashes a text to `ID_BYTES` bytes. Each group of four bytes (a "lane") is a separate 32-bit FNV-1a hash, finalised as
  * in MurmurHash3. The hash is not cryptographic, because ids are not secret.

@@ -9,7 +9,7 @@ import type { VolumeDeletion } from "../model/host-leftovers.ts";
 import type { Node, NodeStatus, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { isNodeLocalVolume, type ResourceAmounts } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { templateKeyOf, type NodeUsage, type PinnedVolume } from "./node-usage.ts";
+import { templateKeyOf, type NodeUsage, type PinnedVolume, type TemplateKey } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 
 /** A node ranks last for a service version after this many failed attempts within FAILURE_WINDOW_MS. */
@@ -31,14 +31,19 @@ export class ClusterUsage {
   /** Names of the volumes that this plan creates. */
   readonly #createdVolumes = new Set<string>();
   readonly #nodesByService = new Map<ServiceId, Set<NodeUsage>>();
+  /** The result of the last lookup, because most tasks follow one of the same service and version. */
+  #lastVersion: ServiceVersion | undefined;
+  #lastTemplate: { readonly version: ServiceVersion; readonly task: Task; readonly key: TemplateKey } | undefined;
   #sidecarsByMainId: ReadonlyMap<string, readonly Sidecar[]> | undefined;
   #serviceIdsByName: ReadonlyMap<string, ServiceId> | undefined;
   #antiAffinityByTarget: ReadonlyMap<string, readonly ServiceId[]> | undefined;
   #tasksBySlot: ReadonlyMap<string, readonly Task[]> | undefined;
   /** Tasks that this plan stops. */
   readonly #terminating = new Set<TaskId>();
+  /** Tasks whose containers have exited for good. Looking up the status of each task would take much longer. */
+  readonly #terminated = new Set<TaskId>();
   readonly #failingNodesCache = new Map<string, ReadonlySet<NodeId>>();
-  #tasksByVersion: ReadonlyMap<string, readonly Task[]> | undefined;
+  #failedTasksByVersion: ReadonlyMap<string, readonly Task[]> | undefined;
   #tasksByNode: ReadonlyMap<NodeId | undefined, readonly Task[]> | undefined;
   /** The cached ranking for the last placed task. The next task usually has the same template. */
   cachedRanking: RankedNodes | undefined;
@@ -55,6 +60,7 @@ export class ClusterUsage {
       const { nodeIds = [], tiedNodeIds, staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
       this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds, ...(tiedNodeIds && { tiedNodeIds }) });
     }
+    for (const status of state.taskStatus.values()) if (hasTerminated(status)) this.#terminated.add(status.id);
     for (const task of state.task.values()) if (task.nodeId !== undefined) this.allocate(task, task.nodeId);
     if (routesByAddress) this.#reserveQuarantinedAddresses();
   }
@@ -113,17 +119,17 @@ export class ClusterUsage {
     const key = versionKey(id, version);
     const cached = this.#failingNodesCache.get(key);
     if (cached !== undefined) return cached;
-    this.#tasksByVersion ??= Map.groupBy(this.#state.task.values(), (task) =>
+    this.#failedTasksByVersion ??= Map.groupBy(failedTasks(this.#state), (task) =>
       versionKey(task.serviceId, task.specVersion),
     );
     const counts = new Map<NodeId, number>();
-    for (const task of this.#tasksByVersion.get(key) ?? []) {
+    for (const task of this.#failedTasksByVersion.get(key) ?? []) {
       if (task.nodeId === undefined || nowMs - (task.endedAtMs ?? nowMs) > FAILURE_WINDOW_MS) continue;
       // Ignore failures from before the node last recovered from a fault.
       const recoveredAtMs = this.#state.nodeStatus.get(task.nodeId)?.recoveredAtMs;
       if (recoveredAtMs !== undefined && (task.endedAtMs ?? nowMs) < recoveredAtMs) continue;
       const failureCount = failedAttempts(this.#state.taskStatus.get(task.id));
-      if (failureCount > 0) counts.set(task.nodeId, (counts.get(task.nodeId) ?? 0) + failureCount);
+      counts.set(task.nodeId, (counts.get(task.nodeId) ?? 0) + failureCount);
     }
     const nodeIds = new Set([...counts].flatMap(([nodeId, count]) => (count >= FAILURE_THRESHOLD ? [nodeId] : [])));
     this.#failingNodesCache.set(key, nodeIds);
@@ -219,7 +225,7 @@ export class ClusterUsage {
    * completed task stays in its slot, and its desired state remains `running`.
    */
   #hasTerminated({ id }: Task): boolean {
-    return hasTerminated(this.#state.taskStatus.get(id));
+    return this.#terminated.has(id);
   }
 
   /** Adds the task to the node's totals, or subtracts it if `sign` is -1. */
@@ -231,7 +237,7 @@ export class ClusterUsage {
       usage.taskCount += sign;
       usage.taskCountByService.set(task.serviceId, (usage.taskCountByService.get(task.serviceId) ?? 0) + sign);
     }
-    const templateKey = templateKeyOf(task.serviceId, version?.templateHash ?? "", task.forceUpdateCount);
+    const templateKey = this.#templateKeyOf(task, version);
     usage.taskCountByTemplate.set(templateKey, (usage.taskCountByTemplate.get(templateKey) ?? 0) + sign);
     if (!this.isTerminating(task)) this.#countAffinity(usage, task, version, sign);
   }
@@ -259,7 +265,8 @@ export class ClusterUsage {
         usage.generic.set(kind, (usage.generic.get(kind) ?? 0) + sign * amount);
       }
     }
-    for (const [kind, ids] of Object.entries(task.generic ?? {})) {
+    if (task.generic === undefined) return;
+    for (const [kind, ids] of Object.entries(task.generic)) {
       const usedIds = usage.usedGenericIds.get(kind) ?? new Set<string>();
       usage.usedGenericIds.set(kind, usedIds);
       for (const id of ids) {
@@ -291,7 +298,18 @@ export class ClusterUsage {
   }
 
   #versionOf({ serviceId, specVersion }: Task, number = specVersion): ServiceVersion | undefined {
-    return this.#state.serviceVersion.get(versionKey(serviceId, number));
+    if (this.#lastVersion?.serviceId !== serviceId || this.#lastVersion.version !== number)
+      this.#lastVersion = this.#state.serviceVersion.get(versionKey(serviceId, number));
+    return this.#lastVersion;
+  }
+
+  #templateKeyOf(task: Task, version: ServiceVersion | undefined): TemplateKey {
+    const last = this.#lastTemplate;
+    if (last !== undefined && last.version === version && last.task.forceUpdateCount === task.forceUpdateCount)
+      return last.key;
+    const key = templateKeyOf(task.serviceId, version?.templateHash ?? "", task.forceUpdateCount);
+    if (version !== undefined) this.#lastTemplate = { version, task, key };
+    return key;
   }
 
   /**
@@ -371,6 +389,15 @@ function excessOver(
     memoryBytes: Math.max(0, needed.memoryBytes - covered.memoryBytes),
     generic: Object.fromEntries(generic),
   };
+}
+
+function failedTasks(state: State): readonly Task[] {
+  const tasks: Task[] = [];
+  for (const status of state.taskStatus.values()) {
+    const task = failedAttempts(status) > 0 ? state.task.get(status.id) : undefined;
+    if (task !== undefined) tasks.push(task);
+  }
+  return tasks;
 }
 
 function indexAntiAffinity({ service, serviceVersion }: State): ReadonlyMap<string, readonly ServiceId[]> {

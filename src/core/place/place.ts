@@ -17,7 +17,7 @@ import type { ClusterUsage, RankedNodes } from "./cluster-usage.ts";
 import { hostPortsFor, pickGenericIds, nextAddress, type NodeUsage } from "./node-usage.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
 import { findPreemption, type Preemption } from "./preempt.ts";
-import { constrainedServices, nodeComparator, scoresOf } from "./ranking.ts";
+import { constrainedServices, nodeComparator, scoresOf, sortedByScores } from "./ranking.ts";
 
 export type Allocation = {
   readonly nodeId: NodeId;
@@ -339,9 +339,9 @@ function isSameRequest(first: PlacementRequest, second: PlacementRequest): boole
 }
 
 function rankNodes(context: SchedulingContext): RankedNodes {
-  const isBetter = nodeComparator(scoresOf(context));
+  const scores = scoresOf(context);
   const nodes = [...context.cluster.nodes].filter((usage) => filterFailure(context, usage) === undefined);
-  return { request: context.request, isBetter, nodes: nodes.sort((a, b) => (isBetter(a, b) ? -1 : 1)) };
+  return { request: context.request, isBetter: nodeComparator(scores), nodes: sortedByScores(nodes, scores) };
 }
 
 /** Moves changed nodes to their new rank, and removes those that are no longer eligible. */

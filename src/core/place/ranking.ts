@@ -90,6 +90,19 @@ export function nodeComparator(scores: readonly Score[]): (a: NodeUsage, b: Node
   };
 }
 
+/** Returns the nodes in the order of `nodeComparator`, but computes each score only once. */
+export function sortedByScores(nodes: readonly NodeUsage[], scores: readonly Score[]): NodeUsage[] {
+  const scored = nodes.map((usage) => ({ usage, values: scores.map(({ scoreOf }) => scoreOf(usage)) }));
+  scored.sort((a, b) => {
+    for (let index = 0; index < scores.length; index++) {
+      const difference = (a.values[index] ?? 0) - (b.values[index] ?? 0);
+      if (difference !== 0) return difference;
+    }
+    return a.usage.node.id < b.usage.node.id ? -1 : 1;
+  });
+  return scored.map(({ usage }) => usage);
+}
+
 /** Returns a node's measured CPU or memory load as a fraction, whichever is larger. Returns 0 without metrics. */
 function loadFraction({ metrics: metricsByNode }: World, { node, status }: NodeUsage): number {
   const metrics = metricsByNode.get(node.id);
@@ -141,7 +154,8 @@ function flappingScore(nowMs: number): Score {
   return {
     name: "lost twice in ten minutes",
     scoreOf: ({ status }) => {
-      const [previousLossMs, lastLossMs] = (status?.lostAtMs ?? []).slice(-2);
+      const previousLossMs = status?.lostAtMs?.at(-2);
+      const lastLossMs = status?.lostAtMs?.at(-1);
       if (previousLossMs === undefined || lastLossMs === undefined || lastLossMs - previousLossMs >= FLAPPING_WINDOW_MS)
         return 0;
       return nowMs < lastLossMs + FLAPPING_WINDOW_MS ? 1 : 0;

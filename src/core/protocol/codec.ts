@@ -84,7 +84,7 @@ export class FrameDecoder {
       start = end + 1;
     }
     // Copy the rest, because the caller may reuse the chunk. `slice` would not copy a Buffer.
-    this.#appendPending(new Uint8Array(chunk.subarray(start)));
+    if (start < chunk.length) this.#appendPending(new Uint8Array(chunk.subarray(start)));
     return frames;
   }
 
@@ -97,7 +97,7 @@ export class FrameDecoder {
   }
 
   #parseLine(): Frame {
-    const line = concatBytes(this.#pending);
+    const line = this.#pending.length === 1 ? this.#pending[0] : concatBytes(this.#pending);
     this.#pending = [];
     this.#pendingBytes = 0;
     try {

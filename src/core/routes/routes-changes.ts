@@ -27,7 +27,9 @@ type ServiceChange = {
   readonly removed?: readonly number[];
   /** Each list has one item for each new endpoint. */
   readonly added?: {
-    readonly taskIds: readonly string[];
+    /** The task IDs without their common end, separated by spaces. */
+    readonly idStarts: string;
+    readonly idEnd: string;
     /** The number of the task's node, minus that of the task before it. */
     readonly nodeSteps: readonly number[];
     /** The last byte of the task's address. The other bytes are those of its node's subnet. */
@@ -136,12 +138,20 @@ function fieldsOf({ endpoints: _endpoints, ...fields }: ServiceRoutes): Omit<Ser
 
 function describeAdded(added: readonly Endpoint[], nodes: NodeIndex): NonNullable<ServiceChange["added"]> {
   const numbers = added.map(({ nodeId }) => nodes.byId.get(nodeId)?.number ?? 0);
+  const idEnd = added.map(({ taskId }): string => taskId).reduce(commonEnd);
   return {
-    taskIds: added.map(({ taskId }) => taskId),
+    idStarts: added.map(({ taskId }) => taskId.slice(0, taskId.length - idEnd.length)).join(" "),
+    idEnd,
     nodeSteps: numbers.map((number, index) => number - (numbers[index - 1] ?? 0)),
     hosts: added.map(({ address }) => Number(address.slice(address.lastIndexOf(".") + 1))),
     slots: added.map(({ slot }) => slot),
   };
+}
+
+function commonEnd(a: string, b: string): string {
+  let start = 0;
+  while (!b.endsWith(a.slice(start))) start += 1;
+  return a.slice(start);
 }
 
 function describeStatuses(endpoints: readonly Endpoint[]): Pick<ServiceChange, "statuses" | "statusIndexes"> {
@@ -179,17 +189,17 @@ function rebuildService(
 }
 
 function rebuildAdded(
-  { taskIds, nodeSteps, hosts, slots }: NonNullable<ServiceChange["added"]>,
+  { idStarts, idEnd, nodeSteps, hosts, slots }: NonNullable<ServiceChange["added"]>,
   nodes: NodeIndex,
 ): readonly FixedFields[] | undefined {
   const endpoints: FixedFields[] = [];
   let nodeNumber = 0;
-  for (const [index, taskId] of taskIds.entries()) {
+  for (const [index, idStart] of idStarts.split(" ").entries()) {
     nodeNumber += nodeSteps[index] ?? 0;
     const [node, host, slot] = [nodes.byNumber.get(nodeNumber), hosts[index], slots[index]];
     if (node === undefined || host === undefined || slot === undefined) return undefined;
     const address = `${node.subnet.slice(0, node.subnet.lastIndexOf("."))}.${host}`;
-    endpoints.push({ taskId: asId(taskId), nodeId: node.nodeId, address, slot });
+    endpoints.push({ taskId: asId(idStart + idEnd), nodeId: node.nodeId, address, slot });
   }
   return endpoints;
 }

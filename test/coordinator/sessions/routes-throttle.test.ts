@@ -3,20 +3,7 @@
 
 import { describe, expect, test } from "vitest";
 import { RoutesThrottle } from "../../../src/coordinator/sessions/routes-throttle.ts";
-import { FakeClock } from "../../fakes/fake-clock.ts";
-
-/** A fake clock that advances when work is done. */
-class WorkClock extends FakeClock {
-  #workedMs = 0;
-
-  work(forMs: number): void {
-    this.#workedMs += forMs;
-  }
-
-  override bootMs(): number {
-    return super.bootMs() + this.#workedMs;
-  }
-}
+import { WorkClock } from "./work-clock.ts";
 
 function sessionsOn(clock: WorkClock, count: number, eachMs: number) {
   const sent: number[] = [];

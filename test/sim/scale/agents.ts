@@ -53,6 +53,7 @@ class Agent {
   readonly #changed = new Map<string, TaskStatus>();
   readonly #gone = new Set<string>();
   #held: DocumentVersion | undefined;
+  readonly #assignmentHashes = new Map<string, string>();
   #routes: DocumentVersion | undefined;
   #sections: Sections = NO_SECTIONS;
   readonly #routeParts: RoutesFrame[] = [];
@@ -143,7 +144,7 @@ class Agent {
       type: "welcome",
       token,
       ...(this.#held === undefined ? {} : { assignmentsVersion: this.#held }),
-      assignmentHashes: {},
+      assignmentHashes: Object.fromEntries(this.#assignmentHashes),
       ...(this.#routes === undefined ? {} : { routes: { version: this.#routes, hashes: hashesOf(this.#sections) } }),
       node: {
         bootId: `boot-${this.#number}`,
@@ -184,6 +185,8 @@ class Agent {
   #applyAssignments(delta: AssignmentsDelta): void {
     const position = { epoch: delta.epoch, generation: delta.generation };
     this.#held = position;
+    for (const key of delta.drop) this.#assignmentHashes.delete(key);
+    for (const [key, { hash }] of Object.entries(delta.put)) this.#assignmentHashes.set(key, hash);
     for (const { content } of Object.values(delta.put)) if (content.kind === "task") this.#applyTask(content);
     this.#acknowledge();
   }
