@@ -1,7 +1,7 @@
 // Runs the benchmarks on three lab hosts, each with its baseline in the same run. Prints a table, writes it as JSON,
 // and exits with 1 if a target is missed. Usage: npm run bench [-- [--runs N] [replicas] [healing] [idle] [api] [joins]
 // [compose] [dashboard] [names] [packets] [routes] [ingress] [waking] [light] [scaling] [functions] [logs] [swarm]
-// [takeover] [standby] [volumes] [restore] [limits] [blobs] [idle-ten]]. It builds davit, unless DAVIT_BINARY names a
+// [takeover] [standby] [volumes] [restore] [limits] [blobs] [edge] [idle-ten]]. It builds davit, unless DAVIT_BINARY names a
 // binary.
 
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -15,6 +15,7 @@ import { measureApi } from "./api.ts";
 import { measureBlobs } from "./blobs.ts";
 import { measureCompose } from "./compose.ts";
 import { measureDashboard } from "./dashboard.ts";
+import { measureEdge } from "./edge.ts";
 import { measureFunctions } from "./functions.ts";
 import { measureLimits } from "./limits.ts";
 import { measureLogSearch } from "./logs.ts";
@@ -61,6 +62,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   scaling: inCluster(measureScaling),
   functions: inCluster(measureFunctions),
   blobs: inCluster(measureBlobs, 1),
+  edge: measureEdge,
   logs: inCluster(measureLogSearch, 1),
   swarm: inCluster(measureAgainstSwarm),
   takeover: measureTakeover,
