@@ -95,8 +95,9 @@ export class NodeLinks implements AgentDialer<NodeTarget> {
     const connection = await this.#openControl(target, via);
     try {
       const duplex = await this.#dial(connection, CONTROL_SOCKET, target);
-      // The bulk connection of an edge node notices a reboot or a lost gateway only after minutes.
-      if (this.#edgeRouteOf(target) !== undefined) this.#closeBulk(target.id);
+      // The bulk connection of an edge node notices a reboot or a lost gateway only after minutes, so a new session
+      // replaces it. The agent must answer first: a removal stops the agent, and still needs that connection.
+      if (this.#edgeRouteOf(target) !== undefined) duplex.prependOnceListener("data", () => this.#closeBulk(target.id));
       this.#controlConnections.set(target.id, connection);
       void this.#removeControlOnClose(target.id, connection);
       return openFrameStream(duplex, connection.closed, () => connection.close());

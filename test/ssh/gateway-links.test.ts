@@ -20,8 +20,13 @@ afterEach(() => {
   closeFakeHosts();
 });
 
-function startHost(allowsTcpForwarding = true): Promise<FakeHost> {
-  return startFakeHost({ authorized: [clusterKey.publicKey], allowsTcpForwarding, onCommand: () => "hello" });
+function startHost(allowsTcpForwarding = true, onCommand = () => "hello"): Promise<FakeHost> {
+  return startFakeHost({
+    authorized: [clusterKey.publicKey],
+    allowsTcpForwarding,
+    onCommand,
+    allowsSocketForwarding: false,
+  });
 }
 
 function targetOf(name: string, { target, hostKey }: FakeHost): Gateway {
@@ -29,8 +34,8 @@ function targetOf(name: string, { target, hostKey }: FakeHost): Gateway {
 }
 
 /** The edge node's own address does not resolve, so only its mesh address leads to it. */
-async function edgeNodeBehind(gateways: readonly Gateway[]) {
-  const device = await startHost();
+async function edgeNodeBehind(gateways: readonly Gateway[], onCommand?: () => string) {
+  const device = await startHost(true, onCommand);
   const node = { ...targetOf("pi1", device), address: { host: "", port: device.target.port } };
   const route = { meshAddress: "127.0.0.1", gateways, leaseMs: 60_000 };
   const links = new NodeLinks({
@@ -75,6 +80,21 @@ test("control and bulk connections to an edge node use one login each on the gat
   await links.openControlStream(node);
   await links.openControlStream(node);
   expect(gateway.keysTried).toHaveLength(2 * attemptsPerLogin);
+});
+
+test("a control stream replaces the bulk connection to an edge node only if the agent answers", async () => {
+  const agent = { output: "" };
+  const { links, node } = await edgeNodeBehind([targetOf("n1", await startHost())], () => agent.output);
+  const readControlStream = async (): Promise<void> => {
+    const stream = await links.openControlStream(node);
+    await new Promise((resolve) => (stream.onFrame(resolve), stream.onClose(resolve)));
+  };
+  const shell = await links.openShell(node);
+  await readControlStream();
+  expect((await shell.exec(["true"])).exitCode).toBe(0);
+  agent.output = "hello";
+  await readControlStream();
+  await expect(shell.closed).resolves.toBeTypeOf("string");
 });
 
 test("an edge node with another host key is refused, although the gateway is trusted", async () => {

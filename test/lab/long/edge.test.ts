@@ -133,7 +133,7 @@ test("a device that reboots while it is cut off serves again, and its image and 
   await stack.untilRunning("big", 1, WAIT_MS, ["e1"]);
   const [image] = await coordinator.get<readonly { sizeBytes: number }[]>("/v1/images");
   await waitUntil("the coordinator has logged the image", WAIT_MS, () => coordinator.log.includes("image sent"));
-  const sentBytes = Number(/image sent node=e1 .*sentBytes=(\d+)/.exec(coordinator.log)?.[1]);
+  const sentBytes = Number(/image sent .*node=e1 .*sentBytes=(\d+)/.exec(coordinator.log)?.[1]);
   expect(sentBytes).toBeLessThanOrEqual((image?.sizeBytes ?? 0) - bytesBefore);
 });
 
