@@ -5,6 +5,7 @@
 # Exits with 3 if the test run fails.
 
 set -eu
+umask 022
 mkdir -p "$(dirname "$1")"
 new=$1.$$.part
 trap 'rm -f "$new"' EXIT
