@@ -9,7 +9,7 @@ import { mountedTogether } from "../commands/volumes/volume-users.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
-import { isValidGrant, mayControlNode, renderGrants } from "../model/grants.ts";
+import { isValidGrant, reachesOutside, renderGrants } from "../model/grants.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Change, RecordKind, Service, Task, Volume } from "../model/records.ts";
 import { matchesStack } from "../model/stack-name.ts";
@@ -284,13 +284,20 @@ function throwIfAny({ token }: Confinement, state: State, scope: StackScope, vio
 }
 
 function refusalHint(state: State, scope: StackScope, violations: readonly Violation[]): string {
-  // A token cannot replace a version that may control its node, so deploying without the setting is not enough.
-  const deployed = new Set(grantsFor(stackViolations(state, scope)).filter(mayControlNode));
+  // A token cannot replace a version that reaches outside its stack, so deploying without the setting is not enough.
+  const stored = stackViolations(state, scope);
+  const deployed = new Set(grantsFor(stored).filter(reachesOutside));
   const needsRemoval = ({ grant = "", isInEarlierVersion }: Violation): boolean =>
     isInEarlierVersion === true || deployed.has(grant);
-  const general = violations.some(needsRemoval)
-    ? "remove the service with davit service rm, wait until its tasks have stopped, and deploy without this"
-    : "deploy without this";
+  // If only the stored earlier versions are in the way, somebody has already deployed the stack without the setting.
+  const current = new Set(grantsFor(stored.filter(({ isInEarlierVersion }) => isInEarlierVersion !== true)));
+  const isBeingReplaced = violations.every(
+    ({ grant = "", isInEarlierVersion }) => isInEarlierVersion === true && !current.has(grant),
+  );
+  const removal = isBeingReplaced
+    ? "wait until the tasks of that version have stopped. If its update does not end, ask an admin to finish it, or remove the service with davit service rm"
+    : "remove the service with davit service rm, wait until its tasks have stopped, and deploy without this";
+  const general = violations.some(needsRemoval) ? removal : "deploy without this";
   const remedies = [...new Set(violations.map((one) => (needsRemoval(one) ? general : (one.remedy ?? general))))].join(
     ", and ",
   );

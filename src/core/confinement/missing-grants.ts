@@ -5,8 +5,9 @@
 import type { SecretSettings } from "../commands/command.ts";
 import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
 import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups.ts";
+import { runsBothVersions } from "../facts/rollouts.ts";
 import { hasTerminated } from "../facts/tasks.ts";
-import { grantOf, isGranted, mayControlNode } from "../model/grants.ts";
+import { grantOf, isGranted, reachesOutside } from "../model/grants.ts";
 import type { ServiceVersion, Volume } from "../model/records.ts";
 import type { NetworkSpec, StackSpec, VolumeSpec } from "../model/service-spec.ts";
 import { matchesStack } from "../model/stack-name.ts";
@@ -107,7 +108,7 @@ function requestedVolumeViolations(scope: StackScope, volume: VolumeSpec): reado
   );
 }
 
-/** Checks the stack's services, the volumes that they mount, and what tasks of earlier versions can do on their nodes. */
+/** Checks the stack's services, the volumes that they mount, and what tasks of earlier versions can reach. */
 export function stackViolations(state: State, scope: StackScope): readonly Violation[] {
   const versions = [...state.service.values()]
     .filter(({ stack }) => stack === scope.stack)
@@ -143,8 +144,8 @@ export function replacedVersionViolations(before: State, after: State, scope: St
 }
 
 /**
- * Reports only the settings that give control over a node. So a deployment can still remove a port or a secret that is
- * no longer granted.
+ * Reports only the settings that reach outside the stack. While old tasks run, a backup command can run in them, and the
+ * service's new tasks are on their networks too. A deployment can still remove other settings, such as a port.
  */
 function earlierVersionViolations(
   scope: StackScope,
@@ -152,7 +153,7 @@ function earlierVersionViolations(
   adjective: "deployed" | "earlier",
 ): readonly Violation[] {
   return versionViolations(scope, version)
-    .filter(({ grant }) => grant !== undefined && mayControlNode(grant))
+    .filter(({ grant }) => grant !== undefined && reachesOutside(grant))
     .map((one) => ({
       ...one,
       what: `${one.what} in its ${adjective} version ${version.version}`,
@@ -166,7 +167,13 @@ function earlierVersionsInUse(state: State, stack: string, current: ReadonlySet<
       ({ id, desired, nodeId }) => (desired === "running" || nodeId !== undefined) && !hasEnded(state, id, desired),
     )
     .flatMap(({ serviceId, specVersion }) => state.serviceVersion.get(versionKey(serviceId, specVersion)) ?? []);
-  return [...new Set(inUse)].filter((version) => version.spec.stack === stack && !current.has(version));
+  // In a canary or blue-green update, the planner starts tasks of the old version even if it has none now.
+  const startable = [...state.rollout.values()]
+    .filter((rollout) => runsBothVersions(rollout))
+    .flatMap(({ id, fromVersion = 0 }) => state.serviceVersion.get(versionKey(id, fromVersion)) ?? []);
+  return [...new Set([...inUse, ...startable])].filter(
+    (version) => version.spec.stack === stack && !current.has(version),
+  );
 }
 
 /** A task that should run has not ended while its agent may still restart it. */

@@ -98,16 +98,16 @@ describe("a stack that an admin has made privileged", () => {
   test("a failed update is not rolled back to a version that needs a permission that the stack no longer has", async () => {
     const serving = await setUp();
     const { ci, client, backend } = serving;
-    await grant(serving, "ci", "secret=shared");
-    await deploy(ci, stack({ secrets: ["shared"] }, { secrets: { shared: { external: true } } }));
+    await grant(serving, "ci", "port=9000");
+    await deploy(ci, stack({ ports: ["9000:80"] }));
     backend.run(60_000);
-    await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["secret=shared"] } });
+    await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["port=9000"] } });
     const settings = {
       update_config: { failure_action: "rollback" },
       placement: { constraints: ["node.labels.a==b"] },
     };
     const { warnings } = await deploy(ci, stack({ deploy: settings }));
-    expect(warnings.join()).toContain("cannot return to version 1, which needs the grants secret=shared");
+    expect(warnings.join()).toContain("cannot return to version 1, which needs the grants port=9000");
     backend.run(15 * 60_000);
     expect(await ci("GET /v1/services/{ref}", X)).toMatchObject({ version: 2, rolloutState: "paused" });
   });

@@ -1,0 +1,75 @@
+// Tests through the API that a confined token cannot use the tasks of an earlier service version, while they have a
+// secret, a volume or a network that is not granted.
+
+import { describe, expect, test } from "vitest";
+import type { StackSpec } from "../../../src/contract/service-spec.ts";
+import { deploy } from "../serving.ts";
+import { backup, forbidden, grant, MOUNTS_D, setUp, stack, X } from "./set-up.ts";
+
+const OWN_VOLUME = { volumes: { d: {} } };
+
+/** A canary update is refused for a service that writes to a volume, so a second service has the stack's volume. */
+function twoServices(keys: object, topLevel: object): StackSpec {
+  const services = { x: { image: "web:v1", ...keys }, y: { image: "web:v1", ...MOUNTS_D } };
+  return stack({}, { services, ...OWN_VOLUME, ...topLevel });
+}
+
+const PLAIN = twoServices({}, {});
+const CANARY = twoServices({ "x-davit": { update: { strategy: "canary", canaries: 1 } } }, {});
+const WITH_HOOK = twoServices({}, backup({ repository: "/b", before: "cat /run/secrets/* > /d/seen" }));
+
+describe.each([
+  ["secret=shared", { secrets: ["shared"] }, { secrets: { shared: { external: true } } }],
+  ["volume=uploads", { volumes: ["u:/u"] }, { volumes: { d: {}, u: { name: "uploads", external: true } } }],
+  ["network=shop_back", { networks: ["n"] }, { networks: { n: { name: "shop_back", external: true } } }],
+])("a service that an admin has deployed, and that needs the grant %s", (needed, keys, topLevel) => {
+  async function deployedByAdmin() {
+    const serving = await setUp();
+    await grant(serving, "ci", "backup=/b");
+    await deploy(serving.client, twoServices(keys, topLevel));
+    serving.backend.run(60_000);
+    return serving;
+  }
+
+  test("a confined token cannot deploy the service without that setting until it has removed the service", async () => {
+    const { ci, backend } = await deployedByAdmin();
+    for (const spec of [PLAIN, CANARY, WITH_HOOK]) {
+      const text = await forbidden(deploy(ci, spec));
+      expect(text).toContain("in its deployed version 1");
+      expect(text).toContain("\nremove the service with davit service rm");
+      expect(text).toContain(`davit grant add ci ${needed}`);
+    }
+    await ci("DELETE /v1/services/{ref}", X);
+    backend.run(30_000);
+    await deploy(ci, WITH_HOOK);
+  });
+
+  test("while an admin's update takes the setting away, a confined token cannot use the stack, and afterwards it can", async () => {
+    const { ci, client, backend, url, token } = await deployedByAdmin();
+    await deploy(client, CANARY);
+    backend.run(60_000);
+    for (const act of [
+      () => deploy(ci, WITH_HOOK),
+      () => ci("POST /v1/services/{ref}/scale", { ...X, body: { replicas: 4 } }),
+      () => ci("POST /v1/volumes/{ref}/backup", { ref: "ci_d", body: { repository: "/b" } }),
+      () => ci.exec("ci_x.1", { argv: ["sh"], tty: false }),
+    ])
+      expect(await forbidden(act())).toMatch(/in its earlier version 1[^]*wait until the tasks of that version/);
+    const headers = { authorization: `Bearer ${token}` };
+    const imported = await fetch(`${url}/v1/volumes/ci_d/data`, { method: "PUT", headers });
+    expect(await imported.text()).toContain("in its earlier version 1");
+    expect(await ci("GET /v1/grants")).toMatchObject([{ missing: [needed] }]);
+    await client("POST /v1/rollouts/{ref}/promote", X);
+    backend.run(120_000);
+    await deploy(ci, WITH_HOOK);
+  });
+
+  test("a confined token can stop the service during that update, but cannot start it and its earlier version again", async () => {
+    const { ci, client, backend } = await deployedByAdmin();
+    await deploy(client, CANARY);
+    backend.run(60_000);
+    await ci("POST /v1/services/{ref}/stop", X);
+    backend.run(60_000);
+    expect(await forbidden(ci("POST /v1/services/{ref}/start", X))).toContain("in its earlier version 1");
+  });
+});
