@@ -17,6 +17,7 @@ import type { State, World } from "../../model/world.ts";
 import type { CommandOutcome } from "../command.ts";
 import { ChangeSet } from "../change-set.ts";
 import { backupRecordOf, withLastUsedBackupSettings, repositoryOf, volumeEvent } from "./volume-backups.ts";
+import { mustWaitForTransfer } from "./volume-transfers.ts";
 
 /** A scheduled run that has waited this long is reported as overdue. */
 const OVERDUE_MS = 3_600_000;
@@ -172,8 +173,10 @@ export function backupReadiness(world: World, record: VolumeBackup, run: BackupR
   // backups of outdated data could push good ones out of the repository.
   const blockReason = volumeBlockReason(state, volume);
   if (blockReason !== undefined && run.kind === "backup") return { kind: "wait", reason: blockReason.reason };
-  if (transferOf(state, record.id) !== undefined)
-    return { kind: "wait", reason: "a transfer of its data is in progress" };
+  const transferReason = "a transfer of its data is in progress";
+  if (mustWaitForTransfer(world, record.id, [nodeId])) return { kind: "wait", reason: transferReason };
+  // A restore cannot run during a transfer. If it waited as long as the transfer, it would block the scheduled backups.
+  if (run.kind === "restore" && transferOf(state, record.id) !== undefined) return fail(transferReason);
   if (run.kind === "backup" && pin?.isMissing === true)
     return fail("its data is gone from its node: davit status shows how to get it back");
   if (run.kind === "backup") return repositoryReadiness(world, record, nodeId, "write");

@@ -13,7 +13,7 @@ import {
   primaryNodeOf,
   staleDataNodesOf,
 } from "../../facts/volume-replicas.ts";
-import { NO_SPACE_REASON, transferOf } from "../../facts/volume-transfers.ts";
+import { NO_SPACE_REASON } from "../../facts/volume-transfers.ts";
 import { deepEqual } from "../../model/canonical.ts";
 import type { DataHistory } from "../../model/data-history.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
@@ -26,7 +26,7 @@ import { ChangeSet } from "../change-set.ts";
 import { mountsVolume } from "./volume-users.ts";
 import { putPin } from "./node-data.ts";
 import { FIRST_PROTOCOL_WITH_HOST_COMMANDS } from "./volume-deletions.ts";
-import { MAX_FAILED_TRIES, volumeGroupOf } from "./volume-transfers.ts";
+import { MAX_FAILED_TRIES, mustWaitForTransfer, volumeGroupOf } from "./volume-transfers.ts";
 
 /**
  * Returns the changes that make the replica records match the volumes' replica settings (`copy`). Template volumes are
@@ -190,7 +190,8 @@ export type ReplicaAction =
  * is no longer synced. `syncsEmptyVolumes` means that the last sync also covered any empty volumes. davit 0.2.0 skipped
  * those, so a replica without this flag is synced immediately.
  */
-export function nextReplicaAction({ state, presence }: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
+export function nextReplicaAction(world: World, replica: VolumeReplica, nowMs: number): ReplicaAction {
+  const { state, presence } = world;
   const canRunCommands = (id: NodeId): boolean =>
     presence.get(id) === "ready" && (state.nodeStatus.get(id)?.protocol ?? 1) >= FIRST_PROTOCOL_WITH_HOST_COMMANDS;
   const isStagingTaken = replica.volumeIds.some((id) => hasUnfinishedMove(state, id, replica.nodeId, "copying"));
@@ -201,7 +202,10 @@ export function nextReplicaAction({ state, presence }: World, replica: VolumeRep
     primaryNodeId === undefined ||
     replica.isSourceAbandoned === true ||
     !canRunCommands(primaryNodeId) ||
-    replica.volumeIds.some((id) => transferOf(state, id) !== undefined || !canSyncFrom(state, state.volume.get(id)))
+    replica.volumeIds.some(
+      (id) =>
+        mustWaitForTransfer(world, id, [primaryNodeId, replica.nodeId]) || !canSyncFrom(state, state.volume.get(id)),
+    )
   )
     return { kind: "wait" };
   const intervalsMs = replica.volumeIds.flatMap((id) => {

@@ -413,6 +413,9 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   const isRestored = volumeIds.some((id) => state.volumeBackup.get(id)?.run?.kind === "restore");
   if (from !== undefined && presence.get(from) !== "ready" && isRestored)
     return { kind: "cancel", reason: "ended: a backup is restored instead" };
+  const isTargetDead = presence.get(to) !== "ready" && state.node.get(to)?.confirmedDeadAtMs !== undefined;
+  if (from !== undefined && presence.get(from) === "ready" && isTargetDead)
+    return { kind: "cancel", reason: `ended: ${nodeName(state, to)} is confirmed dead` };
   const disconnectedId = [to, ...(from === undefined ? [] : [from])].find((id) => presence.get(id) !== "ready");
   const reason =
     disconnectedId === undefined
@@ -429,6 +432,19 @@ export function nextTransferAction({ state, presence }: World, transfer: VolumeT
   if (isLocked !== true)
     return { kind: isTargetBusy || jobsDelayingTransfer(state, transfer).length > 0 ? "wait" : "copy" };
   return { kind: tasksUsingTransfer(state, transfer).length > 0 ? "wait" : "activate" };
+}
+
+/**
+ * Whether a backup or a replica sync that uses the volume on these nodes must wait for a transfer. A transfer that
+ * itself waits for a node or a job does not delay them, because it may wait forever while the data keeps changing.
+ */
+export function mustWaitForTransfer(world: World, id: VolumeId, nodeIds: readonly NodeId[]): boolean {
+  const transfer = transferOf(world.state, id);
+  if (transfer === undefined) return false;
+  if (nextTransferAction(world, transfer).kind !== "wait") return true;
+  if (transfer.from === undefined) return nodeIds.includes(transfer.to);
+  // A locked move that waits for no job waits only for its services to stop.
+  return transfer.isLocked === true && jobsDelayingTransfer(world.state, transfer).length === 0;
 }
 
 /**

@@ -12,8 +12,11 @@ import {
   completeTransfer,
   recordTransferFailure,
 } from "../../../../src/core/commands/volumes/volume-transfers.ts";
+import { backupReadiness } from "../../../../src/core/commands/volumes/due-backups.ts";
+import { nextReplicaAction } from "../../../../src/core/commands/volumes/volume-replicas.ts";
 import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-data.ts";
 import { abandonVolumeData } from "../../../../src/core/commands/volumes/volumes.ts";
+import { asId } from "../../../../src/core/model/ids.ts";
 import type { VolumeTransfer } from "../../../../src/core/model/volume-transfer.ts";
 import type { State, World } from "../../../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../../../fakes/stacks.ts";
@@ -126,6 +129,76 @@ describe("volume move", () => {
     shop.world.lose(shop.other);
     expect(() => move(shop, shop.other)).toThrow(`${shop.other} does not answer`);
   });
+});
+
+describe("backups and the second copy during a transfer", () => {
+  const WAITING = { copy: "wait", backup: "wait", verify: "wait", restore: "wait" };
+  const CONTINUING = { copy: "copy", backup: "proceed", verify: "proceed", restore: "fail" };
+
+  function protectedShop(): { readonly shop: Shop; readonly nextSteps: () => Record<string, string> } {
+    const shop = new Shop();
+    const nodeId = shop.join("n3");
+    const [volume] = shop.world.state.volume.values();
+    if (volume === undefined) expect.fail("there is no volume");
+    const { id } = volume;
+    shop.world.state.volume.set(id, { ...volume, copy: {}, backup: { repository: "n3:/srv/backups" } });
+    const nextSteps = (): Record<string, string> => {
+      const world = shop.world.world();
+      const readiness = (kind: "backup" | "verify" | "restore"): string =>
+        backupReadiness(world, { id }, { id: asId("run"), kind, requestedAtMs: 0 }).kind;
+      const copy = nextReplicaAction(world, { id, volumeIds: [id], nodeId }, shop.world.nowMs).kind;
+      return { copy, backup: readiness("backup"), verify: readiness("verify"), restore: readiness("restore") };
+    };
+    return { shop, nextSteps };
+  }
+
+  test("they wait while a move copies data or stops the service, and continue while its target is lost", () => {
+    const { shop, nextSteps } = protectedShop();
+    const transfer = startMove(shop);
+    expect(nextSteps()).toEqual(WAITING);
+    shop.run(beginCutover(transfer.id, worldOf(shop), shop.world.nowMs));
+    expect([stage(shop), nextSteps()]).toEqual(["wait", WAITING]);
+    shop.world.lose(shop.other);
+    shop.run(recordTransferFailure(transfer.id, "away"));
+    expect(nextSteps()).toEqual(CONTINUING);
+  });
+
+  test("they continue while a move waits for the upgrade of its target", () => {
+    const { shop, nextSteps } = protectedShop();
+    startMove(shop);
+    shop.world.useOldAgent(shop.other, 4);
+    expect(nextSteps()).toEqual(CONTINUING);
+  });
+
+  test("they continue while a move waits for a container of `davit run`", () => {
+    const { shop, nextSteps } = protectedShop();
+    startMove(shop);
+    const { service } = shop.world.state;
+    for (const record of service.values()) service.set(record.id, { ...record, oneOffSourceId: record.id });
+    expect(nextSteps()).toEqual(CONTINUING);
+  });
+
+  test("they wait for new data on the volume's node, but not for new data on another node that is lost", () => {
+    const { shop, nextSteps } = protectedShop();
+    shop.run(importVolume({ ref: "data", worldOf: worldOf(shop) }));
+    expect([stage(shop), nextSteps()]).toEqual(["wait", WAITING]);
+    const { volumeTransfer } = shop.world.state;
+    for (const record of volumeTransfer.values())
+      volumeTransfer.set(record.id, { ...record, to: shop.other, replacedNodeId: shop.dataNode });
+    shop.world.lose(shop.other);
+    expect(nextSteps()).toEqual(CONTINUING);
+  });
+});
+
+test("a volume move ends when its target node is confirmed dead", () => {
+  const shop = new Shop();
+  startMove(shop);
+  shop.world.lose(shop.other);
+  expect(stage(shop)).toBe("wait");
+  const target = shop.world.state.node.get(shop.other);
+  if (target === undefined) expect.fail("there is no other node");
+  shop.world.state.node.set(target.id, { ...target, confirmedDeadAtMs: shop.world.nowMs });
+  expect(stage(shop)).toBe("cancel");
 });
 
 test("imported data replaces the data of a volume while its service is stopped", () => {
