@@ -31,6 +31,8 @@ export const FILE_VARIABLES = {
 
 /** The subfolder of the data volume with consistent copies of its SQLite files. It exists while a backup runs. */
 export const SNAPSHOT_FOLDER = ".davit-snapshot";
+/** The snapshot has this name while it is incomplete or outdated. The runtime deletes that folder. */
+export const UNFINISHED_SNAPSHOT_FOLDER = `${SNAPSHOT_FOLDER}.new`;
 /** A restore gives the snapshot this name. At its next start the runtime replaces the SQLite files with it. */
 export const RESTORED_SNAPSHOT_FOLDER = ".davit-restored-snapshot";
 /** With one of these arguments instead of a bundle's folder, the runtime only creates or removes the snapshot. */

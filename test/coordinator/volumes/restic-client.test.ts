@@ -1,13 +1,14 @@
 // Tests backups, restores and verifications from the coordinator's client down to the agent's operations. A small fake
 // restic prints in the formats of restic 0.12 to 0.18.
 
-import { realpathSync, writeFileSync } from "node:fs";
+import { readdirSync, realpathSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import type { VolumeOperations } from "../../../src/coordinator/agent-client/volume-operations.ts";
 import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
 import { type BackupTarget, createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
 import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
+import { RESTORED_SNAPSHOT_FOLDER, SNAPSHOT_FOLDER } from "../../../src/core/model/function-files.ts";
 import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
 import type { HostCommands } from "../../../src/ports/host-shell.ts";
 import { checkBackupFolder } from "../../../workers/agent/volumes/backup/check-folder.ts";
@@ -116,6 +117,25 @@ test.each([
     expect(hasForgotten()).toBe(true);
   },
 );
+
+test("a backup refuses a volume whose folder is a symbolic link, because restic would store only the link", async () => {
+  host.sh(`mv ${DATA} volumes/data/elsewhere; ln -s elsewhere ${DATA}`);
+  await expect(backUp()).rejects.toThrow("is a symbolic link, so a backup would have no files");
+  expect(host.sh("ls repo")).toBe("");
+});
+
+test("a restore uses a function's SQLite copies only if that backup made them, not if an interrupted backup left them", async () => {
+  const restoredNames = async (): Promise<readonly string[]> => {
+    await restic.restore(place, "data", "latest");
+    return readdirSync(join(host.root, "volumes/davit-incoming-v1/_data"));
+  };
+  const createCopies = `mkdir -p ${join(host.root, DATA, SNAPSHOT_FOLDER)}`;
+  host.program("docker", `#!/bin/sh\n${createCopies}\n`);
+  await restic.backUp(place, { ...OPTIONS, hooks: { services: ["shop_db"], before: ["copy"] } });
+  expect(await restoredNames()).toContain(RESTORED_SNAPSHOT_FOLDER);
+  await restic.backUp(place, { ...OPTIONS, hooks: { services: ["shop_asleep"], before: ["copy"] } });
+  expect(await restoredNames()).not.toContain(RESTORED_SNAPSHOT_FOLDER);
+});
 
 test("a backup that is much smaller than the last one removes no old backup", async () => {
   await restic.backUp(place, { ...OPTIONS, minBytesForRetention: 100 });

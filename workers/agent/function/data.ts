@@ -22,9 +22,9 @@ import {
   RESTORED_SNAPSHOT_FOLDER,
   SNAPSHOT_ARGUMENTS,
   SNAPSHOT_FOLDER,
+  UNFINISHED_SNAPSHOT_FOLDER,
 } from "../../../src/core/model/function-files.ts";
 
-const UNFINISHED_FOLDER = `${SNAPSHOT_FOLDER}.new`;
 const SQLITE_HEADER = "SQLite format 3\0";
 /** This byte of the header is 2 if the database has a write-ahead log. */
 const WRITE_VERSION_OFFSET = 18;
@@ -60,10 +60,10 @@ export async function runSnapshotCommand(argument: string): Promise<number | und
 
 function removeSnapshot(folder: string): void {
   // Renamed first, so that a snapshot is either complete or absent.
-  rmSync(join(folder, UNFINISHED_FOLDER), { recursive: true, force: true });
+  rmSync(join(folder, UNFINISHED_SNAPSHOT_FOLDER), { recursive: true, force: true });
   if (existsSync(join(folder, SNAPSHOT_FOLDER)))
-    renameSync(join(folder, SNAPSHOT_FOLDER), join(folder, UNFINISHED_FOLDER));
-  rmSync(join(folder, UNFINISHED_FOLDER), { recursive: true, force: true });
+    renameSync(join(folder, SNAPSHOT_FOLDER), join(folder, UNFINISHED_SNAPSHOT_FOLDER));
+  rmSync(join(folder, UNFINISHED_SNAPSHOT_FOLDER), { recursive: true, force: true });
 }
 
 async function createSnapshot(folder: string): Promise<void> {
@@ -71,13 +71,13 @@ async function createSnapshot(folder: string): Promise<void> {
     const header = readHeader(join(folder, path));
     if (header.toString("latin1", 0, SQLITE_HEADER.length) !== SQLITE_HEADER) return [];
     const hasLog = header[WRITE_VERSION_OFFSET] === 2;
-    return [{ source: join(folder, path), target: join(folder, UNFINISHED_FOLDER, path), hasLog }];
+    return [{ source: join(folder, path), target: join(folder, UNFINISHED_SNAPSHOT_FOLDER, path), hasLog }];
   });
   for (const copy of copies) {
     mkdirSync(dirname(copy.target), { recursive: true });
     await copyWhenUnlocked(copy);
   }
-  if (copies.length > 0) renameSync(join(folder, UNFINISHED_FOLDER), join(folder, SNAPSHOT_FOLDER));
+  if (copies.length > 0) renameSync(join(folder, UNFINISHED_SNAPSHOT_FOLDER), join(folder, SNAPSHOT_FOLDER));
 }
 
 /**

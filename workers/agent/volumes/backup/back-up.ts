@@ -3,10 +3,11 @@
 // backup.
 
 import { constants, type Stats } from "node:fs";
-import { lstat, open } from "node:fs/promises";
-import { basename, dirname, resolve } from "node:path";
+import { lstat, open, rename } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
 import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
+import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
 import type { SnapshotRequest, SnapshotResult } from "../../../../src/core/protocol/backup-calls.ts";
 import { describeFileError, type FileError, parseFileError } from "../../../../src/core/protocol/restic-errors.ts";
 import {
@@ -32,6 +33,8 @@ export async function backUp(
 ): Promise<SnapshotResult> {
   const { host, access, signal } = restic;
   const path = await dataPathOf(host, volume);
+  await checkNotLink(volume, path);
+  await setAsideOutdatedSqliteCopies(path);
   let flushedAtMs = Infinity;
   const flushAndCreateSnapshot = async (): ReturnType<typeof createSnapshot> => {
     if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
@@ -57,6 +60,23 @@ export async function backUp(
     ...(earlierSnapshots && { earlierSnapshots }),
     ...fileCounts,
   };
+}
+
+/** restic would store only the link, and report success. */
+async function checkNotLink(volume: string, path: string): Promise<void> {
+  if (!(await lstat(path)).isSymbolicLink()) return;
+  throw new DavitError(
+    "conflict",
+    `the folder of volume ${volume}, ${path}, is a symbolic link, so a backup would have no files. Move the files back into a real folder there, or move the volume to a node with more space`,
+  );
+}
+
+/**
+ * An interrupted backup of a function leaves its copies of the SQLite files in the volume. If the function does not run
+ * now, nothing renews them, and a restore of this backup would replace newer databases with them.
+ */
+async function setAsideOutdatedSqliteCopies(path: string): Promise<void> {
+  await ignoreMissingFile(rename(join(path, SNAPSHOT_FOLDER), join(path, UNFINISHED_SNAPSHOT_FOLDER)));
 }
 
 /**
