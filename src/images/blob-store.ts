@@ -101,7 +101,7 @@ export class BlobStore implements BlobSource {
 
   /**
    * Appends some or all of a blob's bytes, starting at `offset`. Throws `conflict` if the stored upload ends at another
-   * offset, or another upload of the blob is running.
+   * offset, another upload of the blob is running, or a resumed upload turns out to have wrong data.
    */
   async receive(blob: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
     const { digest, sizeBytes } = blob;
@@ -150,6 +150,11 @@ export class BlobStore implements BlobSource {
     if (size === sizeBytes) for await (const chunk of readRange(file, 0, size)) hash.update(chunk);
     if (size > sizeBytes || hash.digest("hex") !== digestHex(digest)) {
       await rm(path);
+      // The earlier bytes may come from another client. Clients answer a conflict by asking for the offset again.
+      if (offset > 0)
+        throw conflictError(
+          `the resumed upload does not have the size and digest of ${digest}, so it must start again`,
+        );
       throw new DavitError("invalid_input", `the uploaded data does not have the size and digest of ${digest}`, {
         hint: "push the image again: the upload of this layer restarts from the beginning",
       });

@@ -63,6 +63,20 @@ test("an interrupted image push resumes in the middle of a layer", async () => {
   expect((await push(version("a"))).sentBytes).toBeLessThan(1_050_000);
 });
 
+test.each([
+  ["fewer", 2_000],
+  ["more", BASE.length + 2_000],
+])(
+  "an image push starts a layer again if another token has left wrong data for it, with %s bytes than the layer",
+  async (_, length) => {
+    const { push, clientOf, backend } = await user();
+    const blob = { digest: digestOf(BASE), sizeBytes: 2 * BASE.length, offset: 0 };
+    await (await clientOf("deployer", "blog")).uploadBlob(blob, pieces(gzipSync(Buffer.alloc(length))));
+    expect(await backend.blobs.storedBytes(blob.digest)).toBe(length);
+    expect(await push(version("a"), "--stack", "shop")).toMatchObject({ isComplete: true });
+  },
+);
+
 test("after an image is pushed again under the same name, the next deploy uses the newest push, and a rollback restores the previous image", async () => {
   const { push, deployed, imageIn, client } = await user();
   const first = await push(version("a"));
