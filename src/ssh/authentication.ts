@@ -149,7 +149,7 @@ function loginError(
       "ssh_failed",
       `cannot connect to ${formatTarget(target)}: the server refused the login after too many keys (MaxAuthTries). davit has ${offers.length} keys: ${offeredKeys}`,
       {
-        hint: "name the right key with --identity FILE, or set IdentityFile and `IdentitiesOnly yes` for this host in ~/.ssh/config",
+        hint: "set IdentityFile and `IdentitiesOnly yes` for this host in ~/.ssh/config, or name the right key with --identity FILE if the command has that flag",
       },
     );
   }
@@ -171,7 +171,7 @@ function noKeysError(target: SshTarget, credentials: Credentials, problem: strin
     problem === "" ? `there is no key to offer${identitiesOnlyNote}` : `there is no key to offer, ${problem}`;
   return new DavitError("ssh_failed", `cannot connect to ${formatTarget(target)}: ${reason}`, {
     kind: "no_ssh_key",
-    hint: "name a key with --identity FILE, or load one into ssh-agent (ssh-add)",
+    hint: "load a key into ssh-agent (ssh-add), or name one: with IdentityFile in ~/.ssh/config, or --identity FILE if the command has that flag",
   });
 }
 

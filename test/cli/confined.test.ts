@@ -40,8 +40,8 @@ async function setUp() {
     return { code, stdout: cli.stdout, stderr: cli.stderr };
   };
   const admin = runAs(client);
-  const confinedTo = async (stack: string) => {
-    const { stdout, stderr } = await admin(`token create ci --stack ${stack} --confined`);
+  const confinedTo = async (stack: string, role = "deployer") => {
+    const { stdout, stderr } = await admin(`token create ci --stack ${stack} --role ${role} --confined`);
     return { stderr, ci: runAs(createClient({ kind: "url", url, token: stdout.trim() })) };
   };
   return { admin, confinedTo, cwd };
@@ -158,4 +158,11 @@ test("`token create` names the existing stacks that a pattern covers", async () 
   const { admin, confinedTo } = await setUp();
   await admin("deploy --detach --name shop-prod");
   expect((await confinedTo("shop-pr*")).stderr).toContain("also covers the existing stacks shop-prod");
+});
+
+test("when a viewer may not stop a service, the error does not advise --detach", async () => {
+  const { admin, confinedTo } = await setUp();
+  await admin("deploy");
+  const { ci } = await confinedTo("shop", "viewer");
+  expect((await ci("stop web")).stderr).toMatch(/^davit: permission denied/);
 });

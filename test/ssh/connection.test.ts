@@ -116,6 +116,7 @@ test("an SSH connection without any key reports that there is no key to offer", 
   const host = await startFakeHost({ authorized: [] });
   const failure = await failureOf(open([{ ...hopTo(host), credentials: { identities: [] } }]));
   expect(failure.message).toContain("there is no key to offer");
+  expect(failure.hint).toContain("IdentityFile in ~/.ssh/config");
 });
 
 test("an unreadable SSH key does not prevent the other keys from being offered", async () => {

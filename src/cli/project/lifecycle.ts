@@ -156,7 +156,8 @@ async function changeInGroups(
       if (isDetached(context)) return;
     }
   } finally {
-    if (pending.length > 0)
+    // If the first change fails, davit has not waited yet, so --detach would not help.
+    if (pending.length > 0 && pending.length < groups.flat().length)
       printInfo(
         context,
         `not changed: ${pending.map(({ name }) => name).join(", ")}; with --detach, davit changes all services without waiting`,
