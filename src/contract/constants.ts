@@ -9,6 +9,8 @@ export const NOTIFICATION_CHANNEL_KINDS = ["webhook", "ntfy", "slack", "discord"
 export type NotificationChannelKind = (typeof NOTIFICATION_CHANNEL_KINDS)[number];
 /** The timing fields of a health check, which can be overridden individually. */
 export const HEALTH_TIMING_FIELDS = ["intervalMs", "timeoutMs", "retries", "startPeriodMs", "startIntervalMs"] as const;
+/** More frequent health checks would keep a node busy. */
+export const MIN_HEALTH_DURATION_MS = 100;
 
 /**
  * The kinds of health checks and their fields. `since` is the first PROTOCOL_VERSION in which agents support the kind.

@@ -2,7 +2,8 @@
 // order, as in davit's Compose loader. So `docker stack deploy` and `davit deploy` give the same specification. Pure.
 
 import { DEFAULT_RESTART } from "../compose/spec/deploy.ts";
-import { HEALTHCHECK_DEFAULTS, MIN_HEALTH_DURATION_MS } from "../compose/spec/health.ts";
+import { HEALTHCHECK_DEFAULTS } from "../compose/spec/health.ts";
+import { MIN_HEALTH_DURATION_MS } from "../contract/constants.ts";
 import { comparePorts, DYNAMIC_PORTS } from "../compose/spec/ports.ts";
 import { DEFAULT_JOB, DEFAULT_JOB_RESTART_POLICY } from "../compose/x-davit/job.ts";
 import { unknownPlaceholders } from "../core/assignments/templates.ts";

@@ -1,6 +1,7 @@
 // Reads `healthcheck` and `x-davit.health` into a health spec. A probe in `x-davit.health` takes precedence over a
 // `healthcheck` command, because it was written for davit. Pure.
 
+import { MIN_HEALTH_DURATION_MS } from "../../contract/constants.ts";
 import {
   HEALTH_TIMING_FIELDS,
   type HealthSpec,
@@ -74,9 +75,6 @@ function readTimings(reader: ComposeReader, node: ComposeNode | undefined, path:
   };
   return Object.fromEntries(Object.entries(timings).filter(([, value]) => value !== undefined));
 }
-
-/** More frequent health checks would keep a node busy. */
-export const MIN_HEALTH_DURATION_MS = 100;
 
 /** Reads a duration of at least MIN_HEALTH_DURATION_MS. As in Docker, 0 means the default. */
 function readPositiveDuration(reader: ComposeReader, node: ComposeNode | undefined, path: string): number | undefined {

@@ -7,7 +7,7 @@ import { DavitError } from "../model/errors.ts";
 import { isGranted } from "../model/grants.ts";
 import { matchesStack } from "../model/stack-name.ts";
 import type { State } from "../model/world.ts";
-import { visibleGrants } from "./stack-scope.ts";
+import { fitsOneStack, visibleGrants } from "./stack-scope.ts";
 
 /** Rewrites every string value in a JSON value. */
 export type TextFilter = <Value>(value: Value) => Value;
@@ -25,6 +25,8 @@ const OTHER_OBJECT =
  * A confined token may not use `--from`, and that restore also works without the flag.
  */
 const FROM_OWN_REPOSITORY = /(?<=If the volume lacks that data: davit volume restore \S+) --from \S+(?=\. )/;
+/** Matches the advice in that error, and captures the volume's name. */
+const EARLIER_BACKUPS_ADVICE = /If the volume lacks that data: davit volume restore (\S+)\. .*? --force/;
 /** Matches why a hidden service cannot follow its volume to a node. The reason quotes that service's constraints. */
 const REASON_OF_HIDDEN_SERVICE = /\(hidden\) cannot run there:.*/s;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
@@ -60,6 +62,11 @@ export function textFilter(state: State, pattern: string): TextFilter {
         .replaceAll(SUGGESTION, (match, names: string) => (names.split(" or ").some(isHiddenSuggestion) ? "" : match))
         .replace(LIST_OF_USERS, (list) => list.split(", ").map(hideUser).join(", "))
         .replace(FROM_OWN_REPOSITORY, "")
+        .replace(EARLIER_BACKUPS_ADVICE, (advice, volume: string) =>
+          fitsOneStack(volume) || isGranted(grants, `volume=${volume}`)
+            ? advice
+            : `They may be another stack's. Give the volume another name, or ask an admin for the grant volume=${volume}`,
+        )
         .replaceAll(OTHER_OBJECT, (name) => (visibleNames.has(name) ? name : HIDDEN))
         .replaceAll(NAME, (match, prefix: string | undefined, name: string) =>
           isHiddenName(name, prefix) ? `${prefix ?? ""}${HIDDEN}` : match,

@@ -14,7 +14,7 @@ import { matchesStack } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { labelRule } from "./container-rules.ts";
 import { declaredNameRule, networkRule, repositoryRule, serviceRule, volumeRule } from "./spec-rules.ts";
-import { StackScope } from "./stack-scope.ts";
+import { fitsOneStack, StackScope } from "./stack-scope.ts";
 import { type RequiredGrant, requireGrant } from "./field-rules.ts";
 
 /** A required grant that the stack lacks. `where` names the service, volume, network or secret. */
@@ -64,8 +64,7 @@ export function storedRepositoryViolations(state: State, scope: StackScope, volu
 export function earlierBackupViolations(state: State, scope: StackScope, volume: Volume): readonly Violation[] {
   const record = backupRecordOf(state, volume.id);
   const repository = repositoryOf(volume, record);
-  const fitsOneStack = volume.name.split("_").length <= 2;
-  if (repository === undefined || fitsOneStack) return [];
+  if (repository === undefined || fitsOneStack(volume.name)) return [];
   if (ownsRepository(record, repository) || record.usedSettings?.repository === repository) return [];
   const what = `has made no backup in ${repository} yet, and earlier backups of that name may be another stack's`;
   const remedy = `make its first backup with davit volume backup ${volume.name}, without --force. If that finds earlier backups, give the volume another name`;

@@ -2,6 +2,7 @@
 // restricted to their own stacks. A rule says whether the setting is allowed, is refused, or needs a grant (a
 // permission from an admin). The rules for container settings are in container-rules.ts. Pure.
 
+import { MIN_HEALTH_DURATION_MS } from "../../contract/constants.ts";
 import { parseRepository } from "../model/backup-repository.ts";
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
@@ -58,32 +59,52 @@ const placementRule = fields<PlacementSpec>({
   strategy: "allowed",
 });
 
+function healthPathRule(path: string): readonly RequiredGrant[] {
+  // Agents of earlier releases append the path to the container's address.
+  // A path without a leading slash could change the host.
+  if (!path.startsWith("/")) return refused("checks a path without a first /");
+  return /\p{Cc}/u.test(path) ? refused("checks a path with a control character, such as a line break") : [];
+}
+
+/** Compose files have the same minimum. The API accepts shorter intervals from other tokens. */
+function healthIntervalRule(intervalMs: number, _scope: StackScope, { probe }: HealthSpec): readonly RequiredGrant[] {
+  if (intervalMs >= MIN_HEALTH_DURATION_MS || probe.kind === "none") return [];
+  const remedy = `use an interval of at least ${MIN_HEALTH_DURATION_MS}ms`;
+  return [{ what: `checks its health every ${intervalMs}ms`, remedy }];
+}
+
 const healthRule = fields<HealthSpec>({
   probe: kinds<Probe>({
     image: {},
     none: {},
     command: { argv: "allowed" },
     shell: { command: "allowed" },
-    // Agents of earlier releases append the path to the container's address.
-    // A path without a leading slash could change the host.
-    http: { port: "allowed", path: (path) => (path.startsWith("/") ? [] : refused("checks a path without a first /")) },
+    http: { port: "allowed", path: healthPathRule },
     tcp: { port: "allowed" },
     grpc: { port: "allowed", service: "allowed" },
   }),
-  intervalMs: "allowed",
+  intervalMs: healthIntervalRule,
   timeoutMs: "allowed",
   retries: "allowed",
   startPeriodMs: "allowed",
-  startIntervalMs: "allowed",
+  startIntervalMs: healthIntervalRule,
 });
 
 const portRule = fields<PortSpec>({
   published: ({ from, to }, scope, { protocol }) => {
-    const ports = `${from}${to === from ? "" : `-${to}`}${protocol === "udp" ? "/udp" : ""}`;
+    const suffix = protocol === "udp" ? "/udp" : "";
+    const ports = `${from}${to === from ? "" : `-${to}`}${suffix}`;
     const grant = grantOf("port", ports);
     // In host mode, two services can publish the same port. The second would take over the port once the first stops.
-    if (from !== to || !isGranted(scope.grants, grant) || !scope.takesOthersPort(from, protocol))
-      return requireGrant(`publishes port ${ports}`, "port", ports);
+    if (!isGranted(scope.grants, grant)) return requireGrant(`publishes port ${ports}`, "port", ports);
+    if (from !== to)
+      return scope.othersHostPortsIn({ from, to }, protocol).map((port) => ({
+        what: `publishes a port of ${ports}, and ${port} is also used outside the stack`,
+        grant: grantOf("port", `${port}${suffix}`),
+        isExact: true,
+        remedy: `choose a range without ${port}`,
+      }));
+    if (!scope.takesOthersPort(from, protocol)) return requireGrant(`publishes port ${ports}`, "port", ports);
     const what = `publishes port ${ports}, which is also used outside the stack`;
     return [{ what, grant, isExact: true, remedy: "choose another port" }];
   },

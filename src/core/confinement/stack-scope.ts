@@ -9,7 +9,7 @@ import type { StackGrants } from "../model/grants.ts";
 import { coversHost, type IngressSpec } from "../model/ingress.ts";
 import { namedConfigsOf } from "../model/named-config.ts";
 import type { Cluster } from "../model/records.ts";
-import type { ServiceSpec } from "../model/service-spec.ts";
+import type { PortSpec, ServiceSpec } from "../model/service-spec.ts";
 import { matchesStack, patternsOverlap } from "../model/stack-name.ts";
 import { type State, versionKey } from "../model/world.ts";
 
@@ -25,6 +25,7 @@ export class StackScope {
   readonly #owners = new Map<OwnedKind, ReadonlyMap<string, string | undefined>>();
   /** The name prefixes of other stacks that start with this stack's prefix, such as `shop_a_` for the stack `shop`. */
   readonly #longerPrefixes: readonly string[];
+  #hostPorts: readonly PortSpec[] | undefined;
   #routes: DeployedRoutes | undefined;
   #ports: { readonly own: ReadonlySet<string>; readonly others: ReadonlySet<string> } | undefined;
 
@@ -105,6 +106,18 @@ export class StackScope {
     return others.has(`${port}/${protocol}`) && !own.has(`${port}/${protocol}`);
   }
 
+  /**
+   * Returns the fixed host-mode ports of other stacks in this range, except those that this stack can already get. Such
+   * a port is free on each node where its service has no task, so a range could take it and keep the service away.
+   */
+  othersHostPortsIn({ from, to }: PortSpec["published"], protocol: string): readonly number[] {
+    const portsOf = (isOwn: boolean): readonly PortSpec[] =>
+      deployedSpecs(this.#state, this.stack, isOwn).flatMap(({ template }) => template.ports);
+    this.#hostPorts ??= hostPortsOutside(portsOf(false), portsOf(true));
+    const ports = this.#hostPorts.filter((one) => one.protocol === protocol).map(({ published }) => published.from);
+    return [...new Set(ports.filter((port) => from <= port && port <= to))];
+  }
+
   #ownersOf(kind: OwnedKind): ReadonlyMap<string, string | undefined> {
     const owners = this.#owners.get(kind) ?? new Map(ownerEntries(this.#state, kind));
     this.#owners.set(kind, owners);
@@ -119,10 +132,25 @@ function deployedSpecs(state: State, stack: string, isOwn: boolean): readonly Se
     .flatMap(({ id, version }) => state.serviceVersion.get(versionKey(id, version))?.spec ?? []);
 }
 
+/** Returns the fixed host-mode ports among `others` that no port or range of `own` includes. */
+function hostPortsOutside(others: readonly PortSpec[], own: readonly PortSpec[]): readonly PortSpec[] {
+  return others.filter(
+    ({ mode, protocol, published: { from, to } }) =>
+      mode === "host" &&
+      from === to &&
+      !own.some((one) => one.protocol === protocol && one.published.from <= from && from <= one.published.to),
+  );
+}
+
 function deployedRoutes(state: State, stack: string): DeployedRoutes {
   const routesOf = (isOwn: boolean): readonly IngressSpec[] =>
     deployedSpecs(state, stack, isOwn).flatMap(({ ingress = [] }) => ingress);
   return { own: routesOf(true), others: [...routesOf(false), dashboardOf(state) ?? []].flat() };
+}
+
+/** Whether only one stack can have an object of this name. `shop_a_data` fits both `shop` and `shop_a`. */
+export function fitsOneStack(name: string): boolean {
+  return name.split("_").length <= 2;
 }
 
 export function grantsOf(state: State, stack: string): readonly string[] {

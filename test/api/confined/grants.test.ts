@@ -102,6 +102,25 @@ describe("grants", () => {
     }
   });
 
+  test.each([
+    [{ intervalMs: 99 }, "checks its health every 99ms"],
+    [{ startIntervalMs: 1 }, "checks its health every 1ms"],
+    [{ probe: { kind: "http", port: 80, path: "/a\r\nHost: b" } }, "checks a path with a control character"],
+  ] as const)(
+    "the API refuses the health settings %j from a confined token, but not from an admin",
+    async (settings, reason) => {
+      const { ci, client } = await setUp();
+      const valid = stack({ healthcheck: { test: "true", interval: "100ms" } });
+      await deploy(ci, valid);
+      const services = valid.services.map((one) => ({
+        ...one,
+        template: { ...one.template, health: { ...one.template.health, ...settings } },
+      }));
+      expect(await forbidden(deploy(ci, { ...valid, services }))).toContain(reason);
+      await deploy(client, { ...valid, services });
+    },
+  );
+
   test("an ordinary stack can be deployed, operated and removed without any grant of extra permissions", async () => {
     const { ci, backend } = await setUp();
     const keys = {

@@ -1,6 +1,8 @@
 // Tests through the API that a confined token cannot reach another stack's objects or leftovers by their names.
 
 import { describe, expect, test } from "vitest";
+import { checkForeignBackups } from "../../../src/core/commands/volumes/backup-ownership.ts";
+import type { Snapshot } from "../../../src/core/model/volume-backup.ts";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
 import { unclaimedVolume } from "../../../src/core/commands/volumes/backup-sources.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -67,6 +69,28 @@ describe("names", () => {
     expect(await forbidden(deploy(ci, plain))).toContain("driver settings are still on a node");
   });
 
+  test.each(["host", "ingress"])(
+    "a range in %s mode cannot include the host-mode port of another stack's stopped service, unless the range came first or the port is granted",
+    async (mode) => {
+      const serving = await setUp();
+      const { ci, client } = serving;
+      const onRange = (published: string): StackSpec => stack({ ports: [{ target: 80, published, mode }] });
+      const blogOn = (published: number): StackSpec =>
+        stack({ ports: [{ target: 80, published, mode: "host" }] }, {}, "blog");
+      await grant(serving, "ci", "port=9000-9099");
+      await deploy(client, blogOn(9_001));
+      await client("POST /v1/services/{ref}/stop", { ref: "blog_x" });
+      expect(await forbidden(deploy(ci, onRange("9000-9099")))).toMatch(/a range without 9001.* ci port=9001$/);
+      await deploy(ci, onRange("9010-9019"));
+      await deploy(client, blogOn(9_019));
+      await deploy(ci, onRange("9010-9029"));
+      await deploy(client, blogOn(9_050));
+      await forbidden(deploy(ci, onRange("9010-9059")));
+      await grant(serving, "ci", "port=9050");
+      await deploy(ci, onRange("9010-9059"));
+    },
+  );
+
   test("a stack that is allowed a port range cannot use a host-mode port of another stack in that range, unless it used the port first", async () => {
     const serving = await setUp();
     const { ci, client } = serving;
@@ -114,6 +138,26 @@ describe("names", () => {
     const text = JSON.stringify([await ci("GET /v1/volumes"), await ci("GET /v1/status")]);
     expect(text).toContain("no longer has the backups of (hidden)");
     expect(text).not.toContain("shop");
+  });
+
+  test("if a backup finds earlier backups that may be another stack's, a confined token is not advised to restore or replace them", async () => {
+    const serving = await setUp();
+    const { ci, backend } = serving;
+    const snapshots = [{ id: "1" } as Snapshot];
+    const events = ["ci_d", "ci_a_d"].map((volume) => ({
+      type: "volume.backup_failed",
+      subject: { kind: "stack", id: "ci", name: "ci" },
+      message: checkForeignBackups({ id: asId<"volume">(volume) }, { volume, repository: "/b" }, snapshots) ?? "",
+    }));
+    await backend.mutate(() => ({ changes: [], preconditions: [], events, audit: [], result: undefined }));
+    const messages = async () =>
+      (await Array.fromAsync(ci.events({ past: true, type: "volume.backup_failed" }))).map(({ message }) => message);
+    expect(await messages()).toEqual([
+      expect.stringContaining("davit volume restore ci_d. "),
+      expect.stringMatching(/displace\. They may be another stack's.*the grant volume=ci_a_d$/),
+    ]);
+    await grant(serving, "ci", "volume=ci_a_d");
+    expect((await messages())[1]).toContain("davit volume restore ci_a_d. ");
   });
 
   test("a confined token is told what to do when its deploy is refused because of a restored volume or a backup password without the stack's prefix", async () => {
