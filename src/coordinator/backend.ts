@@ -9,6 +9,7 @@ import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
 import type { NodeRemoval } from "../core/commands/volumes/node-data.ts";
 import { checkGatewayIsNotNeeded } from "../core/commands/edge-settings.ts";
 import { removeNode, updateNode } from "../core/commands/nodes.ts";
+import { guardTokenContent } from "../core/confinement/token-content.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import { ID_BYTES, idFromBytes, idSourceFrom, type NodeId, type TaskId, type TokenId } from "../core/model/ids.ts";
 import type { Node, Task, Volume } from "../core/model/records.ts";
@@ -122,8 +123,8 @@ export function createBackend(input: BackendInput): Backend {
     revision: () => queue.revision,
     epoch: () => input.epoch,
     nowMs: () => clock.nowMs(),
-    mutate: (command) => queue.commit((state) => withinLimits(command)(state, context())),
-    dryRun: (command) => withinLimits(command)(queue.state, context()).result,
+    mutate: (command) => queue.commit((state) => withinLimits(guardTokenContent(command))(state, context())),
+    dryRun: (command) => withinLimits(guardTokenContent(command))(queue.state, context()).result,
     auditDeniedRequest: (entry) => input.auditLog.add(entry),
     onChange: (listener) => coordinator.onChange(listener),
     events: (sinceSeq, limit) => store.events(sinceSeq, limit),

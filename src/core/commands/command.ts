@@ -11,6 +11,9 @@ import type { State } from "../model/world.ts";
 
 export type SecretSettings = Pick<Secret, "name" | "labels">;
 
+/** Services and volumes that a request describes in full, as it has sent them. */
+export type SuppliedSpecs = Pick<StackSpec, "services" | "volumes">;
+
 /** The inputs of a command other than the state. */
 export type CommandContext = {
   /** Wall-clock milliseconds since 1970. */
@@ -44,6 +47,11 @@ export type CommandContext = {
    * the objects that the stack refers to.
    */
   readonly authorizeStack?: (spec: StackSpec, secrets: readonly SecretSettings[]) => void;
+  /**
+   * A command calls this function if its request describes services in full. Any other new version of a service counts
+   * as a change of the current one, which a confined token may have written.
+   */
+  readonly noteSupplied?: (specs: SuppliedSpecs) => void;
 };
 
 /**
@@ -77,6 +85,8 @@ export type CommandOutcome<Result> = {
   readonly events: readonly EventDraft[];
   readonly audit: readonly AuditDraft[];
   readonly result: Result;
+  /** Set if the changes are those of a confined token, and have passed its checks. */
+  readonly isConfined?: true;
 };
 
 /** Throws DavitError if the request is invalid. It must be pure, because it may run more than once. */

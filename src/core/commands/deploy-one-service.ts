@@ -38,7 +38,9 @@ export function deployOneService(
     const existing = target && findServiceForUpdate(state, "update", target);
     const stack = request.spec.stack ?? PLACEHOLDER_STACK_NAME;
     const newVolumes = (request.volumes ?? []).filter(({ name }) => findVolume(state, name) === undefined);
-    const withImage = withStoredImage(state, `deploy ${request.spec.name}`, request.spec, context);
+    const withImage = withStoredImage(state, `deploy ${request.spec.name}`, request.spec);
+    // A client builds an update from the current specification, so only a new service is entirely the caller's own.
+    if (existing === undefined) context.noteSupplied?.({ services: [request.spec], volumes: [] });
     context.authorizeStack?.({ name: stack, services: [withImage], volumes: newVolumes, networks: [] }, []);
     checkIdentity(state, request.spec, existing);
     checkStoredFolders(state, { name: stack, services: [request.spec] });

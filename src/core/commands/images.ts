@@ -1,10 +1,8 @@
 // Defines the commands for images that the cluster stores: add, remove, resolve a name, and garbage-collect unused
 // images. Pure.
 
-import { containerRule } from "../confinement/container-rules.ts";
-import { StackScope } from "../confinement/stack-scope.ts";
-import { isGranted, mayControlNode } from "../model/grants.ts";
 import { DavitError } from "../model/errors.ts";
+import { isServerlessFunction } from "../model/function.ts";
 import { isImageName } from "../model/image-name.ts";
 import {
   type ImageContent,
@@ -16,12 +14,13 @@ import {
   shortReference,
   type StoredImage,
 } from "../model/image.ts";
+import { isProgram } from "../model/program.ts";
 import type { Change, EventDraft } from "../model/records.ts";
 import type { MissingItem } from "../model/restore.ts";
 import type { ServiceSpec, StackSpec } from "../model/service-spec.ts";
 import { FOLDER_PLATFORM, storedFoldersOf } from "../model/stored-folder.ts";
 import type { State } from "../model/world.ts";
-import type { Command, CommandContext, CommandOutcome } from "./command.ts";
+import type { Command, CommandOutcome } from "./command.ts";
 import { ChangeSet } from "./change-set.ts";
 import { validationError, throwIfInvalid } from "./checks/validation-error.ts";
 import { missingImages, withMissingItemsResolved } from "./restore.ts";
@@ -54,6 +53,11 @@ export function parseImageName(text: string): string {
 export function addImage({ name: rawName, stack }: ImageSelector, content: ImageContent): Command<StoredImage> {
   return (state, { hash, nowMs, isConfined }) => {
     const name = parseImageName(rawName);
+    // Such an image would replace the code of every function or program that an admin deploys in the stack.
+    if (isConfined === true && (isServerlessFunction({ image: name }) || isProgram({ image: name })))
+      throw new DavitError("invalid_input", `cannot name an image '${name}': davit uses that name itself`, {
+        hint: "choose another name",
+      });
     const digest = `sha256:${hash(manifestOf(content))}`;
     const reference = referenceOf(name, digest);
     const id = `${stack ?? ""}/${reference}`;
@@ -156,12 +160,7 @@ export function imageReferencesToKeep(state: State): ReadonlySet<string> {
  * Replaces the image name with the reference of the matching stored image. Throws `invalid_input` if the spec refers to
  * a cluster image that does not exist, and `conflict` if the name's image was lost in a restore.
  */
-export function withStoredImage(
-  state: State,
-  action: string,
-  spec: ServiceSpec,
-  { isConfined }: Pick<CommandContext, "isConfined">,
-): ServiceSpec {
+export function withStoredImage(state: State, action: string, spec: ServiceSpec): ServiceSpec {
   const { container } = spec.template;
   const name = normalizeImageName(container.image);
   const visibleImages = [...state.image.values()].filter(
@@ -171,8 +170,6 @@ export function withStoredImage(
     (image) => (image.isTagged && image.name === name) || shortReference(image.reference) === container.image,
   );
   const stored = matches.find(({ stack }) => stack !== undefined) ?? matches[0];
-  // A confined token is refused such a setting anyway, with the grant that it lacks.
-  if (stored?.name === name && isConfined !== true) checkImageOrigin(state, action, spec, stored);
   const image = stored?.reference ?? imageOnlyOnNodes(state, action, spec);
   if (image !== undefined) return { ...spec, template: { ...spec.template, container: { ...container, image } } };
   if (isClusterImage(container.image) && !imageReferencesToKeep(state).has(container.image)) {
@@ -180,23 +177,6 @@ export function withStoredImage(
     throwIfInvalid(action, [{ ...error, hint: "build the image and send it to the cluster: davit deploy --build" }]);
   }
   return spec;
-}
-
-/**
- * Throws `invalid_input` if a confined token has pushed the image, and the service has a setting that may control its
- * node and is not granted. Otherwise the token could replace the image of a service that an admin deploys.
- */
-function checkImageOrigin(state: State, action: string, spec: ServiceSpec, image: StoredImage): void {
-  const { stack = "", name, reference, isFromConfinedToken } = image;
-  if (isFromConfinedToken !== true) return;
-  const scope = new StackScope(state, stack);
-  const setting = containerRule(spec.template.container, scope).find(
-    ({ grant }) => grant !== undefined && mayControlNode(grant) && !isGranted(scope.grants, grant),
-  );
-  if (setting === undefined) return;
-  const error = validationError(spec.name, `${setting.what}, and a confined token has pushed its image ${name}`);
-  const hint = `remove that image with davit image rm --stack ${stack} ${name}. If you trust it, write image: ${reference}`;
-  throwIfInvalid(action, [{ ...error, hint }]);
 }
 
 /**

@@ -91,7 +91,7 @@ export function updateService(input: ServiceRef & { readonly patch: ServicePatch
     const current = currentVersion(state, service);
     const patchedSpec = applyPatch(specOf(state, service), patch);
     const spec =
-      patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec, context);
+      patch.image === undefined ? patchedSpec : withStoredImage(state, `update ${service.name}`, patchedSpec);
     checkService(`update ${service.name}`, spec, context);
     if (patch.replicas !== undefined) checkWithinBounds(`update ${service.name}`, spec, patch.replicas);
     const modeChange = describeModeChange(service.mode, spec.mode);

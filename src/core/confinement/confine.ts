@@ -76,7 +76,7 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
       outcome.result,
       flaggedVersions.flatMap((change) => rollbackWarnings(before, after, change)),
     );
-    return { ...outcome, result, changes: [...outcome.changes, ...flaggedVersions] };
+    return { ...outcome, isConfined: true, result, changes: [...outcome.changes, ...flaggedVersions] };
   };
 }
 

@@ -352,6 +352,7 @@ export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
   isUnclaimed: "allowed",
   isDeclaredExternal: "allowed",
   checksDriver: "allowed",
+  hasCommandsFromConfinedToken: "allowed",
 });
 
 export const networkRule = fields<NetworkSpec & Partial<Network>>({

@@ -44,7 +44,7 @@ export type StoredImage = ImageContent & {
   /** False once the name has been reassigned or removed. */
   readonly isTagged: boolean;
   readonly pushedAtMs: number;
-  /** Set if a confined token has pushed the image. A service that may control its node does not take it by name. */
+  /** Set if a confined token has pushed the image. */
   readonly isFromConfinedToken?: true;
   /**
    * The time at which the image became unused, meaning that no stored service version uses it. Absent while it is in

@@ -220,6 +220,8 @@ export type ServiceVersion = {
    * The planner never returns to this version.
    */
   readonly lacksGrants?: true;
+  /** Set if a confined token has written this version, or an earlier one of which this version keeps parts. */
+  readonly isFromConfinedToken?: true;
 };
 
 /** The kind of change that replaced a version before its rollout had ended. */
@@ -575,6 +577,8 @@ export type Volume = VolumeSpec & {
    * earlier lack this field, because their tasks may depend on such a Docker volume.
    */
   readonly checksDriver?: true;
+  /** Set if a confined token has written the `before` and `after` commands of `backup`. */
+  readonly hasCommandsFromConfinedToken?: true;
   readonly id: VolumeId;
   readonly index: number;
   readonly createdAtMs: WallMs;

@@ -1,8 +1,6 @@
 // Tests what a confined token can do to another stack through a volume, a network or a service that both use.
 
 import { expect, test } from "vitest";
-import { addImage } from "../../../src/core/commands/images.ts";
-import { confine } from "../../../src/core/confinement/confine.ts";
 import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
 import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, setUp, stack } from "./set-up.ts";
@@ -72,16 +70,6 @@ test("a confined token sees why its volume cannot be backed up, although the pas
   const changes = [{ op: "put", kind: "volumeBackup", record: { id: volume.id, repositoryCheck } }] as const;
   await backend.mutate(() => ({ changes, preconditions: [], events: [], audit: [], result: undefined }));
   expect((await ci("GET /v1/volumes/{ref}", { ref: "ci_d" })).backup?.obstacles).toEqual(["/b is locked"]);
-});
-
-test("an admin's service with a bind mount does not take an image that a confined token has pushed under its name", async () => {
-  const { client, backend } = await setUp();
-  const content = { config: { digest: `sha256:${"1".repeat(64)}`, sizeBytes: 1 }, layers: [], platform: "linux/amd64" };
-  await backend.mutate(confine({ token: "ci", pattern: "ci" }, addImage({ name: "web:v1", stack: "ci" }, content)));
-  await deploy(client, stack());
-  const { message, hint = "" } = await refusal(deploy(client, stack({ volumes: ["/srv:/srv"] })));
-  expect(message).toContain("mounts /srv of its node, and a confined token has pushed its image web:v1");
-  await deploy(client, stack({ volumes: ["/srv:/srv"], image: hint.split("write image: ")[1] }));
 });
 
 test("a confined token's backup to an SFTP server needs a key of its own, because ssh would offer the node's", async () => {

@@ -211,7 +211,8 @@ function resolveStack(
   checkRequestedSize(state, desired);
   const spec = resolveFolderVolumes(state, desired, context.hash);
   checkAnonymousVolumeNames(state, spec, context.hash);
-  const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service, context));
+  const services = spec.services.map((service) => withStoredImage(state, `deploy ${spec.name}`, service));
+  context.noteSupplied?.(spec);
   context.authorizeStack?.({ ...spec, services }, secrets);
   if (context.isDryRun !== true) checkStoredFolders(state, spec);
   return { ...spec, services: resolveSecrets(state, { ...spec, services }, secrets) };

@@ -58,8 +58,14 @@ export function desiredVolume(state: State, stack: string, existing: Volume, spe
   const isFolder = existing.folder !== undefined && spec.folder !== undefined;
   const isDeclaredExternal = spec.external && !existing.external && existing.stack === stack;
   const lifetime = isDeclaredExternal ? { isDeclaredExternal } : expiresAtMs === undefined ? {} : { expiresAtMs };
-  const { predatesPreview } = existing;
-  const kept = { id, createdAtMs, ...(checksDriver && { checksDriver }), ...(predatesPreview && { predatesPreview }) };
+  const { predatesPreview, hasCommandsFromConfinedToken } = existing;
+  const kept = {
+    id,
+    createdAtMs,
+    ...(checksDriver && { checksDriver }),
+    ...(predatesPreview && { predatesPreview }),
+    ...(hasCommandsFromConfinedToken && { hasCommandsFromConfinedToken }),
+  };
   const base = { ...(spec.external || isFolder ? existingSpec : spec), ...lifetime, ...kept };
   const isOwner = owningStackOf(base) === stack;
   if (!isOwner && !canReplaceSettings(state, stack, existing, spec)) {

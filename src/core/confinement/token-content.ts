@@ -1,0 +1,186 @@
+// Keeps what a confined token has written from running with a setting that an admin adds later. A token writes images,
+// service versions and the backup commands of volumes. If one of them ran with a bind mount or with another stack's
+// secret, the token would get what its stack has no grant for. This file records which versions and commands come from
+// such a token, and checks the changes of all other callers inside the commit. Pure.
+
+import { throwIfInvalid, validationError, type ValidationError } from "../commands/checks/validation-error.ts";
+import type { Command, SuppliedSpecs } from "../commands/command.ts";
+import { currentVersion } from "../commands/versions.ts";
+import { backupHooksOf } from "../commands/volumes/backup-hooks.ts";
+import { declaredVolumeName, templateMounts } from "../facts/per-replica-volumes.ts";
+import { mainServiceOf } from "../facts/sidecars.ts";
+import { deepEqual } from "../model/canonical.ts";
+import { reachesOutside, renderGrants } from "../model/grants.ts";
+import { shortReference } from "../model/image.ts";
+import type { Change, Service, ServiceVersion, Volume } from "../model/records.ts";
+import type { VolumeSpec } from "../model/service-spec.ts";
+import { applyChanges, copyState, type State } from "../model/world.ts";
+import { grantsFor, versionViolations, type Violation, volumeViolations } from "./missing-grants.ts";
+import { StackScope } from "./stack-scope.ts";
+
+/** Something that a confined token has written, and that runs in a service's containers. */
+type TokenContent = {
+  /** Tells whether two versions of a service have the same content. */
+  readonly key: string;
+  /** A clause for the refusal. */
+  readonly cause: string;
+  /** How an admin replaces or accepts the content. */
+  readonly remedy: string;
+};
+
+const NOTHING_SUPPLIED: SuppliedSpecs = { services: [], volumes: [] };
+
+/**
+ * Makes a command throw `invalid_input` if it brings together a confined token's content and a setting that reaches
+ * outside the stack without a grant. What a service already has is never refused, so it can always be stopped, scaled
+ * and restarted, also after a grant was removed.
+ */
+export function guardTokenContent<Result>(command: Command<Result>): Command<Result> {
+  return (before, context) => {
+    let supplied = NOTHING_SUPPLIED;
+    const outcome = command(before, { ...context, noteSupplied: (specs) => void (supplied = specs) });
+    const isConfined = outcome.isConfined === true;
+    const stacks = new Set(outcome.changes.flatMap(changedStacks));
+    if (stacks.size === 0 || (!isConfined && !hasTokenContent(before))) return outcome;
+    const changes = outcome.changes.map((change) => withOrigin(before, change, isConfined, supplied));
+    // `confine` has already refused a confined token all settings without a grant.
+    if (!isConfined) {
+      const after = copyState(before);
+      applyChanges(after, changes);
+      for (const stack of stacks) checkStack(before, after, stack, supplied);
+    }
+    return { ...outcome, changes };
+  };
+}
+
+function changedStacks(change: Change): readonly (string | undefined)[] {
+  return change.op === "put" && (change.kind === "service" || change.kind === "volume") ? [change.record.stack] : [];
+}
+
+function hasTokenContent({ serviceVersion, image, volume }: State): boolean {
+  return (
+    serviceVersion.values().some(({ isFromConfinedToken }) => isFromConfinedToken) ||
+    image.values().some(({ isFromConfinedToken }) => isFromConfinedToken) ||
+    volume.values().some(({ hasCommandsFromConfinedToken }) => hasCommandsFromConfinedToken)
+  );
+}
+
+/** Records whether a new service version, or the backup commands of a volume, come from a confined token. */
+function withOrigin(before: State, change: Change, isConfined: boolean, supplied: SuppliedSpecs): Change {
+  if (change.op !== "put") return change;
+  if (change.kind === "volume") return { ...change, record: withCommandOrigin(before, change.record, isConfined) };
+  if (change.kind !== "serviceVersion" || before.serviceVersion.has(change.record.id)) return change;
+  const isFromToken = isConfined || buildsOnTokenVersion(before, change.record, supplied);
+  return isFromToken ? { ...change, record: { ...change.record, isFromConfinedToken: true } } : change;
+}
+
+/** A new version keeps parts of the current one, unless the request has supplied the whole service. */
+function buildsOnTokenVersion(before: State, { serviceId, spec }: ServiceVersion, supplied: SuppliedSpecs): boolean {
+  const service = before.service.get(serviceId);
+  if (service === undefined || supplied.services.some(({ name }) => name === spec.name)) return false;
+  return currentVersion(before, service).isFromConfinedToken === true;
+}
+
+function withCommandOrigin(before: State, volume: Volume, isConfined: boolean): Volume {
+  const { hasCommandsFromConfinedToken: _earlier, ...rest } = volume;
+  if ((volume.backup?.before ?? volume.backup?.after) === undefined) return rest;
+  const stored = before.volume.get(volume.id);
+  const isUnchanged = stored !== undefined && hasSameCommands(stored, volume);
+  const isFromToken = isUnchanged ? stored.hasCommandsFromConfinedToken === true : isConfined;
+  return isFromToken ? { ...rest, hasCommandsFromConfinedToken: true } : rest;
+}
+
+function hasSameCommands({ backup: first }: VolumeSpec, { backup: second }: VolumeSpec): boolean {
+  return deepEqual(first?.before, second?.before) && deepEqual(first?.after, second?.after);
+}
+
+/** Checks every service of the stack, because a change of one service or volume can affect another service. */
+function checkStack(before: State, after: State, stack: string | undefined, supplied: SuppliedSpecs): void {
+  const scope = new StackScope(after, stack ?? "");
+  const services = [...after.service.values()].filter((service) => service.stack === stack);
+  const errors = services.flatMap((service) => serviceErrors(before, after, scope, service, supplied));
+  throwIfInvalid(`change ${stack ?? errors[0]?.where}`, errors);
+}
+
+function serviceErrors(
+  before: State,
+  after: State,
+  scope: StackScope,
+  service: Service,
+  supplied: SuppliedSpecs,
+): readonly ValidationError[] {
+  const contents = tokenContentOf(after, service, supplied);
+  if (contents.length === 0) return [];
+  const settings = outsideSettingsOf(after, scope, service);
+  if (settings.length === 0) return [];
+  // The temporary service of `davit run` is compared with the service that it copies.
+  const earlier = before.service.get(service.id) ?? before.service.get(service.oneOffSourceId ?? "");
+  const earlierKeys = earlier ? tokenContentOf(before, earlier, NOTHING_SUPPLIED).map(({ key }) => key) : [];
+  const earlierGrants = earlier ? grantsFor(outsideSettingsOf(before, scope, earlier)) : [];
+  return contents.flatMap(({ key, cause, remedy }) => {
+    const added = settings.filter(({ grant = "" }) => !earlierKeys.includes(key) || !earlierGrants.includes(grant));
+    if (added[0] === undefined) return [];
+    const grant = `davit grant add ${scope.stack} ${renderGrants(grantsFor(added))}`;
+    const otherWays = `. Or put the service into another stack, or let the token have the setting: ${grant}`;
+    const hint = service.stack === undefined ? remedy : remedy + otherWays;
+    return [{ ...validationError(earlier?.name ?? service.name, `${added[0].what}, and ${cause}`), hint }];
+  });
+}
+
+/** Leaves out an image that the request names by its digest, and backup commands that the request has itself. */
+function tokenContentOf(state: State, service: Service, supplied: SuppliedSpecs): readonly TokenContent[] {
+  const { spec, isFromConfinedToken } = currentVersion(state, service);
+  const contents: TokenContent[] = [];
+  const image = state.image.get(`${service.stack ?? ""}/${spec.template.container.image}`);
+  const isAccepted = (reference: string): boolean =>
+    supplied.services.some(({ template }) => [reference, shortReference(reference)].includes(template.container.image));
+  if (image?.isFromConfinedToken === true && !isAccepted(image.reference))
+    contents.push({
+      key: image.id,
+      cause: `a confined token has pushed its image ${image.name}`,
+      remedy: `remove that image with davit image rm --stack ${service.stack} ${image.name}. If you trust it, run davit deploy with image: ${image.reference}`,
+    });
+  if (isFromConfinedToken === true)
+    contents.push({
+      key: "version",
+      cause: "it would keep what a confined token has deployed, such as commands, hooks and variables",
+      remedy: "deploy the whole service from your own Compose file with davit deploy",
+    });
+  const volumeNames = [...state.volume.values()]
+    .filter((volume) => volume.hasCommandsFromConfinedToken === true && !hasSuppliedCommands(volume, supplied))
+    .filter((volume) => backupHooksOf(state, volume).services.includes(service.name))
+    .map(declaredVolumeName);
+  for (const name of new Set(volumeNames))
+    contents.push({
+      key: `volume ${name}`,
+      cause: `a confined token has set the backup commands of its volume ${name}`,
+      remedy: `declare ${name} in your own Compose file, with your own x-davit.backup or none, and run davit deploy`,
+    });
+  return contents;
+}
+
+function hasSuppliedCommands(volume: Volume, { volumes }: SuppliedSpecs): boolean {
+  return volumes.some((spec) => spec.name === declaredVolumeName(volume) && hasSameCommands(spec, volume));
+}
+
+/**
+ * Returns the settings without a grant through which the service's containers reach outside the stack. A volume's
+ * driver options can mount a folder of the node, and a sidecar is on the networks of its main service.
+ */
+function outsideSettingsOf(state: State, scope: StackScope, service: Service): readonly Violation[] {
+  const version = currentVersion(state, service);
+  const { template } = version.spec;
+  const ofVolumes = [...state.volume.values()]
+    .filter((volume) => templateMounts(template, volume))
+    .flatMap((volume) => volumeViolations(scope, volume))
+    .filter(({ grant = "" }) => grant.startsWith("volume-driver="))
+    .map((one) => ({ ...one, what: `mounts the ${one.where}, which ${one.what}` }));
+  const ofMainService = [...state.service.values()]
+    .filter(({ name }) => name === mainServiceOf(template))
+    .flatMap((main) => versionViolations(scope, currentVersion(state, main)))
+    .filter(({ grant = "" }) => grant.startsWith("network="))
+    .map((one) => ({ ...one, what: `shares the network of ${one.where}, which ${one.what}` }));
+  return [...versionViolations(scope, version), ...ofVolumes, ...ofMainService].filter(
+    ({ grant }) => grant !== undefined && reachesOutside(grant),
+  );
+}
