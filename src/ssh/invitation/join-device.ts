@@ -3,6 +3,7 @@
 // idempotent, so an interrupted join can be run again.
 
 import { DavitError } from "../../core/model/errors.ts";
+import { formatMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { ensureAgentRunning, ensureBinaryFromFile } from "../bootstrap/agent.ts";
 import type { HostFacts } from "../bootstrap/facts.ts";
@@ -174,9 +175,9 @@ async function waitForHandshake({ shell, sleep }: JoinDeviceInput, gateways: Gat
     throw new DavitError("bootstrap_failed", "cannot join: the agent could not start WireGuard", {
       hint: "see journalctl -u davit-agent, then run the same command again",
     });
-  const addresses = gateways.map((gateway) => formatAddress(gateway)).join(", ");
+  const addresses = gateways.map((gateway) => formatMeshEndpoint(gateway)).join(", ");
   throw new DavitError("unavailable", `cannot join: no gateway answers over UDP (${addresses})`, {
-    hint: "allow outgoing UDP to that port in this site's firewall, and incoming UDP in the gateway's. The agent keeps trying, so the node then connects by itself",
+    hint: "allow outgoing UDP to that port in this site's firewall, and incoming UDP in the gateway's. The agent keeps trying, so the node then connects by itself. If the port is wrong, correct it with davit node update NODE --gateway HOST --force, and invite this device again",
   });
 }
 
