@@ -172,6 +172,7 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["POST", "/v1/volumes/shop_data/promote"],
     ["DELETE", "/v1/volumes/shop_data"],
     ["POST", "/v1/nodes", JOIN],
+    ["POST", "/v1/node-invitations", { name: "pi1" }],
     ["POST", "/v1/nodes/n1/upgrade", {}],
   ];
 }
