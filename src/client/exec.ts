@@ -73,7 +73,14 @@ export function commandParameters({ argv, entrypoint, env, tty, workingDir, ...r
 /** Rejects with DavitError if the server refuses the stream. Messages of later errors start with `errorPrefix`. */
 export async function openExec(transport: Transport, path: string, errorPrefix: string): Promise<ExecStream> {
   const headers = { ...upgradeHeaders(), [ACK_HEADER]: "1" };
-  const { socket, head } = await transport.upgrade({ method: "GET", path, headers });
+  const { socket, head } = await transport.upgrade({ method: "GET", path, headers }).catch((error: unknown) => {
+    if (!(error instanceof DavitError) || error.code !== "timeout") throw error;
+    // The coordinator answers only after the task's node has, so the silence may be that node's.
+    throw new DavitError("timeout", `${errorPrefix}: the task's node or the coordinator does not answer`, {
+      hint: "see davit node ls. An edge node whose link is down counts as ready until its lease ends",
+      cause: error,
+    });
+  });
   const frameHandler = new ExecFrameHandler(errorPrefix);
   const decoder = new ExecFrameDecoder();
   const websocket = openWebSocket(socket, head, {

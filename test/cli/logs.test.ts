@@ -132,6 +132,7 @@ describe("earlier attempts and versions", () => {
     ["job logs shop_gone", "if it was removed, it wrote nothing"],
     ["logs -i", "there is no pattern"],
     ["logs wbe --all", "stack shop has no service 'wbe'"],
+    ["logs web.1", "davit service logs shop_web.1"],
     ["log-retention --max-size 200", "is not a size of 64KB or more"],
   ])("the invalid log command `davit %s` fails with a reason", async (line, reason) => {
     const { code, stderr } = await (await cluster()).davit(line);

@@ -77,6 +77,9 @@ describe("client transports", () => {
       { headersTimeoutMs: 20 },
     );
     await expect(silent("GET /v1/version")).rejects.toMatchObject({ code: "timeout" });
+    await expect(silent.exec("task", { argv: ["true"], tty: false })).rejects.toMatchObject({
+      message: expect.stringContaining("the task's node or the coordinator does not answer"),
+    });
     const deaf = createClient(
       { kind: "dial", displayAddress: "ssh://h", dial: () => new Promise(() => undefined) },
       { headersTimeoutMs: 20 },

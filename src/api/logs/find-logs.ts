@@ -73,7 +73,7 @@ function withEdgeTimeout(
   listing: Promise<NodeListing>,
 ): Promise<NodeListing> {
   const { promise, resolve } = Promise.withResolvers<NodeListing>();
-  const reason = `it did not answer within ${EDGE_TIMEOUT_MS / 1_000} s; name one of its tasks to wait longer`;
+  const reason = `it did not answer within ${EDGE_TIMEOUT_MS / 1_000} s; davit service logs TASK waits longer`;
   const timer = options.clock.after(EDGE_TIMEOUT_MS, () => resolve({ kind: "failed", node, logs: [], reason }));
   return Promise.race([listing, promise]).finally(() => timer.cancel());
 }

@@ -115,6 +115,12 @@ function unknownServiceError(
       hint: "short names work in the project's directory, or with --project-name; davit service ls lists the full names",
     });
   if (stackServices.length === 0) return notDeployedError(stack);
+  const [, serviceName, slotOrNode] = /^([^.]+)\.(.+)$/.exec(name) ?? [];
+  const owner = stackServices.find((service) => [service.name, shortName(service)].includes(serviceName ?? ""));
+  if (owner !== undefined)
+    return new DavitError("not_found", `'${name}' names a task, but this command takes a service`, {
+      hint: `for one task, use davit service exec ${owner.name}.${slotOrNode} COMMAND, or davit service logs ${owner.name}.${slotOrNode}`,
+    });
   const names = stackServices.map(shortName);
   const closest = closestMatch(name, names);
   return new DavitError(
