@@ -29,6 +29,8 @@ export type Rollout = {
   readonly ignoredFailures?: number;
   /** The number of unhealthy tasks when the rollout completed. Absent means 0. */
   readonly unhealthyCount?: number;
+  /** Set while edge nodes have yet to get the version of a finished rollout: its message once they all have it. */
+  readonly finalMessage?: string;
   /**
    * `done` is the highest number of updated slots (replicas) so far, `total` is the total number of slots, and `atMs`
    * is when `done` last increased. The progress deadline is measured from `atMs`.

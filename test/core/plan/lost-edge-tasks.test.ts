@@ -102,10 +102,16 @@ describe("a site that is cut off", () => {
         message:
           "none of its nodes is online; edge nodes that are offline get changes when they are back: shop1, shop2",
       });
+      const message = (): string | undefined => world.state.rollout.get("web")?.message;
+      expect(message()).toMatch(/^no task runs it yet; .*: shop1, shop2$/);
       world.nowMs += 7 * 86_400_000;
       world.run(1_000);
-      for (const id of [shop1, shop2]) world.reconnect(id);
+      world.reconnect(shop1);
       world.run(30_000);
+      expect(message()).toMatch(/^the update reached .*: shop2$/);
+      world.reconnect(shop2);
+      world.run(30_000);
+      expect(message()).toBe("the update reached edge nodes after they came back");
       expect(world.running("web").map(({ specVersion }) => specVersion)).toEqual([2, 2]);
     },
   );

@@ -3,7 +3,7 @@
 
 import { MAIN_SITE } from "../../facts/sites.ts";
 import type { ClusterView } from "../cluster-view.ts";
-import type { EvaluatedTask, Slot } from "../service-snapshot.ts";
+import { type EvaluatedTask, isHealthyOrCompleted, type Slot } from "../service-snapshot.ts";
 import type { SlotProgress } from "./batch.ts";
 
 /**
@@ -29,6 +29,16 @@ export function offlineNodesWithOldTasks(view: ClusterView, tasks: readonly Eval
     isActive && !isCurrent ? (record.boundNodeId ?? record.nodeId ?? []) : [],
   );
   return [...new Set(nodeIds)].flatMap((id) => (view.isOfflineEdgeNode(id) ? view.nodeName(id) : [])).sort();
+}
+
+/** Adds to a rollout's message which edge nodes still run an earlier version. */
+export function withOutdatedEdgeNodes(view: ClusterView, tasks: readonly EvaluatedTask[], message: string): string {
+  const oldTasks = tasks.filter(({ isActive, isCurrent }) => isActive && !isCurrent);
+  const nodes = oldTasks.map(({ record }) => view.node(record.boundNodeId ?? record.nodeId));
+  const names = [...new Set(nodes.flatMap((node) => (node?.edge === undefined ? [] : node.name)))].sort();
+  if (names.length === 0) return message;
+  const isTried = tasks.some((task) => task.isCurrent && isHealthyOrCompleted(task));
+  return `${isTried ? message : "no task runs it yet"}; edge nodes that are offline get this version when they are back: ${names.join(", ")}`;
 }
 
 function firstSite(sites: readonly string[]): string | undefined {

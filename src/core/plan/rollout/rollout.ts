@@ -7,7 +7,7 @@ import type { UpdatePolicy } from "../../model/update-policy.ts";
 import type { PlanBuilder } from "../plan-builder.ts";
 import { isHealthyOrCompleted, type ServiceSnapshot, type Slot } from "../service-snapshot.ts";
 import { planBatch, makeRoomForNewTasks, type SlotProgress, slotProgress } from "./batch.ts";
-import { offlineNodesWithOldTasks } from "./by-site.ts";
+import { offlineNodesWithOldTasks, withOutdatedEdgeNodes } from "./by-site.ts";
 import { applyPauseOrResume, startRollout } from "./start-and-pause.ts";
 import { isProgressDeadlineExceeded, handleTaskFailures, failOnProgressDeadline, recordProgress } from "./failures.ts";
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
@@ -53,7 +53,7 @@ export function planRollout(
       return;
     case "completed":
     case "rolled_back":
-      updateRemainingSlots(builder, snapshot, policy, progress);
+      if (!updateRemainingSlots(builder, snapshot, policy, progress)) refreshMessage(builder, snapshot, rollout);
       return;
     default:
       return;
@@ -92,6 +92,15 @@ function updateRemainingSlots(
   const stepCountBefore = builder.steps.length;
   if (!makeRoomForNewTasks(builder, snapshot, policy, progress)) planBatch(builder, snapshot, policy, progress);
   return builder.steps.length > stepCountBefore;
+}
+
+/** Keeps the list of edge nodes in a finished rollout's message up to date. */
+function refreshMessage(builder: PlanBuilder, { tasks }: ServiceSnapshot, { finalMessage, ...rollout }: Rollout): void {
+  if (finalMessage === undefined) return;
+  const message = withOutdatedEdgeNodes(builder.view, tasks, finalMessage);
+  if (message === rollout.message) return;
+  const finalField = message === finalMessage ? {} : { finalMessage };
+  builder.steps.push({ kind: "progress", rollout: { ...rollout, message, ...finalField } });
 }
 
 function advanceRollout(
@@ -190,7 +199,9 @@ function completeOrStartMonitoring(
     complete(builder, snapshot, rollout, "completed", "every task is healthy");
     return;
   }
-  const message = `every task is healthy; monitoring for ${policy.monitorMs / 1_000} s`;
+  const monitorText = `every task is healthy; monitoring for ${policy.monitorMs / 1_000} s`;
+  const isAnyOffline = offlineNodesWithOldTasks(builder.view, snapshot.tasks).length > 0;
+  const message = isAnyOffline ? withOutdatedEdgeNodes(builder.view, snapshot.tasks, monitorText) : monitorText;
   builder.view.planAgainAt(nowMs + policy.monitorMs);
   builder.saveRollout({ ...rollout, state: "watching", convergedAtMs: nowMs, message }, message);
 }
@@ -225,10 +236,13 @@ function complete(
   const { nowMs } = builder.view;
   const offlineNames = offlineNodesWithOldTasks(builder.view, tasks);
   const isUntried = offlineNames.length > 0 && !tasks.some((task) => task.isCurrent && isHealthyOrCompleted(task));
-  const offlineText = `edge nodes that are offline get this version when they are back: ${offlineNames.join(", ")}`;
-  const message = offlineNames.length === 0 ? result : `${isUntried ? "no task runs it yet" : result}; ${offlineText}`;
+  const message = offlineNames.length === 0 ? result : withOutdatedEdgeNodes(builder.view, tasks, result);
+  const finalField =
+    message === result
+      ? {}
+      : { finalMessage: isUntried ? "the update reached edge nodes after they came back" : result };
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
-  builder.saveRollout({ ...rollout, state, message, convergedAtMs, completedAtMs: nowMs }, message);
+  builder.saveRollout({ ...rollout, state, message, ...finalField, convergedAtMs, completedAtMs: nowMs }, message);
   // A task that was failing before this rollout began is counted only in `unhealthyCount`.
   const failureCount = Math.max(rollout.failedTaskIds.length, rollout.unhealthyCount ?? 0);
   const shouldMarkStable = failureCount <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
