@@ -9,7 +9,7 @@ import type { LogLine, LogMessage, LogNote } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { validateTarStream } from "../core/protocol/tar-validation.ts";
-import { commandParameters, openExec } from "./exec.ts";
+import { commandParameters, openExec, NODE_TIMEOUT_MS } from "./exec.ts";
 import { createFailoverTransport } from "./failover.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
 import {
@@ -58,6 +58,8 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["PUT /v1/services/{ref}", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/update", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/restart", IMAGE_LOOKUP_TIMEOUT_MS],
+  ["GET /v1/nodes/{ref}/state", NODE_TIMEOUT_MS],
+  ["POST /v1/nodes/{ref}/check", NODE_TIMEOUT_MS],
   ["POST /v1/images", LAYER_COPY_TIMEOUT_MS],
   ["GET /v1/standby/members", MEMBERS_TIMEOUT_MS],
   ["GET /v1/image-checks", IMAGE_LOOKUP_TIMEOUT_MS],

@@ -121,3 +121,9 @@ test("a gateway that gets its former address again counts only when the edge nod
   for (const name of ["pi1", "pi2"]) reach(name, "n2.example.com");
   expect((await run("node update n1 --gateway none")).exitCode).toBe(0);
 });
+
+test("the address of the only gateway can be corrected while no edge node has ever connected", async () => {
+  const { model, run } = await cluster();
+  for (const name of ["pi1", "pi2"]) model.state.nodeStatus.delete(name);
+  expect((await run("node update n1 --gateway new.example.com")).exitCode).toBe(0);
+});

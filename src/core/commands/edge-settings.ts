@@ -66,6 +66,8 @@ export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string
   const others = gatewaysOf(state).filter(({ id }) => id !== node.id);
   const names = [...state.node.values()]
     .filter((edgeNode) => edgeNode.edge !== undefined && edgeNode.confirmedDeadAtMs === undefined)
+    // A node that has never connected has no way to lose.
+    .filter(({ id }) => state.nodeStatus.has(id))
     .filter((edgeNode) => !others.some((other) => hasReached(state, edgeNode, other)))
     .map(({ name }) => name)
     .sort();

@@ -14,9 +14,9 @@ import { createStepRunner, type StepOutcome, type StepProgress } from "../bootst
 import { lastLine } from "../host-shell.ts";
 import { AGENT_BINARY, NODE_FILE } from "../paths.ts";
 import type { SshAddress } from "../../core/model/records.ts";
-import { formatAddress } from "../target.ts";
 import type { CallCoordinator, Timers } from "./coordinator-calls.ts";
 import type { JoinCalls } from "./messages.ts";
+import { formatMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 
 export type JoinDeviceInput = Timers & {
   /** A root shell on this machine. */
@@ -82,7 +82,7 @@ export async function joinDevice(input: JoinDeviceInput): Promise<Pick<Cluster, 
   await steps.run("mesh", "connect to the gateways with WireGuard", () => waitForHandshake(input, gateways));
   await steps.run("ready", "wait until the coordinator has connected", () => waitUntilReady(call, cluster.nodeName));
   for (const { host, port } of await silentGateways(shell, gateways)) {
-    const message = `the gateway ${formatAddress({ host, port })} has not answered over UDP yet, so it cannot replace another`;
+    const message = `the gateway ${formatMeshEndpoint({ host, port })} has not answered over UDP yet, so it cannot replace another`;
     report({ step: "mesh", state: "done", message, elapsedMs: 0 });
   }
   return cluster;
@@ -177,7 +177,7 @@ async function waitForHandshake({ shell, sleep }: JoinDeviceInput, gateways: Gat
     });
   const addresses = gateways.map((gateway) => formatMeshEndpoint(gateway)).join(", ");
   throw new DavitError("unavailable", `cannot join: no gateway answers over UDP (${addresses})`, {
-    hint: "allow outgoing UDP to that port in this site's firewall, and incoming UDP in the gateway's. The agent keeps trying, so the node then connects by itself. If the port is wrong, correct it with davit node update NODE --gateway HOST --force, and invite this device again",
+    hint: "allow outgoing UDP to that port in this site's firewall, and incoming UDP in the gateway's. The node then connects by itself. If the port is wrong, correct it with davit node update NODE --gateway, and run this command again",
   });
 }
 
