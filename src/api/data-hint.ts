@@ -108,7 +108,7 @@ function hintForNode(
   adviceIfNodeIsGone: string,
 ): string | undefined {
   if (node === undefined)
-    return `add the host again with davit node add. If it is gone for good, ${adviceIfNodeIsGone}`;
+    return `add the host again with davit node add, or with davit node invite if it was an edge node. If it is gone for good, ${adviceIfNodeIsGone}`;
   if (node.confirmedDeadAtMs !== undefined)
     return `if ${node.name} works again, run davit node activate ${node.name}. Otherwise ${adviceIfNodeIsGone}`;
   if (world.presence.get(node.id) !== "ready")

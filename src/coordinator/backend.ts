@@ -2,7 +2,13 @@
 // A "world" is the stored state plus runtime data such as node reachability.
 
 import { inspectCertificate } from "../certificates/inspect.ts";
-import type { Backend, NodeSessionStatus, TaskExecOptions, TaskLogOptions } from "../api/backend.ts";
+import type {
+  Backend,
+  NodeRemovalOptions,
+  NodeSessionStatus,
+  TaskExecOptions,
+  TaskLogOptions,
+} from "../api/backend.ts";
 import type { CommandContext } from "../core/commands/command.ts";
 import { withinLimits } from "../core/commands/limits.ts";
 import { mountsVolume } from "../core/commands/volumes/volume-users.ts";
@@ -320,14 +326,7 @@ async function drainAndRemoveNode(
   removeNode(id)(queue.state, context());
   input.standby.throwIfPairMember(node);
   if (!options.force) checkGatewayIsNotNeeded(queue.state, node, `cannot remove the gateway ${node.name}`);
-  if (options.force && options.volumes && isEdgeNode(node))
-    throw new DavitError(
-      "invalid_input",
-      `cannot delete the volumes of ${node.name}: --force shuts an edge node out at once`,
-      {
-        hint: "leave out --force to delete them first, or leave out --volumes",
-      },
-    );
+  if (isEdgeNode(node)) checkEdgeRemoval(input.coordinator.worldOf(queue.state), node, options);
   let removal: NodeRemoval = { isHostCleaned: false, deletedVolumeNames: new Set() };
   await queue.commit((state) => updateNode({ ref: id, patch: { availability: "drain" } })(state, context()));
   try {
@@ -345,6 +344,25 @@ async function drainAndRemoveNode(
   const isJoinRunning = node.jump.length > 0 && input.joins.joiningHosts().length > 0;
   for (const text of await removeKeyFromUnusedJumpHosts(input.links, queue.state, node, isJoinRunning))
     report({ step: "hop", state: "done", message: text, elapsedMs: 0 });
+}
+
+/**
+ * The removal of an offline edge node does not wait for it. It would uninstall davit whenever the link returns, perhaps
+ * after the user has given up, and only somebody at the site could undo that.
+ */
+function checkEdgeRemoval({ presence }: World, { id, name }: Node, options: NodeRemovalOptions): void {
+  if (options.force && options.volumes)
+    throw new DavitError(
+      "invalid_input",
+      `cannot delete the volumes of ${name}: --force shuts an edge node out at once`,
+      {
+        hint: "leave out --force to delete them first, or leave out --volumes",
+      },
+    );
+  if (!options.force && presence.get(id) !== "ready")
+    throw new DavitError("unavailable", `cannot remove ${name}: it is offline, and nothing was changed`, {
+      hint: "run the command again when it is back. --force shuts it out now, and leaves its containers and data there",
+    });
 }
 
 const EDGE_CLEANUP_ADVICE = `the gateways shut it out, and its containers and data stay. To uninstall davit, run ${REMOVAL_SCRIPT_FILE} there as root`;
@@ -391,7 +409,7 @@ function describeRemainingVolumes(state: State, volumes: readonly Volume[]): str
   });
   return [
     `the host keeps the data of ${descriptions.join(", ")}`,
-    "to use this data again, add the host again (davit node add). If the host is gone for good, davit status shows what is left of each volume",
+    "to use this data again, add the host again (davit node add, or davit node invite for an edge node). If the host is gone for good, davit status shows what is left of each volume",
   ].join("; ");
 }
 

@@ -127,3 +127,13 @@ test("the address of the only gateway can be corrected while no edge node has ev
   for (const name of ["pi1", "pi2"]) model.state.nodeStatus.delete(name);
   expect((await run("node update n1 --gateway new.example.com")).exitCode).toBe(0);
 });
+
+test("an edge node that is offline can be removed only with --force, which leaves its host alone", async () => {
+  const { model, run } = await cluster();
+  model.lose(asId("pi1"));
+  expect((await run("node rm pi1 --yes")).text).toContain("it is offline, and nothing was changed");
+  expect((await run("node rm pi1 --yes --force --volumes")).text).toContain("cannot delete the volumes of pi1");
+  expect(model.state.node.get("pi1")?.availability).toBe("active");
+  expect((await run("node rm pi1 --yes --force")).text).toContain("run /usr/local/lib/davit/remove there");
+  expect([model.state.node.has("pi1"), model.state.removedNode.has("pi1")]).toEqual([false, false]);
+});

@@ -133,7 +133,7 @@ function removedNodeProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetail
     severity: "warning",
     summary: "has data on a removed node",
     reason: `its data is on ${nodes.join(", ")}, which ${nodes.length === 1 ? "was" : "were"} removed`,
-    remedy: `To use the data, add the host again with davit node add. If the host is gone for good, ${advice}.`,
+    remedy: `To use the data, add the host again with davit node add, or with davit node invite if it was an edge node. If the host is gone for good, ${advice}.`,
     nodes,
   };
 }

@@ -3,7 +3,6 @@
 // idempotent, so an interrupted join can be run again.
 
 import { DavitError } from "../../core/model/errors.ts";
-import { formatMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { ensureAgentRunning, ensureBinaryFromFile } from "../bootstrap/agent.ts";
 import type { HostFacts } from "../bootstrap/facts.ts";
