@@ -9,7 +9,7 @@ import type { LogLine, LogMessage, LogNote } from "../contract/tasks.ts";
 import type { VolumeView } from "../contract/volumes.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { validateTarStream } from "../core/protocol/tar-validation.ts";
-import { commandParameters, openExec, NODE_TIMEOUT_MS } from "./exec.ts";
+import { commandParameters, openExec } from "./exec.ts";
 import { createFailoverTransport } from "./failover.ts";
 import { readEvents, type ServerEvent } from "./sse.ts";
 import {
@@ -18,6 +18,7 @@ import {
   type ClientTarget,
   createTransport,
   type Transport,
+  NODE_TIMEOUT_MS,
 } from "./transport.ts";
 import { NoAnswerError, errorFromProblem } from "./response-errors.ts";
 import type { CallRoute, DavitClient, LogQuery } from "./types.ts";

@@ -48,12 +48,6 @@ export interface ExecStream {
   close(): void;
 }
 
-/**
- * Timeout for requests that wait for one node. The coordinator gives an edge node up to 100 s, because a login over a
- * slow link can take longer than the default timeout.
- */
-export const NODE_TIMEOUT_MS = 110_000;
-
 /** Large writes are split into frames of this size. */
 const CHUNK_BYTES = 64 * 1024;
 
@@ -79,8 +73,7 @@ export function commandParameters({ argv, entrypoint, env, tty, workingDir, ...r
 /** Rejects with DavitError if the server refuses the stream. Messages of later errors start with `errorPrefix`. */
 export async function openExec(transport: Transport, path: string, errorPrefix: string): Promise<ExecStream> {
   const headers = { ...upgradeHeaders(), [ACK_HEADER]: "1" };
-  const request = { method: "GET", path, headers, timeoutMs: NODE_TIMEOUT_MS } as const;
-  const { socket, head } = await transport.upgrade(request).catch((error: unknown) => {
+  const { socket, head } = await transport.upgrade({ method: "GET", path, headers }).catch((error: unknown) => {
     if (!(error instanceof DavitError) || error.code !== "timeout") throw error;
     // The coordinator answers only after the task's node has, so the silence may be that node's.
     throw new DavitError("timeout", `${errorPrefix}: the task's node or the coordinator does not answer`, {

@@ -39,6 +39,11 @@ export type ClientOptions = {
 };
 
 const DEFAULT_HEADERS_TIMEOUT_MS = 10_000;
+/**
+ * The default for requests that wait for one node, such as all streams into containers. The coordinator gives an edge
+ * node up to 100 s, because it may have to log in over a slow link first.
+ */
+export const NODE_TIMEOUT_MS = 110_000;
 /** Size limit for a buffered response. A list of thousands of tasks is a few MiB. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 /** Size limit for a download, which is held in memory to be checked before it is written. */
@@ -94,7 +99,7 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
     bytes: async (call) => await readBytes(await fetchResponse(call), MAX_DOWNLOAD_BYTES),
     stream: fetchResponse,
     upgrade: async (call) => {
-      const result = await send(call);
+      const result = await send({ timeoutMs: options.headersTimeoutMs ?? NODE_TIMEOUT_MS, ...call });
       if (result.kind === "upgraded") return result;
       throw errorFromResponse(result.message.statusCode ?? 0, await readText(result.message));
     },
