@@ -7,7 +7,7 @@ import { hasUnreportedVolumes } from "../../core/commands/add-node.ts";
 import { type CommandContext, withAudit } from "../../core/commands/command.ts";
 import { admitDevice, checkDevice, openInvitationsOf } from "../../core/commands/invitations.ts";
 import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
-import { clusterOf } from "../../core/facts/nodes.ts";
+import { clusterOf, nodesAtSameAddress } from "../../core/facts/nodes.ts";
 import { gatewaysOf } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -131,7 +131,7 @@ function describeCluster(
 }
 
 async function register(
-  { queue, commandContext }: DeviceRequestsInput,
+  { queue, commandContext, connections }: DeviceRequestsInput,
   { publicKey, invitedBy }: NodeInvitation,
   { volumes, ...device }: JoinCalls["register"]["request"],
 ): Promise<JoinCalls["register"]["reply"]> {
@@ -140,12 +140,20 @@ async function register(
   const { state } = queue;
   const mesh = buildMeshSection(state);
   invariant(mesh !== undefined, "a cluster has a mesh");
-  const gateways = gatewaysOf(state).map(({ id, gateway }) => ({
-    meshKey: state.nodeStatus.get(id)?.meshKey ?? "",
+  const gateways = gatewaysOf(state).map(({ id: gatewayId, gateway }) => ({
+    meshKey: state.nodeStatus.get(gatewayId)?.meshKey ?? "",
     host: gateway?.host ?? "",
     port: gateway?.port ?? mesh.port,
   }));
-  const notes = [result.dataMessage, ...describeReplacedNodes(state, result.node.id)];
+  const { id, name } = result.node;
+  const nodeAtAddress = nodesAtSameAddress(state, result.node).find((other) => connections.isConnected(other.id));
+  const addressNotes =
+    nodeAtAddress === undefined
+      ? describeReplacedNodes(state, id)
+      : [
+          `warning: ${nodeAtAddress.name} is connected and has the same address in this site. If this device is in another place, run davit node update ${name} --site SITE`,
+        ];
+  const notes = [result.dataMessage, ...addressNotes];
   return { mesh, gateways, notes: notes.filter((text) => text !== "") };
 }
 

@@ -57,7 +57,7 @@ function cluster() {
     issuerKeys: () => [],
     clusterKey: { publicKey: "cluster key" },
     connections: {
-      isConnected: () => false,
+      isConnected: (id: string) => model.presence.has(asId(id)),
       connectionStatusOf: () => ({ sessionCount: 0, isReadyWithRoutes: false }),
       statusMessageOf: () => "no gateway reaches it",
       dialNow: () => undefined,
@@ -143,6 +143,15 @@ test("a new node takes the lease and bandwidth of its site, and may have the add
   expect(nodeNamed("pi2").edge).toMatchObject({ leaseMs: 300_000, bitsPerSecond: 2e6 });
   expect(Object.keys(nodeNamed("pi3").edge ?? {})).toEqual(["site", "meshKey"]);
   expect(notes).toEqual([]);
+});
+
+test("a device at another node's address is told to remove that node only if it is not connected", async () => {
+  const { model, invite, call, nodeNamed } = cluster();
+  await call(await invite("pi1", "shop"), "register", newDevice());
+  const [token, device] = [await invite("pi2", "shop"), newDevice()];
+  expect((await call(token, "register", device)).notes).toEqual([expect.stringContaining("node rm --force pi1")]);
+  model.presence.set(nodeNamed("pi1").id, "ready");
+  expect((await call(token, "register", device)).notes).toEqual([expect.stringContaining("node update pi2 --site")]);
 });
 
 test("a token ends after an hour, and when its node is removed", async () => {
