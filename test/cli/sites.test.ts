@@ -39,6 +39,10 @@ test("a gateway can go only when each edge node has reached another one at its c
   expect(model.state.node.get("n1")?.gateway).toEqual({ host: "one.example.com" });
   reach("pi2", "two.example.com");
   expect((await run("site ls")).text).toMatch(/^shop +2 of 2 +60 s +unlimited +n2 +pi1, pi2$/m);
+  model.lose(asId("n2"));
+  expect((await run("site ls")).text).toMatch(/^shop .* n2 \(lost\) /m);
+  expect((await run("node update n1 --gateway none")).text).toContain("no other gateway is up");
+  model.reconnect(asId("n2"));
   expect((await run("node update n1 --gateway none")).text).toContain("n1 is not a gateway");
 });
 

@@ -23,13 +23,18 @@ function sitesOf(nodes: readonly NodeView[]): readonly Site[] {
 }
 
 /** Returns the gateways of the main site, or those that every node of an edge site has reached. */
-function gatewaysOfSite({ name, nodes }: Site): readonly string[] {
-  if (name === MAIN_SITE) return nodes.flatMap((node) => (node.gateway ? `${node.name} at ${node.gateway}` : []));
+function gatewaysOfSite({ name, nodes }: Site, allNodes: readonly NodeView[]): readonly string[] {
+  const withState = (gateway: string): string => {
+    const { presence = "ready" } = allNodes.find((node) => node.name === gateway) ?? {};
+    return presence === "ready" ? gateway : `${gateway} (${presence})`;
+  };
+  if (name === MAIN_SITE)
+    return nodes.flatMap((node) => (node.gateway ? `${withState(node.name)} at ${node.gateway}` : []));
   const [first = [], ...others] = nodes.map(({ edge }) => edge?.gateways ?? []);
-  return first.filter((gateway) => others.every((gateways) => gateways.includes(gateway)));
+  return first.filter((gateway) => others.every((gateways) => gateways.includes(gateway))).map(withState);
 }
 
-function siteRow(site: Site): readonly string[] {
+function siteRow(site: Site, allNodes: readonly NodeView[]): readonly string[] {
   const { name, nodes } = site;
   const settings = nodes.flatMap(({ edge }) => edge ?? []);
   const distinct = (texts: readonly string[]): string => [...new Set(texts)].join(", ") || "-";
@@ -38,7 +43,7 @@ function siteRow(site: Site): readonly string[] {
     `${nodes.filter(({ presence }) => presence === "ready").length} of ${nodes.length}`,
     distinct(settings.map(({ leaseMs }) => formatDuration(leaseMs))),
     distinct(settings.map(({ bitsPerSecond }) => (bitsPerSecond ? formatBandwidth(bitsPerSecond) : "unlimited"))),
-    distinct(gatewaysOfSite(site)),
+    distinct(gatewaysOfSite(site, allNodes)),
     distinct(nodes.map((node) => node.name)),
   ];
 }
@@ -48,9 +53,11 @@ const siteLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
   parameters: { flags: { json: JSON_FLAG } },
   async func({ json }) {
     const client = await this.client();
-    const sites = sitesOf(await client("GET /v1/nodes"));
+    const nodes = await client("GET /v1/nodes");
+    const sites = sitesOf(nodes);
     if (json) return printJson(this, sites);
-    printResult(this, renderTable(["SITE", "READY", "LEASE", "BANDWIDTH", "GATEWAYS", "NODES"], sites.map(siteRow)));
+    const rows = sites.map((site) => siteRow(site, nodes));
+    printResult(this, renderTable(["SITE", "READY", "LEASE", "BANDWIDTH", "GATEWAYS", "NODES"], rows));
   },
 });
 

@@ -260,12 +260,16 @@ export function presenceChanges(
       const cause = isRefusing(id)
         ? "it refuses this coordinator"
         : "it does not respond, and no other node reaches it";
+      const effect =
+        state.node.get(id)?.edge === undefined
+          ? "Its tasks start on other nodes"
+          : "Its tasks stay there, unless another node may run them";
       events.push(
         nodeEvent(
           state,
           id,
           "node.lost",
-          isShuttingDown(id) ? "is off: its host was shut down" : `is lost: ${cause}. Its tasks start on other nodes`,
+          isShuttingDown(id) ? "is off: its host was shut down" : `is lost: ${cause}. ${effect}`,
         ),
       );
     } else if (current === "ready" && status.lastSeenAtMs !== undefined) {

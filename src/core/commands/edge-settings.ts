@@ -60,10 +60,12 @@ function checkNewGateway(state: State, node: Node, addressProblem: string | unde
     throw new DavitError("conflict", `${prefix}: its agent is too old`, { hint: "run davit upgrade" });
 }
 
-/** Throws `conflict` if the node is a gateway, and an edge node has reached no other one. */
+/** Throws `conflict` if the node is a gateway, and an edge node has reached no other one that is up. */
 export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string): void {
   if (node.gateway === undefined) return;
-  const others = gatewaysOf(state).filter(({ id }) => id !== node.id);
+  const isDown = ({ id, confirmedDeadAtMs }: Node): boolean =>
+    (confirmedDeadAtMs ?? state.nodeStatus.get(id)?.lastSeenAtMs) !== undefined;
+  const others = gatewaysOf(state).filter((other) => other.id !== node.id && !isDown(other));
   const names = [...state.node.values()]
     .filter((edgeNode) => edgeNode.edge !== undefined && edgeNode.confirmedDeadAtMs === undefined)
     // A node that has never connected has no way to lose.
@@ -74,7 +76,7 @@ export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string
   if (names.length === 0) return;
   const advice =
     others.length === 0
-      ? "add a second gateway first: davit node update NODE --gateway HOST"
+      ? "no other gateway is up. Repair one, or add a second gateway first: davit node update NODE --gateway HOST"
       : "wait until davit site ls shows a second gateway for each site";
   throw new DavitError("conflict", `${prefix}: ${names.join(", ")} reached no other gateway yet`, {
     hint: `${advice}. Or use --force, and invite those devices again that do not come back`,
