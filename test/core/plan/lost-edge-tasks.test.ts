@@ -107,6 +107,8 @@ describe("a site that is cut off", () => {
       world.nowMs += 7 * 86_400_000;
       world.run(1_000);
       world.reconnect(shop1);
+      world.planUntilIdle();
+      expect(message()).toMatch(/still run an earlier version: shop1; .*: shop2$/);
       world.run(30_000);
       expect(message()).toMatch(/^the update reached .*: shop2$/);
       world.reconnect(shop2);

@@ -37,8 +37,18 @@ export function withOutdatedEdgeNodes(view: ClusterView, tasks: readonly Evaluat
   const nodes = oldTasks.map(({ record }) => view.node(record.boundNodeId ?? record.nodeId));
   const names = [...new Set(nodes.flatMap((node) => (node?.edge === undefined ? [] : node.name)))].sort();
   if (names.length === 0) return message;
+  const offlineNames = offlineNodesWithOldTasks(view, tasks);
+  const onlineNames = names.filter((name) => !offlineNames.includes(name));
   const isTried = tasks.some((task) => task.isCurrent && isHealthyOrCompleted(task));
-  return `${isTried ? message : "no task runs it yet"}; edge nodes that are offline get this version when they are back: ${names.join(", ")}`;
+  return [
+    isTried ? message : "no task runs it yet",
+    ...listed("edge nodes that are back, but still run an earlier version", onlineNames),
+    ...listed("edge nodes that are offline get this version when they are back", offlineNames),
+  ].join("; ");
+}
+
+function listed(text: string, names: readonly string[]): readonly string[] {
+  return names.length === 0 ? [] : [`${text}: ${names.join(", ")}`];
 }
 
 function firstSite(sites: readonly string[]): string | undefined {
