@@ -137,6 +137,8 @@ function advanceRollout(
  * Whether all old tasks are broken and none of them belongs to a stable version. All tasks are then replaced at once.
  */
 function areAllOldTasksBroken({ versionOf }: ServiceSnapshot, progress: SlotProgress): boolean {
+  if (progress.failed.some(({ active }) => active.some(({ isCurrent, isHealthy }) => !isCurrent && isHealthy)))
+    return false;
   const slots = [...progress.outdated, ...progress.preparing, ...progress.updating];
   const oldTasks = slots.flatMap(({ active }) => active.filter(({ isCurrent }) => !isCurrent));
   return (
