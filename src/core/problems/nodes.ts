@@ -129,7 +129,7 @@ function downProblem(
 }
 
 function edgeRemedy(name: string, site: string): string {
-  return `If only its link is down, its tasks keep running, and it returns by itself. Check the power and the link of the site ${site}, and that a gateway is ready (davit site ls). The site must allow outgoing UDP. If the device is gone or stolen, run davit node rm --force ${name}.`;
+  return `If only its link is down, its tasks keep running, and it returns by itself. Check the power and the link of the site ${site}, and that a gateway is ready (davit site ls). The site must allow outgoing UDP. If all gateways have changed while it was away, run davit node invite ${name}, and join it again. If the device is gone or stolen, run davit node rm --force ${name}.`;
 }
 
 function connectionRemedy(name: string, failure: NodeView["connectionFailure"]): string | undefined {
