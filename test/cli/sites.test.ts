@@ -40,6 +40,8 @@ test("a gateway can go only when each edge node has reached another one at its c
   reach("pi2", "two.example.com");
   expect((await run("site ls")).text).toMatch(/^shop +2 of 2 +60 s +unlimited +n2 +pi1, pi2$/m);
   model.lose(asId("n2"));
+  // A change empties the API's cache.
+  await run("node label n2 a=b");
   expect((await run("site ls")).text).toMatch(/^shop .* n2 \(lost\) /m);
   expect((await run("node update n1 --gateway none")).text).toContain("no other gateway is up");
   model.reconnect(asId("n2"));
