@@ -156,15 +156,27 @@ describe("the agent's work for the watchdog", () => {
 
   test("the agent keeps extending a stopping task's lease deadline, even after an agent restart, but not once a deadline has passed", async () => {
     const world = await started();
+    world.engine.stubborn.add(taskAssignmentOf(1).container.image);
     await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, desired: "shutdown" }));
     await world.stop();
     await world.start();
     const sentMs = world.clock.bootMs();
     confirm(world);
-    await world.clock.advance(LEASE_MS + GRACE_MS);
+    await world.clock.advance(0);
     expect(deadlines(world)).toBe(`${taskId(1)} ${sentMs + LEASE_MS + GRACE_MS}\n`);
+    await world.clock.advance(LEASE_MS + GRACE_MS);
     confirm(world);
     await world.clock.advance(0);
+    expect(deadlines(world)).toBe("");
+  });
+
+  test("a stopped task loses its deadline at once, so that a late start of its container cannot run beside its replacement", async () => {
+    const world = await started();
+    await world.assign(taskAssignmentOf(1, { leaseMs: LEASE_MS, desired: "shutdown" }));
+    await world.clock.advance(1_000);
+    expect([world.engine.running, deadlines(world)]).toEqual([[], ""]);
+    confirm(world);
+    await world.clock.advance(1_000);
     expect(deadlines(world)).toBe("");
   });
 

@@ -567,9 +567,12 @@ export class AgentCore implements SharedSessionState {
     this.#publishReadiness();
     this.lightSleep?.update();
     this.#appliedVersions.onPlanned(unconvergedTaskIds);
-    this.#fence.removeUnusedCgroups((taskId) =>
-      this.engineView.containers.some(({ labels }) => labels["davit.task"] === taskId),
+    const containersOf = (taskId: string) =>
+      this.engineView.containers.filter(({ labels }) => labels["davit.task"] === taskId);
+    this.#fence.revokeDeadlinesOfStoppedTasks((taskId) =>
+      containersOf(taskId).some(({ state }) => state !== "exited" && state !== "created"),
     );
+    this.#fence.removeUnusedCgroups((taskId) => containersOf(taskId).length > 0);
   }
 
   #publishReadiness(): void {

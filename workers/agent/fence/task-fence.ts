@@ -57,6 +57,8 @@ export class TaskFence {
   readonly #removing = new Set<TaskId>();
   /** The text of the deadlines' file, once it has been read. */
   #deadlinesText: string | undefined;
+  /** The tasks with a lease that should stop, and whose containers have all ended. */
+  #stoppedTaskIds: ReadonlySet<string> = new Set();
 
   constructor(context: TaskFenceContext) {
     this.#context = context;
@@ -73,6 +75,19 @@ export class TaskFence {
   async registerTask(taskId: TaskId): Promise<void> {
     await this.#writeDeadlines();
     await this.#cgroupChanges.run(() => this.#context.watchdog.createCgroup(taskId));
+  }
+
+  /**
+   * Takes the deadline from each task that has stopped for good. Its replacement may start now, while Docker can still
+   * carry out an old request to start its container. `hasProcess` must reflect a complete list from the engine.
+   */
+  revokeDeadlinesOfStoppedTasks(hasProcess: (taskId: TaskId) => boolean): void {
+    const earlierIds = this.#stoppedTaskIds;
+    const stoppedIds = [...this.#context.tasks().values()]
+      .filter(({ taskId, leaseMs, desired }) => leaseMs !== undefined && desired !== "running" && !hasProcess(taskId))
+      .map(({ taskId }) => taskId);
+    this.#stoppedTaskIds = new Set(stoppedIds);
+    if (stoppedIds.some((taskId) => !earlierIds.has(taskId))) this.renewDeadlines();
   }
 
   /** Removes the cgroups that are not needed. `hasContainer` must reflect a complete list from the engine. */
@@ -93,7 +108,9 @@ export class TaskFence {
     const { disk, clock, tasks, confirmedBootMs } = this.#context;
     return this.#writes.run(async () => {
       this.#deadlinesText ??= (await disk.readVolatile(WATCHDOG_FILES.deadlines)) ?? "";
-      const previous = parseDeadlines(this.#deadlinesText);
+      const previous = new Map(
+        [...parseDeadlines(this.#deadlinesText)].filter(([id]) => !this.#stoppedTaskIds.has(id)),
+      );
       const text = formatDeadlines(nextDeadlines(previous, tasks().values(), confirmedBootMs(), clock.bootMs()));
       if (text === this.#deadlinesText) return;
       await disk.writeVolatile(WATCHDOG_FILES.deadlines, text);
