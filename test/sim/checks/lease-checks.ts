@@ -107,7 +107,7 @@ export class LeaseChecks extends BaseObserver {
   #renew(watch: LeaseTracking): void {
     const nowMs = this.#cluster.simulation.nowMs;
     for (const id of watch.presence?.keys() ?? []) {
-      const unresponsiveMs = nowMs - this.#fullLeaseMs(watch.coordinating, id);
+      const unresponsiveMs = nowMs - this.#silentSinceMs(watch.coordinating, id);
       if (unresponsiveMs > CLEARLY_SILENT_MS) watch.renewedMs.set(id, nowMs);
       else if (unresponsiveMs > POSSIBLY_SILENT_MS) watch.perhapsRenewedMs.set(id, nowMs);
     }
@@ -146,9 +146,13 @@ export class LeaseChecks extends BaseObserver {
     }
   }
 
-  /** Returns the time of the node's last heartbeat, or of the coordinator's start or resume if that is later. */
+  /**
+   * Returns the time of the node's last heartbeat, or of the coordinator's start or resume if that is later. A pause in
+   * which the boot clock stood still does not count, because the coordinator cannot detect it and restarts no lease.
+   */
   #lastContactMs({ nonce, startedMs, machine }: RunningCoordinator, id: NodeId): number {
-    return Math.max(this.#watches.get(nonce)?.heardMs.get(id) ?? 0, startedMs, machine.resumedMs);
+    const isUndetected = machine.clock.hasStoodStillWithin(this.#cluster.simulation.nowMs - machine.resumedMs + 1);
+    return Math.max(this.#watches.get(nonce)?.heardMs.get(id) ?? 0, startedMs, isUndetected ? 0 : machine.resumedMs);
   }
 
   /** Returns when the node last had a full lease: at its last heartbeat, or when failover resumed. */
@@ -157,6 +161,11 @@ export class LeaseChecks extends BaseObserver {
       this.#lastContactMs(coordinating, id),
       this.#watches.get(coordinating.nonce)?.renewedMs.get(id) ?? 0,
     );
+  }
+
+  /** Returns since when the coordinator must have noticed a node's silence. It notices none during any kind of pause. */
+  #silentSinceMs(coordinating: RunningCoordinator, id: NodeId): number {
+    return Math.max(this.#fullLeaseMs(coordinating, id), coordinating.machine.resumedMs);
   }
 
   #checkReplacement(coordinating: RunningCoordinator, task: Task, commit: Commit): void {
@@ -178,7 +187,7 @@ export class LeaseChecks extends BaseObserver {
     const { nowMs } = this.#cluster.simulation;
     const perhapsRenewedMs = this.#watches.get(coordinating.nonce)?.perhapsRenewedMs;
     const unresponsiveMs = (id: NodeId): number =>
-      nowMs - Math.max(this.#fullLeaseMs(coordinating, id), perhapsRenewedMs?.get(id) ?? 0);
+      nowMs - Math.max(this.#silentSinceMs(coordinating, id), perhapsRenewedMs?.get(id) ?? 0);
     const silent = counted.filter((id) => unresponsiveMs(id) > CLEARLY_SILENT_MS);
     this.#findings.check(
       "S20",
