@@ -94,12 +94,13 @@ test("when a removed host rejoins before davit has cleaned it up, the join does 
   await lab.start(home);
   await lab.run("wait", home);
   const before = await lab.containers(home, "davit.service=early_db", true);
-  expect(before).toHaveLength(1);
+  // The agent may have created the container of the next attempt already.
+  expect(before).not.toEqual([]);
   await coordinator.start();
   expect(await joinNodes(lab, coordinator, [home])).toContain(home);
   await stack.untilHealthy("db", 1, [home]);
   const after = await lab.containers(home, "davit.service=early_db", true);
-  expect(after.map(({ Id }) => Id)).not.toContain(before[0]?.Id);
+  expect(after.filter(({ Id }) => before.some((old) => old.Id === Id))).toEqual([]);
   expect(await coordinator.must(["service", "exec", "early_db", "--", "cat", "/data/file"])).toBe("precious");
   await stack.remove();
 });
