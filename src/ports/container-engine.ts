@@ -102,6 +102,9 @@ export type RegistrySettings = {
   readonly noProxy: readonly string[];
 };
 
+/** How much of an image has arrived. A pull from a registry has no total, because Docker names only running downloads. */
+export type DownloadProgress = { readonly receivedBytes: number; readonly totalBytes?: number };
+
 export type EngineImage = {
   readonly id: string;
   readonly digest?: string;
@@ -246,7 +249,11 @@ export interface ContainerEngine {
   createVolume(volume: VolumeAssignment): Promise<string>;
   /** Returns undefined if the image is not on this host. */
   inspectImage(reference: string): Promise<EngineImage | undefined>;
-  pullImage(reference: string, login: RegistryLogin | undefined, onProgress: (text: string) => void): Promise<void>;
+  pullImage(
+    reference: string,
+    login: RegistryLogin | undefined,
+    onProgress: (progress: DownloadProgress) => void,
+  ): Promise<void>;
   listImages(): Promise<readonly EngineImage[]>;
   removeImage(reference: string): Promise<void>;
   /**

@@ -103,6 +103,7 @@ const anyInput: fc.Arbitrary<PlanInput> = fc
     knownStatusOf: (id: TaskId) => known.find(({ status }) => status.id === id)?.status,
     containers,
     images: new Map(hasImage ? [[IMAGE, { kind: "present", hasHealthCheck: false } as const]] : []),
+    downloads: new Map(),
     volumes: new Map(),
     bridge: { kind: "present", subnet: NODE.subnet, containerCount: 0, atMs: NOW_MS } as const,
     canCountConnections: false,

@@ -8,7 +8,10 @@ import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
 
 let engine: SocketEngine | undefined;
 
-afterEach(() => engine?.stop());
+afterEach(async () => {
+  await engine?.stop();
+  engine = undefined;
+});
 
 /** Decodes the login header as Docker does: it must be padded base64url. Returns undefined otherwise. */
 function readAsDocker(header: string): unknown {
@@ -53,6 +56,20 @@ test("an error in the middle of a pull is reported, in Docker's older and newer 
     await engine.stop();
     engine = undefined;
   }
+});
+
+test("a pull reports the sum of its layers' downloads, and does not count their extraction", async () => {
+  const lines = [
+    { status: "Pulling fs layer", id: "a", progressDetail: {} },
+    { status: "Downloading", id: "a", progressDetail: { current: 10, total: 50 } },
+    { status: "Downloading", id: "b", progressDetail: { current: 5, total: 5 } },
+    { status: "Extracting", id: "b", progressDetail: { current: 2, total: 5 } },
+    { status: "Downloading", id: "a", progressDetail: { current: 50, total: 50 } },
+  ];
+  engine = await startSocketEngine(() => new Response(lines.map((line) => `${JSON.stringify(line)}\n`).join("")));
+  const reports: number[] = [];
+  await new DockerEngine(engine.socketPath).pullImage("web:v1", undefined, (p) => reports.push(p.receivedBytes));
+  expect(reports).toEqual([10, 15, 55]);
 });
 
 describe("pull errors", () => {

@@ -3,6 +3,8 @@
 
 import { describe, expect, test } from "vitest";
 import type { TaskAssignment, VolumeAssignment } from "../../src/core/model/assignments.ts";
+import type { DownloadProgress } from "../../src/ports/container-engine.ts";
+import { PROGRESS_INTERVAL_MS } from "../../workers/agent/tasks/slow-downloads.ts";
 import { AgentWorld, CLUSTER_ID, IMAGE, taskId, taskAssignmentOf } from "./agent-world.ts";
 
 const VOLUME: VolumeAssignment = {
@@ -121,6 +123,33 @@ describe("images", () => {
     expect(world.engine.calls.filter((call) => call.startsWith("pullImage"))).toHaveLength(1);
     expect(world.engine.logins).toEqual([login]);
     expect([...world.disk.durable.values()].join(), "logins are for tmpfs only").not.toContain("secret");
+  });
+
+  test("a task shows how much of its image has arrived, but only every few seconds and only during the download", async () => {
+    const world = new AgentWorld([]);
+    world.engine.registryImages.add(IMAGE);
+    const pull = Promise.withResolvers<void>();
+    let report = (_: DownloadProgress): void => undefined;
+    world.engine.duringPull = (onProgress) => ((report = onProgress), pull.promise);
+    await world.start();
+    await world.assign(taskAssignmentOf(1));
+    const reasonAfter = async (waitMs: number, progress: DownloadProgress) => {
+      await world.clock.advance(waitMs);
+      report(progress);
+      await world.clock.advance(0);
+      return world.status(1)?.reason;
+    };
+    expect(await reasonAfter(0, { receivedBytes: 1_024 })).toBe("");
+    expect(await reasonAfter(PROGRESS_INTERVAL_MS, { receivedBytes: 2_048 })).toBe(
+      "downloading the image: 2 KiB so far",
+    );
+    expect(await reasonAfter(1, { receivedBytes: 3_072 })).toBe("downloading the image: 2 KiB so far");
+    expect(await reasonAfter(PROGRESS_INTERVAL_MS, { receivedBytes: 4_096, totalBytes: 8_192 })).toBe(
+      "downloading the image: 4 KiB of 8 KiB",
+    );
+    pull.resolve();
+    await world.clock.advance(0);
+    expect(world.status(1)).toMatchObject({ state: "running", reason: "" });
   });
 
   test("a digest that a user wrote beside a tag is pulled without the tag, so that the node's tag stays as it is", async () => {

@@ -10,7 +10,7 @@ import { asId } from "../../src/core/model/ids.ts";
 import { blobsOf, referenceOf, type StoredImage } from "../../src/core/model/image.ts";
 import { readArchive } from "../../src/images/read-archive.ts";
 import { manifestDigest } from "../../src/images/write-archive.ts";
-import type { EngineImage } from "../../src/ports/container-engine.ts";
+import type { DownloadProgress, EngineImage } from "../../src/ports/container-engine.ts";
 import { PEER_FALLBACK_DELAY_MS, FETCH_TIMEOUT_MS, NodeImages } from "../../workers/agent/images/node-images.ts";
 import { PeerImageTransfer } from "../../workers/agent/images/peer-images.ts";
 import { ensureAgentKey, loadAgentSigner } from "../../workers/agent/session/agent-key.ts";
@@ -148,6 +148,23 @@ test("the transfer of an image to an edge node continues after a cut, and ends w
   expect(offsets).toEqual([0, 1, 1, 2, 3]);
   expect(engine.images.get(image.reference)?.layers).toEqual([digestOf(layer)]);
   expect(readdirSync(join(folder, "node"))).toEqual([]);
+});
+
+test("the progress of an image on an edge node includes the part that arrived before a reboot", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "davit-staged-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const { images, clock } = nodeWithoutPeers();
+  const layer = layerOf("large", 5_000);
+  await using archive = await readArchive(pieces(await tarOf(classicFiles("app:1", [layer]))), tmpdir());
+  const content = archive.images[0] ?? expect.fail("the archive is empty");
+  const [reference, blob] = [referenceOf("app:1", manifestDigest(content)), content.layers[0] ?? expect.fail()];
+  const reports: DownloadProgress[] = [];
+  void images.fetch(reference, (progress) => reports.push(progress));
+  await new StagedImages(folder, images, clock).receive(reference, blob, 0, pieces(layer.subarray(0, 1_000)));
+  const staged = new StagedImages(folder, images, clock);
+  await staged.offer({ reference, content, knownLayers: 0 });
+  await staged.receive(reference, blob, 1_000, pieces(layer.subarray(1_000, 3_000)));
+  expect(reports.at(-1)).toEqual({ receivedBytes: 3_000, totalBytes: layer.length + content.config.sizeBytes });
 });
 
 test("a node removes an image that was pushed to the cluster only if neither the coordinator nor the node's tasks need it", async () => {

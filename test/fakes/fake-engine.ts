@@ -4,18 +4,19 @@
 import type { ResourceSpec } from "../../src/core/model/service-spec.ts";
 import type { VolumeAssignment } from "../../src/core/model/assignments.ts";
 import {
-  type HostPathsByTarget,
   type ContainerEngine,
   type ContainerRequest,
+  type DownloadProgress,
   type EngineContainer,
   EngineError,
-  type EngineEvent,
   type EngineErrorKind,
+  type EngineEvent,
   type EngineImage,
   type EngineInfo,
   type EngineNetwork,
   type ExecRequest,
   type ExecSession,
+  type HostPathsByTarget,
   type LogChunk,
   type RegistryLogin,
   type VolumeDriver,
@@ -49,6 +50,8 @@ export class FakeEngine implements ContainerEngine {
   /** TCP ports that images declare, by reference. */
   readonly declaredPorts = new Map<string, readonly number[]>();
   /** While true, pulls fail because the registry is unreachable. */
+  /** Runs during each pull, which ends when it resolves. */
+  duringPull: ((onProgress: (progress: DownloadProgress) => void) => Promise<void>) | undefined;
   isRegistryDown = false;
   /** Images whose containers ignore every signal except SIGKILL. */
   readonly stubborn = new Set<string>();
@@ -271,8 +274,13 @@ export class FakeEngine implements ContainerEngine {
     return this.localImages.get(reference) ?? [...this.localImages.values()].find(({ id }) => id === reference);
   }
 
-  async pullImage(reference: string, login: RegistryLogin | undefined): Promise<void> {
+  async pullImage(
+    reference: string,
+    login: RegistryLogin | undefined,
+    onProgress: (progress: DownloadProgress) => void,
+  ): Promise<void> {
     this.#recordCall("pullImage", reference);
+    await this.duringPull?.(onProgress);
     this.logins.push(login);
     if (this.isRegistryDown) throw new EngineError("registry_unreachable", "dial tcp: no route to host");
     if (!this.registryImages.has(reference)) throw new EngineError("image_not_found", `${reference} not found`);

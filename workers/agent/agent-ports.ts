@@ -20,7 +20,7 @@ import type { Freezer } from "./sleep/light-sleep.ts";
 import type { ProbeRunner } from "./tasks/prober.ts";
 import type { ConcurrencyLimits, CreatePortOwnerLookup } from "./tasks/reconciler.ts";
 import type { LogStore } from "./tasks/log-saver.ts";
-import type { StoredFolders } from "./tasks/execute.ts";
+import type { FetchImage, StoredFolders } from "./tasks/execute.ts";
 
 export type AgentPorts = {
   readonly engine: ContainerEngine;
@@ -48,7 +48,7 @@ export type AgentPorts = {
    * Fetches an image from the cluster's own image store and loads it into Docker. If this function is absent, Docker
    * pulls such images from a registry.
    */
-  readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
+  readonly fetchImage?: FetchImage | undefined;
   /** The uploaded folders that tasks mount and that are too large for configs. Absent if the node cannot store them. */
   readonly folders?: StoredFolders | undefined;
   /** Returns the references of the images from the cluster's own image store that Docker has. */

@@ -284,7 +284,7 @@ async function createComponents(
       cipher: createCipher(ensureSecretKey(`${paths.configDir}/secrets.key`)),
       verifier: createVerifier(() => issuerKeys.all),
       signer,
-      fetchImage: (reference) => images.fetch(reference),
+      fetchImage: (reference, onProgress) => images.fetch(reference, onProgress),
       folders,
       listStoredImages: () => images.list(),
       checkAndRecordVolumeUse: (volumes) => volumeStore.admitTask(volumes),

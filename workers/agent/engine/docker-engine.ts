@@ -6,9 +6,9 @@ import type { ResourceSpec } from "../../../src/core/model/service-spec.ts";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import {
   type AttachRequest,
-  type HostPathsByTarget,
   type ContainerEngine,
   type ContainerRequest,
+  type DownloadProgress,
   type EngineContainer,
   EngineError,
   type EngineEvent,
@@ -17,6 +17,7 @@ import {
   type EngineNetwork,
   type ExecRequest,
   type ExecSession,
+  type HostPathsByTarget,
   type ImageArchives,
   type LogChunk,
   type LogOptions,
@@ -258,7 +259,7 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
   async pullImage(
     reference: string,
     login: RegistryLogin | undefined,
-    onProgress: (text: string) => void,
+    onProgress: (progress: DownloadProgress) => void,
   ): Promise<void> {
     const { repository, tag } = splitReference(reference);
     const description = `pull image ${reference}`;
@@ -278,11 +279,16 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
         classifyError: (_: number, message: string) => classifyPullError(message),
       } as const;
       const response = await this.#http.open("/images/create", call);
+      const bytesByLayer = new Map<string, number>();
+      let receivedBytes = 0;
       for await (const line of readJsonLines(bodyOf(response, call))) {
         clearTimeout(timer);
         timer = setTimeout(abortPull, PULL_IDLE_TIMEOUT_MS);
-        const status = parseProgressOrThrow(line, description, classifyPullError);
-        if (status !== undefined) onProgress(status);
+        const layer = parseProgressOrThrow(line, description, classifyPullError);
+        if (layer === undefined) continue;
+        receivedBytes += layer.receivedBytes - (bytesByLayer.get(layer.id) ?? 0);
+        bytesByLayer.set(layer.id, layer.receivedBytes);
+        onProgress({ receivedBytes });
       }
     } catch (error) {
       throw idleAbort.signal.aborted ? (idleAbort.signal.reason as Error) : error;

@@ -16,9 +16,10 @@ import {
 import type { BindMount } from "../../../src/core/model/mounts.ts";
 import type { ContainerSpec } from "../../../src/core/model/service-spec.ts";
 import {
-  type HostPathsByTarget,
   type ContainerRequest,
+  type DownloadProgress,
   EngineError,
+  type HostPathsByTarget,
   type RegistryLogin,
 } from "../../../src/ports/container-engine.ts";
 import type { RunHostCommand } from "../network/run-command.ts";
@@ -66,7 +67,7 @@ export class FunctionEngine extends DockerEngine {
   override async pullImage(
     image: string,
     login: RegistryLogin | undefined,
-    onProgress: (text: string) => void,
+    onProgress: (progress: DownloadProgress) => void,
   ): Promise<void> {
     if (!isServerlessFunction({ image }) && !isProgram({ image }))
       return await super.pullImage(image, login, onProgress);

@@ -68,25 +68,27 @@ export async function* readJsonLines(body: AsyncIterable<Uint8Array>): AsyncGene
 /** `error` is the older form of `errorDetail.message`. */
 type ProgressLine = {
   readonly status?: string;
+  readonly id?: string;
+  readonly progressDetail?: { readonly current?: number };
   readonly stream?: string;
   readonly error?: string;
   readonly errorDetail?: { readonly message?: string };
 };
 
 /**
- * Returns the status in a progress line of a pull, import or load. Throws if the line reports a failure. Docker reports
- * such failures with HTTP status 200.
+ * Reads a progress line of a pull, import or load. Returns how much of a layer has arrived, if the line says that. Throws
+ * if the line reports a failure. Docker reports such failures with HTTP status 200.
  */
 export function parseProgressOrThrow(
   line: unknown,
   description: string,
   classifyError: (message: string) => EngineErrorKind = () => "failed",
-): string | undefined {
-  const { status, stream, error, errorDetail } = line as ProgressLine;
+): { readonly id: string; readonly receivedBytes: number } | undefined {
+  const { status, id = "", progressDetail, stream, error, errorDetail } = line as ProgressLine;
   // The containerd image store reports a failed unpack in an ordinary line.
   const errorMessage =
     errorDetail?.message ?? error ?? (stream?.startsWith("Error unpacking") === true ? stream : undefined);
   if (errorMessage !== undefined)
     throw new EngineError(classifyError(errorMessage), `${description}: ${errorMessage.trim()}`);
-  return status;
+  return status === "Downloading" ? { id, receivedBytes: progressDetail?.current ?? 0 } : undefined;
 }

@@ -11,7 +11,12 @@ import type {
   CheckImageResponse,
 } from "../../../src/core/protocol/image-calls.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
-import { type ContainerEngine, EngineError, type ImageArchives } from "../../../src/ports/container-engine.ts";
+import {
+  type ContainerEngine,
+  type DownloadProgress,
+  EngineError,
+  type ImageArchives,
+} from "../../../src/ports/container-engine.ts";
 import type { Log } from "../../../src/ports/log.ts";
 
 const POLL_INTERVAL_MS = 3_000;
@@ -48,6 +53,7 @@ export type NodeImagesInput = {
 /** The state of an image that a task is waiting for. */
 type PendingImage = {
   wake: () => void;
+  readonly onProgress: ((progress: DownloadProgress) => void) | undefined;
   isMissingOnCoordinator: boolean;
   /** The time at which a part of the image last arrived. */
   progressAtMs: number;
@@ -64,10 +70,11 @@ export class NodeImages {
   }
 
   /** Resolves when the engine has the image. Calls for the same image must not overlap. */
-  async fetch(reference: string): Promise<void> {
+  async fetch(reference: string, onProgress?: PendingImage["onProgress"]): Promise<void> {
     const { engine, clock } = this.#input;
     const pending: PendingImage = {
       wake: () => undefined,
+      onProgress,
       isMissingOnCoordinator: false,
       progressAtMs: -Infinity,
       failures: [],
@@ -116,9 +123,11 @@ export class NodeImages {
   }
 
   /** Records that a part of the image has arrived, which restarts the timeout of a task that waits for it. */
-  noteProgress(reference: string): void {
+  noteProgress(reference: string, progress?: DownloadProgress): void {
     const pending = this.#pendingImages.get(reference);
-    if (pending !== undefined) pending.progressAtMs = this.#input.clock.bootMs();
+    if (pending === undefined) return;
+    pending.progressAtMs = this.#input.clock.bootMs();
+    if (progress !== undefined) pending.onProgress?.(progress);
   }
 
   /** Records a failed attempt to get the image. After a few, a task that waits for it fails with the last reason. */

@@ -8,6 +8,7 @@ import { SerialQueue } from "../../../src/core/model/serial-queue.ts";
 import type { OfferBlobsResponse, OfferImageRequest } from "../../../src/core/protocol/image-calls.ts";
 import type { BlobStore } from "../../../src/images/blob-store.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
+import type { DownloadProgress } from "../../../src/ports/container-engine.ts";
 import type { NodeImages } from "./node-images.ts";
 
 export class StagedImages {
@@ -16,6 +17,8 @@ export class StagedImages {
   readonly #clock: Pick<Clock, "nowMs">;
   /** Offers run one at a time, so that no layer is deleted while another image is loaded from it. */
   readonly #queue = new SerialQueue();
+  /** The bytes of each image whose layers are arriving, counted from its last offer. */
+  readonly #progressByImage = new Map<string, { receivedBytes: number; readonly totalBytes: number }>();
   #store: Promise<BlobStore> | undefined;
 
   constructor(directory: string, images: NodeImages, clock: Pick<Clock, "nowMs">) {
@@ -28,10 +31,15 @@ export class StagedImages {
   offer({ reference, content, knownLayers }: OfferImageRequest): Promise<OfferBlobsResponse> {
     return this.#queue.run(async () => {
       const store = await this.#openStore();
-      const digests = blobsOf({ ...content, layers: content.layers.slice(knownLayers) }).map(({ digest }) => digest);
+      const blobs = blobsOf({ ...content, layers: content.layers.slice(knownLayers) });
+      const digests = blobs.map(({ digest }) => digest);
       this.#images.noteProgress(reference);
       const missing = await store.findMissing(digests, this.#clock.nowMs());
-      if (missing.length > 0) return { missing };
+      if (missing.length > 0) {
+        this.#progressByImage.set(reference, progressOf(blobs, missing));
+        return { missing };
+      }
+      this.#progressByImage.delete(reference);
       const { writeArchive } = await import("../../../src/images/write-archive.ts");
       await this.#images.load(reference, writeArchive(reference, content, store, knownLayers));
       for (const digest of digests) await store.discard(digest);
@@ -52,13 +60,16 @@ export class StagedImages {
 
   /** Deletes the layers of transfers that were given up a day ago. Call it only while no task waits for an image. */
   async deleteAbandoned(): Promise<void> {
+    this.#progressByImage.clear();
     if (!existsSync(this.#directory)) return;
     await this.#queue.run(async () => await (await this.#openStore()).deleteUnused(() => false, this.#clock.nowMs()));
   }
 
   async *#withProgress(reference: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const chunk of bytes) {
-      this.#images.noteProgress(reference);
+      const progress = this.#progressByImage.get(reference);
+      if (progress !== undefined) progress.receivedBytes += chunk.length;
+      this.#images.noteProgress(reference, progress && { ...progress });
       yield chunk;
     }
   }
@@ -68,4 +79,13 @@ export class StagedImages {
     this.#store ??= import("../../../src/images/blob-store.ts").then((module) => new module.BlobStore(this.#directory));
     return this.#store;
   }
+}
+
+function progressOf(blobs: readonly ImageBlob[], missing: OfferBlobsResponse["missing"]): Required<DownloadProgress> {
+  const offsets = new Map(missing.map(({ digest, offset }) => [digest, offset]));
+  const sizes = [...new Map(blobs.map(({ digest, sizeBytes }) => [digest, sizeBytes]))];
+  return {
+    receivedBytes: sizes.reduce((sum, [digest, sizeBytes]) => sum + (offsets.get(digest) ?? sizeBytes), 0),
+    totalBytes: sizes.reduce((sum, [, sizeBytes]) => sum + sizeBytes, 0),
+  };
 }

@@ -11,6 +11,7 @@ import { initialRun } from "./initial-run.ts";
 import { probeOf, evaluateHealth } from "./health.ts";
 import { CONFIRMATION_CHECK_MS, confirmationWaitReason, holdWaitReason } from "./plan-confirmation.ts";
 import { planDrain } from "./plan-drain.ts";
+import { downloadReasonChange } from "./reasons.ts";
 import { isMainShuttingDown, lostNetworkReason } from "./shared-network.ts";
 import { mayStartNow } from "./start-order.ts";
 import { leaseWaitReason, clearLeaseExpiryIfRenewed, leaseExpiresAtMs, planLeaseExpiryStops } from "./plan-lease.ts";
@@ -299,7 +300,8 @@ function planCreate(input: PlanInput, assignment: TaskAssignment, run: TaskRun):
   // Inspection results must be newer than the attempt's start time. If the wall clock was set back, move that time back
   // too, or the inspections would repeat forever.
   const clampedRun = run.attemptAtMs > input.nowMs ? { ...run, attemptAtMs: input.nowMs } : run;
-  const preparing = advanceRun(clampedRun, "preparing", input.nowMs);
+  const download = input.downloads.get(assignment.container.image);
+  const preparing = advanceRun(clampedRun, "preparing", input.nowMs, downloadReasonChange(run.status, download));
   const preparation = planPrepare(input, assignment, preparing);
   switch (preparation.kind) {
     case "rejected": {

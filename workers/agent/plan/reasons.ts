@@ -2,6 +2,8 @@
 
 import type { TaskAssignment } from "../../../src/core/model/assignments.ts";
 import { isProgram } from "../../../src/core/model/program.ts";
+import type { TaskStatus } from "../../../src/core/model/records.ts";
+import type { DownloadProgress } from "../../../src/ports/container-engine.ts";
 import type { DescribePortOwner, ObservedContainer } from "./types.ts";
 
 const SIGNAL_NAMES: Readonly<Record<number, string>> = {
@@ -104,4 +106,20 @@ export function formatBytes(bytes: number): string {
     unit++;
   }
   return `${Number(value.toFixed(1))} ${units[unit] ?? ""}`;
+}
+
+const DOWNLOAD_REASON = "downloading the image: ";
+
+/**
+ * Returns the change of a task's reason that shows a slow download, or removes it after its end. A later attempt keeps
+ * the reason why the previous one ended.
+ */
+export function downloadReasonChange(
+  { attempt, reason }: TaskStatus,
+  download: DownloadProgress | undefined,
+): Partial<TaskStatus> {
+  if (attempt > 1) return {};
+  if (download === undefined) return reason.startsWith(DOWNLOAD_REASON) ? { reason: "" } : {};
+  const total = download.totalBytes === undefined ? "so far" : `of ${formatBytes(download.totalBytes)}`;
+  return { reason: `${DOWNLOAD_REASON}${formatBytes(download.receivedBytes)} ${total}` };
 }

@@ -13,6 +13,7 @@ import type {
 } from "../../../src/core/model/assignments.ts";
 import type {
   ContainerRequest,
+  DownloadProgress,
   EngineContainer,
   SentSignal,
   VolumeDriver,
@@ -149,6 +150,8 @@ export type PlanInput = {
   /** Only the containers of this cluster. */
   readonly containers: readonly ObservedContainer[];
   readonly images: ReadonlyMap<string, ImageInspection>;
+  /** The progress of slow downloads, by image. */
+  readonly downloads: ReadonlyMap<string, DownloadProgress>;
   readonly volumes: ReadonlyMap<string, VolumeInspection>;
   readonly bridge: BridgeInspection | undefined;
   /** A container starts only after the node's network has been configured for its task. */

@@ -7,10 +7,11 @@ import { isClusterImage } from "../../../src/core/model/image.ts";
 import type { LoginsAssignment } from "../../../src/core/model/assignments.ts";
 import type { Clock } from "../../../src/ports/clock.ts";
 import {
-  type HostPathsByTarget,
   type ContainerEngine,
   type ContainerRequest,
+  type DownloadProgress,
   EngineError,
+  type HostPathsByTarget,
 } from "../../../src/ports/container-engine.ts";
 import type { ConnectionCounter, ContainerNetwork } from "../../../src/ports/node-network.ts";
 import { findBridgeMismatch } from "../engine/bridge-options.ts";
@@ -23,6 +24,7 @@ import { BRIDGE, type ImageInspection, type Operation, type Outcome } from "../p
 import type { EngineView } from "./engine-view.ts";
 import { runPostStart, runPreStop } from "./hooks.ts";
 import { registryOf } from "../../../src/core/model/registry-key.ts";
+import type { SlowDownloads } from "./slow-downloads.ts";
 
 /**
  * The large folders that tasks on this node mount. Each is stored like an image, and identified by an image reference.
@@ -34,6 +36,8 @@ export type StoredFolders = {
   /** Returns the folder's host path. */
   prepareMount(reference: string): Promise<string>;
 };
+
+export type FetchImage = (reference: string, onProgress: (progress: DownloadProgress) => void) => Promise<void>;
 
 export type ExecuteContext = {
   readonly engine: ContainerEngine;
@@ -47,7 +51,7 @@ export type ExecuteContext = {
    * Loads an image from the cluster's own image store into Docker. If this function is absent, Docker pulls such images
    * from a registry.
    */
-  readonly fetchImage?: ((reference: string) => Promise<void>) | undefined;
+  readonly fetchImage?: FetchImage | undefined;
   readonly folders?: StoredFolders | undefined;
   /** Fetches a config's contents from the coordinator. Rejects with a DavitError. */
   readonly fetchConfig: (config: string) => Promise<Uint8Array>;
@@ -68,7 +72,7 @@ export type ExecuteContext = {
   readonly mayStart: (taskId: TaskId) => boolean;
   /** Writes the agent's record of each task to disk. Called before a container is created, resized or removed. */
   readonly flushRunRecords: () => Promise<void>;
-  readonly onProgress: (operation: Operation, text: string) => void;
+  readonly downloads: SlowDownloads;
   /** Logs a failure that does not affect the outcome. */
   readonly warn: (text: string) => void;
 };
@@ -156,11 +160,14 @@ async function runImageOperation(
   context: ExecuteContext,
   operation: OperationOf<"inspectImage" | "pull">,
 ): Promise<Outcome> {
-  const { engine, clock, logins, onProgress, fetchImage } = context;
+  const { engine, clock, logins, downloads, fetchImage } = context;
   if (operation.kind === "inspectImage") return { ok: true, image: await inspectImage(context, operation.image) };
   const login = logins()[registryOf(operation.image)];
-  if (fetchImage !== undefined && isClusterImage(operation.image)) await fetchImage(operation.image);
-  else await engine.pullImage(referenceToPull(operation), login, (text) => onProgress(operation, text));
+  await downloads.track(operation.image, (onProgress) =>
+    fetchImage !== undefined && isClusterImage(operation.image)
+      ? fetchImage(operation.image, onProgress)
+      : engine.pullImage(referenceToPull(operation), login, onProgress),
+  );
   return { ok: true, image: await inspectImage(context, operation.image, clock.nowMs()) };
 }
 

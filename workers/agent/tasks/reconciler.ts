@@ -35,6 +35,7 @@ import type { EngineView } from "./engine-view.ts";
 import { execute, type ExecuteContext } from "./execute.ts";
 import { LogSaver, type LogStore } from "./log-saver.ts";
 import type { Prober } from "./prober.ts";
+import { SlowDownloads } from "./slow-downloads.ts";
 import { StatusRecorder } from "./status-recorder.ts";
 
 export type ConcurrencyLimits = Readonly<Record<Pool, number>>;
@@ -94,6 +95,7 @@ export class Reconciler {
   readonly #runningByPool: Record<Pool, number> = { inspect: 0, change: 0, pull: 0, start: 0, hook: 0, stop: 0 };
   /** The last connection count of each draining task. */
   readonly #connectionCounts = new Map<TaskId, { readonly open: number; readonly atMs: number }>();
+  readonly #downloads: SlowDownloads;
   readonly #startedBootMs: number;
   #isRunning = false;
   #isScheduled = false;
@@ -102,6 +104,7 @@ export class Reconciler {
   constructor(context: ReconcilerContext) {
     this.#context = context;
     this.#startedBootMs = context.clock.bootMs();
+    this.#downloads = new SlowDownloads(context.clock, () => this.wake());
     this.#recorder = new StatusRecorder({
       ...context,
       serviceNameOf: (taskId) => context.assignments.tasks.get(taskId)?.serviceName,
@@ -186,6 +189,7 @@ export class Reconciler {
       knownStatusOf: (taskId) => assignments.knownStatusOf(taskId),
       containers: view.containers,
       images: view.images,
+      downloads: this.#downloads.progressByImage,
       volumes: view.volumes,
       bridge: view.bridge,
       network: network(),
@@ -266,7 +270,7 @@ export class Reconciler {
         checkAndRecordVolumeUse: (taskId) => this.#prepareTaskStart(taskId),
         withCgroup: (request) => this.#withCgroup(request),
         flushRunRecords: () => this.#context.runs.flush(),
-        onProgress: (pullOperation, text) => log.debug(`${describeOperation(pullOperation)}: ${text}`),
+        downloads: this.#downloads,
         warn: (text) => log.warn(text, { container: operation.kind === "stop" ? operation.containerId : undefined }),
       },
       operation,
