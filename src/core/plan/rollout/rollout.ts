@@ -13,6 +13,8 @@ import { isProgressDeadlineExceeded, handleTaskFailures, failOnProgressDeadline,
 import { isCurrentRollout, type TaskSets } from "./task-sets.ts";
 import { planAfterBlueGreenSwitch, planTrial } from "./trial.ts";
 
+const REACHED_LATE = "the update reached edge nodes after they came back";
+
 /**
  * Plans the next steps of a rollout. `taskSets` holds the tasks of both versions while they run side by side. In the
  * state "trial", new tasks run beside the old ones until they are promoted. The state "switched" follows the blue-green
@@ -53,7 +55,9 @@ export function planRollout(
       return;
     case "completed":
     case "rolled_back":
-      if (!updateRemainingSlots(builder, snapshot, policy, progress)) refreshMessage(builder, snapshot, rollout);
+      if (updateRemainingSlots(builder, snapshot, policy, progress)) return;
+      refreshMessage(builder, snapshot, rollout);
+      markStableOnceTried(builder, snapshot, rollout, policy);
       return;
     default:
       return;
@@ -101,6 +105,26 @@ function refreshMessage(builder: PlanBuilder, { tasks }: ServiceSnapshot, { fina
   if (message === rollout.message) return;
   const finalField = message === finalMessage ? {} : { finalMessage };
   builder.steps.push({ kind: "progress", rollout: { ...rollout, message, ...finalField } });
+}
+
+/**
+ * A rollout completes without trying its version if all of its nodes are offline. The version then becomes stable when
+ * its tasks are healthy, have not been restarted, and are older than the monitor period.
+ */
+function markStableOnceTried(
+  builder: PlanBuilder,
+  { service, tasks, versionOf }: ServiceSnapshot,
+  { finalMessage, message, toVersion }: Rollout,
+  { monitorMs }: UpdatePolicy,
+): void {
+  if ((finalMessage ?? message) !== REACHED_LATE || versionOf(toVersion)?.stable !== false) return;
+  const newTasks = tasks.filter(({ isActive, isCurrent }) => isActive && isCurrent);
+  if (newTasks.length === 0 || !newTasks.every((task) => isHealthyOrCompleted(task) && task.status?.attempt === 1))
+    return;
+  // The time of the assignment is used, because the clock of a device may be wrong.
+  const assignedAtMs = Math.max(...newTasks.map(({ record }) => record.assignedAtMs ?? 0));
+  if (builder.view.isDue(assignedAtMs + monitorMs))
+    builder.steps.push({ kind: "markStable", service, version: toVersion });
 }
 
 function advanceRollout(
@@ -239,10 +263,7 @@ function complete(
   const offlineNames = offlineNodesWithOldTasks(builder.view, tasks);
   const isUntried = offlineNames.length > 0 && !tasks.some((task) => task.isCurrent && isHealthyOrCompleted(task));
   const message = offlineNames.length === 0 ? result : withOutdatedEdgeNodes(builder.view, tasks, result);
-  const finalField =
-    message === result
-      ? {}
-      : { finalMessage: isUntried ? "the update reached edge nodes after they came back" : result };
+  const finalField = message === result ? {} : { finalMessage: isUntried ? REACHED_LATE : result };
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
   builder.saveRollout({ ...rollout, state, message, ...finalField, convergedAtMs, completedAtMs: nowMs }, message);
   // A task that was failing before this rollout began is counted only in `unhealthyCount`.

@@ -121,12 +121,17 @@ describe("rollouts", () => {
     expect([nodesWith(world, 1), nodesWith(world, 2)]).toEqual([[], ["lab1", "lab2", "shop1", "shop2"]]);
   });
 
-  test("a version does not become stable while all its nodes are offline", () => {
+  test("a version whose nodes are all offline becomes stable only after it has run on one that is back", () => {
     const { world, update } = runningOn("node.hostname == lab1");
     world.lose(asId("lab1"));
     update();
     world.run(30_000);
     expect(world.state.rollout.get("web")?.message).toMatch(/^no task runs it yet/);
     expect(world.state.serviceVersion.get("web/2")?.stable).toBe(false);
+    world.reconnect(asId("lab1"));
+    world.run(3_000);
+    expect(world.state.serviceVersion.get("web/2")?.stable).toBe(false);
+    world.run(30_000);
+    expect(world.state.serviceVersion.get("web/2")?.stable).toBe(true);
   });
 });
