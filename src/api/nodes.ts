@@ -6,6 +6,7 @@ import { checkRecordVersion } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
 import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "../core/commands/nodes.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
+import { isLost } from "../core/facts/nodes.ts";
 import { hasTerminated, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import { DavitError } from "../core/model/errors.ts";
@@ -283,7 +284,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     resources: withGenericResources(status?.resources ?? NO_RESOURCES, node.generic),
     ...optionalField("genericIds", genericResourceIds(node.generic)),
     reservedByTasks: reservations.reduce(addResources, NO_RESOURCES),
-    ...optionalField("measured", world.metrics.get(node.id)),
+    ...optionalField("measured", isLost(world, node.id) ? undefined : world.metrics.get(node.id)),
     tasks: tasks.length,
     joinedAt: toIsoTime(node.joinedAtMs),
   };

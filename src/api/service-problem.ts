@@ -61,7 +61,7 @@ const RULES: readonly Rule[] = [
   {
     applies: (task, _, world) => isOnLostNode(world, task),
     cause: "node_lost",
-    hint: "bring the node back. If it is gone for good, confirm that it is dead",
+    hint: "bring the node back. If it is gone for good, run davit node confirm-dead NODE",
   },
   {
     applies: ({ nodeId, waitReason, waitsFor }) =>

@@ -18,6 +18,7 @@ import { keptReplicaDataWarnings } from "../core/commands/volumes/kept-volumes.t
 import { startService, stopService } from "../core/commands/stop-start.ts";
 import { currentVersion, specOf, versionsOf } from "../core/commands/versions.ts";
 import { runsBothVersions, phaseOf } from "../core/facts/rollouts.ts";
+import { isEdgeNode } from "../core/facts/sites.ts";
 import {
   isCompleted,
   isTaskUpToDate,
@@ -264,7 +265,10 @@ function desiredCount(world: World, service: Service, version: ServiceVersion, a
   }
 }
 
-/** Counts the nodes that should run a task of a global service: those that match its placement and are available. */
+/**
+ * Counts the nodes that should run a task of a global service: those that match its placement and are available. A lost
+ * edge node counts if it has a task, because that task stays.
+ */
 function countGlobalNodes(world: World, version: ServiceVersion, activeTasks: readonly Task[]): number {
   const { placement } = version.spec.template;
   const nodesWithTask = new Set(activeTasks.map((task) => task.boundNodeId ?? task.nodeId));
@@ -275,7 +279,7 @@ function countGlobalNodes(world: World, version: ServiceVersion, activeTasks: re
     if (
       node.confirmedDeadAtMs !== undefined ||
       node.availability === "drain" ||
-      presence === "lost" ||
+      (presence === "lost" && !isEdgeNode(node)) ||
       status === undefined
     )
       continue;

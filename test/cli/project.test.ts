@@ -7,7 +7,9 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { wakeServices } from "../../src/core/commands/idle-scaling.ts";
 import { readUpOptions } from "../../src/coordinator/options.ts";
 import { asId } from "../../src/core/model/ids.ts";
+import type { NodeMetrics } from "../../src/core/model/world.ts";
 import { serve, until } from "../api/serving.ts";
+import { template } from "../fakes/world-model.ts";
 import { Harness, type HarnessOptions } from "./harness.ts";
 
 const COMPOSE = `
@@ -302,6 +304,23 @@ describe("habits from Docker Compose", () => {
     backend.model.edgeNode("pi1", "shop");
     await davit("stop");
     expect((await davit("deploy")).stderr).toContain("on every node of the main site and of the sites where it runs:");
+  });
+
+  test("a lost edge node shows no usage, its task still counts as wanted, and `exec` names the node", async () => {
+    const { davit, backend } = await project(WEB);
+    const pi1 = backend.model.edgeNode("pi1", "shop");
+    const constraints = [{ attribute: "node.edge", operator: "==", value: "true" }] as const;
+    backend.model.deploy("till", { kind: "global" }, template({ placement: { ...template().placement, constraints } }));
+    backend.model.run(20_000);
+    backend.model.measured.set(pi1, { cpuFraction: 0.5, memoryUsedBytes: 1 } as NodeMetrics);
+    await davit("node label pi1 a=a");
+    expect((await davit("node ls")).stdout).toContain("50 %");
+    backend.model.lose(pi1);
+    // A change empties the API's cache.
+    await davit("node label pi1 a=b");
+    expect((await davit("node ls")).stdout).not.toContain("50 %");
+    expect((await davit("service ls")).stdout).toMatch(/till +global +0\/1 /);
+    expect((await davit("exec till true")).stderr).toContain("till runs only on nodes that are lost: pi1");
   });
 
   test("the progress output of `davit restart` reports only the new task as healthy, and repeats no line", async () => {

@@ -28,8 +28,11 @@ export async function findRunningTasks(
   index: number | undefined,
 ): Promise<readonly [TaskView, ...TaskView[]]> {
   const client = await context.client();
-  const [first, ...others] = (await client("GET /v1/services/{ref}/tasks", { ref: id }))
-    .filter((task) => task.state === "running" && task.unseenSince === undefined && task.slot === (index ?? task.slot))
+  const runningTasks = (await client("GET /v1/services/{ref}/tasks", { ref: id })).filter(
+    (task) => task.state === "running" && task.slot === (index ?? task.slot),
+  );
+  const [first, ...others] = runningTasks
+    .filter((task) => task.unseenSince === undefined)
     .toSorted((a, b) => Number(b.desired === "running") - Number(a.desired === "running"));
   if (first !== undefined) return [first, ...others];
   if (stopped === true || asleep === true)
@@ -40,6 +43,11 @@ export async function findRunningTasks(
         hint: `start it: davit start ${name}`,
       },
     );
+  const lostNodes = new Set(runningTasks.flatMap(({ node, desired }) => (desired === "running" ? (node ?? []) : [])));
+  if (lostNodes.size > 0)
+    throw new DavitError("unavailable", `${name} runs only on nodes that are lost: ${[...lostNodes].join(", ")}`, {
+      hint: "davit status says how to bring them back",
+    });
   throw new DavitError(
     "unavailable",
     `${name} has no running task${index === undefined ? "" : ` with the number ${index}`}`,
