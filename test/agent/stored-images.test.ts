@@ -4,6 +4,7 @@
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { createVerifier } from "../../src/auth/verifier.ts";
 import { asId } from "../../src/core/model/ids.ts";
@@ -148,6 +149,51 @@ test("the transfer of an image to an edge node continues after a cut, and ends w
   expect(offsets).toEqual([0, 1, 1, 2, 3]);
   expect(engine.images.get(image.reference)?.layers).toEqual([digestOf(layer)]);
   expect(readdirSync(join(folder, "node"))).toEqual([]);
+});
+
+test("an image reaches an edge node whatever the cuts and reboots, and no byte that it stored is sent again", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "davit-staged-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const blobs = new BlobStore(join(folder, "coordinator"));
+  const layers = [layerOf("large", 2.5 * PIECE_BYTES), layerOf("small", 5_000)];
+  await using archive = await readArchive(pieces(await tarOf(classicFiles("app:1", layers))), tmpdir());
+  const content = archive.images[0] ?? expect.fail("the archive is empty");
+  for (const blob of blobsOf(content)) await blobs.receive(blob, 0, archive.read(blob));
+  const image = { ...content, reference: referenceOf("app:1", manifestDigest(content)) } as unknown as StoredImage;
+  const node = { name: "pi1", edge: { site: "shop" } } as Node;
+  // Each number is how many bytes of one request arrive before the link is cut.
+  const anyCuts = fc.array(fc.integer({ min: 0, max: 1.5 * PIECE_BYTES }), { maxLength: 8 });
+  await fc.assert(
+    fc.asyncProperty(anyCuts, async (cuts) => {
+      const { images, engine, clock } = nodeWithoutPeers();
+      const remainingCuts = [...cuts];
+      let arrivedBytes = 0;
+      async function* untilCut(compressed: AsyncIterable<Uint8Array>) {
+        const bytes = Buffer.concat(await Array.fromAsync(decompressed(compressed)));
+        const part = bytes.subarray(0, remainingCuts.shift());
+        arrivedBytes += part.length;
+        yield part;
+        if (part.length < bytes.length) throw new Error("cut");
+      }
+      const requestJson = (
+        _node: Node,
+        _name: string,
+        request: AgentRequest<"putBlob"> | AgentRequest<"offerImage">,
+      ) => {
+        const afterReboot = new StagedImages(join(folder, "node"), images, clock);
+        if ("json" in request) return afterReboot.offer(request.json);
+        const { digest, size, offset } = request.query;
+        const bytes = untilCut(request.bytes as AsyncIterable<Uint8Array>);
+        return afterReboot.receive(image.reference, { digest, sizeBytes: Number(size) }, Number(offset), bytes);
+      };
+      const client = createImageClient({ requestJson } as AgentClient, blobs);
+      for (let attempt = 0; attempt <= cuts.length && !engine.images.has(image.reference); attempt++)
+        await client.sendImage(node, image, 0, () => true).catch(() => undefined);
+      expect(engine.images.get(image.reference)?.layers).toEqual(layers.map(digestOf));
+      expect(arrivedBytes).toBe(blobsOf(content).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0));
+    }),
+    { seed: 1, numRuns: 20 },
+  );
 });
 
 test("the progress of an image on an edge node includes the part that arrived before a reboot", async () => {
