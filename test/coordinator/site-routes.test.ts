@@ -81,3 +81,12 @@ test("an edge site keeps the routes of a service without tasks, and loses them w
   expect(Object.keys(routesOf("pi1"))).toEqual(["mesh"]);
   expect(Object.keys(routesOf("pi2")).sort()).toEqual(OF_THE_SHOP);
 });
+
+test("a service without tasks that runs with another one belongs to the sites of that service", () => {
+  const { world, routesOf } = cluster();
+  const placement = { ...template().placement, with: "till" };
+  world.deploy("printer", { kind: "replicated", replicas: 0 }, template({ placement }));
+  world.run(1_000);
+  expect(Object.keys(routesOf("pi1"))).toContain("service/printer");
+  expect(Object.keys(routesOf("pi2"))).toEqual(["mesh"]);
+});

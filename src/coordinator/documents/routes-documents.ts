@@ -2,6 +2,7 @@
 // a hash. A section is rebuilt only if its records have changed, so changing one service of a thousand rebuilds only
 // that service's sections.
 
+import { isStoredAsLost } from "../../core/facts/nodes.ts";
 import { isEdgeNode, siteOf } from "../../core/facts/sites.ts";
 import { DASHBOARD_SERVICE_ID, dashboardOf } from "../../core/model/dashboard.ts";
 import { asId, type NodeId, type ServiceId, type TaskId } from "../../core/model/ids.ts";
@@ -27,7 +28,6 @@ import {
 } from "../../core/routes/ingress-routes.ts";
 import { buildServiceSection, serviceSectionKey } from "../../core/routes/service-routes.ts";
 import { sharesOfSite } from "../../core/routes/site-routes.ts";
-import { isNodeLost } from "../../core/routes/endpoint-state.ts";
 import type { Hasher } from "../../ports/hasher.ts";
 import type { Log } from "../../ports/log.ts";
 
@@ -236,7 +236,7 @@ export class RoutesBuilder {
    * state of the services' endpoints.
    */
   #trackNodeLoss(nodeId: NodeId, state: State): void {
-    const isLost = isNodeLost(state, nodeId);
+    const isLost = isStoredAsLost(state, nodeId);
     if (isLost === this.#lostNodes.has(nodeId)) return;
     if (isLost) this.#lostNodes.add(nodeId);
     else this.#lostNodes.delete(nodeId);

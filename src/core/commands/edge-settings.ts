@@ -2,8 +2,9 @@
 // the only way to an edge node, so a change that would leave an edge node without one needs `force`. Pure.
 
 import type { NodePatch } from "../../contract/nodes.ts";
+import { isStoredAsLost } from "../facts/nodes.ts";
 import { formatRoundedDuration } from "../facts/rollouts.ts";
-import { gatewaysOf, hasReached, leaseMsOf, MAIN_SITE, withLease } from "../facts/sites.ts";
+import { gatewaysOf, hasReached, isEdgeNode, leaseMsOf, MAIN_SITE, withLease } from "../facts/sites.ts";
 import { formatBandwidth } from "../model/bandwidth.ts";
 import { deepEqual } from "../model/canonical.ts";
 import { DavitError } from "../model/errors.ts";
@@ -49,7 +50,7 @@ export function patchedEdgeFields(state: State, node: Node, patch: NodePatch): E
 function checkNewGateway(state: State, node: Node, addressProblem: string | undefined): void {
   const prefix = `cannot make ${node.name} a gateway`;
   if (addressProblem !== undefined) throw new DavitError("invalid_input", `${prefix}: ${addressProblem}`);
-  if (node.edge !== undefined)
+  if (isEdgeNode(node))
     throw new DavitError("invalid_input", `${prefix}: it is an edge node`, {
       hint: "choose a node of the main site that has a public address",
     });
@@ -63,11 +64,9 @@ function checkNewGateway(state: State, node: Node, addressProblem: string | unde
 /** Throws `conflict` if the node is a gateway, and an edge node has reached no other one that is up. */
 export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string): void {
   if (node.gateway === undefined) return;
-  const isDown = ({ id, confirmedDeadAtMs }: Node): boolean =>
-    (confirmedDeadAtMs ?? state.nodeStatus.get(id)?.lastSeenAtMs) !== undefined;
-  const others = gatewaysOf(state).filter((other) => other.id !== node.id && !isDown(other));
+  const others = gatewaysOf(state).filter((other) => other.id !== node.id && !isStoredAsLost(state, other.id));
   const names = [...state.node.values()]
-    .filter((edgeNode) => edgeNode.edge !== undefined && edgeNode.confirmedDeadAtMs === undefined)
+    .filter((edgeNode) => isEdgeNode(edgeNode) && edgeNode.confirmedDeadAtMs === undefined)
     // A node that has never connected has no way to lose.
     .filter(({ id }) => state.nodeStatus.has(id))
     .filter((edgeNode) => !others.some((other) => hasReached(state, edgeNode, other)))

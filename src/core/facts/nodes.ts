@@ -21,6 +21,13 @@ export function isLost(world: World, nodeId: NodeId): boolean {
   return presence === "lost" || world.state.nodeStatus.get(nodeId)?.lastSeenAtMs !== undefined;
 }
 
+/** Like `isLost`, but from the stored state alone, so the answer does not change when the coordinator restarts. */
+export function isStoredAsLost(state: State, nodeId: NodeId): boolean {
+  const node = state.node.get(nodeId);
+  if (node === undefined || node.confirmedDeadAtMs !== undefined) return true;
+  return state.nodeStatus.get(nodeId)?.lastSeenAtMs !== undefined;
+}
+
 /** Returns undefined unless the agent reports that the container engine is not responding. */
 export function engineDownCondition(state: State, nodeId: NodeId | undefined): NodeCondition | undefined {
   return nodeId === undefined ? undefined : state.nodeStatus.get(nodeId)?.conditions?.engine;

@@ -65,16 +65,6 @@ export function mainSiteNodes(state: Pick<State, "node">): readonly Node[] {
   return [...state.node.values()].filter((node) => !isEdgeNode(node));
 }
 
-/** Returns the command that adds a host again which a restored coordinator does not know. `site` is set for an edge node. */
-export function addAgainCommand(node: {
-  readonly name: string;
-  readonly host: string;
-  readonly site: string | undefined;
-}): string {
-  const { name, host, site } = node;
-  return site === undefined ? `davit node add root@${host}` : `davit node invite ${name} --site ${site}`;
-}
-
 /** Returns how often the coordinator asks a node for something routine. An edge node's link may be metered. */
 export function pollIntervalMsOf(node: Pick<Node, "edge">, mainSiteIntervalMs: number): number {
   return isEdgeNode(node) ? EDGE_POLL_FACTOR * mainSiteIntervalMs : mainSiteIntervalMs;

@@ -4,7 +4,6 @@
 
 import { previewExpiries } from "../commands/stacks/previews.ts";
 import { nodeName } from "../commands/volumes/volume-deletions.ts";
-import { addAgainCommand } from "../facts/sites.ts";
 import { leasedTasks, serviceNameOf, hasTerminated } from "../facts/tasks.ts";
 import type { Change, Service, Task } from "../model/records.ts";
 import type { MeshNode, RoutesSection } from "../model/routes.ts";
@@ -13,6 +12,7 @@ import { isJobMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { volumeNames } from "../place/placement-request.ts";
 import { deleteTaskRecords } from "../plan/step.ts";
+import { addAgainCommand } from "./add-again.ts";
 import { adoptService } from "./adopt-service.ts";
 import { type AdoptionContext, AdoptionBuilder } from "./draft.ts";
 import {

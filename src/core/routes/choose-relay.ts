@@ -1,10 +1,10 @@
 // Chooses the relay: the gateway that forwards packets between sites. The choice depends only on committed records, so
 // a new coordinator makes the same one. Pure.
 
+import { isStoredAsLost } from "../facts/nodes.ts";
 import { gatewaysOf, hasReached, isEdgeNode } from "../facts/sites.ts";
 import type { Node } from "../model/records.ts";
 import type { State } from "../model/world.ts";
-import { isNodeLost } from "./endpoint-state.ts";
 
 /**
  * Returns the working gateway that the most edge nodes have reached. Among equals it takes the one that has been up for
@@ -16,7 +16,7 @@ export function chooseRelay(state: State): Node | undefined {
   if (edgeNodes.length === 0) return undefined;
   const gateways = gatewaysOf(state).filter(({ id }) => state.nodeStatus.get(id)?.meshKey !== undefined);
   const lastChangeMs = ({ id, joinedAtMs }: Node): number => state.nodeStatus.get(id)?.lostAtMs.at(-1) ?? joinedAtMs;
-  const connected = gateways.filter(({ id }) => !isNodeLost(state, id));
+  const connected = gateways.filter(({ id }) => !isStoredAsLost(state, id));
   if (connected.length === 0) return gateways.toSorted((a, b) => lastChangeMs(b) - lastChangeMs(a))[0];
   const faultCount = ({ id }: Node): number => Number(state.nodeStatus.get(id)?.meshCheck?.hasSetupFailed === true);
   const reachCount = (gateway: Node): number => edgeNodes.filter((node) => hasReached(state, node, gateway)).length;

@@ -1,18 +1,12 @@
 // Decides which tasks are endpoints of their service, and the state of each: "in" (gets new connections), "waiting"
 // (not ready) or "out" (draining). It uses committed records only. Pure.
 
+import { isStoredAsLost } from "../facts/nodes.ts";
 import { hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Task } from "../model/records.ts";
 import type { EndpointState } from "../model/routes.ts";
 import type { State } from "../model/world.ts";
-
-/** Whether a node was removed, confirmed dead, or is lost (`lastSeenAtMs` is set), according to committed records. */
-export function isNodeLost(state: State, nodeId: NodeId): boolean {
-  const node = state.node.get(nodeId);
-  if (node === undefined || node.confirmedDeadAtMs !== undefined) return true;
-  return state.nodeStatus.get(nodeId)?.lastSeenAtMs !== undefined;
-}
 
 /** Whether the routes must list the task: it has an address, its node was not removed, and its container may exist. */
 export function isEndpoint(
@@ -45,7 +39,7 @@ export function endpointStatesOf(state: State, tasks: readonly Task[], isJob: bo
 function endpointStateOf(state: State, task: Task, isJob: boolean): EndpointState {
   const isStopping = task.desired !== "running" && task.isLastServing !== true;
   if (isJob || isStopping || task.deregistration !== undefined) return "out";
-  if (task.nodeId === undefined || isNodeLost(state, task.nodeId)) return "waiting";
+  if (task.nodeId === undefined || isStoredAsLost(state, task.nodeId)) return "waiting";
   return wasReady(state, task) ? "in" : "waiting";
 }
 

@@ -8,7 +8,7 @@ import { assertNever } from "../model/invariant.ts";
 import type { Node, Service } from "../model/records.ts";
 import type { RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { findUnmetConstraint } from "../place/node-constraints.ts";
+import { mayRunOn } from "../place/node-constraints.ts";
 
 /** How much of a section a site gets. A service that runs elsewhere comes without its published ports. */
 export type SectionShare = "whole" | "withoutPorts" | "none";
@@ -58,17 +58,15 @@ function servicesOfSite(state: State, site: string, services: readonly ServiceRo
   const nodeIds = new Set(nodes.map(({ id }) => id));
   const own = services.filter(
     ({ serviceId, endpoints }) =>
-      endpoints.some(({ nodeId }) => nodeIds.has(nodeId)) || mayRunOn(state, state.service.get(serviceId), nodes),
+      endpoints.some(({ nodeId }) => nodeIds.has(nodeId)) || mayRunInSite(state, state.service.get(serviceId), nodes),
   );
   return new Set(own.map(({ serviceId }) => serviceId));
 }
 
-/** A service that runs with another one is not counted, because its own constraints do not say where it runs. */
-function mayRunOn(state: State, service: Service | undefined, nodes: readonly Node[]): boolean {
+function mayRunInSite(state: State, service: Service | undefined, nodes: readonly Node[]): boolean {
   const placement =
     service && state.serviceVersion.get(versionKey(service.id, service.version))?.spec.template.placement;
-  if (placement === undefined || placement.with !== undefined) return false;
-  return nodes.some((node) => findUnmetConstraint(placement, node, state.nodeStatus.get(node.id)) === undefined);
+  return placement !== undefined && nodes.some((node) => mayRunOn(state, placement, node));
 }
 
 function networksOf(services: readonly ServiceRoutes[]): ReadonlySet<string> {
