@@ -129,13 +129,13 @@ describe("images", () => {
     const world = new AgentWorld([]);
     world.engine.registryImages.add(IMAGE);
     const pull = Promise.withResolvers<void>();
-    let report = (_: DownloadProgress): void => undefined;
+    let report: ((progress: DownloadProgress) => void) | undefined;
     world.engine.duringPull = (onProgress) => ((report = onProgress), pull.promise);
     await world.start();
     await world.assign(taskAssignmentOf(1));
     const reasonAfter = async (waitMs: number, progress: DownloadProgress) => {
       await world.clock.advance(waitMs);
-      report(progress);
+      report?.(progress);
       await world.clock.advance(0);
       return world.status(1)?.reason;
     };
