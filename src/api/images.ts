@@ -44,14 +44,14 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
     "POST /v1/image-uploads": async ({ body, actor }) => {
       requirePushAccess(deps, actor, body.stack);
       await uploads.countReusedLayers(actor, body.digests);
-      return await blobs.findMissing(body.digests, backend.nowMs());
+      return await blobs.findMissing(body.digests, backend.nowMs(), actor.id);
     },
     "PUT /v1/image-uploads/{digest}": async ({ params: { digest }, query: { size, offset = 0 }, actor, c }) => {
       if (size > MAX_IMAGE_BYTES)
         throw new DavitError("too_large", `the layer is larger than ${MAX_IMAGE_BYTES / 1024 ** 3} GiB`);
       const blob = { digest, sizeBytes: size };
       const bytes = deps.streams.whileAuthorized(actor, readUploadBody(deps, c.req.raw));
-      await uploads.run(actor, blob, () => blobs.receive(blob, offset, bytes));
+      await uploads.run(actor, blob, () => blobs.receive(blob, offset, bytes, actor.id));
       // Copy the layer to the standby coordinator now, not when the image is added. Copying can be slow, and clients
       // set a timeout on the request that adds an image, but none on uploads.
       if ((await blobs.sizeOf(digest)) === size) await backend.standby.copyLayers([blob]);
@@ -62,8 +62,7 @@ export function imageHandlers(deps: ApiDependencies): Handlers<typeof contract> 
       const content = await readImageContent(blobs, body.config);
       await backend.standby.copyLayers(blobsOf(content));
       const { result } = await mutate(deps, actor, "image.push", addImage(body, content));
-      await blobs.markPushFinished(blobsOf(content));
-      uploads.release(blobsOf(content));
+      await uploads.finishPush(actor, blobsOf(content));
       return await imageView(backend, result, mapImagesToServices(backend.world().state));
     },
     "DELETE /v1/images/{name}": async ({ params, query, actor }) => {

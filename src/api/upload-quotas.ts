@@ -19,7 +19,13 @@ const CHECK_INTERVAL_MS = 5_000;
 const MIN_FILE_BYTES = 1024 * 1024;
 
 type PendingFile = { readonly bytes: number; readonly atMs: number };
-type Uploader = { readonly actor: Actor; readonly files: Map<string, PendingFile> };
+type Uploader = {
+  readonly actor: Actor;
+  /** The token's running and interrupted uploads, by digest. These files are the token's alone. */
+  readonly partials: Map<string, PendingFile>;
+  /** The complete layers that the token's pushes need, by digest. Other pushes and images may share them. */
+  readonly layers: Map<string, PendingFile>;
+};
 
 export class UploadQuotas {
   readonly #backend: Pick<Backend, "world" | "revision" | "nowMs" | "blobs">;
@@ -41,37 +47,42 @@ export class UploadQuotas {
 
   /** Runs an upload. Its declared size counts against the quota while it runs. Afterwards, the stored bytes count. */
   async run(actor: Actor, blob: ImageBlob, upload: () => Promise<void>): Promise<void> {
+    const { blobs } = this.#backend;
+    const { digest } = blob;
     this.#checkLimit(actor, blob);
-    const { files } = this.#uploaderOf(actor);
-    const running = { bytes: blob.sizeBytes, atMs: this.#backend.nowMs() };
     // The store refuses a second request for a running upload. That request must not change the first request's count.
-    if (this.#backend.blobs.isReceiving(blob.digest)) return await upload();
-    files.set(blob.digest, running);
+    if (blobs.isReceiving(digest, actor.id)) return await upload();
+    const running = { bytes: blob.sizeBytes, atMs: this.#backend.nowMs() };
+    this.#uploaderOf(actor).partials.set(digest, running);
     try {
       await upload();
     } finally {
-      const bytes = await this.#backend.blobs.storedBytes(blob.digest);
-      if (files.get(blob.digest) === running) this.#record(actor, blob.digest, bytes);
+      await this.countReusedLayers(actor, [digest]);
+      const bytes = await blobs.partialSizeOf(digest, actor.id);
+      const { partials } = this.#uploaderOf(actor);
+      if (partials.get(digest) === running) this.#record(partials, digest, bytes);
     }
   }
 
   /** Counts the stored layers that a push reuses. They are kept for the push even if their image is removed. */
   async countReusedLayers(actor: Actor, digests: readonly string[]): Promise<void> {
-    const { blobs } = this.#backend;
     for (const digest of new Set(digests)) {
-      const bytes = await blobs.sizeOf(digest);
-      if (bytes !== undefined && !blobs.isReceiving(digest)) this.#record(actor, digest, bytes);
+      const bytes = await this.#backend.blobs.sizeOf(digest);
+      this.#record(this.#uploaderOf(actor).layers, digest, bytes);
     }
   }
 
-  /** Stops counting layers that have become part of an image. */
-  release(blobs: readonly ImageBlob[]): void {
-    for (const { files } of this.#uploaders.values())
-      for (const { digest } of blobs) if (!this.#backend.blobs.isReceiving(digest)) files.delete(digest);
+  /**
+   * Stops counting the layers that the token's push has made part of an image. From now on they are kept only while an
+   * image uses them, unless another token's push needs them too.
+   */
+  async finishPush(actor: Actor, blobs: readonly ImageBlob[]): Promise<void> {
+    for (const { digest } of blobs) this.#uploaders.get(actor.id)?.layers.delete(digest);
+    await this.#backend.blobs.markPushFinished(blobs.filter(({ digest }) => !this.#isNeededByPush(digest)));
   }
 
   usage(): readonly { readonly actor: Actor; readonly bytes: number }[] {
-    return [...this.#uploaders.values()].map(({ actor, files }) => ({ actor, bytes: this.#pendingBytes(files) }));
+    return [...this.#uploaders.values()].map((one) => ({ actor: one.actor, bytes: this.#pendingBytes(one) }));
   }
 
   /** Throws `too_large` if the upload would exceed the token's limit. Admins are exempt: they could raise the limit. */
@@ -79,8 +90,7 @@ export class UploadQuotas {
     if (isAllowed(actor.scopes, "api:admin")) return;
     const stack = stackOfScopes(actor.scopes);
     const limit = limitOf(limitSettingsOf(this.#backend.world().state), "uploads", stack);
-    const others = [...(this.#uploaders.get(actor.id)?.files ?? [])].filter(([other]) => other !== digest);
-    const bytes = this.#pendingBytes(others) + Math.max(sizeBytes, MIN_FILE_BYTES);
+    const bytes = this.#pendingBytes(this.#uploaderOf(actor), digest) + Math.max(sizeBytes, MIN_FILE_BYTES);
     if (bytes <= limit) return;
     throw new DavitError(
       "too_large",
@@ -89,11 +99,17 @@ export class UploadQuotas {
     );
   }
 
-  #pendingBytes(files: Iterable<readonly [string, PendingFile]>): number {
+  /** `resumedDigest` names an upload that the caller counts itself. */
+  #pendingBytes({ partials, layers }: Uploader, resumedDigest?: string): number {
     const inImages = this.#digestsInImages();
-    return [...files]
-      .filter(([digest]) => !inImages.has(digest) || this.#backend.blobs.isReceiving(digest))
-      .reduce((sum, [, { bytes }]) => sum + Math.max(bytes, MIN_FILE_BYTES), 0);
+    return [
+      ...[...partials].filter(([digest]) => digest !== resumedDigest),
+      ...[...layers].filter(([digest]) => !inImages.has(digest)),
+    ].reduce((sum, [, { bytes }]) => sum + Math.max(bytes, MIN_FILE_BYTES), 0);
+  }
+
+  #isNeededByPush(digest: string): boolean {
+    return this.#uploaders.values().some(({ layers }) => layers.has(digest));
   }
 
   /**
@@ -109,14 +125,13 @@ export class UploadQuotas {
     return this.#inImages.digests;
   }
 
-  #record(actor: Actor, digest: string, bytes: number | undefined): void {
-    const { files } = this.#uploaderOf(actor);
+  #record(files: Map<string, PendingFile>, digest: string, bytes: number | undefined): void {
     if (bytes === undefined) files.delete(digest);
     else files.set(digest, { bytes, atMs: this.#backend.nowMs() });
   }
 
   #uploaderOf(actor: Actor): Uploader {
-    const uploader = this.#uploaders.get(actor.id) ?? { actor, files: new Map() };
+    const uploader = this.#uploaders.get(actor.id) ?? { actor, partials: new Map(), layers: new Map() };
     this.#uploaders.set(actor.id, uploader);
     if (!this.#isCheckScheduled) this.#scheduleCheck();
     return uploader;
@@ -136,16 +151,22 @@ export class UploadQuotas {
   /** Deletes the files of expired or revoked tokens, unless an image or another push needs them. */
   async #dropAbandonedUploads(): Promise<void> {
     const { blobs } = this.#backend;
-    for (const [id, { actor, files }] of this.#uploaders) {
+    for (const [id, { actor, partials, layers }] of this.#uploaders) {
       const isTokenInvalid = this.#streams.tokenErrorOf(actor) !== undefined;
-      for (const [digest, { atMs }] of files) {
-        const isExpired = this.#backend.nowMs() - atMs > UPLOAD_RETENTION_MS;
-        if (blobs.isReceiving(digest) || !(isTokenInvalid || isExpired)) continue;
-        files.delete(digest);
-        const isUsedByOtherPush = [...this.#uploaders.values()].some((other) => other.files.has(digest));
-        if (isTokenInvalid && !isUsedByOtherPush && !this.#digestsInImages().has(digest)) await blobs.discard(digest);
+      const isAbandoned = ({ atMs }: PendingFile): boolean =>
+        isTokenInvalid || this.#backend.nowMs() - atMs > UPLOAD_RETENTION_MS;
+      for (const [digest, file] of partials) {
+        if (!isAbandoned(file) || blobs.isReceiving(digest, id)) continue;
+        partials.delete(digest);
+        await blobs.discardPartial(digest, id);
       }
-      if (files.size === 0) this.#uploaders.delete(id);
+      for (const [digest, file] of layers) {
+        if (!isAbandoned(file)) continue;
+        layers.delete(digest);
+        if (isTokenInvalid && !this.#isNeededByPush(digest) && !this.#digestsInImages().has(digest))
+          await blobs.discard(digest);
+      }
+      if (partials.size + layers.size === 0) this.#uploaders.delete(id);
     }
   }
 }

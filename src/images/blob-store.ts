@@ -1,6 +1,6 @@
 // Stores the layers and configurations of images (blobs) as files named by digest. An upload is written to a partial
-// file and can resume after an interruption. The file gets its final name after its digest is verified and its data is
-// synced to disk. A file's modification time records when an image push last needed that blob.
+// file and can resume after an interruption. Each uploader has its own partial files, so it cannot disturb another one.
+// The file gets its final name after its digest is verified and its data is synced to disk. A file's modification time records when an image push last needed that blob.
 
 import { createHash } from "node:crypto";
 import { mkdir, open, readdir, rename, rm, stat, statfs, utimes } from "node:fs/promises";
@@ -26,8 +26,8 @@ export type MissingBlob = { readonly digest: string; readonly offset: number };
 
 export class BlobStore implements BlobSource {
   readonly #folder: string;
-  /** The digests of the running uploads. */
-  readonly #uploadingDigests = new Set<string>();
+  /** The paths of the partial files that are being written. */
+  readonly #runningUploads = new Set<string>();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -37,20 +37,23 @@ export class BlobStore implements BlobSource {
     return sizeOfFile(this.#path(digest));
   }
 
-  /** Returns the bytes of a blob and of its unfinished upload together, or undefined if neither exists. */
-  async storedBytes(digest: string): Promise<number | undefined> {
-    const [complete, partial] = [await this.sizeOf(digest), await sizeOfFile(this.#path(digest) + PARTIAL_SUFFIX)];
-    return (complete ?? partial) === undefined ? undefined : (complete ?? 0) + (partial ?? 0);
+  /** Returns the bytes of an uploader's unfinished upload, or undefined if there is none. */
+  partialSizeOf(digest: string, uploader?: string): Promise<number | undefined> {
+    return sizeOfFile(this.#partialPath(digest, uploader));
   }
 
-  isReceiving(digest: string): boolean {
-    return this.#uploadingDigests.has(digest);
+  isReceiving(digest: string, uploader?: string): boolean {
+    return this.#runningUploads.has(this.#partialPath(digest, uploader));
   }
 
-  /** Deletes a blob and its unfinished upload. */
+  /** Deletes a blob. */
   async discard(digest: string): Promise<void> {
-    const path = this.#path(digest);
-    await Promise.all([path, path + PARTIAL_SUFFIX].map((file) => rm(file, { force: true })));
+    await rm(this.#path(digest), { force: true });
+  }
+
+  /** Deletes an uploader's unfinished upload. */
+  async discardPartial(digest: string, uploader: string): Promise<void> {
+    await rm(this.#partialPath(digest, uploader), { force: true });
   }
 
   /** Reads a blob and verifies its digest. A corrupt file is deleted, so that the next push uploads it again. */
@@ -82,11 +85,11 @@ export class BlobStore implements BlobSource {
    * Returns the blobs that a push must upload. Updates the modification time of existing blobs, so that `deleteUnused`
    * keeps those blobs for this push.
    */
-  async findMissing(digests: readonly string[], nowMs: number): Promise<readonly MissingBlob[]> {
+  async findMissing(digests: readonly string[], nowMs: number, uploader?: string): Promise<readonly MissingBlob[]> {
     const missingBlobs: MissingBlob[] = [];
     for (const digest of new Set(digests)) {
       if (await this.#touch(digest, nowMs)) continue;
-      missingBlobs.push({ digest, offset: (await sizeOfFile(this.#path(digest) + PARTIAL_SUFFIX)) ?? 0 });
+      missingBlobs.push({ digest, offset: (await this.partialSizeOf(digest, uploader)) ?? 0 });
     }
     return missingBlobs;
   }
@@ -101,21 +104,23 @@ export class BlobStore implements BlobSource {
 
   /**
    * Appends some or all of a blob's bytes, starting at `offset`. Throws `conflict` if the stored upload ends at another
-   * offset, another upload of the blob is running, or a resumed upload turns out to have wrong data.
+   * offset, the uploader is already sending the blob, or a resumed upload turns out to have wrong data. `uploader` is an
+   * ID that can be part of a file name. A store with only one source needs none.
    */
-  async receive(blob: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
+  async receive(blob: ImageBlob, offset: number, bytes: ByteStream, uploader?: string): Promise<void> {
     const { digest, sizeBytes } = blob;
-    if (this.#uploadingDigests.has(digest)) throw conflictError(`another upload of ${digest} is under way`);
-    this.#uploadingDigests.add(digest);
+    const path = this.#partialPath(digest, uploader);
+    if (this.#runningUploads.has(path)) throw conflictError(`another upload of ${digest} is under way`);
+    this.#runningUploads.add(path);
     try {
       await mkdir(this.#folder, { recursive: true, mode: 0o700 });
       await this.#checkFreeSpace(sizeBytes - offset);
-      await this.#append(blob, offset, bytes);
+      await this.#append(path, blob, offset, bytes);
     } catch (cause) {
       if (cause instanceof DavitError) throw cause;
       throw new DavitError("storage_failed", `cannot store a layer in ${this.#folder}: ${reasonOf(cause)}`, { cause });
     } finally {
-      this.#uploadingDigests.delete(digest);
+      this.#runningUploads.delete(path);
     }
   }
 
@@ -124,14 +129,12 @@ export class BlobStore implements BlobSource {
     for (const name of await readdir(this.#folder).catch(() => [])) {
       const path = join(this.#folder, name);
       const { mtimeMs } = await stat(path).catch(() => ({ mtimeMs: nowMs }));
-      const isUploading = this.#uploadingDigests.has(`sha256:${name.replace(PARTIAL_SUFFIX, "")}`);
-      if (nowMs - mtimeMs > UPLOAD_RETENTION_MS && !isUploading && !isNeeded(`sha256:${name}`))
+      if (nowMs - mtimeMs > UPLOAD_RETENTION_MS && !this.#runningUploads.has(path) && !isNeeded(`sha256:${name}`))
         await rm(path, { force: true });
     }
   }
 
-  async #append({ digest, sizeBytes }: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
-    const path = this.#path(digest) + PARTIAL_SUFFIX;
+  async #append(path: string, { digest, sizeBytes }: ImageBlob, offset: number, bytes: ByteStream): Promise<void> {
     await using file = await open(path, "a+", 0o600);
     let { size } = await file.stat();
     if (size !== offset) throw conflictError(`the upload of ${digest} continues at byte ${size}, not at ${offset}`);
@@ -150,7 +153,7 @@ export class BlobStore implements BlobSource {
     if (size === sizeBytes) for await (const chunk of readRange(file, 0, size)) hash.update(chunk);
     if (size > sizeBytes || hash.digest("hex") !== digestHex(digest)) {
       await rm(path);
-      // The earlier bytes may come from another client. Clients answer a conflict by asking for the offset again.
+      // The earlier bytes may be the wrong ones. Clients answer a conflict by asking for the offset again.
       if (offset > 0)
         throw conflictError(
           `the resumed upload does not have the size and digest of ${digest}, so it must start again`,
@@ -191,6 +194,10 @@ export class BlobStore implements BlobSource {
 
   #path(digest: string): string {
     return join(this.#folder, digestHex(digest));
+  }
+
+  #partialPath(digest: string, uploader: string | undefined): string {
+    return `${this.#path(digest)}${uploader === undefined ? "" : `.${uploader}`}${PARTIAL_SUFFIX}`;
   }
 }
 

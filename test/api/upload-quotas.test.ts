@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
 import type { DavitClient } from "../../src/client/types.ts";
+import { UPLOAD_RETENTION_MS } from "../../src/images/blob-store.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { collect, deploy, refusal, serve, until } from "./serving.ts";
@@ -48,7 +49,7 @@ test("a token's uploads are refused once the token reaches its upload limit, whi
     message:
       "the token 'deployer 1' would have 4 MiB of uploaded layers that belong to no image, and the limit is 3 MiB",
   });
-  expect(await backend.blobs.storedBytes(layerOf("b").digest)).toBeUndefined();
+  expect(await backend.blobs.sizeOf(layerOf("b").digest)).toBeUndefined();
   expect((await client("GET /v1/limits")).limits.at(-1)).toMatchObject({ used: 2 * MIB, usedBy: "deployer 1" });
   await upload(await clientOf("deployer", "blog"), layerOf("b"));
   await upload(client, layerOf("c", 4));
@@ -74,6 +75,45 @@ test("image layers that a token has reserved for a later push count towards its 
   expect((await refusal(upload(ci, layerOf("b")))).code).toBe("too_large");
 });
 
+test("a token's running upload of a layer neither blocks nor changes another token's upload of that layer", async () => {
+  const { clientOf, backend } = await serve();
+  const [stranger, ci] = [await clientOf("deployer", "blog"), await clientOf("deployer", "shop")];
+  const [strangerId] = backend.world().state.userToken.keys();
+  const layer = layerOf("a");
+  const rest = Promise.withResolvers<void>();
+  const wrong = upload(stranger, { ...layer, bytes: layerOf("b", 1).bytes }, rest.promise);
+  await expect
+    .poll(() => backend.blobs.partialSizeOf(layer.digest, strangerId), { timeout: 60_000 })
+    .toBeGreaterThan(0);
+  const missing = await ci("POST /v1/image-uploads", { body: { digests: [layer.digest], stack: "shop" } });
+  expect(missing).toEqual([{ digest: layer.digest, offset: 0 }]);
+  expect(await push(ci, "web:1", layer)).toMatchObject({ isComplete: true });
+  rest.resolve();
+  await wrong;
+  await backend.blobs.verify(layer);
+});
+
+test("an unfinished upload counts towards the token's limit even if an image has a layer with that digest", async () => {
+  const { client, clientOf } = await serve();
+  await client("PATCH /v1/limits", { body: { uploads: 5 * MIB } });
+  const ci = await clientOf("deployer", "shop");
+  const inImage = layerOf("a", 1);
+  await push(ci, "web:1", inImage);
+  await upload(ci, { ...layerOf("b", 3), digest: inImage.digest, sizeBytes: 4 * MIB });
+  expect((await refusal(upload(ci, layerOf("c", 3)))).code).toBe("too_large");
+});
+
+test("a layer that an unfinished push needs is kept when another token pushes and removes an image with it", async () => {
+  const { client, clientOf, backend } = await serve();
+  const layer = layerOf("a");
+  await upload(client, layer);
+  const ci = await clientOf("deployer", "shop");
+  await push(ci, "web:1", layer);
+  await ci("DELETE /v1/images/{name}", { name: "web:1", stack: "shop" });
+  await backend.blobs.deleteUnused(() => false, 2 * UPLOAD_RETENTION_MS);
+  expect(await backend.blobs.sizeOf(layer.digest)).toBe(layer.sizeBytes);
+});
+
 test("revoking a token ends its upload, and deletes its layers unless an image or another push needs them", async () => {
   const clock = new FakeClock();
   const { client, clientOf, backend } = await serve({ clock });
@@ -84,15 +124,19 @@ test("revoking a token ends its upload, and deletes its layers unless an image o
   await client("POST /v1/image-uploads", { body: { digests: [wanted.digest] } });
   const rest = Promise.withResolvers<void>();
   const result = refusal(upload(ci, { ...running, sizeBytes: 4 * MIB }, rest.promise));
-  await until(() => backend.blobs.isReceiving(running.digest), 60_000);
+  const [tokenId] = backend.world().state.userToken.keys();
+  await until(() => backend.blobs.isReceiving(running.digest, tokenId), 60_000);
   await client("DELETE /v1/tokens/{ref}", { ref: "deployer 1" });
   await clock.advance(1_000);
-  await until(() => !backend.blobs.isReceiving(running.digest), 60_000);
+  await until(() => !backend.blobs.isReceiving(running.digest, tokenId), 60_000);
   rest.resolve();
   expect((await result).message).toBe("the token 'deployer 1' was revoked");
   await clock.advance(5_000);
   const stored = () =>
-    Promise.all([inImage, wanted, unused, running].map(({ digest }) => backend.blobs.storedBytes(digest)));
+    Promise.all([
+      ...[inImage, wanted, unused].map(({ digest }) => backend.blobs.sizeOf(digest)),
+      backend.blobs.partialSizeOf(running.digest, tokenId),
+    ]);
   await expect.poll(stored, { timeout: 60_000 }).toEqual([2 * MIB, 2 * MIB, undefined, undefined]);
 });
 

@@ -67,12 +67,14 @@ test.each([
   ["fewer", 2_000],
   ["more", BASE.length + 2_000],
 ])(
-  "an image push starts a layer again if another token has left wrong data for it, with %s bytes than the layer",
+  "an image push starts a layer again if an earlier upload has left wrong data for it, with %s bytes than the layer",
   async (_, length) => {
-    const { push, clientOf, backend } = await user();
+    const { push, client } = await user();
     const blob = { digest: digestOf(BASE), sizeBytes: 2 * BASE.length, offset: 0 };
-    await (await clientOf("deployer", "blog")).uploadBlob(blob, pieces(gzipSync(Buffer.alloc(length))));
-    expect(await backend.blobs.storedBytes(blob.digest)).toBe(length);
+    await client.uploadBlob(blob, pieces(gzipSync(Buffer.alloc(length))));
+    expect(await client("POST /v1/image-uploads", { body: { digests: [blob.digest] } })).toMatchObject([
+      { offset: length },
+    ]);
     expect(await push(version("a"), "--stack", "shop")).toMatchObject({ isComplete: true });
   },
 );
