@@ -5,10 +5,13 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import type { IngressOptions } from "../../../src/core/model/ingress.ts";
 import { planIdleClose, planDeregistration, planServers } from "../../../workers/agent/network/ingress/plan-servers.ts";
 import {
   DEFAULT_BACKEND_INPUT,
+  LOCAL_PEER,
   renderBackendBody,
+  renderCounterPeers,
   renderServers,
 } from "../../../workers/agent/network/ingress/render-backend.ts";
 import { parseConnections, parseServers } from "../../../workers/agent/network/ingress/parse-runtime.ts";
@@ -18,6 +21,8 @@ import { testLab } from "../lab.ts";
 
 const ADMIN_PORT = 9_999;
 const ANSWER = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+/** The flags in `show peers` that say that the proxy expects no more counters, from an old worker or a remote peer. */
+const RESYNC_FINISHED = 0x3;
 const lab = testLab();
 
 beforeAll(async () => {
@@ -27,16 +32,17 @@ beforeAll(async () => {
 afterAll(() => lab.down());
 
 /** Starts a stand-in task, and a proxy for it that never closes idle connections on its own. */
-async function start(host: string, onRequest: (socket: Socket) => void) {
+async function start(host: string, onRequest: (socket: Socket) => void, options: IngressOptions = {}) {
   const task = createServer((socket) => socket.on("data", () => onRequest(socket)).on("error", () => socket.destroy()));
   await once(task.listen(0, lab.gateway), "listening");
   const { port } = task.address() as AddressInfo;
   const config = [
-    `global\nstats socket ipv4@:${ADMIN_PORT} level admin`,
+    `global\nstats socket ipv4@:${ADMIN_PORT} level admin\nuser haproxy\nlocalpeer ${LOCAL_PEER}`,
+    renderCounterPeers("/run"),
     "defaults\nmode http\nretries 0\ntimeout connect 10s\ntimeout client 60s\ndefault-server pool-purge-delay 1h",
     "frontend http\nbind :80\ndefault_backend b1",
     "backend b1",
-    ...renderBackendBody(DEFAULT_BACKEND_INPUT, String),
+    ...renderBackendBody({ ...DEFAULT_BACKEND_INPUT, options }, String),
     ...renderServers([{ address: lab.gateway, port, weight: 1 }], 1),
   ];
   await lab.on(host, `cat >/root/proxy.cfg <<'END'\n${config.join("\n")}\nEND`);
@@ -88,6 +94,25 @@ describe.each(["n1", "n2"])("HAProxy on the lab host %s", (host) => {
     await use();
     expect([await use(near), await status()]).toEqual([true, 200]);
     await waitUntil("a check has passed", 20_000, async () => (await ask("show stat")).includes("L4OK"));
+  });
+
+  test("the counters of a rate limit survive reloads, also several in quick succession", async () => {
+    await start(host, (socket) => socket.end(ANSWER), { rateLimit: { requests: 2, perMs: 3_600_000 } });
+    expect([await status(), await status(), await status()]).toEqual([200, 200, 429]);
+    // For ten seconds after its start, HAProxy waits for counters from other peers, and some versions hand on none.
+    await waitUntil("the proxy has stopped waiting for peers", 60_000, async () => {
+      return (Number(/ flags=(0x\w+)/.exec(await ask("show peers"))?.[1]) & RESYNC_FINISHED) === RESYNC_FINISHED;
+    });
+    const workerPid = async () => /^Pid: (\d+)/m.exec(await ask("show info").catch(() => ""))?.[1];
+    for (const requests of [3, 4, 5]) {
+      const oldPid = await workerPid();
+      await lab.on(host, "systemctl kill --kill-who main --signal USR2 proxy");
+      await waitUntil("the old worker has ended", 30_000, async () => {
+        return (await lab.shell(host, `test -e /proc/${oldPid}`)).exitCode !== 0;
+      });
+      expect(await ask("show table b1")).toContain(`http_req_rate(3600000)=${requests}\n`);
+      expect(await status()).toBe(429);
+    }
   });
 
   test("after a task has refused a hundred connections, HAProxy still sends it the next request", async () => {

@@ -134,13 +134,28 @@ function renderAccessRules({ allow, deny, users }: IngressOptions): readonly str
   ];
 }
 
+/** The proxy's own name in the `peers` section. The default is the host's name, which may change. */
+export const LOCAL_PEER = "davit-local";
+/** The name of the `peers` section, through which an old worker hands its request counters to the new one. */
+const COUNTER_PEERS = "davit-counters";
+
+/**
+ * Renders the section that keeps the counters of rate limits over a reload. Its only peer is the proxy itself. Whoever
+ * connects to its socket can set the counters, so only the proxy may.
+ */
+export function renderCounterPeers(runtimeDirectory: string): string {
+  return `peers ${COUNTER_PEERS}
+  bind unix@${runtimeDirectory}/peers.sock mode 600 user haproxy
+  server ${LOCAL_PEER}`;
+}
+
 /**
  * Renders a limit on the requests of each client. A table of the type ipv6 also takes IPv4 addresses. An IPv6 client
  * counts by its /64 network, because it can use every address in it.
  */
 export function renderRateLimit(requests: number, perMs: number): readonly string[] {
   return [
-    `stick-table type ipv6 size 100k expire ${perMs * 2}ms store http_req_rate(${perMs}ms)`,
+    `stick-table type ipv6 size 100k expire ${perMs * 2}ms peers ${COUNTER_PEERS} store http_req_rate(${perMs}ms)`,
     "http-request track-sc0 src,ipmask(32,64)",
     `http-request deny deny_status 429 if { sc_http_req_rate(0) gt ${requests} }`,
   ];

@@ -6,7 +6,9 @@ import { DASHBOARD_BACKEND, DASHBOARD_BACKEND_SECTION } from "./dashboard-backen
 import {
   backendInput,
   DEFAULT_BACKEND_INPUT,
+  LOCAL_PEER,
   renderBackendBody,
+  renderCounterPeers,
   renderServers,
   renderUserList,
   ROUTE_HAS_FLAG,
@@ -83,11 +85,14 @@ global${signature === undefined ? "" : `\n  description ${signature}`}
   user haproxy
   group haproxy
   log stdout format raw daemon
+  localpeer ${LOCAL_PEER}
   mworker-max-reloads ${MAX_WORKER_RELOADS}
 .if version_atleast(2.6)
   close-spread-time 10s
 .endif
   ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets
+
+${renderCounterPeers(runtimeDirectory)}
 
 defaults
   mode http
