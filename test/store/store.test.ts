@@ -12,7 +12,11 @@ import { type Migration, MIGRATIONS } from "../../src/store/migrations.ts";
 import { openStore, downgradeStore } from "../../src/store/open.ts";
 import { savePreMigrationDatabase } from "../../workers/store/pre-migration.ts";
 import { migrate, migrateBack } from "../../workers/store/migrate.ts";
-import { HISTORY_LIMIT, DENIED_REQUEST_HISTORY_LIMIT } from "../../workers/store/store-database.ts";
+import {
+  CHANGES_KEPT_PER_ACTOR,
+  HISTORY_LIMIT,
+  DENIED_REQUEST_HISTORY_LIMIT,
+} from "../../workers/store/store-database.ts";
 import { commitOf, put } from "./contract.ts";
 
 const VERSIONS = MIGRATIONS.map(({ version }) => version);
@@ -77,6 +81,25 @@ describe("the SQLite store", () => {
     const kept = await store.audit(0, 20_000);
     expect(kept.filter(({ outcome }) => outcome === "ok").length).toBe(1);
     expect(kept.length).toBe(1 + DENIED_REQUEST_HISTORY_LIMIT);
+    await store.close();
+  });
+
+  test("many changes of one caller do not evict another caller's newest entries from the audit log, which stays limited", async () => {
+    const store = await open(newDir());
+    await store.beginEpoch({ epoch: 1, nonce: "a" });
+    const change = (count: number, actorOf: (index: number) => string) => {
+      const entry = { action: "scale", subject: "web", message: "", outcome: "ok" } as const;
+      return store.commit(
+        commitOf(1, [], { audit: Array.from({ length: count }, (_, at) => ({ ...entry, actor: actorOf(at) })) }),
+      );
+    };
+    await change(600, () => "ann");
+    await change(25_000, () => "ci");
+    const kept = Map.groupBy(await store.audit(0, 50_000), ({ actor }) => actor);
+    expect([kept.get("ann")?.length, kept.get("ci")?.length]).toEqual([CHANGES_KEPT_PER_ACTOR, HISTORY_LIMIT]);
+    expect(kept.get("ann")?.at(-1)?.seq).toBe(600);
+    await change(25_000, (at) => `token ${at}`);
+    expect(await store.audit(0, 50_000)).toHaveLength(2 * HISTORY_LIMIT);
     await store.close();
   });
 

@@ -36,6 +36,11 @@ import { upsertSql, upsertValues, TABLES } from "./tables.ts";
  */
 export const HISTORY_LIMIT = 10_000;
 /**
+ * Beyond that limit, each caller keeps this many of its newest audited changes, so that a token cannot erase the others'
+ * by making many changes. These older entries are at most HISTORY_LIMIT again.
+ */
+export const CHANGES_KEPT_PER_ACTOR = 500;
+/**
  * How many audit entries for denied requests are kept. They have their own limit, so that many denials cannot push out
  * the record of changes.
  */
@@ -270,7 +275,16 @@ export class StoreDatabase {
     if (writtenRows === 0 || this.#rowsSinceTrim < TRIM_INTERVAL_ROWS) return;
     this.#rowsSinceTrim = 0;
     this.connection.run("DELETE FROM event WHERE seq <= (SELECT max(seq) FROM event) - ?", HISTORY_LIMIT);
-    this.#trimAudit(`NOT ${IS_DENIED_SQL}`, HISTORY_LIMIT);
+    this.#trimAuditedChanges();
+  }
+
+  /** `age` counts from the newest change of all, and `actor_age` from the newest change of the same caller. */
+  #trimAuditedChanges(): void {
+    const ages = `SELECT seq, row_number() OVER (ORDER BY seq DESC) AS age,
+      row_number() OVER (PARTITION BY actor ORDER BY seq DESC) AS actor_age FROM audit WHERE NOT ${IS_DENIED_SQL}`;
+    const surplus = `SELECT seq FROM (${ages}) WHERE age > ? AND actor_age > ?`;
+    this.connection.run(`DELETE FROM audit WHERE seq IN (${surplus})`, HISTORY_LIMIT, CHANGES_KEPT_PER_ACTOR);
+    this.#trimAudit(`NOT ${IS_DENIED_SQL}`, 2 * HISTORY_LIMIT);
   }
 
   /** Deletes all but the newest `limit` audit entries that match a condition. */
