@@ -166,7 +166,10 @@ export class ClusterUsage {
     this.changedNodes.add(usage);
     const holdsResources = !hasReleasedResources(this.#state, task);
     const isRouted = this.#routesByAddress && task.isAddressReleased !== true;
-    if (task.address !== undefined) recordAddressUse(usage, task.address, holdsResources || isRouted, task.createdAtMs);
+    const countsForStack = holdsResources && this.#predecessorOnSameNode(task) === undefined;
+    const stack = countsForStack ? this.#versionOf(task)?.spec.stack : undefined;
+    if (task.address !== undefined)
+      recordAddressUse(usage, task.address, holdsResources || isRouted, task.createdAtMs, stack);
     if (!holdsResources) return;
     this.#countTask(usage, task, 1);
     if (this.#hasTerminated(task)) return;
@@ -203,14 +206,14 @@ export class ClusterUsage {
     const taskPorts = usage.ports.filter((claim) => claim.taskId === task.id);
     const otherPorts = usage.ports.filter((claim) => claim.taskId !== task.id);
     this.#countTask(usage, task, -1);
-    if (task.address !== undefined) usage.usedAddressCount -= 1;
+    const restoreAddress = withoutAddress(usage, task.address);
     usage.ports.splice(0, usage.ports.length, ...otherPorts);
     try {
       return query();
     } finally {
       this.changedNodes.add(usage);
       this.#countTask(usage, task, 1);
-      if (task.address !== undefined) usage.usedAddressCount += 1;
+      restoreAddress();
       usage.ports.push(...taskPorts);
     }
   }
@@ -410,13 +413,32 @@ function indexAntiAffinity({ service, serviceVersion }: State): ReadonlyMap<stri
   return index;
 }
 
-function recordAddressUse(usage: NodeUsage, address: string, isInUse: boolean, taskCreatedAtMs: number): void {
-  const before = usage.addresses.get(address) ?? { reservationCount: 0, lastAssignedAtMs: 0 };
+function recordAddressUse(
+  usage: NodeUsage,
+  address: string,
+  isInUse: boolean,
+  taskCreatedAtMs: number,
+  stack?: string,
+): void {
+  const before = usage.addresses.get(address) ?? { reservationCount: 0, lastAssignedAtMs: 0, stack };
   if (isInUse && before.reservationCount === 0) usage.usedAddressCount += 1;
   usage.addresses.set(address, {
     reservationCount: before.reservationCount + (isInUse ? 1 : 0),
     lastAssignedAtMs: Math.max(before.lastAssignedAtMs, taskCreatedAtMs),
+    stack: stack ?? before.stack,
   });
+}
+
+/** Stops counting a task's address for its node and its stack. Returns a function that undoes this. */
+function withoutAddress(usage: NodeUsage, address: string | undefined): () => void {
+  const before = usage.addresses.get(address ?? "");
+  if (address === undefined || before === undefined) return () => undefined;
+  usage.usedAddressCount -= 1;
+  usage.addresses.set(address, { ...before, stack: undefined });
+  return () => {
+    usage.usedAddressCount += 1;
+    usage.addresses.set(address, before);
+  };
 }
 
 /** Returns the first three octets of an address or subnet, such as "10.210.3". */

@@ -3,6 +3,8 @@
 // exclude nodes that cannot or must not run the task. A node that is merely a worse choice gets a lower rank instead
 // (ranking.ts). Pure.
 
+import { grantsOf } from "../confinement/stack-scope.ts";
+import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { engineDownCondition } from "../facts/nodes.ts";
 import { leaseMsOf } from "../facts/sites.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
@@ -10,6 +12,7 @@ import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
+import { matchesStack } from "../model/stack-name.ts";
 import type { World } from "../model/world.ts";
 import { FIRST_PROTOCOL_WITH_FOLDERS, findUnsupportedFeature } from "../protocol/agent-features.ts";
 import { type SchedulingContext, unmetAffinity, violatedAntiAffinity } from "./scheduling-context.ts";
@@ -29,6 +32,12 @@ import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage 
 export type FilterFailure = { readonly singular: string; readonly plural: string; readonly missingLabel?: NodeLabel };
 type Filter = (context: SchedulingContext, usage: NodeUsage) => FilterFailure | undefined;
 
+/**
+ * How many of a node's addresses the stacks of one confined token may have. An update can prepare a replacement for each
+ * task, and even then other stacks can still start tasks.
+ */
+export const MAX_CONFINED_ADDRESSES = 100;
+
 const FILTERS: readonly Filter[] = [
   checkAvailability,
   checkConnection,
@@ -46,10 +55,11 @@ const FILTERS: readonly Filter[] = [
   checkResources,
   checkHostPorts,
   checkFreeAddress,
+  checkConfinedShare,
 ];
 
 /** Filters for resources that become free when tasks stop. */
-const CAPACITY_FILTERS: readonly Filter[] = [checkResources, checkHostPorts, checkFreeAddress];
+const CAPACITY_FILTERS: readonly Filter[] = [checkResources, checkHostPorts, checkFreeAddress, checkConfinedShare];
 const FILTERS_IGNORING_CONNECTION: readonly Filter[] = FILTERS.filter((filter) => filter !== checkConnection);
 const FILTERS_IGNORING_CAPACITY: readonly Filter[] = FILTERS.filter((filter) => !CAPACITY_FILTERS.includes(filter));
 
@@ -277,6 +287,18 @@ function checkFreeAddress({ world }: SchedulingContext, usage: NodeUsage): Filte
       ? ""
       : `: ${usage.quarantinedAddresses.size} addresses stay reserved until all nodes have stopped routing to them`;
   return failure(`has no address left${detail}`, `have no address left${detail}`);
+}
+
+function checkConfinedShare({ world, request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
+  if (usage.usedAddressCount < MAX_CONFINED_ADDRESSES) return undefined;
+  const { stack = "" } = world.state.service.get(request.serviceId) ?? {};
+  const isUsedUp = (pattern: string): boolean =>
+    [...usage.addresses.values()].filter((address) => matchesStack(pattern, address.stack)).length >=
+    MAX_CONFINED_ADDRESSES;
+  const pattern = confinedPatternsOf(world.state, stack).find(isUsedUp);
+  if (pattern === undefined || grantsOf(world.state, stack).includes("priority")) return undefined;
+  const tasks = `${MAX_CONFINED_ADDRESSES} tasks of the confined stack ${pattern}, the limit without the grant priority`;
+  return failure(`has ${tasks}`, `have ${tasks}`);
 }
 
 /**

@@ -13,7 +13,12 @@ import type { State, World } from "../model/world.ts";
  * Both tasks and quarantine records reserve an address. A quarantine record blocks the address of a former task while
  * nodes may still route to it. `lastAssignedAtMs` is the creation time of the newest task that has had the address.
  */
-type AddressUsage = { readonly reservationCount: number; readonly lastAssignedAtMs: number };
+type AddressUsage = {
+  readonly reservationCount: number;
+  readonly lastAssignedAtMs: number;
+  /** The stack of the task that has the address. Absent if the task has stopped, or is only prepared to replace one on this node. */
+  readonly stack: string | undefined;
+};
 
 /**
  * Identifies the tasks of one service that have the same template and the same number of forced restarts. A rollout

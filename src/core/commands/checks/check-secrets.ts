@@ -1,11 +1,11 @@
 // Validates the secrets that are deployed with a stack, and how services use secrets: names, mount targets and
 // environment variables. Error messages never contain secret values. Pure.
 
+import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
 import { closestMatch } from "../../model/closest-match.ts";
 import type { Secret, SecretValue } from "../../model/secret.ts";
 import { secretUses } from "../../model/secret.ts";
 import type { Labels, ServiceSpec, StackSpec } from "../../model/service-spec.ts";
-import { matchesStack } from "../../model/stack-name.ts";
 import type { State } from "../../model/world.ts";
 import { type ValidationError, validationError } from "./validation-error.ts";
 import { itemsMissingAfterRestore } from "../restore.ts";
@@ -130,9 +130,7 @@ function validateSecretChange(
 }
 
 export function nameTakenErrors(state: State, existing: Secret): readonly ValidationError[] {
-  const hasConfinedOwner = [...state.userToken.values()].some(
-    ({ confined, stack = "" }) => confined === true && matchesStack(stack, existing.stack),
-  );
+  const hasConfinedOwner = confinedPatternsOf(state, existing.stack).length > 0;
   const owner =
     existing.stack === undefined ? "is shared, and belongs to no stack" : `belongs to stack ${existing.stack}`;
   const error = {

@@ -2,6 +2,7 @@
 // services start from the replica. This happens on request, or automatically if the replica is recent enough. The data
 // on the lost node remains as stale data and is never reused automatically. Pure.
 
+import { confinedPatternsOf } from "../../facts/confined-stacks.ts";
 import { isLost } from "../../facts/nodes.ts";
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
@@ -149,10 +150,9 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
  * certain stacks) controls this stack, the setting must not give up the writes of a stack outside the token's scope.
  */
 function mayPromoteAll(state: State, stack: string | undefined, volumes: readonly Volume[]): boolean {
-  const patterns = [...state.userToken.values()].flatMap((token) => (token.confined ? (token.stack ?? []) : []));
-  return patterns
-    .filter((pattern) => matchesStack(pattern, stack))
-    .every((pattern) => volumes.every((volume) => volume.stack === undefined || matchesStack(pattern, volume.stack)));
+  return confinedPatternsOf(state, stack).every((pattern) =>
+    volumes.every((volume) => volume.stack === undefined || matchesStack(pattern, volume.stack)),
+  );
 }
 
 /** Returns the default delay, or a longer delay if a task's lease lets the task write to the primary data longer. */
