@@ -121,6 +121,8 @@ export type EngineImage = {
   readonly layers?: readonly string[];
   /** The image has a HEALTHCHECK of its own. */
   readonly hasHealthCheck: boolean;
+  /** The intervals of that HEALTHCHECK, or 0 for Docker's defaults. Set only by `inspectImage`. */
+  readonly healthIntervals?: { readonly intervalMs: number; readonly startIntervalMs: number };
 };
 
 /** A container on a network, with the addresses that the engine assigned to it. */

@@ -5,7 +5,8 @@ import type { ContainerSpec } from "../../src/core/model/service-spec.ts";
 import { describeUnsupportedOptions, renderCreateBody } from "../../workers/agent/engine/create-body.ts";
 import { classifyError, negotiatedVersion } from "../../workers/agent/engine/http-client.ts";
 import { splitReference } from "../../workers/agent/engine/image-reference.ts";
-import { readContainer } from "../../workers/agent/engine/wire.ts";
+import { withMinimumIntervals } from "../../workers/agent/engine/image-health.ts";
+import { readContainer, readImage } from "../../workers/agent/engine/wire.ts";
 import type { HostPathsByTarget } from "../../src/ports/container-engine.ts";
 import type { TaskAssignment } from "../../src/core/model/assignments.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
@@ -24,6 +25,18 @@ function bodyOf(changes: Partial<TaskAssignment> = {}, configs: HostPathsByTarge
 }
 
 describe("the request that creates a container", () => {
+  test("an interval of the image's HEALTHCHECK is raised to 100 ms, unless it is Docker's default or the service sets it", () => {
+    const overridesFor = (Healthcheck: object, changes: Partial<TaskAssignment> = {}) => {
+      const task = taskAssignmentOf(1, changes);
+      const health = { ...task.health, probe: { kind: "image" }, intervalMs: 5_000 } as const;
+      const { healthIntervals } = readImage({ Id: "sha256:1", Config: { Healthcheck } });
+      return bodyOf(withMinimumIntervals({ ...task, health }, healthIntervals))["Healthcheck"];
+    };
+    expect(overridesFor({ Interval: 1e6, StartInterval: 99e6 })).toEqual({ Interval: 100e6, StartInterval: 100e6 });
+    expect(overridesFor({ Interval: 100e6 })).toBeUndefined();
+    expect(overridesFor({ Interval: 1e6 }, { imageCheck: ["intervalMs"] })).toEqual({ Interval: 5e9 });
+  });
+
   test("a container is created with the task's address, limited log size, no restart policy and, by default, no init process", () => {
     const body = bodyOf();
     expect(body.HostConfig).toMatchObject({

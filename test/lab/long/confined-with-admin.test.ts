@@ -162,6 +162,17 @@ test("a token's hook does not run with an admin's bind mount: docker stack deplo
   expect(await admin("service exec shop_web ls /tmp")).not.toContain("seen");
 });
 
+test("the HEALTHCHECK of a token's image runs at most every 100 ms", async () => {
+  const change = "HEALTHCHECK --interval=1ms CMD true";
+  await lab.on("n1", `docker commit --change '${change}' $(docker create --name source ${IMAGE}) busy:1`);
+  await lab.on("n1", "docker save -o /root/busy.tar busy:1 && docker rm source && docker image rm busy:1");
+  await token("image push /root/busy.tar --name busy:1 --stack shop");
+  await token(`deploy ${fileOf({ services: { web: { image: "busy:1" } } })}`);
+  const [container] = await lab.containers("n1", "davit.service=shop_web");
+  const check = await lab.on("n1", `docker inspect --format '{{json .Config.Healthcheck}}' ${container?.Id}`);
+  expect(JSON.parse(check)).toEqual({ Test: ["CMD-SHELL", "true"], Interval: 100e6 });
+});
+
 test("a reload of the proxy for a token's route keeps the counters of another stack's rate limit", async () => {
   const status = (host: string) =>
     lab.on("n1", `curl -s -o /dev/null -w '%{http_code}' -H 'Host: ${host}' ${lab.ip("n1")}`);

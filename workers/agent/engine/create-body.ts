@@ -166,7 +166,7 @@ function renderTmpfs({ target, sizeBytes, mode, options = [] }: TmpfsMount): rea
   return [target, [...size, ...(mode === undefined ? [] : [`mode=${mode.toString(8)}`]), ...options].join(",")];
 }
 
-const NANOS_PER_MS = 1e6;
+export const NANOS_PER_MS = 1e6;
 
 /**
  * Returns the overrides for the image's health check. Because `Test` is omitted, Docker takes all other values from the

@@ -31,6 +31,7 @@ import { startExec } from "./exec.ts";
 import { bodyOf, CALL_TIMEOUT_MS, EngineHttp, PING_TIMEOUT_MS } from "./http-client.ts";
 import { loadImage, saveImage } from "./image-archives.ts";
 import { registryAuthHeader, splitReference } from "./image-reference.ts";
+import { withMinimumIntervals } from "./image-health.ts";
 import { blankedLabels } from "./image-labels.ts";
 import { findEmptyImageVolumes, imageVolumesOf } from "./image-volumes.ts";
 import { classifyPullError } from "./pull-errors.ts";
@@ -136,7 +137,8 @@ export class DockerEngine implements ContainerEngine, ImageArchives {
     for (const { volume } of volumes) await this.createVolume(volume);
     const mounts = [...task.container.mounts, ...volumes.map(({ mount }) => mount)];
     const labels = { ...blankedLabels(image?.labelNames ?? []), ...task.container.labels };
-    return { ...request, task: { ...task, container: { ...task.container, mounts, labels } } };
+    const container = { ...task.container, mounts, labels };
+    return { ...request, task: { ...withMinimumIntervals(task, image?.healthIntervals), container } };
   }
 
   async startContainer(id: string): Promise<void> {

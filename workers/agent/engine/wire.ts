@@ -11,6 +11,7 @@ import type {
   NetworkMember,
   RegistrySettings,
 } from "../../../src/ports/container-engine.ts";
+import { NANOS_PER_MS } from "./create-body.ts";
 import { withoutBlankedLabels } from "./image-labels.ts";
 
 export type ContainerListJson = {
@@ -61,7 +62,11 @@ export type ImageJson = {
   readonly Size?: number;
   readonly RootFS?: { readonly Layers?: readonly string[] | null };
   readonly Config?: {
-    readonly Healthcheck?: { readonly Test?: readonly string[] } | null;
+    readonly Healthcheck?: {
+      readonly Test?: readonly string[];
+      readonly Interval?: number;
+      readonly StartInterval?: number;
+    } | null;
     readonly Volumes?: Readonly<Record<string, unknown>> | null;
     readonly Labels?: Readonly<Record<string, string>> | null;
   };
@@ -176,7 +181,7 @@ function readHealth(json: ContainerInspectJson): EngineContainer["engineHealth"]
 /** Converts the response of GET /images/{name}/json. */
 export function readImage(json: ImageJson): EngineImage {
   const digest = json.RepoDigests?.[0]?.split("@")[1];
-  const test = json.Config?.Healthcheck?.Test ?? [];
+  const { Test: test, Interval = 0, StartInterval = 0 } = json.Config?.Healthcheck ?? {};
   return {
     id: json.Id,
     ...(digest === undefined ? {} : { digest }),
@@ -187,7 +192,8 @@ export function readImage(json: ImageJson): EngineImage {
     createdAtMs: readTime(json.Created ?? "") ?? 0,
     sizeBytes: json.Size ?? 0,
     layers: json.RootFS?.Layers ?? [],
-    hasHealthCheck: test.length > 0 && test[0] !== "NONE",
+    hasHealthCheck: (test?.[0] ?? "NONE") !== "NONE",
+    healthIntervals: { intervalMs: Interval / NANOS_PER_MS, startIntervalMs: StartInterval / NANOS_PER_MS },
   };
 }
 
