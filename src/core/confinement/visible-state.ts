@@ -3,6 +3,7 @@
 // granted to those stacks. Views that are built from this reduced state cannot show anything else. Pure.
 
 import { repositoryCheckKey } from "../commands/volumes/repository-checks.ts";
+import type { Certificate } from "../model/certificate.ts";
 import { isGranted } from "../model/grants.ts";
 import { certificateName } from "../model/ingress.ts";
 import type { Cluster, Node, NodeStatus, RecordKind, RecordKinds } from "../model/records.ts";
@@ -61,7 +62,9 @@ export function visibleState(state: State, pattern: string): State {
   const routes = [...visible.serviceVersion.values()].flatMap(({ spec }) => spec.ingress ?? []);
   add(
     "certificate",
-    routes.flatMap((route) => state.certificate.get(certificateName(route) ?? "") ?? []),
+    routes
+      .flatMap((route) => state.certificate.get(certificateName(route) ?? "") ?? [])
+      .map((one) => visibleCertificate(one, hide)),
   );
   return visible;
 }
@@ -101,6 +104,13 @@ function withVisibleCheck(state: State, visible: State, record: VolumeBackup): V
   const isCurrent = repositoryCheck.settingsKey === repositoryCheckKey(state, volume);
   const settingsKey = (isCurrent ? repositoryCheckKey(visible, volume) : undefined) ?? "";
   return { ...record, repositoryCheck: { ...repositoryCheck, settingsKey } };
+}
+
+/** A failure ends with the network errors of all nodes, which can name the routes of other stacks. */
+function visibleCertificate(certificate: Certificate, filter: TextFilter): Certificate {
+  if (certificate.lastError === undefined) return certificate;
+  const lastError = certificate.lastError.replace(/; on ([\w.-]+): .*/s, "; $1 reports a network problem");
+  return { ...certificate, lastError: filter(lastError) };
 }
 
 function visibleCluster(cluster: Cluster, pattern: string): Cluster {

@@ -35,6 +35,27 @@ describe("what errors and warnings tell a confined token", () => {
     }
   });
 
+  test("the failure of a certificate quotes neither other stacks' routes nor the addresses of nodes", async () => {
+    const serving = await setUp();
+    await grant(serving, "ci", "host=ci.example.com");
+    await deploy(serving.ci, stack(route("ci.example.com")));
+    const { certificate, node } = serving.backend.model.state;
+    const address = [...node.values()][0]?.address.host;
+    const lastError = `${address} refused the connection; on n1: ingress: route secret.example.com/ is left out`;
+    certificate.set("ci.example.com", {
+      id: "ci.example.com",
+      index: 1,
+      source: "acme",
+      hosts: [],
+      failures: 1,
+      lastError,
+    });
+    await grant(serving, "ci", "port=1");
+    const text = JSON.stringify([await serving.ci("GET /v1/certificates"), await serving.ci("GET /v1/ingress")]);
+    expect(text).toContain("(hidden) refused the connection; n1 reports a network problem");
+    expect(text).not.toContain("secret.example.com");
+  });
+
   test("a stack that has the grant for another stack's volume, but declares it as its own, is told to write external", async () => {
     const serving = await setUp();
     const spec = stack({ volumes: ["d:/d"] }, { volumes: { d: { name: "shop_data" } } });
