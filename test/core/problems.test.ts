@@ -82,6 +82,13 @@ test("the remedy for a route that a node's proxy rejects is to correct the route
   expect(problemsIn({ nodes: [nodeView("n1", { message })] })[0]?.remedy).toContain("Correct that route");
 });
 
+test("a route that waits for the proxy's next reload is no problem of the node, unless something else is wrong", () => {
+  const waits = "a.test/: changes take effect with the next reload of the ingress, within a minute";
+  const problemsWith = (message: string) => problemsIn({ nodes: [nodeView("n1", { message, fault: "network" })] });
+  expect(problemsWith(`network: ingress: ${waits}`)).toEqual([]);
+  expect(problemsWith(`network: firewall: nft failed; ingress: ${waits}`)).toMatchObject([{ kind: "node_degraded" }]);
+});
+
 test.each([
   ["network", "cannot apply its network settings"],
   ["shutting_down", "is shutting down"],

@@ -78,6 +78,8 @@ const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;
 /** Agents report a route or certificate that HAProxy does not accept with these words. */
 export const REJECTED_BY_PROXY = "is left out because the proxy rejected";
+/** Ends an agent's report of changes that only wait for their turn. */
+export const WAITS_FOR_RELOAD = "changes take effect with the next reload of the ingress, within a minute";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 86_400_000;

@@ -1,6 +1,6 @@
 // Finds the problems of a node. Pure.
 
-import { REJECTED_BY_PROXY } from "../model/ingress.ts";
+import { REJECTED_BY_PROXY, WAITS_FOR_RELOAD } from "../model/ingress.ts";
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { TaskView } from "../../contract/tasks.ts";
@@ -190,7 +190,8 @@ function messageWithoutConditions({ message, conditions = [] }: NodeView): strin
 function degradedProblem(node: NodeView): ProblemDetails | undefined {
   const { name, presence, fault } = node;
   const message = messageWithoutConditions(node);
-  if (presence !== "ready" || message === "") return undefined;
+  const onlyWaitsForReload = message.split("; ").every((part) => part.endsWith(WAITS_FOR_RELOAD));
+  if (presence !== "ready" || message === "" || onlyWaitsForReload) return undefined;
   return {
     kind: "node_degraded",
     severity: "warning",

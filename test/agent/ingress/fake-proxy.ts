@@ -52,6 +52,8 @@ export class FakeProxy implements ProxySocket {
   /** Keeps old workers alive after a reload. */
   hasOpenSessions = false;
   reloads = 0;
+  /** Keeps the old worker running, as HAProxy does if the new one cannot start. */
+  ignoresReloads = false;
   readonly commands: string[] = [];
   /** Returns the error message for a config that the proxy rejects, or undefined to accept it. */
   refuses: (config: string) => string | undefined = () => undefined;
@@ -81,7 +83,7 @@ export class FakeProxy implements ProxySocket {
     if (verb === "enable" && this.startFails !== undefined) return { exitCode: 1, stdout: "", stderr: this.startFails };
     if (verb === "enable" && this.workers.size === 0) this.#load();
     if (verb === "is-active") return { exitCode: this.workers.size > 0 || this.isHung ? 0 : 3, stdout: "", stderr: "" };
-    if (verb === "reload") this.reload();
+    if (verb === "reload" && !this.ignoresReloads) this.reload();
     if (verb === "disable") this.workers.clear();
     return { exitCode: 0, stdout: "", stderr: "" };
   };

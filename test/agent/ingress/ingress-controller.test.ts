@@ -208,6 +208,22 @@ describe("ingress changes that need a reload", () => {
     expect(part.reportedProblem).toBeUndefined();
   });
 
+  test("a failed reload stays reported while the next one waits for its turn", async () => {
+    const part = newController();
+    const endpoints = [endpoint("10.210.1.2")];
+    await part.apply(view({ web: { routes: [route("a.test")], endpoints } }));
+    const sticky = view({ web: { routes: [route("a.test", { sticky: true })], endpoints } });
+    proxy.ignoresReloads = true;
+    const applied = part.apply(sticky);
+    await clock.advance(20_000);
+    await applied;
+    await part.apply(sticky);
+    expect(part.reportedProblem).toContain("did not reload in time");
+    proxy.ignoresReloads = false;
+    await clock.advance(MIN_RELOAD_INTERVAL_MS);
+    expect(part.reportedProblem).toBeUndefined();
+  });
+
   test("a service whose new route waits for a reload is reported until the proxy serves that route", async () => {
     const part = newController();
     const endpoints = [endpoint("10.210.1.2")];

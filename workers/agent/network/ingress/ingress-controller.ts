@@ -9,7 +9,7 @@ import type { ServiceId } from "../../../../src/core/model/ids.ts";
 import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
 import { reasonOf } from "../../../../src/core/model/errors.ts";
-import { needsReload, routeKey } from "../../../../src/core/model/ingress.ts";
+import { needsReload, routeKey, WAITS_FOR_RELOAD } from "../../../../src/core/model/ingress.ts";
 import type { NodeTrafficStats } from "../../../../src/core/model/traffic-stats.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import { DASHBOARD_BACKEND, isDashboardRoute, backendNamesByRoute } from "./dashboard-backend.ts";
@@ -53,6 +53,7 @@ const OPEN_PORTS_INTERVAL_MS = 600_000;
 /** How long HAProxy's new worker process may take to respond after a reload is requested. */
 const RELOAD_TIMEOUT_MS = 15_000;
 const RELOAD_POLL_MS = 50;
+const RELOAD_FAILED = "the ingress proxy did not reload in time: the previous settings still apply";
 /**
  * Interval between samples of the traffic counters. After a reload, traffic that an old worker handles after its last
  * sample is not counted.
@@ -92,6 +93,7 @@ export class IngressController implements NetworkController {
   #servicesAwaitingReload: readonly ServiceId[] = [];
   #pool: BackendPool | undefined;
   #reloadedAtMs: number | undefined;
+  #hasReloadFailed = false;
   /** Whether the proxy is to listen on IPv6. */
   #hasIpv6 = false;
   #portsOpenedAtMs = Number.NEGATIVE_INFINITY;
@@ -464,7 +466,8 @@ export class IngressController implements NetworkController {
       .slice(0, 5)
       .join(", ");
     const prefix = names === "" ? "" : `${names}: `;
-    this.#addProblem(`${prefix}changes take effect with the next reload of the ingress, within a minute`);
+    if (this.#hasReloadFailed) this.#addProblem(RELOAD_FAILED);
+    this.#addProblem(`${prefix}${WAITS_FOR_RELOAD}`);
     this.#reloadTimer?.cancel();
     this.#reloadTimer = clock.after(delayMs, () => {
       const view = this.#view;
@@ -480,16 +483,18 @@ export class IngressController implements NetworkController {
     const previousWorkerPid = (await this.#proxy.workers())?.currentPid;
     this.#reloadedAtMs = clock.bootMs();
     log.info("reloading the ingress proxy", { routes: target.config.routes.length });
+    this.#hasReloadFailed = true;
     await unit.reload();
     const deadlineMs = clock.bootMs() + RELOAD_TIMEOUT_MS;
     for (;;) {
       const workers = await this.#proxy.workers();
       if (workers?.currentPid !== undefined && workers.currentPid !== previousWorkerPid) {
+        this.#hasReloadFailed = false;
         await this.#sync(workers, target);
         return;
       }
       if (clock.bootMs() > deadlineMs) {
-        this.#addAndLogProblem("the ingress proxy did not reload in time: the previous settings still apply");
+        this.#addAndLogProblem(RELOAD_FAILED);
         return;
       }
       await clock.sleep(RELOAD_POLL_MS);

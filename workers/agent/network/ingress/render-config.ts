@@ -81,16 +81,7 @@ export function renderGlobalSections(
   const internalSocket = httpsSocket(runtimeDirectory);
   const tls = `ssl crt-list ${directory}/${CERTIFICATE_LIST} alpn h2,http/1.1 strict-sni`;
   return `# Written by davit: changes are lost.
-global${signature === undefined ? "" : `\n  description ${signature}`}
-  user haproxy
-  group haproxy
-  log stdout format raw daemon
-  localpeer ${LOCAL_PEER}
-  mworker-max-reloads ${MAX_WORKER_RELOADS}
-.if version_atleast(2.6)
-  close-spread-time 10s
-.endif
-  ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets
+${renderProcessSettings(signature)}
 
 ${renderCounterPeers(runtimeDirectory)}
 
@@ -132,6 +123,19 @@ ${isLogged ? "  http-request set-log-level silent if is_write !is_direct\n" : ""
   use_backend %[var(txn.route),field(1,|)]
 
 ${renderWritesHop(routesMapPath, `unix@${runtimeDirectory}/writes.sock`, isLogged)}${hasTcp ? `\n${renderPassthroughFrontend(routesMapPath, internalSocket, hasIpv6)}` : ""}`;
+}
+
+function renderProcessSettings(signature: string | undefined): string {
+  return `global${signature === undefined ? "" : `\n  description ${signature}`}
+  user haproxy
+  group haproxy
+  log stdout format raw daemon
+  localpeer ${LOCAL_PEER}
+  mworker-max-reloads ${MAX_WORKER_RELOADS}
+.if version_atleast(2.6)
+  close-spread-time 10s
+.endif
+  ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets`;
 }
 
 /**
