@@ -2,12 +2,13 @@
 // builds its own `ClusterUsage` from the state and updates it with every placement, so that no node is overcommitted.
 
 import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
-import { dataNodesOf } from "../facts/tied-nodes.ts";
+import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
+import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";
 import type { Node, NodeStatus, ServiceVersion, Task, Volume } from "../model/records.ts";
-import { isNodeLocalVolume, type ResourceAmounts } from "../model/service-spec.ts";
+import { isNodeLocalVolume, type ResourceAmounts, type TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { templateKeyOf, type NodeUsage, type PinnedVolume, type TemplateKey } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
@@ -28,6 +29,7 @@ export class ClusterUsage {
   readonly #routesByAddress: boolean;
   readonly #usages = new Map<NodeId, NodeUsage>();
   readonly #pins = new Map<string, PinnedVolume>();
+  #templatesByVolume: ReadonlyMap<string, readonly TaskTemplate[]> | undefined;
   /** Names of the volumes that this plan creates. */
   readonly #createdVolumes = new Set<string>();
   readonly #nodesByService = new Map<ServiceId, Set<NodeUsage>>();
@@ -357,6 +359,12 @@ export class ClusterUsage {
     return previous?.nodeId === undefined ? nodeIds : [previous.nodeId];
   }
 
+  /** Returns the task templates of the non-global services that mount this volume and at least one other. */
+  templatesWithSeveralVolumes(volume: Volume): readonly TaskTemplate[] {
+    this.#templatesByVolume ??= indexTemplatesByVolume(this.#state);
+    return this.#templatesByVolume.get(declaredVolumeName(volume)) ?? [];
+  }
+
   /** Returns the pending deletions for these volume names. An earlier volume of the same name may still have data. */
   deletionsOf(names: readonly string[]): readonly VolumeDeletion[] {
     const { volumeDeletion } = this.#state;
@@ -465,4 +473,15 @@ function emptyUsage(node: Node, status: NodeStatus | undefined): NodeUsage {
     usedAddressCount: 0,
     quarantinedAddresses: new Map(),
   };
+}
+
+function indexTemplatesByVolume(state: State): ReadonlyMap<string, readonly TaskTemplate[]> {
+  const index = new Map<string, TaskTemplate[]>();
+  for (const service of state.service.values()) {
+    const template = state.serviceVersion.get(versionKey(service.id, service.version))?.spec.template;
+    const names = template?.container.mounts.flatMap((mount) => (mount.kind === "volume" ? mount.volume : [])) ?? [];
+    if (template === undefined || names.length < 2 || isGlobalService(service)) continue;
+    for (const name of names) index.set(name, [...(index.get(name) ?? []), template]);
+  }
+  return index;
 }

@@ -8,6 +8,7 @@ import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { engineDownCondition } from "../facts/nodes.ts";
 import { leaseMsOf } from "../facts/sites.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
+import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { isOnlyReplicaLeft } from "../facts/volume-replicas.ts";
 import { volumeBlockReason } from "../facts/blocked-volumes.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -124,7 +125,7 @@ function checkEngine({ world }: SchedulingContext, { node }: NodeUsage): FilterF
  * A global service has a separate volume on each node.
  */
 function checkVolumes(
-  { world, cluster, request, pins, deletions, volumeLocks }: SchedulingContext,
+  { world, cluster, request, pins, relatedPin, deletions, volumeLocks }: SchedulingContext,
   { node }: NodeUsage,
 ): FilterFailure | undefined {
   const lockedVolume = volumeLocks.find(({ nodeIds }) => nodeIds.includes(node.id));
@@ -149,7 +150,9 @@ function checkVolumes(
     if (nodeIds.length === 0 || nodeIds.includes(node.id)) continue;
     return failure(`does not have volume ${volume.name}`, `do not have volume ${volume.name}`);
   }
-  return undefined;
+  if (relatedPin === undefined || dataNodesOf(relatedPin).includes(node.id)) return undefined;
+  const related = `volume ${relatedPin.volume.name}, which another service needs on the same node`;
+  return failure(`does not have ${related}`, `do not have ${related}`);
 }
 
 function checkConstraints({ request }: SchedulingContext, { node, status }: NodeUsage): FilterFailure | undefined {

@@ -3,6 +3,7 @@
 
 import { engineDownCondition, isLost } from "../facts/nodes.ts";
 import { isOnShuttingDownNode, isOnLostNode } from "../facts/tasks.ts";
+import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";
@@ -22,6 +23,8 @@ export type SchedulingContext = {
   readonly request: PlacementRequest;
   /** The task's volumes whose data is on specific nodes. */
   readonly pins: readonly PinnedVolume[];
+  /** Set if the task's volumes have no node yet, but another service mounts one of them together with this volume. */
+  readonly relatedPin: PinnedVolume | undefined;
   /**
    * Pending deletions of old data. That data belonged to earlier volumes with the same names as the task's volumes. The
    * deletions must finish before the task can use those nodes.
@@ -45,7 +48,31 @@ export function schedulingContext(
   const volumes = volumeNames(template, request.slot);
   const [pins, deletions] = [cluster.pinnedVolumesOf(volumes), cluster.deletionsOf(volumes)];
   const volumeLocks = lockedVolumes(world.state).filter(({ volume }) => volumes.includes(volume));
-  return { world, cluster, nowMs, request, pins, deletions, volumeLocks, affinityRules };
+  const relatedPin = findRelatedPin(world, cluster, pins, request.slot);
+  return { world, cluster, nowMs, request, pins, relatedPin, deletions, volumeLocks, affinityRules };
+}
+
+/**
+ * A service that mounts several volumes can run only if they are all on one node. So the first task of any of these
+ * volumes must go where the others are. Data on a node that takes no new tasks does not count.
+ */
+function findRelatedPin(
+  world: World,
+  cluster: ClusterUsage,
+  pins: readonly PinnedVolume[],
+  slot: number | undefined,
+): PinnedVolume | undefined {
+  if (pins.length === 0 || pins.some((pin) => dataNodesOf(pin).length > 0)) return undefined;
+  const related = new Set(pins);
+  // Iterating over a Set also visits the entries that are added during the loop.
+  for (const pin of related) {
+    const [nodeId, ...otherNodeIds] = dataNodesOf(pin);
+    const node = world.state.node.get(nodeId ?? "");
+    if (otherNodeIds.length === 0 && node?.availability === "active" && !isLost(world, node.id)) return pin;
+    for (const template of cluster.templatesWithSeveralVolumes(pin.volume))
+      for (const other of cluster.pinnedVolumesOf(volumeNames(template, slot))) related.add(other);
+  }
+  return undefined;
 }
 
 /** The affinity rules of a task, with service names resolved to IDs. The ID of a removed service is undefined. */
