@@ -22,13 +22,20 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
   if (declaredVolumes.length === spec.volumes.length) return spec;
   const byFolder = new Map(folderVolumes.map((volume) => [volume.folder?.path, volume]));
   const usedNames = new Set([...declaredVolumes, ...state.volume.values()].map(({ name }) => name));
+  const unclaimed = new Map(
+    [...state.volume.values()]
+      .filter(({ name, isUnclaimed }) => isUnclaimed === true && !declaredVolumes.some((other) => other.name === name))
+      .map((volume) => [volume.name, volume]),
+  );
   const names = new Map<string, string>();
   const volumes = spec.volumes.map((volume): VolumeSpec => {
     if (volume.folder === undefined) return volume;
     const { path, isDevice } = volume.folder;
     const legacyVolume = isDevice === true ? legacyDeviceVolume(state, volume) : undefined;
     if (legacyVolume !== undefined) return legacyVolume;
-    const existing = byFolder.get(path);
+    // A volume that was restored or found on a host has no record of its folder, so its name must identify it.
+    const possibleNames = [unusedVolumeName(volume.name, path, new Set([volume.name]), hash), volume.name];
+    const existing = byFolder.get(path) ?? possibleNames.flatMap((name) => unclaimed.get(name) ?? [])[0];
     const name = existing?.name ?? unusedVolumeName(volume.name, path, usedNames, hash);
     names.set(volume.name, name);
     return existing === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };

@@ -4,6 +4,8 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
+import { unclaimedVolume } from "../../../../src/core/commands/volumes/backup-sources.ts";
+import { asId } from "../../../../src/core/model/ids.ts";
 import { encodeFolder } from "../../../../src/core/model/folder-contents.ts";
 import type { StackSpec, VolumeSpec } from "../../../../src/core/model/service-spec.ts";
 import { applyChanges, type MutableState } from "../../../../src/core/model/world.ts";
@@ -45,6 +47,21 @@ test("a mounted local folder does not reuse a volume that was removed from the C
   expect(declared).toBe("shop_data");
   expect(folder).toMatch(/^shop_data-[0-9a-f]{8}$/);
 });
+
+test.each([
+  [["shop_data"]],
+  [["shop_data", `shop_data-${createHash("sha256").update("./data").digest("hex").slice(0, 8)}`]],
+])(
+  "a mounted local folder gets the volume that was restored or found under its name before the deploy (%j)",
+  (names) => {
+    const state = initialState();
+    for (const name of names) state.volume.set(name, { ...unclaimedVolume(name, asId(name), 0), index: 1 });
+    deploy(state, stack("shop_data"));
+    expect(mounted(state)).toEqual(names.slice(-1));
+    expect(state.volume.get(names.at(-1) ?? "")).toMatchObject({ stack: "shop", folder: { path: "./data" } });
+    expect(deploy(state, stack("shop_data"))).toEqual([`unchanged ${names.at(-1)}`, "unchanged shop_web"]);
+  },
+);
 
 test("a declared volume cannot take over the data of a volume that was created from a local folder", () => {
   const state = initialState();
