@@ -146,6 +146,13 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     actions: ["move", "fill disk"],
   },
   {
+    name: "a move that waits for a lost target stops the backups and the second copy",
+    in: "mustWaitForTransfer",
+    find: 'nextTransferAction(world, transfer).kind !== "wait"',
+    replace: "transfer.to !== undefined",
+    actions: ["move", "lose node"],
+  },
+  {
     name: "a stack that mounts an external volume ends its backups and its second copy",
     in: "desiredVolume",
     find: "!isOwner && !canReplaceSettings(state, stack, existing, spec)",

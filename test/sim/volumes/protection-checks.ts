@@ -4,8 +4,16 @@
 // D6: a second copy that davit records as complete is on its node.
 // D7: only the stack that owns a volume changes its backups and its second copy.
 // D8: the advice for a volume that is gone names its second copy before an empty volume.
+// D9: a move that waits for a lost target delays neither backups nor the second copy.
 
 import { volumeView } from "../../../src/api/volumes/volume-views.ts";
+import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.ts";
+import { backupRecordOf } from "../../../src/core/commands/volumes/volume-backups.ts";
+import { nextReplicaAction } from "../../../src/core/commands/volumes/volume-replicas.ts";
+import { nextTransferAction } from "../../../src/core/commands/volumes/volume-transfers.ts";
+import { volumeReplicaOf } from "../../../src/core/facts/volume-replicas.ts";
+import { asId, type VolumeId } from "../../../src/core/model/ids.ts";
+import { copyState, type World } from "../../../src/core/model/world.ts";
 import { hasBackupOrReplica, hasSameBackupAndReplica } from "../../../src/core/commands/volumes/volume-settings.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import type { VolumeReplica } from "../../../src/core/model/volume-replica.ts";
@@ -32,7 +40,7 @@ export class ProtectionChecks extends BaseObserver {
     this.#model = model;
   }
 
-  override commitSubmitted(_coordinator: RunningCoordinator, { changes }: Commit): void {
+  override commitSubmitted(coordinator: RunningCoordinator, { changes }: Commit): void {
     for (const change of changes) {
       if (change.op !== "put") continue;
       if (change.kind === "volumeTransfer") this.#checkTransfer(change.record);
@@ -40,6 +48,39 @@ export class ProtectionChecks extends BaseObserver {
       if (change.kind === "volume") this.#checkSettings(change.record);
     }
     for (const volume of this.#cluster.state.volume.values()) this.#checkAdvice(volume);
+    if (this.#cluster.state.volumeTransfer.size > 0)
+      this.#checkWaitingMoves(coordinator.coordinator.context.worldOf(this.#cluster.state));
+  }
+
+  /** davit must decide about backups and second copies as it would without the move. */
+  #checkWaitingMoves(world: World): void {
+    for (const transfer of world.state.volumeTransfer.values()) {
+      const { id, volumeIds, from, to, isLocked } = transfer;
+      const isWaiting =
+        from !== undefined && world.presence.get(from) === "ready" && world.presence.get(to) !== "ready";
+      const action = nextTransferAction(world, transfer);
+      if (!isWaiting || isLocked === true || action.kind !== "wait") continue;
+      const state = copyState(world.state);
+      state.volumeTransfer.delete(id);
+      const [withMove, withoutMove] = [world, { ...world, state }].map((one) =>
+        this.#nextProtectionSteps(one, volumeIds),
+      );
+      this.#findings.check(
+        "D9",
+        withMove === withoutMove,
+        () => `move ${id} changes '${withoutMove}' to '${withMove}'`,
+      );
+    }
+  }
+
+  #nextProtectionSteps(world: World, volumeIds: readonly VolumeId[]): string {
+    const run = { id: asId<"backupRun">("check"), kind: "backup", requestedAtMs: 0 } as const;
+    const steps = volumeIds.map((id) => {
+      const replica = volumeReplicaOf(world.state, id);
+      const copyAction = replica && nextReplicaAction(world, replica, Number.MAX_SAFE_INTEGER);
+      return `backup: ${backupReadiness(world, backupRecordOf(world.state, id), run).kind}, copy: ${copyAction?.kind}`;
+    });
+    return steps.join("; ");
   }
 
   #checkTransfer(transfer: VolumeTransfer): void {
