@@ -72,6 +72,7 @@ const clusterProblemSchema = z
     problemVariant("volume_node_removed", { nodes: z.array(text) }),
     problemVariant("volume_on_hold", {}),
     problemVariant("volume_data_missing", {}),
+    problemVariant("volume_data_outside", {}),
     problemVariant("volume_copy_kept", {}),
     problemVariant("volume_copy_unplaced", {}),
     problemVariant("volume_move_failed", {}),

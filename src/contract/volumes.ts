@@ -64,6 +64,8 @@ const volumeSchema = z
      * node can hold it.
      */
     noCopyReason: optional(text),
+    /** Paths below the volume's mount point whose files are not in the volume, because the image declares a VOLUME there. */
+    outsidePaths: optional(z.array(text)),
     /**
      * Set if this volume holds the data that another volume had before an import or a restore. Gives the other volume's
      * name and the time at which its data was replaced.

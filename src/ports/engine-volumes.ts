@@ -18,6 +18,8 @@ export type MountingContainer = {
   readonly name: string;
   readonly state: ContainerState;
   readonly labels: Readonly<Record<string, string>>;
+  /** All volumes of the container, each with its path in the container. */
+  readonly mounts?: readonly { readonly volume: string; readonly target: string }[];
 };
 
 export interface EngineVolumes {

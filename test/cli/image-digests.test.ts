@@ -175,14 +175,21 @@ test.each([
   },
 );
 
-test("a deployment and a restart warn about each volume path that the image declares if the Compose file mounts nothing there", async () => {
+test("a deployment, a restart, an update and a stop warn about each volume path that the image declares if the Compose file mounts nothing there", async () => {
   const { deploy, backend, client } = await shop("tmpfs: [/cache/]");
   await deploy();
   backend.localImageOf = () => ({ isPresent: true, volumes: ["/cache", "/state"] });
   const { output } = await deploy("--dry-run");
   expect(output).toContain("warning: shop_web: its image declares a volume at /state");
   expect(output).not.toContain("/cache");
-  const cli = new Harness({ client });
-  await cli.run("service", "restart", "shop_web", "--detach");
-  expect(cli.stderr).toContain("warning: shop_web: its image declares a volume at /state");
+  for (const command of [
+    "service restart shop_web",
+    "service update shop_web --env-add A=1",
+    "service rollback shop_web",
+    "stop -p shop",
+  ]) {
+    const cli = new Harness({ client });
+    await cli.run(...command.split(" "), "--detach");
+    expect(cli.stderr, command).toContain("warning: shop_web: its image declares a volume at /state");
+  }
 });

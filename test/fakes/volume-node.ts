@@ -2,7 +2,7 @@
 // a list of writes.
 
 import type { Clock } from "../../src/ports/clock.ts";
-import type { EngineVolume, EngineVolumes } from "../../src/ports/engine-volumes.ts";
+import type { EngineVolume, EngineVolumes, MountingContainer } from "../../src/ports/engine-volumes.ts";
 import type { VolumeDisk } from "../../workers/agent/volumes/store/volume-disk.ts";
 import { VolumeStore, type VolumeStoreInput } from "../../workers/agent/volumes/store/volume-store.ts";
 
@@ -14,6 +14,8 @@ export class VolumeNode {
   readonly entries = new Map<string, Entry>();
   /** The names of the volumes that a running container has. */
   inUse: Pick<ReadonlySet<string>, "has"> = new Set();
+  /** The mounts of that container. */
+  mounts: NonNullable<MountingContainer["mounts"]> = [];
   /** How many more changes succeed before the agent is killed. */
   changesLeft = Infinity;
   #counter = 0;
@@ -78,7 +80,7 @@ export class VolumeNode {
         this.entries.delete(name);
       },
       containersUsing: async (name) =>
-        this.inUse.has(name) ? [{ id: "c", name: "db.1", state: "running", labels: {} }] : [],
+        this.inUse.has(name) ? [{ id: "c", name: "db.1", state: "running", labels: {}, mounts: this.mounts }] : [],
     };
   }
 

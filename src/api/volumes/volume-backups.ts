@@ -21,7 +21,12 @@ import {
   verifyBackup,
 } from "../../core/commands/volumes/volume-backups.ts";
 import { backupSettingsErrors } from "../../core/facts/backup-settings-errors.ts";
-import { backupFailureCauseOf, isRepositoryMissing, isSameSnapshot } from "../../core/facts/volume-backups.ts";
+import {
+  backupFailureCauseOf,
+  isRepositoryMissing,
+  isSameSnapshot,
+  newerBackupWarning,
+} from "../../core/facts/volume-backups.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
 import type { Node, Volume } from "../../core/model/records.ts";
@@ -194,11 +199,17 @@ export function volumeBackupView(state: State, volume: Volume): VolumeBackupView
   const obstacles = [...backupSettingsErrors(state, volume), repositoryCheckFailure(state, volume) ?? []].flat();
   const nodeIds = state.volumePin.get(volume.id)?.nodeIds ?? [];
   const isOfCurrentData = nodeIds.some((nodeId) => hasSameOriginAsLastBackup(state, volume.id, nodeId));
+  const repository = repositoryOf(volume, record);
+  const { newerBackup } = record ?? {};
+  const warnings = [
+    ...(newerBackup && newerBackup.repository !== repository ? [newerBackupWarning(volume.name, newerBackup)] : []),
+    ...(repository === undefined ? [] : (lastBackup?.warnings ?? [])),
+  ];
   return {
-    ...optionalField("repository", repositoryOf(volume, record)),
+    ...optionalField("repository", repository),
     ...(lastBackup === undefined || isOfCurrentData ? {} : { isOfEarlierData: true as const }),
     ...(obstacles.length === 0 ? {} : { obstacles }),
-    ...optionalField("warnings", repositoryOf(volume, record) === undefined ? undefined : lastBackup?.warnings),
+    ...(warnings.length === 0 ? {} : { warnings }),
     ...(record?.lastBackupBeforeDataLoss === undefined ? {} : { hasShrunk: true as const }),
     ...(lastBackup === undefined
       ? {}

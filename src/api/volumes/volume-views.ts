@@ -66,6 +66,7 @@ export function volumeView(state: State, volume: Volume, tasks = runningTasksByV
       volume.predatesPreview !== true && { expiresAt: toIsoTime(volume.expiresAtMs) }),
     ...((volume.isUnclaimed ?? clusterOf(state).restore) !== undefined && { mayHaveUnknownServices: true as const }),
     ...dataStateFields(state, volume),
+    ...optionalField("outsidePaths", state.volumePin.get(id)?.outsidePaths),
     ...optionalField("copy", standbyCopyView(state, volume)),
     ...optionalField("transfer", transferView(state, volume)),
     ...optionalField("backup", volumeBackupView(state, volume)),

@@ -38,6 +38,7 @@ export const stop = buildCommand<Flags, string[], CliContext>({
   async func(flags, ...names) {
     const groups = await groupInDependencyOrder(this, await findServices(this, flags, names));
     const client = await this.client();
+    await warnOfUnmountedVolumes(this, groups.flat());
     await changeInGroups(this, groups.toReversed(), flags, async ({ id, name, stopped }) => {
       const service = await client("POST /v1/services/{ref}/stop", { ref: id });
       printResult(this, stopped === true ? `${name} is already stopped` : `stopping ${name}`);

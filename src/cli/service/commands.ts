@@ -223,6 +223,7 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     printTargetCluster(this);
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
+    if (service.index !== serviceBeforeUpdate.index) await warnOfUnmountedVolumes(this, [service]);
     if (service.index === serviceBeforeUpdate.index)
       printResult(this, `nothing to change: ${service.name} already has these settings (version ${service.version})`);
     else if (flags.force && Object.keys(patch).length === 1)
@@ -257,6 +258,7 @@ const serviceRollback = buildCommand<RollbackFlags, [string], CliContext>({
       ref,
       body: flags.to === undefined ? {} : { to: flags.to },
     });
+    await warnOfUnmountedVolumes(this, [service]);
     printResult(this, `${service.name} returns to version ${service.version}`);
     for (const warning of service.warnings ?? []) printInfo(this, `warning: ${warning}`);
     if (isJobMode(service.mode) && service.stack !== undefined)

@@ -29,7 +29,7 @@ export function createVolumeWarner(context: CliContext, stack: StackSpec): () =>
   };
 }
 
-/** Warns of the data that a restart of these services leaves behind. Call this while the old tasks still run. */
+/** Warns of the data that a restart, an update or a stop of these services leaves behind. Call this while the old tasks still run. */
 export async function warnOfUnmountedVolumes(context: CliContext, services: readonly ServiceView[]): Promise<void> {
   const client = await context.client();
   for (const name of new Set(services.flatMap(({ stack }) => stack ?? [])))

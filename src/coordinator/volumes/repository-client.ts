@@ -20,7 +20,13 @@ import type { VolumeOperations } from "../agent-client/volume-operations.ts";
 import type { PeerPipe } from "./peer-pipes.ts";
 import { installRestic, newestCommonFormat, requireRestic } from "./restic-installation.ts";
 
-const FOLDERS_DELETED_WITH_NODE = [STATE_DIR, CONFIG_DIR, USER_HOME, AGENT_DIR] as const;
+/** Folders that cannot hold backups, each with what deletes its files. */
+const DELETED_FOLDERS: readonly (readonly [folder: string, deleter: string])[] = [
+  ...[STATE_DIR, CONFIG_DIR, USER_HOME, AGENT_DIR].map((folder) => [folder, "davit node rm"] as const),
+  ["/var/lib/docker/tmp", "the next start of Docker"],
+  ["/tmp", "the host's cleanup of temporary files"],
+  ["/var/tmp", "the host's cleanup of temporary files"],
+];
 
 /** The backups of a volume in a repository, and the node that runs restic. */
 export type BackupTarget = {
@@ -34,8 +40,10 @@ export type BackupTarget = {
   readonly repositoryNode?: Node | undefined;
   /** Environment variables for restic, with Base64 values. */
   readonly secrets: Readonly<Record<string, string>>;
-  /** The last backup that davit has made in this repository. */
-  readonly lastBackup?: { readonly snapshot: string; readonly atMs: number } | undefined;
+  /** The last backup that davit has made. `otherRepository` is set if it went to another repository than this one. */
+  readonly lastBackup?:
+    | { readonly snapshot: string; readonly atMs: number; readonly otherRepository?: string | undefined }
+    | undefined;
   readonly failedBackups?: FailedBackups;
   /** True if one of the two nodes has an agent of davit 0.2.0 or earlier. */
   readonly hasOldAgent?: boolean;
@@ -118,18 +126,17 @@ export function createRepositoryClient(
     unsafeFolderReason: async ({ node, sourceVolumeName, repository, repositoryNode = node, hasOldAgent }) => {
       if (repository.kind === "s3" || repository.kind === "sftp") return undefined;
       const request = { path: `${repository.path}/${sourceVolumeName}`, volume: sourceVolumeName };
-      const reason = deletedWithNodeReason(request.path);
-      if (reason !== undefined || hasOldAgent === true) return reason;
+      if (hasOldAgent === true) return deletedFolderReason(request.path);
       const { risk, realPath = request.path } = await operations.call(repositoryNode, "checkBackupFolder", request);
-      return risk ?? deletedWithNodeReason(realPath);
+      return risk ?? deletedFolderReason(request.path) ?? deletedFolderReason(realPath);
     },
     newestCommonFormat: (nodes) => newestCommonFormat(nodes.map(shell)),
   };
 }
 
-function deletedWithNodeReason(path: string): string | undefined {
-  const folder = FOLDERS_DELETED_WITH_NODE.find((own) => `${posix.normalize(path)}/`.startsWith(`${own}/`));
-  return folder && `it is inside ${folder}, so davit node rm deletes the backups`;
+function deletedFolderReason(path: string): string | undefined {
+  const [folder, deleter] = DELETED_FOLDERS.find(([one]) => `${posix.normalize(path)}/`.startsWith(`${one}/`)) ?? [];
+  return folder && `it is inside ${folder}, so ${deleter} deletes the backups`;
 }
 
 export function repositoryAccessOf(target: BackupTarget): RepositoryAccess {

@@ -47,7 +47,7 @@ type BackupRequest = Omit<SnapshotRequest, "volume"> & {
   readonly secondPassword?: string | undefined;
 };
 
-export type BackupOutcome = Omit<SnapshotResult, "readFailure"> & {
+export type BackupOutcome = Omit<SnapshotResult, "readFailure" | "beforeFailure"> & {
   /** The IDs of incomplete snapshots that could not yet be tagged as incomplete in the repository. */
   readonly untaggedSnapshotIds?: readonly string[];
   /** Set if the request's `secondPassword` opens the repository. */
@@ -199,16 +199,24 @@ async function backUp(
   }: BackupRequest,
 ): Promise<BackupOutcome> {
   const { sourceVolumeName, node } = repository.target;
-  const { readFailure, ...result } = await repository.run("createSnapshot", { ...request, volume: sourceVolumeName });
+  const { readFailure, beforeFailure, ...result } = await repository.run("createSnapshot", {
+    ...request,
+    volume: sourceVolumeName,
+  });
   const { snapshot } = result;
   // Check for an empty volume again: it may have been emptied after the agent checked, and old agents do not check at
   // all.
   const isEmpty = request.refuseIfEmpty && result.bytes === 0;
-  if (readFailure !== undefined || isEmpty) {
+  if (readFailure !== undefined || beforeFailure !== undefined || isEmpty) {
     const markingError = await repository.run("markSnapshotIncomplete", { snapshot }).then(
       () => "",
       (error: unknown) => `; the incomplete snapshot ${snapshot} could not be marked as such: ${reasonOf(error)}`,
     );
+    if (beforeFailure !== undefined)
+      throw new DavitError(
+        "unavailable",
+        `${beforeFailure}. The files were saved as an incomplete backup, and no old backup was removed. If that command may fail, add '|| true' to it${markingError}`,
+      );
     if (readFailure === undefined)
       throw new DavitError("conflict", `${emptyVolumeErrorMessage(sourceVolumeName)}${markingError}`, {
         kind: "backup_refused",
@@ -326,7 +334,7 @@ async function findSnapshot(repository: Repository, snapshotRef: string): Promis
 
 /**
  * Throws `not_found` if the repository has lost the last backup, for example because its disk has gone back to an
- * earlier state. An older backup must not pass for the newest one.
+ * earlier state, or if that backup went to another repository. An older backup must not pass for the newest one.
  */
 function checkIsLastBackup(
   { lastBackup, sourceVolumeName }: BackupTarget,
@@ -335,6 +343,12 @@ function checkIsLastBackup(
 ): void {
   if (lastBackup === undefined || newest === undefined || newest.atMs > lastBackup.atMs) return;
   if (snapshots.some(({ id }) => isSameSnapshot(id, lastBackup.snapshot))) return;
+  const { otherRepository } = lastBackup;
+  if (otherRepository !== undefined)
+    throw new DavitError(
+      "not_found",
+      `the last backup, ${lastBackup.snapshot}, is in ${otherRepository}. To restore it: davit volume restore ${sourceVolumeName} --from ${otherRepository}. To restore an older one from the present repository: davit volume restore ${sourceVolumeName} --snapshot ${newest.id}`,
+    );
   throw new DavitError(
     "not_found",
     `the last backup, ${lastBackup.snapshot}, is gone from the repository. Make a new backup if the volume has its data. To restore the newest one that is left: davit volume restore ${sourceVolumeName} --snapshot ${newest.id}`,

@@ -273,6 +273,7 @@ export class VolumeBackupController extends Controller {
     const limits = retentionThresholds(record, existingBytes === 0 || !hasRetention ? undefined : previous, isSameData);
     const outcome = await restic.backUp(this.#targetOf(readiness), {
       hooks: backupHooksOf(queue.state, volume),
+      repository: target.repositoryAsWritten,
       retentionPolicy: isRetentionPaused ? {} : retention,
       ...limits,
       secondPassword: hasSecondPassword ? undefined : this.#secondPasswordFor(volume, target),
@@ -407,7 +408,9 @@ export class VolumeBackupController extends Controller {
   #targetOf({ volume, ...location }: ReadyBackup, state = this.context.queue.state): Target {
     const record = backupRecordOf(state, volume.id);
     const access = repositoryAccess(repositoryOf(volume, record) ?? "", volume);
-    const lastBackup = record.usedSettings?.repository === access.repository ? record.lastBackup : undefined;
+    const last = record.newerBackup ?? (record.lastBackup && { ...record.usedSettings, ...record.lastBackup });
+    const otherRepository = last?.repository === access.repository ? undefined : last?.repository;
+    const lastBackup = last && { snapshot: last.snapshot, atMs: last.atMs, otherRepository };
     return { ...this.#sourceTarget({ ...access, volume: volume.name }, location, volume.id, state), lastBackup };
   }
 

@@ -110,6 +110,11 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
         }
       : undefined;
   const { nodes } = conflict;
+  if (nodes.length === 1 && conflict.lineages.length === 0)
+    return {
+      reason: `${nodes.join()} has data under this name that has no history, so davit cannot tell whether it is the newest`,
+      hint: `to use it, run davit volume use ${volume.name} --node ${nodes.join()}. ${noCopyAdvice}`,
+    };
   return {
     reason:
       nodes.length > 1

@@ -4,6 +4,7 @@
 import { minUnchangedFilesOf } from "../model/data-history.ts";
 import type {
   BackupFailureCause,
+  BackupNote,
   FailedBackups,
   SnapshotSize,
   TimeSpan,
@@ -161,6 +162,10 @@ export function dataLossWarning(volume: string, { snapshot }: SnapshotSize): str
 
 export function unconfirmedRetentionWarning(volume: string): string {
   return `old backups are not removed, because the coordinator was restored and may have an outdated keep. Deploy the stack again, or run davit volume backup ${volume} --force`;
+}
+
+export function newerBackupWarning(volume: string, { repository }: BackupNote): string {
+  return `its last backup is in ${repository}, but the coordinator was restored to a state without that repository. To go on with it, deploy the stack again or run davit volume backup ${volume} --to ${repository}. To read it, run davit volume restore ${volume} --from ${repository}`;
 }
 
 export function backupFailureCauseOf(failure: {

@@ -15,5 +15,10 @@ export { MAX_CONFIG_BYTES } from "../../contract/constants.ts";
 /** The name prefix of the volumes that an agent creates for the VOLUME instructions in a task's image. */
 export const IMAGE_VOLUME_PREFIX = "davit-image-volume.";
 
+/** Anonymous volumes count too, because older versions of the agent did not name the volumes for VOLUME paths. */
+export function isImageVolumeName(name: string): boolean {
+  return name.startsWith(IMAGE_VOLUME_PREFIX) || /^[0-9a-f]{64}$/.test(name);
+}
+
 /** Size limit for all configs of one stack, because they are sent in one request and stored in one commit. */
 export const MAX_STACK_CONFIG_BYTES = 8 * 1024 * 1024;

@@ -104,6 +104,9 @@ export type DataOrigin = { readonly nodeId: NodeId; readonly generation?: string
 /** The backups of data that is no longer in use: `snapshot`, which was made at `untilMs`, and all older ones. */
 export type KeptBackups = { readonly snapshot: string; readonly untilMs: number };
 
+/** A volume's last backup, as its node has recorded it beside the data. `repository` is as the user wrote it. */
+export type BackupNote = { readonly repository: string; readonly snapshot: string; readonly atMs: number };
+
 /** The backup state of one volume. Key: the volume's id. */
 export type VolumeBackup = {
   readonly id: VolumeId;
@@ -140,6 +143,11 @@ export type VolumeBackup = {
     /** Set if two passwords open the repository: a random one from davit 0.2.0, and the derived default password. */
     readonly hasSecondPassword?: true;
   };
+  /**
+   * Set after a restore of the coordinator if a node has reported a backup that is newer than `lastBackup`. The next
+   * backup clears it.
+   */
+  readonly newerBackup?: BackupNote;
   /** The backups that the retention policy does not remove, in the repository of `lastBackup`. */
   readonly keptBackups?: KeptBackups;
   /**

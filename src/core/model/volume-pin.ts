@@ -67,6 +67,8 @@ export type VolumePin = {
    * Cleared when other data takes the volume's place, or when the stale data is deleted.
    */
   readonly wasResetToEmpty?: true;
+  /** The `outsidePaths` that the node with the current data has last reported. */
+  readonly outsidePaths?: readonly string[];
   /** Set while davit cannot tell which copy is the newest. */
   readonly conflict?: DataConflict;
   /**

@@ -5,6 +5,7 @@
 import type { VolumeBackupView } from "../../contract/backups.ts";
 import type { ClusterProblem } from "../../contract/status.ts";
 import type { VolumeDeletionView, VolumeView } from "../../contract/volumes.ts";
+import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../facts/outside-paths.ts";
 import {
   DAMAGE_ADVICE,
   isUnresolvedFailure,
@@ -28,6 +29,7 @@ export function volumeProblems(volume: VolumeView, ageMsOf: AgeMsOf): readonly C
     blockedVolumeProblem(volume),
     missingDataProblem(volume, ageMsOf),
     removedNodeProblem(volume, ageMsOf),
+    outsideDataProblem(volume),
     keptCopyProblem(volume, ageMsOf),
     unplacedReplicaProblem(volume),
     moveProblem(volume),
@@ -89,6 +91,17 @@ function missingDataProblem(volume: VolumeView, ageMsOf: AgeMsOf): ProblemDetail
     reason:
       "it was deleted outside davit, for example with docker volume prune, or by an import or a restore with --delete-previous that has not finished",
     remedy: `To go on, ${advice}.`,
+  };
+}
+
+function outsideDataProblem({ outsidePaths }: VolumeView): ProblemDetails | undefined {
+  if (outsidePaths === undefined) return undefined;
+  return {
+    kind: "volume_data_outside",
+    severity: "warning",
+    summary: "lacks some of its service's data",
+    reason: `${describeOutsidePaths(outsidePaths)}. No backup or second copy has them, and the next task starts without them`,
+    remedy: `To keep them, ${OUTSIDE_PATHS_ADVICE}.`,
   };
 }
 

@@ -41,6 +41,8 @@ export type BackupHooks = {
 export type SnapshotRequest = {
   readonly volume: string;
   readonly hooks: BackupHooks;
+  /** The repository as the user wrote it. The node records it, so that a restored coordinator can find the backup. */
+  readonly repository?: string;
   /** If true, a volume whose files hold no data is refused with `conflict`. */
   readonly refuseIfEmpty: boolean;
   /** The time of the previous backup. Files that were last modified before it count as unchanged. */
@@ -63,6 +65,8 @@ export type SnapshotResult = {
   readonly earlierSnapshots?: readonly string[];
   /** Names the files that are missing from the snapshot, if there are any. */
   readonly readFailure?: string;
+  /** Set if a command in the `before` text failed, but the text went on and ended with success. */
+  readonly beforeFailure?: string;
   /** Parts of the settings that had no effect. */
   readonly warnings: readonly string[];
   /** Remarks for the result, such as the error output of a command that succeeded. */

@@ -3,6 +3,7 @@
 // replaces a volume's data with that of a temporary (staging) volume. Data only.
 
 import type { DataHistory, Lineage } from "../model/data-history.ts";
+import type { BackupNote } from "../model/volume-backup.ts";
 
 /** A Docker volume on a node. */
 export type StoredVolume = {
@@ -10,6 +11,10 @@ export type StoredVolume = {
   /** Absent if no agent has recorded a history, or if davit 0.2.0 replaced the data afterwards. */
   readonly history?: DataHistory;
   readonly labels: Readonly<Record<string, string>>;
+  /** Paths below the volume's mount point whose files are not in the volume, because the image declares a VOLUME there. */
+  readonly outsidePaths?: readonly string[];
+  /** The last backup that this node has made of the volume. */
+  readonly lastBackup?: BackupNote;
   /** When the volume's top folder last changed. Absent if the agent is too old to report it. */
   readonly modifiedAtMs?: number;
   /**

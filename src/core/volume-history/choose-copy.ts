@@ -6,6 +6,7 @@
 import { hadGenerationOn } from "../facts/blocked-volumes.ts";
 import { includesGeneration, isBeforeGeneration, type Lineage, lineagesOf, mayUseData } from "../model/data-history.ts";
 import type { NodeId } from "../model/ids.ts";
+import type { Node } from "../model/records.ts";
 import type { VolumePin } from "../model/volume-pin.ts";
 import type { DataCopy } from "./inventory.ts";
 
@@ -52,6 +53,27 @@ export function checkCopiesAgainstPin(pin: VolumePin, copies: readonly DataCopy[
   if (isPinnedCopyUnusable || hasGoneBack || conflictingCopies.length > 0)
     return { kind: "diverged", nodeIds: [...new Set([current, ...conflictingCopies].map((copy) => copy.nodeId))] };
   return reportedLineages(copies).every(isInPinLineage) ? UNCHANGED : { kind: "use", nodeId: current.nodeId };
+}
+
+/**
+ * Checks the data that hosts of an earlier cluster have brought, where `checkCopiesAgainstPin` has no generations to
+ * compare: the data is from davit 0.2.0, or the volume is so new that its pin has no lineage. The services may have
+ * started with an empty volume before such a host joined, so a user must choose. Returns undefined if there is no such data.
+ */
+export function checkJoinedCopies(
+  { nodeIds, staleNodeIds = [], lineage }: VolumePin,
+  copies: readonly DataCopy[],
+  joinedNodes: readonly Pick<Node, "id">[],
+): CopyChoice | undefined {
+  const unknownCopies = copies.filter(
+    ({ nodeId, history, labels, isEmpty }) =>
+      joinedNodes.some(({ id }) => id === nodeId) &&
+      ![...nodeIds, ...staleNodeIds].includes(nodeId) &&
+      isEmpty !== true &&
+      (history === undefined ? (labels["davit.cluster"] ?? "") !== "" : lineage === undefined),
+  );
+  if (unknownCopies.length === 0) return undefined;
+  return { kind: "diverged", nodeIds: [...nodeIds, ...unknownCopies.map(({ nodeId }) => nodeId)] };
 }
 
 /**

@@ -20,6 +20,7 @@ import { type Inventories, type Inventory, isMissingOnNode } from "./inventory.t
 import {
   markDataFromBeforePreviews,
   recordEarlyAnswers,
+  recordNewerBackups,
   recordReplacedVolumes,
   recordUnknownVolumes,
   removeLostReplacedVolumes,
@@ -55,7 +56,9 @@ export function reconcileInventories(
   );
   const nodesWithInventory = nodes.filter(({ id }) => inventories.has(id));
   if (isAfterRestore && stillAwaited.length > 0) {
-    recordEarlyAnswers({ state, inventories, changeSet, nowMs, newId, unreportedHosts: [] }, nodesWithInventory);
+    const earlyContext = { state, inventories, changeSet, nowMs, newId, unreportedHosts: [] };
+    recordEarlyAnswers(earlyContext, nodesWithInventory);
+    recordNewerBackups(earlyContext, nodesWithInventory);
     putCluster({ ...clusterOf(state), nodesUnreportedSinceRestore: stillAwaited.map(({ name }) => name).sort() });
     return changeSet.finish(undefined);
   }
@@ -75,6 +78,7 @@ export function reconcileInventories(
     (node) => isAfterRestore || unreportedHosts.some((host) => isSameHost(node, host)),
   );
   reconcilePins(context, newlyReportedNodes, isAfterRestore);
+  recordNewerBackups(context, newlyReportedNodes);
   markDataFromBeforePreviews(context);
   recordReplacedVolumes(context);
   removeLostReplacedVolumes(context);
@@ -93,7 +97,7 @@ function reconcilePins(
     const isFound =
       !hasRecordedData(state, volume.id) &&
       newlyReportedNodes.some(({ id }) => inventories.get(id)?.get(volume.name)?.history !== undefined);
-    if (tracksDataHistory(volume)) reconcileVolumePin(context, volume, isAfterRestore || isFound);
+    if (tracksDataHistory(volume)) reconcileVolumePin(context, volume, isAfterRestore || isFound, newlyReportedNodes);
   }
   for (const volume of recordUnknownVolumes(context, newlyReportedNodes)) reconcileVolumePin(context, volume, true);
 }

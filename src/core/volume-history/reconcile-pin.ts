@@ -20,7 +20,13 @@ import type { IdSource, NodeId } from "../model/ids.ts";
 import type { Node, Volume } from "../model/records.ts";
 import type { UnreportedHost, VolumePin } from "../model/volume-pin.ts";
 import type { State } from "../model/world.ts";
-import { type CopyChoice, checkCopiesAgainstPin, findNewestCopy, reportedLineages } from "./choose-copy.ts";
+import {
+  type CopyChoice,
+  checkCopiesAgainstPin,
+  checkJoinedCopies,
+  findNewestCopy,
+  reportedLineages,
+} from "./choose-copy.ts";
 import { copiesOf, type DataCopy, type Inventories, isMissingOnNode, nodesUsingVolume } from "./inventory.ts";
 
 export type PinReconcileContext = {
@@ -36,9 +42,14 @@ export type PinReconcileContext = {
 /**
  * Updates the pin of one volume. `isAfterRestore` means that the pin may be out of date, and that every node of
  * the main site has answered or is confirmed dead. The volume is skipped during a transfer, or if its data is mounted from somewhere else
- * (`isMounted`), for example by a volume driver.
+ * (`isMounted`), for example by a volume driver. `joinedNodes` have listed their volumes for the first time.
  */
-export function reconcileVolumePin(context: PinReconcileContext, volume: Volume, isAfterRestore: boolean): void {
+export function reconcileVolumePin(
+  context: PinReconcileContext,
+  volume: Volume,
+  isAfterRestore: boolean,
+  joinedNodes: readonly Node[] = [],
+): void {
   const { state, inventories, changeSet } = context;
   const pin = state.volumePin.get(volume.id) ?? { id: volume.id, nodeIds: [] };
   // Ignore copies whose deletion is pending: they may belong to an earlier volume with the same name.
@@ -60,7 +71,10 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
   else if (mayPinBeWrong) next = rebuildPin(context, volume, pin, copies, isAfterRestore);
   else if (pin.nodeIds.length <= 1) {
     // A conflict between copies stays until a user resolves it.
-    const choice = pin.conflict === undefined ? checkCopiesAgainstPin(pin, copies) : ({ kind: "unchanged" } as const);
+    const choice: CopyChoice =
+      pin.conflict === undefined
+        ? (checkJoinedCopies(pin, copies, joinedNodes) ?? checkCopiesAgainstPin(pin, copies))
+        : { kind: "unchanged" };
     const checked = withChosenDataConfirmed(applyChoice(context, volume, pin, copies, choice), copies);
     next = withReportedData(withReportedCopies(context, volume, checked, copies), copies);
     // The first generation only gives a name to the data that the volume already has.
@@ -71,6 +85,7 @@ export function reconcileVolumePin(context: PinReconcileContext, volume: Volume,
       }))
         changeSet.addChange(change);
   }
+  next = withOutsidePaths(next, copies);
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.addChange(putPin(next));
   // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
   else if (pin.conflict === undefined && !mayPinBeWrong && !isGlobal)
@@ -130,6 +145,14 @@ function withReportedData(pin: VolumePin, copies: readonly DataCopy[]): VolumePi
   const isReplaced = hadGenerationOn(pin, nodeId) && pin.reportedData?.dataId !== history.dataId;
   const reportedData = { nodeId, generation: history.lineage.generation, dataId: history.dataId };
   return { ...(isReplaced ? withoutMoves : pin), reportedData };
+}
+
+function withOutsidePaths(pin: VolumePin, copies: readonly DataCopy[]): VolumePin {
+  const current = copies.filter(({ nodeId }) => pin.nodeIds.includes(nodeId));
+  if (current.length === 0) return pin;
+  const { outsidePaths: _earlier, ...rest } = pin;
+  const outsidePaths = [...new Set(current.flatMap((copy) => copy.outsidePaths ?? []))].sort();
+  return outsidePaths.length === 0 ? rest : { ...rest, outsidePaths };
 }
 
 function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin {

@@ -9,6 +9,7 @@ import { nodeName } from "../commands/volumes/volume-deletions.ts";
 import { isMountedByGlobalService } from "../commands/volumes/volume-users.ts";
 import { clusterOf } from "../facts/nodes.ts";
 import { tracksDataHistory } from "../facts/blocked-volumes.ts";
+import { parseRepository } from "../model/backup-repository.ts";
 import { IMAGE_VOLUME_PREFIX } from "../model/mounts.ts";
 import type { Node, Volume } from "../model/records.ts";
 import { parseStagingName } from "../model/staging-volume.ts";
@@ -80,6 +81,26 @@ export function recordEarlyAnswers(context: PinReconcileContext, nodes: readonly
     const { nodeId, history } = copiesOf(inventories, name).find((copy) => copy.history?.role === "primary") ?? {};
     if (nodeId === undefined || history === undefined || isMountedByGlobalService(state, volume)) continue;
     changeSet.addChange(putPin({ id, nodeIds: [nodeId], createdOnNodeIds: [nodeId], lineage: history.lineage }));
+  }
+}
+
+/**
+ * Records the backups that these nodes have made, and that a restored coordinator does not know. They may be in another
+ * repository, and a restore must not take an older backup for the newest.
+ */
+export function recordNewerBackups(
+  { state, inventories, changeSet }: PinReconcileContext,
+  nodes: readonly Node[],
+): void {
+  for (const { id, name } of nodes.length === 0 ? [] : state.volume.values()) {
+    const record = state.volumeBackup.get(id) ?? { id };
+    const known = record.newerBackup ?? record.lastBackup;
+    const [newerBackup] = nodes
+      .flatMap((node) => inventories.get(node.id)?.get(name)?.lastBackup ?? [])
+      .filter(({ repository, atMs }) => parseRepository(repository) !== undefined && atMs > (known?.atMs ?? -Infinity))
+      .sort((a, b) => b.atMs - a.atMs);
+    if (newerBackup !== undefined && newerBackup.snapshot !== known?.snapshot)
+      changeSet.addChange({ op: "put", kind: "volumeBackup", record: { ...record, newerBackup } });
   }
 }
 

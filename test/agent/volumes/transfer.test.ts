@@ -250,6 +250,25 @@ describe("a move is refused", () => {
       await expect(checkMove()).rejects.toThrow("davit does not manage that container");
     },
   );
+
+  test("a volume move is refused if a running service has files in a VOLUME of its image below the volume", async () => {
+    const useImageVolumeAt = (target: string, state: "running" | "exited" = "running"): void => {
+      const mounts = [
+        { volume: "data", target: "/data" },
+        { volume: "davit-image-volume.db", target },
+      ];
+      from.users = [{ ...CONTAINER, state, labels: { "davit.task": "t" }, mounts }];
+    };
+    useImageVolumeAt("/data/db");
+    from.sh("mkdir -p volumes/davit-image-volume.db/_data");
+    await checkMove();
+    from.sh("touch volumes/davit-image-volume.db/_data/table");
+    await expect(checkMove()).rejects.toThrow("the files in /data/db are not in the volume");
+    useImageVolumeAt("/data/db", "exited");
+    await checkMove();
+    useImageVolumeAt("/data2");
+    await checkMove();
+  });
 });
 
 test("if a volume grows after the check for free space, copying it stops before the disk is full", async () => {

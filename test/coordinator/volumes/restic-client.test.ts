@@ -13,6 +13,7 @@ import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
 import type { HostCommands } from "../../../src/ports/host-shell.ts";
 import { checkBackupFolder } from "../../../workers/agent/volumes/backup/check-folder.ts";
 import { storeRepository } from "../../../workers/agent/volumes/backup/remote-init.ts";
+import { LAST_BACKUP_FILE, parseLastBackup } from "../../../workers/agent/volumes/store/last-backup.ts";
 import { localHosts, LocalNode } from "./local-hosts.ts";
 import { localRestic } from "./local-restic.ts";
 
@@ -369,6 +370,24 @@ test("a restore and a trial restore fail if the repository has lost the last bac
   await restic.verify({ ...place, lastBackup: { snapshot, atMs: atMs + 1 } });
 });
 
+test("a node records where its last backup went, and a restore from another repository does not pass an older one for it", async () => {
+  const { snapshot } = await restic.backUp(place, { ...OPTIONS, repository: "n2:/new" });
+  const note = parseLastBackup(host.sh(`cat ${DATA}/../${LAST_BACKUP_FILE}`)) ?? expect.fail("no note");
+  expect(note).toMatchObject({ repository: "n2:/new", snapshot });
+  const lastBackup = { snapshot: "abcdef12", atMs: note.atMs + 1, otherRepository: "n2:/new" };
+  await expect(restic.restore({ ...place, lastBackup }, "data", "latest")).rejects.toThrow("data --from n2:/new");
+});
+
+test("a backup warns if the service has files in a VOLUME of its image below the volume", async () => {
+  const mounts = [
+    { volume: "data", target: "/data" },
+    { volume: "davit-image-volume.db", target: "/data/db" },
+  ];
+  host.sh("mkdir -p volumes/davit-image-volume.db/_data/table");
+  const client = localRestic(host, [{ id: "db", name: "db", state: "running", labels: {}, mounts }]);
+  expect((await client.backUp(place, OPTIONS)).warnings.join()).toMatch(/files in \/data\/db .* backup lacks them/);
+});
+
 test("after a backup, a file that was written meanwhile has a new ctime, so that restic reads it again", async () => {
   const attributesOf = (file: string): string => host.sh(`stat -c '%a %y|%z' ${DATA}/${file}`);
   const untouched = attributesOf("a/file");
@@ -441,14 +460,35 @@ test("when a backup hook uses a pipe in a container without pipefail, the backup
 });
 
 test.each([
-  ["false\necho dumped", true],
-  ["false; echo dumped", true],
+  ["ls /no-such-db\necho >done", "line 1 of the 'before' text failed with exit code 2: ls"],
+  ["true; false; ls /no-such-db; echo >done", "line 1 of the 'before' text failed with exit code 1"],
+  ["# it's a dump\ntrue\nfalse >$(echo a; echo 2>&1 >&2) &&\n true # b\n\necho >done", "line 3 of"],
+  ['mkdir -p d && false "$(echo "a;b")" \\\n c | cat\necho >done', "line 1 of"],
+])(
+  "if an early command of a `before` text fails, the text runs to its end, and the backup fails but keeps its snapshot: %j",
+  async (before, message) => {
+    await expect(backUpWithHooks(before)).rejects.toThrow(message);
+    expect([host.sh("ls done resumed"), hasForgotten()]).toEqual(["done\nresumed", false]);
+    expect(await restic.listSnapshots(place)).toMatchObject([{ isIncomplete: true }]);
+  },
+);
+
+test.each([
   ["set -eu\ntrue\ntrue", false],
-  ["# it's a dump\necho 'a; b' \"c;\" \\\n d &&\n true;\n", false],
-])("a backup warns if its `before` text would go on after a failed command: %j", async (before, hasWarning) => {
-  const { warnings } = await backUpWithHooks(before);
-  expect(warnings).toEqual(hasWarning ? [expect.stringContaining("only a failure of the last one")] : []);
-});
+  ["set +e\nfalse\ntrue", false],
+  ["rm nothing\nmkdir repo\n[ -e nothing ] && false\nfalse || true\ntrue", false],
+  ['# it\'s a dump\nx=\'a; b\'\necho "$x" "c;" \\\n d >out &&\n true;\n[ "$(cat out)" = \'a; b c; d\' ]\n', false],
+  ["if false; then true; fi\ntrue", true],
+  ["cat <<END\nfalse\nEND\ntrue", true],
+  ["false\n[ $? = 1 ]", true],
+  ["false &\nwait", true],
+])(
+  "a backup succeeds with the `before` text %j, and warns only if a failure could go unnoticed",
+  async (before, hasWarning) => {
+    const { warnings } = await backUpWithHooks(before);
+    expect(warnings).toEqual(hasWarning ? [expect.stringContaining("only a failure of the last one")] : []);
+  },
+);
 
 test("backup hooks run only in a container of the named services, and the backup's result says if the hooks did not run", async () => {
   expect((await backUpWithHooks("echo $CONTAINER >ran")).warnings).toEqual([]);
@@ -504,7 +544,11 @@ test("creating a backup repository on another node overwrites the leftovers of a
   await expect(store("third")).rejects.toThrow("holds backups, but its file 'config' is missing");
 });
 
-test("a new backup repository is refused in a folder that `davit node rm` would delete", async () => {
-  const repository = { kind: "directory", path: "/srv/../var/lib/davit/backups" } as const;
-  await expect(restic.createRepository({ ...place, repository }, [])).rejects.toThrow("davit node rm deletes");
+test.each([
+  ["/srv/../var/lib/davit/backups", "davit node rm deletes"],
+  ["/var/lib/docker/tmp/backups", "the next start of Docker deletes"],
+  ["/var/tmp/backups", "cannot hold backups"],
+])("a new backup repository is refused in a folder whose files get deleted: %s", async (path, reason) => {
+  const repository = { kind: "directory", path } as const;
+  await expect(restic.createRepository({ ...place, repository }, [])).rejects.toThrow(reason);
 });

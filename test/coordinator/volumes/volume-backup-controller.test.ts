@@ -219,8 +219,30 @@ test.each([
   async (configured, existing, path) => {
     const { restoredFrom, context } = await restoreAfterChange(configured, existing);
     expect(restoredFrom?.repository).toMatchObject({ path });
-    expect(restoredFrom?.lastBackup !== undefined).toBe(path === "/old");
+    expect(restoredFrom?.lastBackup).toMatchObject({ otherRepository: path === "/old" ? undefined : "/old" });
     expect(context.events.map(({ message }) => message).join()).toContain("backup aa of volume data has arrived");
+  },
+);
+
+test.each([
+  ["/old", "/new"],
+  ["/new", undefined],
+])(
+  "a restore looks for the newer backup that a node has reported, until the next backup (repository: %s)",
+  async (path, otherRepository) => {
+    const story = new Scenario([]);
+    const { shop, worldOf } = story;
+    await story.backUp({ repository: "/old" });
+    const newerBackup = { repository: "/new", snapshot: "b1", atMs: story.clock.nowMs() };
+    shop.world.state.volumeBackup.set(story.record.id, { ...story.record, newerBackup });
+    const { volume } = shop.world.state;
+    for (const one of volume.values()) volume.set(one.id, { ...one, backup: { repository: path } });
+    shop.run(restoreVolume({ ref: "data", snapshot: "latest", worldOf, isConnected: () => true }));
+    await story.run();
+    expect(story.restoredFrom).toMatchObject({ repository: { path }, lastBackup: { snapshot: "b1", otherRepository } });
+    shop.world.state.volumeTransfer.clear();
+    await story.backUp({ repository: path, force: true });
+    expect(story.record.newerBackup).toBeUndefined();
   },
 );
 

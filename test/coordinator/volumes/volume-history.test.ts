@@ -25,9 +25,10 @@ import { emptyVolumeErrorMessage } from "../../../src/core/facts/volume-backups.
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
-import { copyState } from "../../../src/core/model/world.ts";
+import { applyChanges, copyState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
+import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/store/last-backup.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { simHasher } from "../../sim/fakes/trust.ts";
@@ -362,6 +363,74 @@ test("a stack that was deployed before its hosts were taken over waits for their
   cluster.setReady("n2", true);
   await cluster.wait();
   expect(await cluster.write("c")).toEqual(["a", "b", "c"]);
+});
+
+test.each([
+  ["has a history", true, true],
+  ["has a history, and the new volume has none yet", true, false],
+  ["is from davit 0.2.0", false, true],
+])(
+  "if a service has started empty before the host with its data joins, davit shows both copies and asks (that data %s)",
+  async (_, hasHistory, hasStarted) => {
+    const cluster = hasStarted ? await started() : new HistoryCluster();
+    const { state } = cluster.shop.world;
+    const node = state.node.get(cluster.shop.join("n3")) ?? expect.fail("no node");
+    cluster.disk("n3").put("data", ["old"], { "davit.cluster": "earlier" });
+    if (hasHistory) await cluster.disk("n3").store.assignRole({ volume: "data", assignment: { role: "primary" } });
+    if (!hasStarted) cluster.disk("n1").put("data", ["a"]);
+    applyChanges(state, [awaitVolumesOf(state, node)]);
+    await cluster.wait();
+    expect(cluster.view().hold?.reason).toBe("the copies on n1 and n3 may each have writes that the other lacks");
+    expect(problemsOf(cluster).join()).toContain("volume_on_hold");
+    await expect(cluster.run(removeStaleData("data"))).rejects.toThrow("cannot delete the old copies");
+    await cluster.use("data", "n3");
+    expect([await cluster.write("b"), cluster.view().oldOn]).toEqual([["old", "b"], ["n1"]]);
+    expect(cluster.disk("n1").writesOf("data")).toEqual(["a"]);
+  },
+);
+
+test("a volume without data waits for the user's choice if a joining host has data of davit 0.2.0 under its name", async () => {
+  const cluster = new HistoryCluster();
+  const { state } = cluster.shop.world;
+  for (const kind of ["task", "taskStatus", "volumePin"] as const) state[kind].clear();
+  cluster.disk("n2").put("data", ["old"], { "davit.cluster": "earlier" });
+  applyChanges(state, [awaitVolumesOf(state, state.node.get("n2") ?? expect.fail("no node"))]);
+  await cluster.wait();
+  await expect(cluster.write("lost")).rejects.toThrow("n2 has data under this name that has no history");
+  await cluster.use("data", "n2");
+  expect(await cluster.write("a")).toEqual(["old", "a"]);
+});
+
+test("a restored coordinator reports that a volume's last backup is in a repository that it does not know", async () => {
+  const cluster = await started();
+  const backup = cluster.backUp();
+  const note = { repository: "n2:/srv/new", snapshot: "abcd1234", atMs: cluster.clock.nowMs() };
+  cluster.disk("n1").entries.get("data")?.files.set(LAST_BACKUP_FILE, JSON.stringify(note));
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view().backup).toBeUndefined();
+  await cluster.restore(backup);
+  expect(cluster.shop.world.state.volumeBackup.get(cluster.view().id)?.newerBackup).toEqual(note);
+  expect(cluster.view().backup?.warnings?.join()).toContain("davit volume restore data --from n2:/srv/new");
+  expect(problemsOf(cluster).join()).toContain("volume_backup_degraded");
+});
+
+test("davit reports a problem while a service has files in a VOLUME of its image below a volume", async () => {
+  const cluster = await started();
+  const disk = cluster.disk("n1");
+  disk.put("davit-image-volume.db", ["table"]);
+  disk.inUse = new Set(["data"]);
+  disk.mounts = [
+    { volume: "data", target: "/data" },
+    { volume: "davit-image-volume.db", target: "/data/db" },
+  ];
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect([cluster.view().outsidePaths, problemsOf(cluster)]).toEqual([
+    ["/data/db"],
+    [expect.stringContaining("volume_data_outside")],
+  ]);
+  disk.mounts = [];
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(problemsOf(cluster)).toEqual([]);
 });
 
 test("a volume that a joining host brings is on hold while another node has not answered, and is then used where its data is", async () => {

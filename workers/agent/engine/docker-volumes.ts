@@ -47,7 +47,12 @@ export class DockerVolumes implements EngineVolumes {
   async containersUsing(name: string): Promise<readonly MountingContainer[]> {
     const query = { all: "1", filters: JSON.stringify({ volume: [name] }) };
     const call = { query, description: `list the containers of volume ${name}` };
-    return ((await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]).map(readListedContainer);
+    return ((await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]).map((json) => ({
+      ...readListedContainer(json),
+      mounts: (json.Mounts ?? []).flatMap(({ Name, Destination }) =>
+        Name ? { volume: Name, target: Destination } : [],
+      ),
+    }));
   }
 }
 

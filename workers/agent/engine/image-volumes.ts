@@ -5,11 +5,9 @@
 import { readdir } from "node:fs/promises";
 import { posix } from "node:path";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
-import { IMAGE_VOLUME_PREFIX, type VolumeMount } from "../../../src/core/model/mounts.ts";
+import { IMAGE_VOLUME_PREFIX, isImageVolumeName, type VolumeMount } from "../../../src/core/model/mounts.ts";
 import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
 import type { ContainerInspectJson } from "./wire.ts";
-
-const ANONYMOUS_NAME = /^[0-9a-f]{64}$/;
 
 type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
 
@@ -31,14 +29,11 @@ export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readon
     });
 }
 
-/**
- * Returns the names of a container's volumes for VOLUME paths, if they are empty. Anonymous volumes count too, because
- * older versions of the agent did not name these volumes.
- */
+/** Returns the names of a container's volumes for VOLUME paths, if they are empty. */
 export async function findEmptyImageVolumes({ Mounts }: ContainerInspectJson): Promise<readonly string[]> {
   const names: string[] = [];
   for (const { Name = "", Source } of Mounts ?? []) {
-    if (!Name.startsWith(IMAGE_VOLUME_PREFIX) && !ANONYMOUS_NAME.test(Name)) continue;
+    if (!isImageVolumeName(Name)) continue;
     const entries = await readdir(Source).catch(() => undefined);
     if (entries?.length === 0) names.push(Name);
   }

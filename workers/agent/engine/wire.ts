@@ -20,6 +20,7 @@ export type ContainerListJson = {
   readonly ImageID: string;
   readonly Labels?: Readonly<Record<string, string>>;
   readonly State: string;
+  readonly Mounts?: readonly { readonly Name?: string; readonly Destination: string }[] | null;
 };
 
 export type ContainerInspectJson = {

@@ -237,8 +237,9 @@ export function readableRepositoryCandidates(
   const configured = withLastUsedBackupSettings(volume, record);
   const name = repositoryOf(configured, record) ?? "";
   const current = { name, readiness: configuredRepositoryReadiness(world, record, nodeId, configured) };
-  const { usedSettings } = record;
-  if (usedSettings === undefined || usedSettings.repository === name) return [current];
+  const { usedSettings, newerBackup } = record;
+  if (usedSettings === undefined || usedSettings.repository === name || newerBackup?.repository === name)
+    return [current];
   const readiness = configuredRepositoryReadiness(world, record, nodeId, { ...volume, backup: usedSettings });
   return [{ name: `${usedSettings.repository} (has the last backup)`, readiness }, current];
 }

@@ -311,6 +311,7 @@ export function recordBackup(backup: CompletedBackup): Update {
       inheritedSnapshot: _inherited,
       lastBackupBeforeDataLoss: _beforeShrinking,
       keptBackups: _kept,
+      newerBackup: _newer,
       repositoryCheck,
       isRetentionUnconfirmed,
       ...rest

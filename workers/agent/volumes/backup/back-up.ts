@@ -5,6 +5,7 @@
 import { constants, type Stats } from "node:fs";
 import { lstat, open, rename } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
+import { describeOutsidePaths } from "../../../../src/core/facts/outside-paths.ts";
 import { emptyVolumeErrorMessage } from "../../../../src/core/facts/volume-backups.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
 import { SNAPSHOT_FOLDER, UNFINISHED_SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
@@ -16,9 +17,9 @@ import {
   parseBackupSummary,
 } from "../../../../src/core/protocol/restic-output.ts";
 import { flushArgv, timeBeforeFlush } from "../flush.ts";
-import { dataPathOf } from "../transfer/volume-access.ts";
+import { dataPathOf, pathsOutsideVolume } from "../transfer/volume-access.ts";
 import { withHooks } from "./hooks.ts";
-import { recordSnapshotId } from "./known-snapshots.ts";
+import { recordLastBackup, recordSnapshotId } from "./known-snapshots.ts";
 import { type Restic, resticError } from "./restic.ts";
 import { cacheSnapshotSize } from "./snapshots.ts";
 import { fullPath, ignoreMissingFile, walk } from "./walk.ts";
@@ -29,12 +30,13 @@ const MAX_FILE_ERRORS = 100_000;
 
 export async function backUp(
   restic: Restic,
-  { volume, hooks, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false }: SnapshotRequest,
+  { volume, hooks, repository, refuseIfEmpty, previousAtMs = 0, readsAllFiles = false }: SnapshotRequest,
 ): Promise<SnapshotResult> {
   const { host, access, signal } = restic;
   const path = await dataPathOf(host, volume);
   await checkNotLink(volume, path);
   await setAsideOutdatedSqliteCopies(path);
+  const outsidePaths = await pathsOutsideVolume(host, volume);
   let flushedAtMs = Infinity;
   const flushAndCreateSnapshot = async (): ReturnType<typeof createSnapshot> => {
     if (refuseIfEmpty && (await isVolumeEmpty(path))) throw new DavitError("conflict", emptyVolumeErrorMessage(volume));
@@ -53,10 +55,17 @@ export async function backUp(
   );
   const fileCounts = await reviewFiles(path, { previousAtMs, flushedAtMs });
   await cacheSnapshotSize(restic, result.snapshot, result.bytes);
-  const earlierSnapshots = result.readFailure === undefined ? await recordSnapshotId(path, result.snapshot) : undefined;
+  const isComplete = (result.readFailure ?? hookMessages.beforeFailure) === undefined;
+  const earlierSnapshots = isComplete ? await recordSnapshotId(path, result.snapshot) : undefined;
+  if (isComplete && repository !== undefined && !(refuseIfEmpty && result.bytes === 0))
+    await recordLastBackup(path, { repository, snapshot: result.snapshot, atMs: host.clock.nowMs() });
   return {
     ...result,
     ...hookMessages,
+    warnings: [
+      ...hookMessages.warnings,
+      ...(outsidePaths.length === 0 ? [] : [`${describeOutsidePaths(outsidePaths)}, so the backup lacks them`]),
+    ],
     ...(earlierSnapshots && { earlierSnapshots }),
     ...fileCounts,
   };

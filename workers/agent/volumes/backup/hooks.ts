@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { BackupHooks } from "../../../../src/core/protocol/backup-calls.ts";
 import type { BackupOperationDeps, RunResult } from "./backup-host.ts";
+import { findFailure, withCheckedCommands } from "./before-text.ts";
 
 /** How long davit waits for a command after the backup was cancelled. Docker cannot kill the command. */
 const CANCEL_GRACE_MS = 60_000;
@@ -34,12 +35,15 @@ type HookContext = HookMessages & {
   readonly signal: AbortSignal;
 };
 
+/** `beforeFailure` is set if a command in the `before` text failed, but the text went on and ended with success. */
+type ActionOutcome<Result> = { readonly result: Result; readonly beforeFailure?: string };
+
 /** Runs `before`, `action` and `after`. Rejects if one of them fails. */
 export async function withHooks<Result>(
   host: BackupOperationDeps,
   { volumeId, volume, hooks, signal }: HookInput,
   action: () => Promise<Result>,
-): Promise<HookMessages & { readonly result: Result }> {
+): Promise<HookMessages & ActionOutcome<Result>> {
   const names = (["before", "after"] as const).filter((name) => hooks[name] !== undefined);
   if (names.length === 0) return { result: await action(), warnings: [], notes: [] };
   const id = await findContainer(host, volume, hooks.services);
@@ -49,14 +53,14 @@ export async function withHooks<Result>(
     return { result: await action(), warnings: [`${commands} did not run, because ${reason}`], notes: [] };
   }
   const container: HookContext = { host, id, signal, warnings: [], notes: [] };
-  if (hooks.before !== undefined && ignoresEarlyFailures(hooks.before))
-    container.warnings.push(
-      "the 'before' text has several commands, and only a failure of the last one would be noticed: begin the text with 'set -e;'",
-    );
-  const before = hooks.before && (await withPipefail(container, "before", hooks.before));
+  const before = hooks.before && (await withPipefail(container, "before", withFailureReport(container, hooks.before)));
   const after = hooks.after && (await withPipefail(container, "after", hooks.after));
   const cancelFallbackUnit = after && (await scheduleOnAgentDeath(host, volumeId, [id, ...after]));
-  const [outcome] = await Promise.allSettled([runHook(container, "before", before).then(action)]);
+  const runBeforeAndAction = async (): Promise<ActionOutcome<Result>> => {
+    const beforeFailure = await runHook(container, "before", before);
+    return { result: await action(), ...(beforeFailure === undefined ? {} : { beforeFailure }) };
+  };
+  const [outcome] = await Promise.allSettled([runBeforeAndAction()]);
   const runAfter = async (): Promise<void> => {
     try {
       await runHook(container, "after", after);
@@ -69,7 +73,7 @@ export async function withHooks<Result>(
     throw new DavitError("unavailable", `${reasonOf(outcome.reason)}; ${reasonOf(afterOutcome.reason)}`);
   if (outcome.status === "rejected") throw outcome.reason;
   if (afterOutcome.status === "rejected") throw afterOutcome.reason;
-  return { result: outcome.value, warnings: container.warnings, notes: container.notes };
+  return { ...outcome.value, warnings: container.warnings, notes: container.notes };
 }
 
 async function findContainer(
@@ -81,14 +85,16 @@ async function findContainer(
   return services.flatMap((service) => running.filter(({ labels }) => labels["davit.service"] === service))[0]?.id;
 }
 
-/**
- * Whether the command is a shell text that goes on after one of its commands has failed. davit does not add `set -e`
- * itself, because a text may rely on a harmless failure, and would then stop all backups.
- */
-function ignoresEarlyFailures([program, flag, text = ""]: readonly string[]): boolean {
-  if (program !== "sh" || flag !== "-c" || /\bset\s+(-[a-z]*e|-o\s+errexit)/.test(text)) return false;
-  const unquoted = text.replaceAll(/\\.|'[^']*'|"(?:\\.|[^"\\])*"|(?<=^|\s)#[^\n]*/gs, " ");
-  return /[;\n]\s*\S/.test(unquoted.replaceAll(/(&&|\|)\s*/g, " ").trim());
+/** If the command is a shell text of several commands, makes it report their failures. Adds a warning if it cannot. */
+function withFailureReport({ warnings }: HookContext, argv: readonly string[]): readonly string[] {
+  const [program, flag, original, ...args] = argv;
+  if (program !== "sh" || flag !== "-c" || original === undefined) return argv;
+  const { text, mayHideFailures } = withCheckedCommands(original);
+  if (mayHideFailures)
+    warnings.push(
+      "the 'before' text has several commands, and only a failure of the last one would be noticed: begin the text with 'set -e;'",
+    );
+  return [program, flag, text, ...args];
 }
 
 /**
@@ -106,14 +112,21 @@ async function withPipefail(container: HookContext, name: string, argv: readonly
   return argv;
 }
 
-async function runHook(container: HookContext, name: string, argv: readonly string[] | undefined): Promise<void> {
-  if (argv === undefined) return;
+/** Rejects if the command fails. Resolves with a failure that a text from `withFailureReport` has reported. */
+async function runHook(
+  container: HookContext,
+  name: string,
+  argv: readonly string[] | undefined,
+): Promise<string | undefined> {
+  if (argv === undefined) return undefined;
   const { exitCode, stdout, stderrTail } = await exec(container, argv);
-  if (exitCode !== 0) {
-    const output = lastLines(stderrTail) || lastLines(stdout) || "it printed nothing";
+  const { failure, output: errorOutput } = findFailure(stderrTail);
+  const output = lastLines(errorOutput) || lastLines(stdout) || "it printed nothing";
+  if (exitCode !== 0)
     throw new DavitError("unavailable", `the command ${name} the backup failed with exit code ${exitCode}: ${output}`);
-  }
-  if (stderrTail.trim() !== "") container.notes.push(`the '${name}' command printed: ${lastLines(stderrTail)}`);
+  if (failure !== undefined) return `${failure}: ${output}`;
+  if (errorOutput.trim() !== "") container.notes.push(`the '${name}' command printed: ${output}`);
+  return undefined;
 }
 
 /**

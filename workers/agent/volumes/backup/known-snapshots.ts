@@ -3,7 +3,9 @@
 // lacks writes that its last backup has.
 
 import { dirname, join } from "node:path";
+import type { BackupNote } from "../../../../src/core/model/volume-backup.ts";
 import { readIfExists, writeDurably } from "../../state/disk.ts";
+import { LAST_BACKUP_FILE } from "../store/last-backup.ts";
 
 const FILE = "davit-snapshots";
 /** Several IDs are recorded, because the coordinator may not have learned of the latest snapshots. */
@@ -27,4 +29,9 @@ export async function recordSnapshotId(dataPath: string, snapshot: string): Prom
   } catch {
     return undefined;
   }
+}
+
+/** Never rejects, because a full disk must not fail a backup. */
+export async function recordLastBackup(dataPath: string, note: BackupNote): Promise<void> {
+  await writeDurably(join(dirname(dataPath), LAST_BACKUP_FILE), JSON.stringify(note)).catch(() => undefined);
 }

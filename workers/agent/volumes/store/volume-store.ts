@@ -5,6 +5,7 @@
 import type { DataHistory } from "../../../../src/core/model/data-history.ts";
 import type { VolumeAssignment } from "../../../../src/core/model/assignments.ts";
 import { DavitError } from "../../../../src/core/model/errors.ts";
+import { isImageVolumeName } from "../../../../src/core/model/mounts.ts";
 import { SerialQueue } from "../../../../src/core/model/serial-queue.ts";
 import {
   type ActivateRequest,
@@ -15,6 +16,7 @@ import {
 } from "../../../../src/core/protocol/volume-store-calls.ts";
 import type { Clock } from "../../../../src/ports/clock.ts";
 import type { EngineVolume, EngineVolumes } from "../../../../src/ports/engine-volumes.ts";
+import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { HistoryFiles, type VolumeData } from "./history-files.ts";
 import {
   activatedHistory,
@@ -28,6 +30,7 @@ import {
   recreatedError,
   replacedHistory,
 } from "./history-rules.ts";
+import { LAST_BACKUP_FILE, parseLastBackup } from "./last-backup.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
 
 /** How often the last-used time is saved while a container mounts the volume. Each save syncs the disk. */
@@ -60,7 +63,9 @@ export class VolumeStore {
    */
   async list(): Promise<readonly StoredVolume[]> {
     const result: StoredVolume[] = [];
-    for (const volume of await this.#input.volumes.list()) {
+    const volumes = await this.#input.volumes.list();
+    const hasImageVolumes = volumes.some(({ name }) => isImageVolumeName(name));
+    for (const volume of volumes) {
       const { name, labels } = volume;
       if (!isInDockerFolder(volume)) {
         result.push({ name, labels, isMounted: true });
@@ -71,9 +76,13 @@ export class VolumeStore {
       const { folder, history } = data;
       const isUnmarked = history === undefined && (await this.#files.isUnmarked(volume));
       const marks = { ...(history && { history }), ...(isUnmarked && { unmarked: { isEmpty: folder.isEmpty } }) };
+      const lastBackup = parseLastBackup(await this.#input.disk.readFile(volume, LAST_BACKUP_FILE));
+      const outsidePaths = hasImageVolumes && history?.role === "primary" ? await this.#outsidePathsOf(name) : [];
       result.push({
         name,
         labels,
+        ...(outsidePaths.length > 0 && { outsidePaths }),
+        ...(lastBackup && { lastBackup }),
         modifiedAtMs: folder.modifiedAtMs,
         ...(folder.isEmpty && { isEmpty: true }),
         ...marks,
@@ -262,6 +271,11 @@ export class VolumeStore {
     if (volume === undefined || !isInDockerFolder(volume)) return undefined;
     const data = await this.#files.read(volume);
     return data && { ...data, volume };
+  }
+
+  #outsidePathsOf(name: string): Promise<readonly string[]> {
+    const { volumes, disk } = this.#input;
+    return findPathsOutsideVolume(volumes, name, async (volume) => (await disk.statData(volume))?.isEmpty !== false);
   }
 
   /** Returns the names of the running containers that use the volume. */

@@ -2,6 +2,7 @@
 // rejected move causes no outage.
 
 import { dirname } from "node:path";
+import { describeOutsidePaths, OUTSIDE_PATHS_ADVICE } from "../../../../src/core/facts/outside-paths.ts";
 import { DavitError, isNoSpaceError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { CopyNames, DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import { isEmptyFolder } from "../../state/disk.ts";
@@ -10,10 +11,15 @@ import { hasValidHistoryFile } from "../has-history.ts";
 import type { OperationContext, VolumeOperation } from "../operation.ts";
 import { availableSpace, usedSpace } from "../space.ts";
 import { createStaging, discardStaging } from "../staging.ts";
-import { activeContainersUsing, checkSpace, dataPathOf, FREE_SPACE_HINT } from "./volume-access.ts";
+import { activeContainersUsing, checkSpace, dataPathOf, FREE_SPACE_HINT, pathsOutsideVolume } from "./volume-access.ts";
 
 export const checkMoveSource: VolumeOperation<"checkMoveSource"> = async (context, { volume }) => {
   await checkNoUnmanagedContainers(context, volume);
+  const outsidePaths = await pathsOutsideVolume(context, volume);
+  if (outsidePaths.length > 0)
+    throw new DavitError("conflict", `${describeOutsidePaths(outsidePaths)}, so they would stay behind`, {
+      hint: OUTSIDE_PATHS_ADVICE,
+    });
   return await usedSpace(await dataPathOf(context, volume), context.signal);
 };
 

@@ -4,7 +4,9 @@ import { DavitError } from "../../../../src/core/model/errors.ts";
 import type { DiskSpace } from "../../../../src/core/protocol/volume-transfer-calls.ts";
 import type { MountingContainer } from "../../../../src/ports/engine-volumes.ts";
 import { formatBytes } from "../../plan/reasons.ts";
+import { isEmptyFolder } from "../../state/disk.ts";
 import type { VolumeOperationDeps } from "../operation.ts";
+import { findPathsOutsideVolume } from "../outside-paths.ts";
 import { availableSpace } from "../space.ts";
 
 export const FREE_SPACE_HINT =
@@ -33,6 +35,11 @@ export async function activeContainersUsing(
   return (await volumes.containersUsing(name)).filter(({ state }) =>
     ["running", "paused", "restarting"].includes(state),
   );
+}
+
+/** Returns the paths whose files a copy or a backup of the volume would lack. */
+export function pathsOutsideVolume({ volumes }: VolumeOperationDeps, name: string): Promise<readonly string[]> {
+  return findPathsOutsideVolume(volumes, name, ({ path }) => isEmptyFolder(path).catch(() => true));
 }
 
 export function noSpaceError(reason: string, hint = FREE_SPACE_HINT): DavitError {
