@@ -78,7 +78,8 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
   const unknownHosts = unknownHostsThatMayHaveData(state, volume);
   const unreportedNodes = unreportedNodesThatMayHaveData(state, volume);
   const isInDoubt = (awaitedNodes ?? conflict ?? unknownHosts[0] ?? unreportedNodes[0]) !== undefined;
-  if (!isInDoubt || !tracksDataHistory(volume)) return undefined;
+  if (!tracksDataHistory(volume)) return undefined;
+  if (!isInDoubt) return changedMountReason(state, volume);
   const chooseCommand = `davit volume use ${volume.name} --node NODE`;
   const noCopyAdvice = `If no copy is left, run davit volume adopt ${volume.name} --node NODE, and then restore a backup if there is one`;
   if (awaitedNodes !== undefined)
@@ -122,6 +123,17 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
         : `the data history recorded on ${nodes.join()} says that the data there is not the current data`,
     hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune. ${noCopyAdvice}`,
   };
+}
+
+function changedMountReason(state: State, { name }: Volume): VolumeBlockReason | undefined {
+  const [cluster] = state.cluster.values();
+  for (const item of cluster?.restore?.missing ?? [])
+    if (item.kind === "service" && item.heldVolumes?.includes(name) === true && state.service.has(item.serviceId ?? ""))
+      return {
+        reason: `the coordinator was restored, and ${item.description}`,
+        hint: `deploy the stack ${item.stack} again. If ${item.name} still uses ${name}, davit restore --dismiss also ends the wait`,
+      };
+  return undefined;
 }
 
 /**

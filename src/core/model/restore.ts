@@ -12,6 +12,8 @@ export type MissingService = {
   readonly serviceId?: ServiceId;
   /** A sentence without a full stop. */
   readonly description: string;
+  /** The volumes that no task may use, because the service's newest version may mount others instead. */
+  readonly heldVolumes?: readonly string[];
 };
 
 /** A secret whose newest value is only on the nodes. `stack` is set if that stack's deployments send the value. */

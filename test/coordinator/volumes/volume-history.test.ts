@@ -25,7 +25,7 @@ import { emptyVolumeErrorMessage } from "../../../src/core/facts/volume-backups.
 import { asId } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
-import { applyChanges, copyState } from "../../../src/core/model/world.ts";
+import { applyChanges, copyState, type MutableState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
 import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/store/last-backup.ts";
@@ -432,6 +432,30 @@ test("davit reports a problem while a service has files in a VOLUME of its image
   await cluster.wait(RENEWAL_TURN_MS);
   expect(problemsOf(cluster)).toEqual([]);
 });
+
+test.each([
+  ["shop_next", true],
+  ["wiki_data", false],
+])(
+  "after a coordinator restore, an idle service waits for a deployment if its stack has a newer volume that the backup lacks (%s)",
+  async (name, isHeld) => {
+    const cluster = await started();
+    const backup = cluster.backUp();
+    const restore = { missing: [], uncheckedServices: ["shop_db"], uncheckedNodes: [] };
+    applyChanges(backup as MutableState, [{ op: "put", kind: "cluster", record: { ...clusterOf(backup), restore } }]);
+    const { store } = cluster.disk("n2");
+    cluster.disk("n2").put(name, ["a", "b"]);
+    await store.admitTask([{ name, driver: "local", driverOpts: {}, labels: {}, external: false, mustExist: false }]);
+    await cluster.wait();
+    await cluster.restore(backup);
+    expect(await cluster.write("c").then(String, String)).toContain(
+      isHeld ? "shop_db may have changed from data" : "a,c",
+    );
+    cluster.shop.deploy();
+    await cluster.wait();
+    expect([cluster.view().hold, (await cluster.write("d")).at(0)]).toEqual([undefined, "a"]);
+  },
+);
 
 test("a volume that a joining host brings is on hold while another node has not answered, and is then used where its data is", async () => {
   const cluster = await started();

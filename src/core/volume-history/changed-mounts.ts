@@ -1,0 +1,49 @@
+// Finds the services that may have changed to another volume after the backup from which the coordinator was restored.
+// A service without a running task cannot show its newest version. If the nodes have a volume of its stack that the
+// backup lacks, the backup's version might start on data that the service has left. Pure.
+
+import { mountsVolume } from "../commands/volumes/volume-users.ts";
+import type { Volume } from "../model/records.ts";
+import type { MissingService, RestoreRecord } from "../model/restore.ts";
+import type { State } from "../model/world.ts";
+import { copiesOf, type Inventories, nodesUsingVolume } from "./inventory.ts";
+
+type UnknownVolume = { readonly name: string; readonly stack: string; readonly usedAtMs: number };
+
+/** Adds an entry for each such service. It keeps the service's volumes on hold until the service is deployed again. */
+export function withChangedMounts(state: State, inventories: Inventories, restore: RestoreRecord): RestoreRecord {
+  const unknownVolumes = findUnknownVolumes(state, inventories);
+  const lastUseMsOf = ({ name }: Volume): number =>
+    Math.max(0, ...copiesOf(inventories, name).map(({ history }) => history?.usedAtMs ?? 0));
+  const entries = [...state.service.values()].flatMap((service): readonly MissingService[] => {
+    const { id: serviceId, name, stack } = service;
+    const [newest] = unknownVolumes.filter((one) => one.stack === stack).sort((a, b) => b.usedAtMs - a.usedAtMs);
+    if (newest === undefined || !restore.uncheckedServices.includes(name)) return [];
+    const heldVolumes = [...state.volume.values()]
+      .filter((volume) => mountsVolume(state, service, volume) && nodesUsingVolume(state, volume).length === 0)
+      .filter((volume) => lastUseMsOf(volume) <= newest.usedAtMs)
+      .map((volume) => volume.name);
+    const description = `${name} may have changed from ${heldVolumes.join(", ")} to another volume, because the nodes have ${newest.name}, which the backup lacks`;
+    return heldVolumes.length === 0
+      ? []
+      : [{ kind: "service", name, stack: newest.stack, serviceId, description, heldVolumes }];
+  });
+  return entries.length === 0 ? restore : { ...restore, missing: [...restore.missing, ...entries] };
+}
+
+/** Returns the volumes that tasks have used, that no stack declares, and whose name starts with that of a stack. */
+function findUnknownVolumes(state: State, inventories: Inventories): readonly UnknownVolume[] {
+  const [cluster] = state.cluster.values();
+  const knownNames = new Set([
+    ...[...state.volume.values()].flatMap(({ name, isUnclaimed }) => (isUnclaimed === true ? [] : name)),
+    ...(cluster?.removedVolumesWithData ?? []).map(({ name }) => name),
+  ]);
+  const stacks = [...state.service.values()].flatMap(({ stack }) => stack ?? []).sort((a, b) => b.length - a.length);
+  return [...inventories.values()]
+    .flatMap((inventory) => [...(inventory?.values() ?? [])])
+    .flatMap(({ name, history }) => {
+      const stack = stacks.find((candidate) => name.startsWith(`${candidate}_`));
+      const usedAtMs = history?.role === "primary" && history.volume === name ? history.usedAtMs : undefined;
+      return knownNames.has(name) || stack === undefined || usedAtMs === undefined ? [] : { name, stack, usedAtMs };
+    });
+}
