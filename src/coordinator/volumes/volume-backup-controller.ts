@@ -299,13 +299,9 @@ export class VolumeBackupController extends Controller {
         : []),
       ...(isRetentionPaused ? [unconfirmedRetentionWarning(volume.name)] : []),
     ];
-    const protection = {
-      origin,
-      keptBackups,
-      lastBackupBeforeDataLoss,
-      ...(hasSecondPassword && { hasSecondPassword }),
-    };
-    await queue.commit(recordBackup({ ...finished, ...outcome, ...protection, usedSettings, description, warnings }));
+    const protection = { keptBackups, lastBackupBeforeDataLoss, ...(hasSecondPassword && { hasSecondPassword }) };
+    const details = { origin, usedSettings, description, warnings };
+    await queue.commit(recordBackup({ ...finished, ...outcome, ...protection, ...details }));
   }
 
   /**

@@ -13,7 +13,7 @@ import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
 import type { HostCommands } from "../../../src/ports/host-shell.ts";
 import { checkBackupFolder } from "../../../workers/agent/volumes/backup/check-folder.ts";
 import { storeRepository } from "../../../workers/agent/volumes/backup/remote-init.ts";
-import { LAST_BACKUP_FILE, parseLastBackup } from "../../../workers/agent/volumes/store/last-backup.ts";
+import { LAST_BACKUP_FILE, parseLastBackup } from "../../../workers/agent/volumes/last-backup.ts";
 import { localHosts, LocalNode } from "./local-hosts.ts";
 import { localRestic } from "./local-restic.ts";
 

@@ -28,7 +28,7 @@ import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import { applyChanges, copyState, type MutableState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
-import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/store/last-backup.ts";
+import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/last-backup.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
 import { simHasher } from "../../sim/fakes/trust.ts";

@@ -5,7 +5,7 @@
 import { dirname, join } from "node:path";
 import type { BackupNote } from "../../../../src/core/model/volume-backup.ts";
 import { readIfExists, writeDurably } from "../../state/disk.ts";
-import { LAST_BACKUP_FILE } from "../store/last-backup.ts";
+import { LAST_BACKUP_FILE } from "../last-backup.ts";
 
 const FILE = "davit-snapshots";
 /** Several IDs are recorded, because the coordinator may not have learned of the latest snapshots. */

@@ -30,7 +30,7 @@ import {
   recreatedError,
   replacedHistory,
 } from "./history-rules.ts";
-import { LAST_BACKUP_FILE, parseLastBackup } from "./last-backup.ts";
+import { LAST_BACKUP_FILE, parseLastBackup } from "../last-backup.ts";
 import type { VolumeDisk } from "./volume-disk.ts";
 
 /** How often the last-used time is saved while a container mounts the volume. Each save syncs the disk. */
