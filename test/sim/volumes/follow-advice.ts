@@ -58,7 +58,8 @@ export class AdviceFollower {
       if (verb === "promote") return void (await this.#run(verb, name, undefined));
       const named = node ?? deadNode;
       for (const host of named === "NODE" ? nodes : [nodes.find((one) => one.name === named)]) {
-        const key = `${verb} ${name} ${host?.name}`;
+        // A restore of the coordinator undoes commands, so they count anew after it.
+        const key = `${verb} ${name} ${host?.name} ${this.#operator.accepted.get("coordinator-restore")}`;
         const count = this.#acceptedCounts.get(key) ?? 0;
         if (count >= MAX_REPEATS || !(await this.#run(verb, name, host))) continue;
         this.#acceptedCounts.set(key, count + 1);
