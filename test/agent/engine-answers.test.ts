@@ -6,6 +6,7 @@ import { dirname, join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
 import { EngineHttp } from "../../workers/agent/engine/http-client.ts";
+import { MAX_IMAGE_VOLUMES } from "../../workers/agent/engine/image-volumes.ts";
 import { readLastLogLines } from "../../workers/agent/engine/run-command.ts";
 import { taskAssignmentOf } from "./agent-world.ts";
 import { type SocketEngine, startSocketEngine } from "./socket-engine.ts";
@@ -110,4 +111,18 @@ test("a container does not inherit image labels that have the prefix `davit.`", 
   const request = { name: "web.1", labels: { "davit.task": "t" }, task: taskAssignmentOf(1), network: "davit0" };
   await docker.createContainer(request, {});
   expect((await docker.listContainers("davit.task"))[0]?.labels).toEqual({ "davit.task": "t", maintainer: "me" });
+});
+
+test("an image with too many VOLUME paths is refused before any volume is created", async () => {
+  const Volumes = Object.fromEntries(Array.from({ length: MAX_IMAGE_VOLUMES + 1 }, (_, at) => [`/v${at}`, {}]));
+  const methods = new Set<string>();
+  engine = await startSocketEngine(
+    ({ method }) => (methods.add(method), Response.json({ Id: "i1", Config: { Volumes } })),
+  );
+  const request = { name: "web.1", labels: {}, task: taskAssignmentOf(1), network: "davit0" };
+  await expect(new DockerEngine(engine.socketPath).createContainer(request, {})).rejects.toMatchObject({
+    kind: "invalid",
+    message: expect.stringContaining("declares 65 paths with VOLUME") as unknown,
+  });
+  expect([...methods]).toEqual(["GET"]);
 });

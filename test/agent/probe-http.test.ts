@@ -1,6 +1,8 @@
 // Tests the HTTP health check against a server on the loopback address.
 
+import { gzipSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
+import { MAX_OUTPUT_BYTES } from "../../workers/agent/engine/run-command.ts";
 import { createProbeRunner } from "../../workers/agent/tasks/probes.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { FakeEngine } from "../fakes/fake-engine.ts";
@@ -27,4 +29,36 @@ test("an HTTP health check calls the task's address and port, whatever its path 
     expect(result).toEqual({ ok: true, output: "" });
   }
   expect(requested).toEqual(["task /ready?a=1", "task /", "task /?a=1", "task /ready", `task /${otherServer}`]);
+});
+
+/** Checks a server that answers with `respond`, and returns the result. */
+function probeOf(respond: (request: Request) => Response) {
+  const server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch: respond });
+  onTestFinished(() => server.stop(true));
+  const times = { intervalMs: 1_000, timeoutMs: 600_000, startPeriodMs: 0, startIntervalMs: 1_000 };
+  const health = { probe: { kind: "http" as const, port: server.port ?? 0, path: "/" }, retries: 1, ...times };
+  const runner = createProbeRunner(new FakeEngine(new FakeClock(), []), new FakeClock());
+  return runner.probe({ containerId: "c1", taskId: taskId(1), address: "127.0.0.1", health });
+}
+
+test.each([200, 500])("an HTTP health check closes the connection of a response %i that never ends", async (status) => {
+  const closed = Promise.withResolvers<void>();
+  const body = new ReadableStream({ start: (stream) => stream.enqueue(Buffer.alloc(100_000, "x")) });
+  const { ok, output } = await probeOf(({ signal }) => {
+    signal.addEventListener("abort", () => closed.resolve());
+    return new Response(body, { status });
+  });
+  expect([ok, /x*$/.exec(output)?.[0].length]).toEqual(status === 200 ? [true, 0] : [false, MAX_OUTPUT_BYTES]);
+  await closed.promise;
+});
+
+test("an HTTP health check asks for an uncompressed response, and does not unpack one that is compressed anyway", async () => {
+  const encodings: unknown[] = [];
+  const { output } = await probeOf(({ headers }) => {
+    encodings.push(headers.get("accept-encoding"));
+    return new Response(gzipSync("x".repeat(1_000_000)), { status: 500, headers: { "content-encoding": "gzip" } });
+  });
+  expect(encodings).toEqual(["identity"]);
+  expect(output).toContain("500 Internal Server Error");
+  expect(output).not.toContain("xxxx");
 });

@@ -6,27 +6,34 @@ import { readdir } from "node:fs/promises";
 import { posix } from "node:path";
 import type { VolumeAssignment } from "../../../src/core/model/assignments.ts";
 import { IMAGE_VOLUME_PREFIX, isImageVolumeName, type VolumeMount } from "../../../src/core/model/mounts.ts";
-import type { ContainerRequest } from "../../../src/ports/container-engine.ts";
+import { type ContainerRequest, EngineError } from "../../../src/ports/container-engine.ts";
 import type { ContainerInspectJson } from "./wire.ts";
+
+/** Real images have a few. With thousands, one task would keep Docker busy, and use up the disk's inodes. */
+export const MAX_IMAGE_VOLUMES = 64;
 
 type ImageVolume = { readonly volume: VolumeAssignment; readonly mount: VolumeMount };
 
-/** Returns a volume for each of the image's paths that the task does not mount. */
+/** Returns a volume for each of the image's paths that the task does not mount. Throws `invalid` if there are too many. */
 export function imageVolumesOf({ task, labels }: ContainerRequest, paths: readonly string[]): readonly ImageVolume[] {
   const mountedPaths = new Set(task.container.mounts.map(({ target }) => posix.resolve("/", target)));
   const clusterLabel = { "davit.cluster": labels["davit.cluster"] ?? "" };
-  return paths
-    .filter((path) => !mountedPaths.has(path))
-    .map((target) => {
-      const encodedPath = target.replaceAll(/[^A-Za-z0-9]/g, (char) =>
-        char === "/" ? "." : `_${char.charCodeAt(0).toString(16)}`,
-      );
-      const name = `${IMAGE_VOLUME_PREFIX}${task.serviceName}.${task.taskId}${encodedPath}`;
-      return {
-        volume: { name, driver: "local", driverOpts: {}, labels: clusterLabel, external: false, mustExist: false },
-        mount: { kind: "volume", volume: name, target, readOnly: false },
-      };
-    });
+  const unmountedPaths = paths.filter((path) => !mountedPaths.has(path));
+  if (unmountedPaths.length > MAX_IMAGE_VOLUMES)
+    throw new EngineError(
+      "invalid",
+      `the image declares ${unmountedPaths.length} paths with VOLUME that the service does not mount, and the limit is ${MAX_IMAGE_VOLUMES}: build it with fewer`,
+    );
+  return unmountedPaths.map((target) => {
+    const encodedPath = target.replaceAll(/[^A-Za-z0-9]/g, (char) =>
+      char === "/" ? "." : `_${char.charCodeAt(0).toString(16)}`,
+    );
+    const name = `${IMAGE_VOLUME_PREFIX}${task.serviceName}.${task.taskId}${encodedPath}`;
+    return {
+      volume: { name, driver: "local", driverOpts: {}, labels: clusterLabel, external: false, mustExist: false },
+      mount: { kind: "volume", volume: name, target, readOnly: false },
+    };
+  });
 }
 
 /** Returns the names of a container's volumes for VOLUME paths, if they are empty. */

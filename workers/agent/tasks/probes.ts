@@ -88,19 +88,19 @@ async function probeHttp(target: ProbeTarget, port: number, path: string): Promi
   const { timeoutMs } = target.health;
   // Without a slash after the port, the path could change the URL's port or host.
   const url = `http://${target.address}:${port}/${path.replace(/^\//, "")}`;
+  const finished = new AbortController();
   try {
     const response = await fetch(url, {
       redirect: "manual",
-      signal: AbortSignal.timeout(timeoutMs),
-      headers: { "user-agent": "davit-probe" },
+      signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), finished.signal]),
+      headers: { "user-agent": "davit-probe", "accept-encoding": "identity" },
+      // A small compressed body can unpack to gigabytes.
+      decompress: false,
       keepalive: false,
     });
     const ok = response.status >= 200 && response.status < 400;
-    if (ok) {
-      await response.body?.cancel();
-      return { ok, output: "" };
-    }
-    const body = (await response.text()).slice(0, MAX_OUTPUT_BYTES).trim();
+    if (ok) return { ok, output: "" };
+    const body = await readStartOfBody(response);
     return {
       ok,
       output: `${describeProbe(target)}: ${response.status} ${response.statusText}${body === "" ? "" : `: ${body}`}`,
@@ -109,7 +109,20 @@ async function probeHttp(target: ProbeTarget, port: number, path: string): Promi
     if (error instanceof Error && error.name === "TimeoutError")
       throw new Error(`no answer within ${timeoutMs / 1_000} s`, { cause: error });
     throw error;
+  } finally {
+    // Closes the connection, even if the task still sends.
+    finished.abort();
   }
+}
+
+/** Stops reading at MAX_OUTPUT_BYTES, because a task could send an endless body and fill the agent's memory. */
+async function readStartOfBody({ body }: Response): Promise<string> {
+  let bytes = Buffer.alloc(0);
+  for await (const chunk of body ?? []) {
+    bytes = Buffer.concat([bytes, chunk.subarray(0, MAX_OUTPUT_BYTES - bytes.length)]);
+    if (bytes.length === MAX_OUTPUT_BYTES) break;
+  }
+  return bytes.toString().trim();
 }
 
 async function probeTcp(target: ProbeTarget, port: number): Promise<ProbeResult> {
