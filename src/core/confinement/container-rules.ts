@@ -2,6 +2,7 @@
 // allowed if it affects only the container itself, or only restricts the container. Any other setting is refused, or
 // needs a grant, which is a permission that an admin gives to the stack. Pure.
 
+import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import { isServerlessFunction, stopTimeoutMs } from "../model/function.ts";
 import { isClusterImage, normalizeImageName, shortReference, splitDigest } from "../model/image.ts";
 import { registryOf } from "../model/registry-key.ts";
@@ -34,6 +35,8 @@ export function own(kind: NamedKind): Rule<string> {
     if (scope.owns(kind, name)) return [];
     // In a grant, the `*` would be a pattern that covers the objects of other stacks.
     if (name.includes("*")) return refused(`uses the ${kind} ${name}, but a name cannot contain '*'`);
+    if (kind === "volume" && !VOLUME_NAME.test(name))
+      return [{ what: `uses the volume ${name}, which has an invalid name`, remedy: "give the volume another name" }];
     const required = requireGrant(`uses the ${kind} ${name}, which is not the stack's own`, kind, name);
     // A short name of a service is usually a mistyped service of the same file.
     const isShortName = kind === "service" && !name.includes("_");

@@ -2,6 +2,7 @@
 // something outside the stack, such as a host port. The stack is checked as a whole, because its services share
 // volumes, secrets and networks: whoever can change one service can affect the others. Pure.
 
+import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import type { SecretSettings } from "../commands/command.ts";
 import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
 import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups.ts";
@@ -99,7 +100,7 @@ export function requestViolations(
 /** A file can declare an existing volume as external. A deployment then leaves most of its settings as they are. */
 function requestedVolumeViolations(scope: StackScope, volume: VolumeSpec): readonly Violation[] {
   const { name, external } = volume;
-  if (!external) return volumeViolations(scope, volume);
+  if (!external || !VOLUME_NAME.test(name)) return volumeViolations(scope, volume);
   return findMissingGrants(
     scope,
     `volume ${name}`,

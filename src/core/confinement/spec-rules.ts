@@ -4,10 +4,11 @@
 
 import { MIN_HEALTH_DURATION_MS } from "../../contract/constants.ts";
 import { parseRepository } from "../model/backup-repository.ts";
+import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import { PASSWORD_SECRET } from "../commands/volumes/backup-secrets.ts";
 import { hasDriverSettings } from "../commands/volumes/kept-volumes.ts";
 import { grantOf, isGranted } from "../model/grants.ts";
-import type { IngressSpec } from "../model/ingress.ts";
+import { CRYPT_HASH, hostNameError, type IngressSpec } from "../model/ingress.ts";
 import type { Network, Volume } from "../model/records.ts";
 import type {
   Affinity,
@@ -149,6 +150,10 @@ const templateRule = fields<TaskTemplate>({
 });
 
 function hostRule(host: string, scope: StackScope, route: IngressSpec): readonly RequiredGrant[] {
+  const nameError = hostNameError(host);
+  if (nameError !== undefined) return [{ what: `has an invalid route: ${nameError}`, remedy: "correct the host name" }];
+  if (scope.isDashboardHost(host))
+    return [{ what: `serves the dashboard's host name ${host}`, remedy: "choose another host name" }];
   if (!scope.takesOthersRequests(route)) return requireGrant(`serves the host name ${host}`, "host", host);
   const what = `serves the host name ${host}, which is also used outside the stack`;
   const remedy = "choose another host name, unless both sites are yours";
@@ -163,8 +168,10 @@ const FAST_PASSWORD_HASH = /^\$(1|[56](\$rounds=(\d{1,4}|10000))?|2[aby]\$0[4-7]
 
 function passwordHashRule(hash: string): readonly RequiredGrant[] {
   if (FAST_PASSWORD_HASH.test(hash)) return [];
+  const remedy = "make the hash with openssl passwd -6";
+  if (!CRYPT_HASH.test(hash)) return [{ what: "has a user whose password hash is not valid", remedy }];
   const what = "has a user whose password hash would slow down the proxy of all stacks";
-  return [{ what, grant: grantOf("priority"), remedy: "make the hash with openssl passwd -6" }];
+  return [{ what, grant: grantOf("priority"), remedy }];
 }
 
 const routeRule = fields<IngressSpec>({
@@ -217,7 +224,7 @@ export const serviceRule = fields<ServiceSpec>({
   name: (name, scope) =>
     scope.owns("service", name)
       ? dnsNameRule(name.replace(`${scope.stack}_`, ""), scope)
-      : refused("has a name that is not the stack's own"),
+      : [{ what: "has a name that is not the stack's own", remedy: "give the service another name" }],
   stack: "allowed",
   labels: labelRule,
   mode: kinds<ServiceMode>({
@@ -312,6 +319,7 @@ export function declaredNameRule(kind: NamedKind, name: string, scope: StackScop
 }
 
 function volumeNameRule(name: string, scope: StackScope, volume: VolumeSpec): readonly RequiredGrant[] {
+  if (!VOLUME_NAME.test(name)) return [{ what: "has an invalid name", remedy: "give the volume another name" }];
   // A volume that is created as external was made by somebody else, whatever its name.
   if (volume.external) return requireGrant("is not the stack's own", "volume", name);
   if (name.startsWith(`${scope.stack}_`) && scope.isUnclaimedVolume(name))
@@ -356,10 +364,12 @@ export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
 });
 
 export const networkRule = fields<NetworkSpec & Partial<Network>>({
-  name: (name, scope, { external }) =>
-    external && !scope.owns("network", name)
-      ? requireGrant("is not the stack's own", "network", name)
-      : declaredNameRule("network", name, scope),
+  // A network that is created as external belongs to no stack, whatever its name, and other stacks may join it later.
+  name: (name, scope, { external }) => {
+    if (!external || scope.ownsExisting("network", name)) return declaredNameRule("network", name, scope);
+    const remedy = scope.owns("network", name) ? { remedy: "remove 'external: true' from the network" } : {};
+    return [{ what: "is not the stack's own", grant: grantOf("network", name), ...remedy }];
+  },
   stack: "allowed",
   // Nodes get neither the driver nor its options, because all networks are rules on one bridge.
   driver: "allowed",

@@ -46,6 +46,16 @@ export class StackScope {
     return name.startsWith(`${this.stack}_`) && !this.#longerPrefixes.some((prefix) => name.startsWith(prefix));
   }
 
+  /** Like `owns`, but false for a name that no object has yet. */
+  ownsExisting(kind: OwnedKind, name: string): boolean {
+    return this.#ownersOf(kind).get(name) === this.stack;
+  }
+
+  /** Whether the dashboard is served at this host name. No service can have that name. */
+  isDashboardHost(host: string): boolean {
+    return dashboardOf(this.#state)?.host === host;
+  }
+
   /** Whether an object outside this stack has this name. The stack then cannot declare the name, even with a grant. */
   isTaken(kind: NamedKind, name: string): boolean {
     return [...this.#state[kind].values()].some((record) => record.name === name && record.stack !== this.stack);

@@ -72,7 +72,7 @@ const HEADER_NAME = /^[A-Za-z0-9_-]{1,128}$/;
 /** Headers that the proxy depends on, so users may not set them. */
 const RESERVED_HEADERS = /^(host|connection|content-length|transfer-encoding|upgrade|te|trailer)$/i;
 /** A password hash from crypt(3), such as $5$, $6$, $y$ or $2b$. Plain passwords do not match. */
-const CRYPT_HASH = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
+export const CRYPT_HASH = /^\$[0-9a-z]{1,2}\$[^\s:\p{Cc}]{8,200}$/u;
 const USER_NAME = /^[^\s:'\p{Cc}]{1,64}$/u;
 // eslint-disable-next-line no-control-regex -- the pattern must match control characters
 const CONTROL_CHARACTER = /[\u0000-\u0008\u000a-\u001f\u007f]/;

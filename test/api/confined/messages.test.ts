@@ -56,6 +56,31 @@ describe("what errors and warnings tell a confined token", () => {
     expect(text).not.toContain("secret.example.com");
   });
 
+  test("a value that no grant could make valid is refused with its real fault, and without advice to ask for a grant", async () => {
+    const serving = await setUp();
+    await grant(serving, "ci", "host=ci.test");
+    await serving.client("PUT /v1/dashboard", { body: { host: "dash.test" } });
+    const withRoute = (changes: object): StackSpec => {
+      const spec = stack(route("ci.test"));
+      const services = spec.services.map((one) => ({
+        ...one,
+        ingress: (one.ingress ?? []).map((old) => ({ ...old, ...changes })),
+      }));
+      return { ...spec, services };
+    };
+    for (const [spec, fault] of [
+      [stack(MOUNTS_D, { volumes: { d: { name: "/srv" } } }), "has an invalid name"],
+      [stack(MOUNTS_D, { volumes: { d: { name: "/srv", external: true } } }), "has an invalid name"],
+      [withRoute({ host: "CI.test" }), "has an invalid route"],
+      [withRoute({ host: "dash.test" }), "the dashboard's host name"],
+      [withRoute({ users: [{ name: "ann", hash: "$1$" }] }), "password hash is not valid"],
+    ] as const) {
+      const text = await forbidden(deploy(serving.ci, spec));
+      expect(text).toContain(fault);
+      expect(text).not.toContain("davit grant add");
+    }
+  });
+
   test("a stack that has the grant for another stack's volume, but declares it as its own, is told to write external", async () => {
     const serving = await setUp();
     const spec = stack({ volumes: ["d:/d"] }, { volumes: { d: { name: "shop_data" } } });

@@ -82,3 +82,14 @@ test("a confined token's backup to an SFTP server needs a key of its own, becaus
   const request = serving.ci("POST /v1/volumes/{ref}/backup", { ref: "ci_d", body: { repository } });
   expect(await forbidden(request)).toContain("set repository and ssh_key");
 });
+
+test("a confined token cannot join a network that does not exist yet and would not be its own, even with the stack's prefix", async () => {
+  const serving = await setUp();
+  const spec = stack({ networks: ["n"] }, { networks: { n: { name: "ci_later", external: true } } });
+  expect(await forbidden(deploy(serving.ci, spec))).toContain(
+    "remove 'external: true' from the network, or ask an admin for: davit grant add ci network=ci_later",
+  );
+  expect((await refusal(deploy(serving.ci, { ...spec, networks: [] }))).message).toContain("ci_later");
+  await serving.ci("POST /v1/networks", { body: { name: "ci_later", stack: "ci" } });
+  await deploy(serving.ci, spec);
+});
