@@ -84,6 +84,8 @@ const volumeSchema = z
         node: text,
         /** The time of the snapshot that the second copy holds. Absent until the first sync is complete. */
         at: optional(z.iso.datetime()),
+        /** Set if the copy still has the data that an import or a restore has replaced. */
+        isOfEarlierData: optional(z.literal(true)),
         /** Why the last sync failed. Absent if it succeeded. */
         message: optional(text),
       }),

@@ -9,7 +9,12 @@ import { deletionBlocker, volumeExists, nodeName } from "../../core/commands/vol
 import { clusterOf } from "../../core/facts/nodes.ts";
 import { perReplicaVolumesOf } from "../../core/facts/per-replica-volumes.ts";
 import { volumeBlockReason } from "../../core/facts/blocked-volumes.ts";
-import { movedFromNodesOf, volumeReplicaOf, staleDataNodesOf } from "../../core/facts/volume-replicas.ts";
+import {
+  hasEarlierData,
+  movedFromNodesOf,
+  volumeReplicaOf,
+  staleDataNodesOf,
+} from "../../core/facts/volume-replicas.ts";
 import { jobsDelayingTransfer, transferOf, upgradeWaitReason } from "../../core/facts/volume-transfers.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -123,6 +128,7 @@ function standbyCopyView(state: State, { id }: Volume): VolumeView["copy"] {
   return {
     node: nodeName(state, nodeId),
     ...(snapshotAtMs === undefined ? {} : { at: toIsoTime(snapshotAtMs) }),
+    ...(hasEarlierData(replica) && { isOfEarlierData: true as const }),
     ...optionalField("message", lastError),
   };
 }

@@ -156,7 +156,8 @@ function renderTransferTarget({ from, to, message, waitsFor }: NonNullable<Volum
 }
 
 function renderReplicaAge(replica: VolumeView["copy"], nowMs: number): string {
-  if (replica?.at !== undefined) return `copy, ${formatAge(replica.at, nowMs)} old`;
+  if (replica?.at !== undefined)
+    return `copy${replica.isOfEarlierData === true ? " of earlier data" : ""}, ${formatAge(replica.at, nowMs)} old`;
   return replica?.message === undefined ? "first copy under way" : "first copy failing";
 }
 
@@ -472,6 +473,8 @@ const volumePromote = buildCommand<{ readonly yes: boolean }, [string], CliConte
         this,
         `the copy of ${name} on ${replica.node} is ${age} old: what was written later is ${isMissing === true ? "lost" : `only on ${source}`}`,
       );
+      if (replica.isOfEarlierData === true)
+        printInfo(this, "warning: that copy is from before the last import or restore, so it has none of that data");
       if (emptyOn?.includes(replica.node) === true)
         printInfo(this, `warning: that copy is EMPTY, because ${name} had no files when it was made`);
       for (const warning of newerOldCopyWarnings(before, replica.at, "the second copy"))

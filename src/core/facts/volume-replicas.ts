@@ -94,3 +94,8 @@ export function isOnlyReplicaLeft(state: State, id: VolumeId): boolean {
 export function isAbandonedFirstCopy(replica: VolumeReplica | undefined): boolean {
   return replica?.isSourceAbandoned === true && replica.snapshotAtMs === undefined;
 }
+
+/** Whether the replica still has the data that an import or a restore has replaced. */
+export function hasEarlierData({ snapshotAtMs, sourceReplacedAtMs }: VolumeReplica): boolean {
+  return snapshotAtMs !== undefined && sourceReplacedAtMs !== undefined && snapshotAtMs <= sourceReplacedAtMs;
+}

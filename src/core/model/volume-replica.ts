@@ -25,6 +25,8 @@ export type VolumeReplica = {
    * `volumeIds`. Absent if an agent runs davit 0.2.0.
    */
   readonly stagedHistories?: readonly DataHistory[];
+  /** When an import or a restore last replaced the source data. An earlier snapshot has none of the new data. */
+  readonly sourceReplacedAtMs?: WallMs;
   /** When the last sync ended. */
   readonly syncEndedAtMs?: WallMs;
   /**

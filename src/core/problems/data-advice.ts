@@ -25,7 +25,7 @@ export function recoveryAdvice(volume: VolumeView, ageMsOf: AgeMsOf, node?: stri
   };
   const options: RecoveryOption[] = [];
   if (copy?.at !== undefined) {
-    const note = `the second copy on ${copy.node}, ${formatAge(copy.at)} old`;
+    const note = `the second copy on ${copy.node}, ${formatAge(copy.at)} old${copy.isOfEarlierData === true ? ", from before the last import or restore" : ""}`;
     options.push(copyOption(`davit volume promote ${name}`, copy.node, copy.at, note));
   }
   if (backup?.lastAt !== undefined || backup?.repository !== undefined) {

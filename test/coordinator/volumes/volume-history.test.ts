@@ -457,6 +457,28 @@ test.each([
   },
 );
 
+test("a second copy from before an import is marked and not promoted automatically, and is renewed as soon as its node answers", async () => {
+  const cluster = await started({ everyMs: 3_600_000, promoteMs: 3_600_000 });
+  const { state } = cluster.shop.world;
+  cluster.setReady("n2", false);
+  cluster.disk("n1").put(stagingName("incoming", asId(cluster.view().id)), ["imported"]);
+  await cluster.run(importVolume({ ref: "data", worldOf: cluster.worldOf }));
+  await cluster.wait();
+  cluster.setReady("n1", false);
+  cluster.setReady("n2", true);
+  await cluster.run(confirmDead({ ref: "n1", isConnected: false }));
+  await cluster.wait(RENEWAL_TURN_MS);
+  expect(cluster.view()).toMatchObject({ nodes: ["n1"], copy: { isOfEarlierData: true } });
+  const { confirmedDeadAtMs: _dead, ...node } = state.node.get("n1") ?? expect.fail("no node");
+  state.node.set(node.id, node);
+  cluster.setReady("n1", true);
+  await cluster.wait();
+  expect([cluster.disk("n2").writesOf("data"), cluster.view().copy?.isOfEarlierData]).toEqual([
+    ["imported"],
+    undefined,
+  ]);
+});
+
 test("a volume that a joining host brings is on hold while another node has not answered, and is then used where its data is", async () => {
   const cluster = await started();
   const { state } = cluster.shop.world;

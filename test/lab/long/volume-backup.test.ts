@@ -128,6 +128,20 @@ test("a backup with unreadable files fails without removing older snapshots, and
   }
 }, 400_000);
 
+test("a backup has the writes that a program has made through a memory map since the previous backup", async () => {
+  const { coordinator } = cluster;
+  await lab.on(home, `head -c 4096 /dev/zero > ${DATA}/ledger`);
+  const ledger = Bun.mmap(lab.pathOf(home, `${DATA}/ledger`));
+  // the second write goes to a page that is already dirty, which changes none of the file's times
+  for (const count of [1, 2]) {
+    ledger[0] = count;
+    await coordinator.must(["volume", "backup", "safe_data"]);
+  }
+  // the trial restore compares the files that seem unchanged since the backup
+  expect(await coordinator.must(["volume", "backup", "safe_data", "--verify"])).toContain("can be restored");
+  await lab.on(home, `rm ${DATA}/ledger`);
+}, 400_000);
+
 test("a volume without backup settings can be backed up and restored by command, and plain restic can read the backup", async () => {
   const { coordinator } = cluster;
   const shop = new LabStack(cluster, "shop");

@@ -7,7 +7,13 @@ import { isLost } from "../../facts/nodes.ts";
 import { formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasReleasedResources, taskReplacementDelayMs } from "../../facts/tasks.ts";
 import { checkNotBlocked, volumeBlockReason } from "../../facts/blocked-volumes.ts";
-import { volumeReplicaOf, primaryNodeOf, replicationLagMs, staleDataNodesOf } from "../../facts/volume-replicas.ts";
+import {
+  hasEarlierData,
+  volumeReplicaOf,
+  primaryNodeOf,
+  replicationLagMs,
+  staleDataNodesOf,
+} from "../../facts/volume-replicas.ts";
 import { DavitError } from "../../model/errors.ts";
 import type { NodeId, VolumeId } from "../../model/ids.ts";
 import type { Volume } from "../../model/records.ts";
@@ -137,7 +143,7 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   const node = state.node.get(primaryNodeId ?? "");
   const replicaLagMs = replicationLagMs(state, replica, nowMs);
   if (maxLagsMs.length === 0 || node === undefined || replicaLagMs === undefined || failoverSuspended) return false;
-  if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs)) return false;
+  if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs) || hasEarlierData(replica)) return false;
   const isPresumedDead =
     node.confirmedDeadAtMs !== undefined ||
     world.unresponsiveMs(node.id) >= autoPromoteDelayMs(world, replica, node.id);
