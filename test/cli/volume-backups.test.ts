@@ -65,6 +65,57 @@ test("`volume backup` waits for the backup to end, and a failure appears in its 
   expect(metrics).toContain('davit_volume_backup_failed{volume="shop_data"} 1\n');
 });
 
+const MADE = { usedSettings: { repository: "/mnt/nas", password: "x" }, snapshot: "1a2b3c4d", bytes: 5 };
+
+test("a second `volume backup` does not share the active backup, which may lack the newest writes, and both commands wait for the new one", async () => {
+  const serving = await shop();
+  const { backend, client } = serving;
+  const [first, second] = [new Harness({ client }), new Harness({ client })];
+  const firstDone = first.run("volume", "backup", "shop_data", "--to", "/mnt/nas");
+  const early = await waitForPendingRun(serving);
+  backend.run(1_000);
+  const secondDone = second.run("volume", "backup", "shop_data");
+  await vi.waitFor(async () => expect((await waitForPendingRun(serving)).runId).not.toBe(early.runId));
+  backend.run(1_000);
+  await backend.mutate(recordBackup({ ...early, ...MADE, nowMs: backend.model.nowMs, description: "early" }));
+  await backend.mutate(recordBackup({ ...(await waitForPendingRun(serving)), ...MADE, description: "late" }));
+  expect([await firstDone, await secondDone]).toEqual([0, 0]);
+  for (const { stdout } of [first, second]) expect(stdout).toContain("is backed up: late");
+});
+
+test.each([[[]], [["--verify"]]])(
+  "`volume backup` %j fails if a restore takes its place, and does not print an earlier success",
+  async (flags) => {
+    const serving = await shop();
+    const { backend, client } = serving;
+    await client("POST /v1/volumes/{ref}/backup", { ref: "shop_data", body: { repository: "/mnt/nas" } });
+    await backend.mutate(recordBackup({ ...(await waitForPendingRun(serving)), ...MADE, description: "earlier" }));
+    backend.run(1_000);
+    const cli = new Harness({ client });
+    const done = cli.run("volume", "backup", "shop_data", ...flags);
+    await waitForPendingRun(serving);
+    await client("POST /v1/volumes/{ref}/restore", { ref: "shop_data", body: {} });
+    expect([await done, cli.stdout]).toEqual([expect.toSatisfy((code) => code !== 0), ""]);
+    expect(cli.stderr).toContain("another operation has ended it");
+  },
+);
+
+test("`volume restore` fails if its run ends without a result", async () => {
+  const serving = await shop();
+  const { backend, client } = serving;
+  const forgetRun = (): void => {
+    for (const { id } of backend.model.state.volume.values())
+      backend.model.state.volumeBackup.set(id, { id, repository: "/mnt/nas" });
+  };
+  forgetRun();
+  const cli = new Harness({ client });
+  const restored = cli.run("volume", "restore", "shop_data", "--yes");
+  await waitForPendingRun(serving);
+  forgetRun();
+  expect(await restored).not.toBe(0);
+  expect(cli.stderr).toContain("restore of shop_data: another operation has ended it");
+});
+
 test("when a restore with --delete-previous fails, davit does not claim that the data is unchanged", async () => {
   const serving = await shop();
   const { backend, client } = serving;

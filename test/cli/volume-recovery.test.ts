@@ -48,9 +48,11 @@ test("`volume ls` shows the date of a volume's outdated copy, and `volume use` r
   const cli = new Harness({ client, nowMs: backend.model.nowMs });
   await cli.run("volume", "ls");
   expect(cli.stdout).toMatch(/n1, n2 \(old copy, used (2 h|120 min) ago\)/);
-  expect(await cli.run("volume", "use", "shop_data", "--node", "n2"), cli.stderr).toBe(0);
+  const used = cli.run("volume", "use", "shop_data", "--node", "n2");
+  await vi.waitFor(() => expect(cli.stderr).toContain("shop_store: converging"), { timeout: 20_000 });
   expect(cli.stdout).toContain("shop_data is used on n2 from now on; the data on n1 stays until davit volume prune");
   backend.run(20_000);
+  expect(await used, cli.stderr).toBe(0);
   const tasks = [...backend.model.state.task.values()].filter(({ desired }) => desired === "running");
   expect(tasks.map(({ nodeId }) => nodeId)).toEqual([N2]);
 });
@@ -93,10 +95,10 @@ test("`volume use` fails if no node is given, or if the node has no copy of the 
   await cli.run("volume", "use", "shop_data");
   expect(cli.stderr).toContain("name the node that has the copy to use");
   backend.goneVolumes = ["shop_data"];
-  await cli.run("volume", "use", "shop_data", "--node", "n2");
+  await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach");
   expect(cli.stderr).toContain("that node has no such data");
   backend.model.lose(N2);
-  await cli.run("volume", "use", "shop_data", "--node", "n2");
+  await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach");
   expect(cli.stderr).toContain("n2 does not answer");
   expect(backend.model.state.volumePin.get(id)?.nodeIds).toEqual([N1]);
 });
@@ -150,7 +152,7 @@ test("`volume use` does not report an unrelated volume that changes its node at 
     },
   });
   const cli = new Harness({ client: racingClient });
-  await cli.run("volume", "use", "shop_data", "--node", "n2");
+  await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach");
   expect(cli.stdout).toContain("shop_data is used on n2");
   expect(cli.stdout).not.toContain("blog_data");
 });
@@ -189,7 +191,7 @@ test.each(["on different nodes", "both in dispute"])(
         });
     backend.model.lose(n3);
     const cli = new Harness({ client });
-    expect(await cli.run("volume", "use", "shop_data", "--node", "n2"), cli.stderr).toBe(0);
+    expect(await cli.run("volume", "use", "shop_data", "--node", "n2", "--detach"), cli.stderr).toBe(0);
     expect([id, logs].map((volume) => state.volumePin.get(volume)?.nodeIds)).toEqual([[N2], [N2]]);
   },
 );
@@ -679,4 +681,11 @@ test("the question of a volume restore gives the backup's age, and says if the d
     expect(question).toMatch(/with its newest backup, which is .+ old/);
     expect(question.includes("of earlier data")).toBe(generation === "earlier");
   }
+});
+
+test("`node rm` names the old copies that stay on the node's host", async () => {
+  const { client } = await serveShop();
+  const cli = new Harness({ client, answers: ["n"] });
+  await cli.run("node", "rm", "n2");
+  expect(cli.stderr).toContain("the host of n2 keeps old copies of shop_data");
 });

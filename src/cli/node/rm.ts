@@ -48,6 +48,7 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
   if (data !== undefined) throwIfNodeHasLastCopy(data, node);
   if (data !== undefined && !yes && !this.canPrompt) throwIfDataExistsOnlyOnNode(data, node);
   await printAffectedData(this, node);
+  if (!options.volumes) await printOldCopies(this, node);
   if (!yes && this.canPrompt && !(await confirmRemoval(this, node, data)))
     return printInfo(this, "nothing was changed");
   const abort = new AbortController();
@@ -67,6 +68,16 @@ async function removeNode(this: CliContext, { yes, ...options }: Flags, ref: str
     removeInterruptListener();
   }
   printResult(this, `removed ${name}`);
+}
+
+async function printOldCopies(context: CliContext, { name }: NodeView): Promise<void> {
+  const client = await context.client();
+  const volumes = (await client("GET /v1/volumes")).filter(({ oldOn }) => oldOn?.includes(name));
+  if (volumes.length > 0)
+    printInfo(
+      context,
+      `the host of ${name} keeps old copies of ${namesOf(volumes)}. Unless a move has left them, they may have writes that exist nowhere else`,
+    );
 }
 
 /**

@@ -3,6 +3,7 @@
 
 import { buildCommand } from "@stricli/core";
 import type { BackupSourceRequest, SnapshotView, VolumeBackupView } from "../../contract/backups.ts";
+import type { VolumeView } from "../../contract/volumes.ts";
 import { restoreDataWarnings, restoreTargetWarnings } from "../../core/facts/restore-warnings.ts";
 import { DAMAGE_ADVICE, isUnresolvedFailure, indicatesRepositoryDamage } from "../../core/facts/volume-backups.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -197,7 +198,7 @@ export const volumeRestore = buildCommand<RestoreFlags, [string], CliContext>({
     const requested = await (from === undefined ? request.catch(rethrowWithFromFlagHint(`restore ${ref}`)) : request);
     if (!(await waitForRun(this, ref, requested, flags))) return;
     const volume = await client("GET /v1/volumes/{ref}", { ref });
-    await printRestoredSnapshot(this, volume.id);
+    await printRestoredSnapshot(this, volume, requested.run?.since ?? "");
     await waitForTransfer(this, volume, flags);
   },
 });
@@ -322,13 +323,22 @@ function printSnapshots(context: CliContext, snapshots: readonly NamedSnapshot[]
   printResult(context, renderTable(["VOLUME", "ID", "MADE AT", "SIZE", "AGE"], tableRows));
 }
 
-/** Prints which snapshot (backup) was restored. It reads this from the volume's last restore event. */
-async function printRestoredSnapshot(context: CliContext, volumeId: string): Promise<void> {
+/**
+ * Prints which snapshot (backup) was restored. It reads this from the volume's last restore event. Throws if there is
+ * none since the request, because another restore has taken its place.
+ */
+async function printRestoredSnapshot(context: CliContext, { id, name }: VolumeView, since: string): Promise<void> {
   const client = await context.client();
   let message: string | undefined;
   for await (const event of client.events({ past: true, type: "volume.restoring" }))
-    if (event.subject.id === volumeId) message = event.message;
-  if (message !== undefined) printInfo(context, message);
+    if (event.subject.id === id && event.at >= since) message = event.message;
+  if (message === undefined) throw endedEarlyError("restore", name);
+  printInfo(context, message);
+}
+
+function endedEarlyError(operation: string | undefined, volume: string): DavitError {
+  const message = `${operation} of ${volume}: another operation has ended it before it was complete`;
+  return new DavitError("conflict", message, { hint: "see davit volume ls, then run the command again" });
 }
 
 /**
@@ -346,7 +356,8 @@ async function waitForRun(
     return false;
   }
   const client = await context.client();
-  const hasRunEnded = ({ run }: VolumeBackupView): boolean => run === undefined || run.id !== requested.run?.id;
+  const hasRunEnded = (current: VolumeBackupView): boolean =>
+    current.run === undefined || (current.run.id !== requested.run?.id && !isReplacedByBackup(requested, current));
   const backup = await waitForOperation<VolumeBackupView>(context, {
     read: async () => (await client("GET /v1/volumes/{ref}", { ref })).backup ?? {},
     isDone: hasRunEnded,
@@ -361,11 +372,27 @@ async function waitForRun(
       hint: `it continues in the background: davit volume inspect ${ref}`,
     });
   const failure = backup.failures?.find(({ kind, at }) => kind === requested.run?.kind && at >= requested.run.since);
+  if (failure === undefined && !hasSucceeded(requested, backup)) throw endedEarlyError(requested.run?.kind, ref);
   if (failure === undefined) return true;
   const advice = indicatesRepositoryDamage(failure.message)
     ? { hint: `the repository is damaged, and ${DAMAGE_ADVICE}` }
     : {};
   throw new DavitError("unavailable", `${failure.kind} of ${ref}: ${failure.message}`, advice);
+}
+
+/** Whether a later request for a backup has taken the place of the requested backup, so that its result counts for both. */
+function isReplacedByBackup(
+  { run: requested }: VolumeBackupView,
+  { run, lastAt = "", failures = [] }: VolumeBackupView,
+): boolean {
+  if (requested?.kind !== "backup" || run?.kind !== "backup") return false;
+  const endTimes = [lastAt, ...failures.flatMap(({ kind, at }) => (kind === "backup" ? at : []))];
+  return !endTimes.some((at) => at >= requested.since && at <= run.since);
+}
+
+/** False if the run was dropped without a result. `printRestoredSnapshot` checks that for a restore. */
+function hasSucceeded({ run }: VolumeBackupView, { lastAt = "", verifiedAt = "" }: VolumeBackupView): boolean {
+  return run === undefined || run.kind === "restore" || (run.kind === "backup" ? lastAt : verifiedAt) >= run.since;
 }
 
 /**

@@ -78,7 +78,7 @@ async function findExportFailure(context: CliContext, ref: string, sinceMs: numb
   });
 }
 
-type TransferWaitFlags = { readonly detach: boolean; readonly timeout?: number | undefined };
+export type TransferWaitFlags = { readonly detach: boolean; readonly timeout?: number | undefined };
 const TRANSFER_WAIT_FLAGS = {
   detach: WAIT_FLAGS.detach,
   timeout: {
@@ -272,10 +272,16 @@ export async function waitForTransfer(
   const { transfer } = transferred;
   if (transfer !== undefined) throw timeoutError(name, transfer, flags.timeout ?? Infinity);
   await printTransferOutcome(context, id);
+  return await waitForServicesOf(context, id, flags);
+}
+
+/** Waits until the volume's services run with its present data. Returns false after Ctrl-C. */
+export async function waitForServicesOf(context: CliContext, id: string, flags: TransferWaitFlags): Promise<boolean> {
+  const client = await context.client();
   const services = (await client("GET /v1/volumes/{ref}", { ref: id })).services ?? [];
   const usingServices = (await client("GET /v1/services")).filter((service) => services.includes(service.name));
   await waitUnlessDetached(context, usingServices.map(withAcceptedVersion), {
-    detach: false,
+    detach: flags.detach,
     timeout: flags.timeout ?? DEFAULT_TIMEOUT_MS,
     waitMonitor: false,
   });

@@ -6,10 +6,11 @@ import { buildCommand } from "@stricli/core";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { singleRefArgument, completeVolumeNames } from "../refs.ts";
-import { waitForTransfer } from "./data.ts";
+import { WAIT_FLAGS } from "../wait.ts";
+import { type TransferWaitFlags, waitForServicesOf, waitForTransfer } from "./data.ts";
 
 /** davit volume use VOLUME [--node NODE] */
-export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliContext>({
+export const volumeUse = buildCommand<TransferWaitFlags & { readonly node?: string }, [string], CliContext>({
   docs: {
     brief: "bring back an old copy of a volume, or data that was replaced",
     fullDescription:
@@ -19,14 +20,17 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
     positional: singleRefArgument("VOLUME", "name, ID or start of the ID", completeVolumeNames),
     flags: {
       node: { kind: "parsed", parse: String, optional: true, brief: "the node whose copy to use", placeholder: "NODE" },
+      detach: WAIT_FLAGS.detach,
+      timeout: WAIT_FLAGS.timeout,
     },
   },
-  async func(body, ref) {
+  async func({ node, ...waitFlags }, ref) {
+    const body = node === undefined ? {} : { node };
     const client = await this.client();
     const volumesBefore = await client("GET /v1/volumes");
     const volume = await client("POST /v1/volumes/{ref}/use", { ref, body });
-    if (body.node === undefined || volume.transfer !== undefined) {
-      await waitForTransfer(this, volume, { detach: false });
+    if (node === undefined || volume.transfer !== undefined) {
+      await waitForTransfer(this, volume, waitFlags);
       return;
     }
     const related = relatedVolumes(await client("GET /v1/volumes"), volume.id);
@@ -39,6 +43,7 @@ export const volumeUse = buildCommand<{ readonly node?: string }, [string], CliC
           : `; the data on ${nodesWithOldCopy.join(", ")} stays until davit volume prune`;
       printResult(this, `${name} is used on ${tiedTo.join()} from now on${note}`);
     }
+    await waitForServicesOf(this, volume.id, waitFlags);
   },
 });
 

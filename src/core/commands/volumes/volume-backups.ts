@@ -218,7 +218,10 @@ function abandonDataOnOtherNodes(
 /** A run with a higher priority replaces the current run. */
 const RUN_PRIORITY: Readonly<Record<BackupOperation, number>> = { verify: 0, backup: 1, restore: 2 };
 
-/** Saves a request for a run, unless an identical run is already active. */
+/**
+ * Saves a request for a run, unless an identical run is already active. A backup always gets a new run, because the
+ * active one may have read the files before the writes that the user wants to save.
+ */
 function requestRun(
   before: VolumeBackup,
   volume: Volume,
@@ -228,7 +231,8 @@ function requestRun(
   const { run: activeRun } = before;
   if (activeRun !== undefined && RUN_PRIORITY[activeRun.kind] >= RUN_PRIORITY[run.kind]) {
     const fields = ["kind", "snapshot", "nodeId", "source", "isForced", "mayDeletePrevious"] as const;
-    if (fields.every((field) => deepEqual(activeRun[field], run[field]))) return unchanged(volume);
+    if (run.kind !== "backup" && fields.every((field) => deepEqual(activeRun[field], run[field])))
+      return unchanged(volume);
     if (activeRun.kind !== "backup" || run.kind !== "backup")
       throw new DavitError("conflict", `${volume.name}: a ${activeRun.kind} of it is under way`, {
         hint: `wait until it finishes: davit volume inspect ${volume.name}`,
