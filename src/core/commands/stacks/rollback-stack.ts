@@ -6,6 +6,7 @@ import { DavitError } from "../../model/errors.ts";
 import type { Service } from "../../model/records.ts";
 import type { ServiceSpec } from "../../model/service-spec.ts";
 import type { State } from "../../model/world.ts";
+import { unmountedPathWarning } from "../checks/check-swapped-volumes.ts";
 import { ChangeSet } from "../change-set.ts";
 import type { Command } from "../command.ts";
 import { describeDigestChange } from "../image-digests.ts";
@@ -53,11 +54,14 @@ export function rollbackStack(name: string): Command<DeployResult> {
   };
 }
 
-/** Warns if the earlier version mounts a different volume at the same path. That volume's data may be outdated. */
+/** Warns if the earlier version mounts no volume at a path, or a different one, whose data may be outdated. */
 export function changedVolumeWarnings(current: ServiceSpec, target: ServiceSpec): readonly string[] {
   return current.template.container.mounts.flatMap((mount) => {
     const earlier = target.template.container.mounts.find((candidate) => candidate.target === mount.target);
-    if (mount.kind !== "volume" || earlier?.kind !== "volume" || earlier.volume === mount.volume) return [];
+    if (mount.kind !== "volume") return [];
+    if (earlier?.kind !== "volume")
+      return unmountedPathWarning(current.name, mount, target.template.container.mounts) ?? [];
+    if (earlier.volume === mount.volume) return [];
     return `${current.name} uses the volume ${earlier.volume} again instead of ${mount.volume}. What it has written since stays in ${mount.volume}`;
   });
 }

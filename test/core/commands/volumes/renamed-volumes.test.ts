@@ -24,3 +24,20 @@ test("a deployment warns if a service gets another volume at the same path, alth
   const { warnings } = new Shop().run(deployStack({ ...next, volumes: [...next.volumes, volumeOf("shop", "data")] }));
   expect(warnings).toEqual([expect.stringContaining("shop_db gets the volume other instead of data")]);
 });
+
+test.each([
+  [(path: string) => `${path}x`, 1],
+  [(path: string) => `${path}/`, 0],
+])("a deployment and a rollback warn if the path of a volume is left without a mount (case %#)", (change, count) => {
+  const db = serviceOf("shop", "db", { replicas: 1, volume: "data" });
+  const { container } = db.template;
+  const mounts = container.mounts.map((mount) => ({ ...mount, target: change(mount.target) }));
+  const shop = new Shop();
+  const changed = { ...db, template: { ...db.template, container: { ...container, mounts } } };
+  const expected = Array.from({ length: count }, () =>
+    expect.stringMatching(/no longer has the volume data at .* lost with each task/),
+  );
+  expect(shop.run(deployStack(stackOf("shop", [changed]))).warnings).toEqual(expected);
+  shop.settle();
+  expect(shop.run(rollbackStack("shop")).warnings).toEqual(expected);
+});
