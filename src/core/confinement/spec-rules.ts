@@ -358,6 +358,7 @@ export const volumeRule = fields<VolumeSpec & Partial<Volume>>({
   isKeptAfterDataLoss: "allowed",
   predatesPreview: "allowed",
   isUnclaimed: "allowed",
+  isReconstructed: "allowed",
   isDeclaredExternal: "allowed",
   checksDriver: "allowed",
   hasCommandsFromConfinedToken: "allowed",

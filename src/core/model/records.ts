@@ -570,6 +570,8 @@ export type Volume = VolumeSpec & {
    * becomes its owner.
    */
   readonly isUnclaimed?: true;
+  /** Set if a restored coordinator made this record from a running task, which does not show the volume's `folder`. */
+  readonly isReconstructed?: true;
   /** Set if the stack that created the volume now declares it as external. Removing the stack then keeps the volume. */
   readonly isDeclaredExternal?: true;
   /**

@@ -103,6 +103,7 @@ function createVolumeRecord(
     driverOpts,
     labels,
     external,
+    ...(!external && { isReconstructed: true as const }),
     ...(checksDriver && { checksDriver }),
     ...(declaredName === undefined ? {} : { replica: { templateName: declaredName, slot } }),
   };

@@ -22,9 +22,13 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
   if (declaredVolumes.length === spec.volumes.length) return spec;
   const byFolder = new Map(folderVolumes.map((volume) => [volume.folder?.path, volume]));
   const usedNames = new Set([...declaredVolumes, ...state.volume.values()].map(({ name }) => name));
-  const unclaimed = new Map(
+  const withUnknownFolder = new Map(
     [...state.volume.values()]
-      .filter(({ name, isUnclaimed }) => isUnclaimed === true && !declaredVolumes.some((other) => other.name === name))
+      .filter(
+        ({ stack, isUnclaimed, isReconstructed }) =>
+          isUnclaimed === true || (isReconstructed === true && stack === spec.name),
+      )
+      .filter(({ name }) => !declaredVolumes.some((other) => other.name === name))
       .map((volume) => [volume.name, volume]),
   );
   const names = new Map<string, string>();
@@ -35,7 +39,7 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
     if (legacyVolume !== undefined) return legacyVolume;
     // A volume that was restored or found on a host has no record of its folder, so its name must identify it.
     const possibleNames = [unusedVolumeName(volume.name, path, new Set([volume.name]), hash), volume.name];
-    const existing = byFolder.get(path) ?? possibleNames.flatMap((name) => unclaimed.get(name) ?? [])[0];
+    const existing = byFolder.get(path) ?? possibleNames.flatMap((name) => withUnknownFolder.get(name) ?? [])[0];
     const name = existing?.name ?? unusedVolumeName(volume.name, path, usedNames, hash);
     names.set(volume.name, name);
     return existing === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };

@@ -63,6 +63,15 @@ test.each([
   },
 );
 
+test("a mounted local folder keeps a volume that a restored coordinator knows only from a running task", () => {
+  const state = initialState();
+  const id = asId<"volume">("v1");
+  state.volume.set(id, { ...volumeOf("shop", "shop_data"), id, index: 1, createdAtMs: 0, isReconstructed: true });
+  deploy(state, stack("shop_data"));
+  expect(mounted(state)).toEqual(["shop_data"]);
+  expect(state.volume.get(id)).not.toHaveProperty("isReconstructed");
+});
+
 test("a declared volume cannot take over the data of a volume that was created from a local folder", () => {
   const state = initialState();
   deploy(state, stack("shop_data"));
