@@ -7,6 +7,8 @@ export const NODE_FILE = "/etc/davit/node.json";
 export const ISSUERS_FILE = "/etc/davit/issuers.json";
 export const ENGINE_MARKER = "/etc/davit/engine-installed-by-davit";
 export const STATE_DIR = "/var/lib/davit";
+/** The state backups of clusters from which the host was taken over. Like volumes, they outlast `davit node rm`. */
+export const EARLIER_CLUSTERS_DIR = "/var/lib/davit-earlier-clusters";
 export const RUNTIME_DIR = "/run/davit";
 export const USER_HOME = "/var/lib/davit-ssh";
 export const SSH_USER = "davit";

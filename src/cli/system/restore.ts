@@ -3,9 +3,10 @@
 
 import { createReadStream } from "node:fs";
 import { homedir } from "node:os";
-import { join, resolve } from "node:path";
+import { basename, join, resolve } from "node:path";
 import { buildCommand } from "@stricli/core";
 import { DavitError, type ErrorCode, reasonOf } from "../../core/model/errors.ts";
+import { parseStateBackupName } from "../../core/model/state-backup.ts";
 import type { RestorePreview, RestoreRequest, UnpackedBackup } from "../../ports/restorer.ts";
 import { throwIfOtherMemberRuns } from "../standby/other-member.ts";
 import { connectTo, withSshHint } from "../connect.ts";
@@ -106,7 +107,7 @@ async function runRestore(this: CliContext, flags: Flags, file?: string): Promis
   if (flags.dismiss) return await dismissWarnings(this, flags, file);
   if (file !== undefined && flags.from !== undefined)
     throw new DavitError("invalid_input", "name either a file or --from, not both");
-  const archive = flags.from === undefined ? readBackupFile(this, file) : [await readBackupFromNode(this, flags.from)];
+  const archive = await readArchive(this, file, flags.from);
   const backup = archive === undefined ? undefined : await unpackBackup(archive, flags.maxSize);
   const systemdService = flags.dataDir === undefined ? findSystemdService() : undefined;
   const dataDir = systemdService?.dataDir ?? resolve(this.cwd, flags.dataDir ?? defaultDataDir(this));
@@ -215,6 +216,26 @@ function renderPreview(
   ].join("\n");
 }
 
+/** A file with the name of a state backup was copied from a node, so it is encrypted. */
+async function readArchive(
+  context: CliContext,
+  file: string | undefined,
+  node: string | undefined,
+): Promise<AsyncIterable<Uint8Array> | readonly Uint8Array[] | undefined> {
+  if (node !== undefined) return [await readBackupFromNode(context, node)];
+  if (file === undefined || parseStateBackupName(basename(file)) === undefined) return readBackupFile(context, file);
+  return [await decrypt(context, Buffer.concat(await Array.fromAsync(readFile(context, file))))];
+}
+
+async function decrypt(context: CliContext, encryptedBackup: Uint8Array): Promise<Uint8Array> {
+  const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.prompt("Recovery key: "));
+  if (key === undefined)
+    throw new DavitError("invalid_input", "cannot ask for the recovery key: there is no terminal", {
+      hint: "set DAVIT_RECOVERY_KEY",
+    });
+  return (await context.restorer()).decryptStateBackup(encryptedBackup, key);
+}
+
 /** Reads the newest state backup from a node, and decrypts it with the recovery key. */
 async function readBackupFromNode(context: CliContext, node: string): Promise<Uint8Array> {
   const [{ openUserRootShell }, { readStateBackup }] = await Promise.all([
@@ -225,13 +246,7 @@ async function readBackupFromNode(context: CliContext, node: string): Promise<Ui
     Promise.reject(withSshHint(error, node)),
   );
   try {
-    const encryptedBackup = await readStateBackup(shell);
-    const key = context.env["DAVIT_RECOVERY_KEY"] ?? (await context.prompt("Recovery key: "));
-    if (key === undefined)
-      throw new DavitError("invalid_input", "cannot ask for the recovery key: there is no terminal", {
-        hint: "set DAVIT_RECOVERY_KEY",
-      });
-    return (await context.restorer()).decryptStateBackup(encryptedBackup, key);
+    return await decrypt(context, await readStateBackup(shell));
   } finally {
     await shell.close();
   }

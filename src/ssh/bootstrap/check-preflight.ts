@@ -220,7 +220,7 @@ function checkOtherCluster({ davitInstallation }: HostFacts, { nodeName, cluster
   return blocker(
     "membership",
     `${message}, and has ${count} of that cluster; no coordinator is connected to it now`,
-    `${hint}. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
+    `${hint}. If only its coordinator is lost, bring it back with its services, secrets and the password of its volume backups: davit restore --from user@host. If that cluster no longer exists, join with --take-over: it removes these containers and keeps the volumes`,
     { kind: "abandoned_node" },
   );
 }

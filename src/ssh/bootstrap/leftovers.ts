@@ -83,11 +83,10 @@ export async function removeLeftovers(
   membership: ClusterMembership,
 ): Promise<StepOutcome<void>> {
   const cloneSourceName = cloneSourceNameOf(facts, membership);
-  const keepsNodeFile =
-    cloneSourceName === undefined &&
-    parseNodeFile(facts.davitInstallation.nodeFileText)?.clusterId === membership.clusterId;
+  const isOwnCluster = parseNodeFile(facts.davitInstallation.nodeFileText)?.clusterId === membership.clusterId;
+  const origin = cloneSourceName === undefined ? (isOwnCluster ? "own" : "foreign") : "clone";
   // With "own" (same cluster), the script keeps node.json, so that a repeated join still finds the previous node ID.
-  const argv = scriptArgv("davit-leftovers", REMOVAL_SCRIPT, "keep-volumes", keepsNodeFile ? "own" : "foreign");
+  const argv = scriptArgv("davit-leftovers", REMOVAL_SCRIPT, "keep-volumes", origin);
   const result = await shell.exec(argv, { root: true, timeoutMs: TIMEOUT_MS });
   const outputLines = [...result.stdout.trim().split("\n"), ...result.stderr.trim().split("\n")].filter(
     (line) => line !== "" && line !== REMOVAL_FAILURE_LINE,

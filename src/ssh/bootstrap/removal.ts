@@ -2,10 +2,12 @@
 // joins the cluster. systemd runs the script as root when the user `davit` writes to a FIFO. `davit node rm` therefore
 // needs only the cluster's key, not `sudo` or the user's key, and works even if the agent is down.
 
+import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
 import {
   AGENT_BINARY,
   AGENT_DIR,
   CONFIG_DIR,
+  EARLIER_CLUSTERS_DIR,
   ISSUERS_FILE,
   NODE_FILE,
   PRIORITY_DROP_IN_NAME,
@@ -42,6 +44,7 @@ export const REMOVAL_SCRIPT = withVariables(removeScript, {
   AGENT_BINARY,
   AGENT_DIR,
   CONFIG_DIR,
+  EARLIER_CLUSTERS_DIR,
   FIREWALL_NAME: FIREWALL_RULE_NAME,
   ISSUERS_FILE,
   NODE_FILE,
@@ -54,6 +57,7 @@ export const REMOVAL_SCRIPT = withVariables(removeScript, {
   REMOVED_VOLUMES_PREFIX,
   RUNTIME_DIR,
   SESSIONS_FILE: SESSION_DROP_IN_FILE,
+  STATE_BACKUPS_DIR: `${STATE_DIR}/${STATE_BACKUPS_FOLDER}`,
   STATE_DIR,
   TUNNEL_PORT: VXLAN_PORT,
   UNIT: AGENT_UNIT_NAME,

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Removes davit from this host. Docker stays. Running it again completes an interrupted removal.
 # "$1": keep-volumes or with-volumes.
-# "$2": absent to uninstall davit. A join passes "own" or "foreign" to remove only the leftovers of an earlier
+# "$2": absent to uninstall davit. A join passes "own", "clone" or "foreign" to remove only the leftovers of an earlier
 # membership. "own" keeps node.json, so that a join that is interrupted and run again still finds the previous node ID.
 # Variables: see removal.ts.
 
@@ -122,11 +122,23 @@ tear_down() {
   if [ -d "$STATE_DIR/programs" ]; then remove_programs; fi
 }
 
+# The state of a lost cluster has the password of its volume backups, and this host may have the last copy.
+keep_state_backups() {
+  set -- "$STATE_BACKUPS_DIR"/state-*.davit
+  [ -e "$1" ] || return 0
+  kept="$EARLIER_CLUSTERS_DIR/${cluster:-unknown}"
+  try mkdir -p "$kept"
+  try mv -f "$@" "$kept"
+  exit_if_failed
+  echo "kept the encrypted copies of the earlier cluster's state in $kept"
+}
+
 remove_leftovers() {
   if command -v docker >/dev/null && ! docker_answers; then systemctl start docker 2>/dev/null; fi
   tear_down "$1"
+  if [ "$2" = foreign ]; then keep_state_backups; fi
   rm -rf "$STATE_DIR" "$RUNTIME_DIR" "$CONFIG_DIR"/*.key "$ISSUERS_FILE"
-  if [ "$2" = foreign ]; then rm -f "$NODE_FILE"; fi
+  if [ "$2" != own ]; then rm -f "$NODE_FILE"; fi
 }
 
 uninstall() {

@@ -147,6 +147,11 @@ test("a host whose cluster no longer exists joins another cluster with --take-ov
   const stack = new LabStack(cluster, "late");
   const db = { image: stack.image("v1"), volumes: ["data:/data"], stop_grace_period: "1s", deploy: { mode: "global" } };
   await stack.mustDeploy({ db }, ["data"]);
+  await waitUntil(
+    "n1 has a copy of the state",
+    150_000,
+    async () => (await lab.shell("n1", "ls /var/lib/davit/coordinator/state-*.davit")).exitCode === 0,
+  );
   await cluster.coordinator.stop();
   const heir = new CoordinatorProcess(mkdtempSync(join(lab.directory, "data-")));
   await heir.start();
@@ -160,6 +165,7 @@ test("a host whose cluster no longer exists joins another cluster with --take-ov
     await heir.must([...argv, "--take-over"], { timeoutMs: 240_000 });
     expect(await lab.containers("n1", "davit.service", true)).toEqual([]);
     expect(await lab.on("n1", "docker volume ls -q")).toContain("late_data");
+    expect(await lab.on("n1", "ls /var/lib/davit-earlier-clusters/*")).toMatch(/^state-.*\.davit$/m);
   } finally {
     await heir.stop();
   }

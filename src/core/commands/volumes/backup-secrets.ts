@@ -85,7 +85,7 @@ export function backupSecrets(
       if (value !== undefined) return [variable, decrypt(value.sealed)];
       const restoreHint =
         name === PASSWORD_SECRET
-          ? `. If davit had generated it, and it was lost in a restore of the coordinator, davit volume backup ${volume.name} generates it again`
+          ? `. If davit had generated it, and it was lost in a restore of the coordinator, davit volume backup ${volume.name} generates it again. For the backups of an earlier cluster, restore that cluster: see davit help backup`
           : "";
       throw new DavitError(
         "not_found",
