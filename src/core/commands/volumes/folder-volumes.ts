@@ -22,13 +22,9 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
   if (declaredVolumes.length === spec.volumes.length) return spec;
   const byFolder = new Map(folderVolumes.map((volume) => [volume.folder?.path, volume]));
   const usedNames = new Set([...declaredVolumes, ...state.volume.values()].map(({ name }) => name));
-  const withUnknownFolder = new Map(
+  const reusable = new Map(
     [...state.volume.values()]
-      .filter(
-        ({ stack, isUnclaimed, isReconstructed }) =>
-          isUnclaimed === true || (isReconstructed === true && stack === spec.name),
-      )
-      .filter(({ name }) => !declaredVolumes.some((other) => other.name === name))
+      .filter((volume) => isReusableByName(volume, spec))
       .map((volume) => [volume.name, volume]),
   );
   const names = new Map<string, string>();
@@ -37,15 +33,26 @@ export function resolveFolderVolumes(state: State, spec: StackSpec, hash: (text:
     const { path, isDevice } = volume.folder;
     const legacyVolume = isDevice === true ? legacyDeviceVolume(state, volume) : undefined;
     if (legacyVolume !== undefined) return legacyVolume;
-    // A volume that was restored or found on a host has no record of its folder, so its name must identify it.
     const possibleNames = [unusedVolumeName(volume.name, path, new Set([volume.name]), hash), volume.name];
-    const existing = byFolder.get(path) ?? possibleNames.flatMap((name) => withUnknownFolder.get(name) ?? [])[0];
+    const existing = byFolder.get(path) ?? possibleNames.flatMap((name) => reusable.get(name) ?? [])[0];
     const name = existing?.name ?? unusedVolumeName(volume.name, path, usedNames, hash);
+    reusable.delete(name);
     names.set(volume.name, name);
     return existing === undefined ? { ...volume, name } : { ...volume, name, folder: { path } };
   });
   const services = spec.services.map((service) => withRenamedVolumes(service, names));
   return { ...spec, volumes, services, ...withoutUnneededConfigs(spec, volumes) };
+}
+
+/**
+ * Whether a folder without a volume gets this one if their names match. A volume that was restored, found on a host or
+ * reconstructed has no record of its folder. And a folder's path changes from `./data` to `../data` if the Compose file moves.
+ */
+function isReusableByName({ name, stack, folder, isUnclaimed, isReconstructed }: Volume, spec: StackSpec): boolean {
+  const isTaken = spec.volumes.some((other) =>
+    other.folder === undefined ? other.name === name : other.folder.path === folder?.path,
+  );
+  return !isTaken && (isUnclaimed === true || (stack === spec.name && (isReconstructed ?? folder) !== undefined));
 }
 
 /**

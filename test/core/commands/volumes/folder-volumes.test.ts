@@ -72,6 +72,13 @@ test("a mounted local folder keeps a volume that a restored coordinator knows on
   expect(state.volume.get(id)).not.toHaveProperty("isReconstructed");
 });
 
+test("a mounted local folder keeps its volume if the Compose file moves, so that only the folder's relative path changes", () => {
+  const state = initialState();
+  deploy(state, stack("shop_data"));
+  const moved = stack("shop_data", { folder: { path: "../data" } });
+  expect(deploy(state, moved)).toEqual(["unchanged shop_data", "unchanged shop_web"]);
+});
+
 test("a declared volume cannot take over the data of a volume that was created from a local folder", () => {
   const state = initialState();
   deploy(state, stack("shop_data"));

@@ -41,3 +41,8 @@ test.each([
   shop.settle();
   expect(shop.run(rollbackStack("shop")).warnings).toEqual(expected);
 });
+
+test("a deployment that renames a volume says which service starts without the earlier data", () => {
+  const next = stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume: "other" })]);
+  expect(new Shop().run(deployStack(next)).warnings.join()).toContain("shop_db gets the volume other instead of data");
+});
