@@ -2,6 +2,7 @@
 // The administrator's own key and sudo are therefore needed only during the join.
 
 import { DavitError } from "../../core/model/errors.ts";
+import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "../../core/protocol/one-time-keys.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
 import { lastLine } from "../host-shell.ts";
 import type { HostFacts } from "./facts.ts";
@@ -25,7 +26,7 @@ export function authorizedKeysLine(publicKey: string): string {
   return `restrict,port-forwarding,command="exec /bin/sh ${SSH_COMMAND_FILE}" ${publicKey.trim().split(/\s+/).slice(0, 2).join(" ")} davit\n`;
 }
 
-const CREATE_USER_SCRIPT = withVariables(createUserScript, { DAVIT_USER: SSH_USER, USER_HOME });
+const CREATE_USER_SCRIPT = withVariables(createUserScript, { DAVIT_USER: SSH_USER, USER_HOME, ONE_TIME_KEY_COMMENT });
 
 /** Ensures that the cluster's key can log in as the user `davit`. */
 export async function ensureSshAccess(
@@ -35,7 +36,9 @@ export async function ensureSshAccess(
 ): Promise<StepOutcome<void>> {
   const line = authorizedKeysLine(publicKey);
   const path = authorizedKeysPath(facts);
-  if (facts.userGroups.includes(SSH_USER) && facts.davitInstallation.authorizedKeys === line.trim()) {
+  const hasUser = facts.userGroups.includes(SSH_USER);
+  const permanentLines = facts.davitInstallation.authorizedKeys.split("\n").filter((each) => !isOneTimeKeyLine(each));
+  if (hasUser && permanentLines.join("\n") === line.trim()) {
     return {
       value: undefined,
       message: `the user ${SSH_USER} and the cluster's key exist`,
@@ -48,7 +51,10 @@ export async function ensureSshAccess(
       "bootstrap_failed",
       `cannot create the user ${SSH_USER} on ${shell.target}: ${lastLine(result.stderr)}`,
     );
-  return { value: undefined, message: `created the user ${SSH_USER}, for logins with the cluster's key` };
+  const message = hasUser
+    ? `allowed the cluster's key to log in as ${SSH_USER}`
+    : `created the user ${SSH_USER}, for logins with the cluster's key`;
+  return { value: undefined, message };
 }
 
 /**

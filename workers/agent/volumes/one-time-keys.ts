@@ -3,11 +3,11 @@
 // known to read. The file is replaced atomically, so a crash or a full disk cannot lock the coordinator out.
 
 import { open, readFile, rename } from "node:fs/promises";
+import { isOneTimeKeyLine, ONE_TIME_KEY_COMMENT } from "../../../src/core/protocol/one-time-keys.ts";
 import { readProgramOutput } from "./program.ts";
 
 export const SSH_USER = "davit";
 const SSH_USER_HOME = "/var/lib/davit-ssh";
-const KEY_COMMENT = "davit-one-time";
 
 /** The lines of the keys that are valid now. Each write also drops keys that a killed agent has left behind. */
 const authorizedLines = new Set<readonly string[]>();
@@ -17,7 +17,7 @@ let lastWrite: Promise<unknown> = Promise.resolve();
 export async function authorizeKeys(publicKeys: readonly string[], command: string): Promise<() => Promise<void>> {
   const path = await findKeysFile();
   const lines = publicKeys.map(
-    (key) => `restrict,command="${command}" ${key.trim().split(/\s+/).slice(0, 2).join(" ")} ${KEY_COMMENT}`,
+    (key) => `restrict,command="${command}" ${key.trim().split(/\s+/).slice(0, 2).join(" ")} ${ONE_TIME_KEY_COMMENT}`,
   );
   const save = (): Promise<void> => {
     const write = lastWrite.then(() => writeKeys(path));
@@ -63,7 +63,7 @@ export function keysFilesOf(settings: string): readonly string[] {
 async function writeKeys(path: string): Promise<void> {
   const permanentLines = (await readFile(path, "utf8"))
     .split("\n")
-    .filter((line) => line !== "" && !line.endsWith(` ${KEY_COMMENT}`));
+    .filter((line) => line !== "" && !isOneTimeKeyLine(line));
   const file = await open(`${path}.new`, "w");
   try {
     await file.chmod(0o644);
