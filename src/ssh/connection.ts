@@ -61,6 +61,16 @@ export type Connection = {
   close(): void;
 };
 
+/** Thrown if a host cannot be reached, or its SSH handshake fails. `reason` is the message without the host's name. */
+export class ConnectError extends DavitError {
+  readonly reason: string;
+
+  constructor(target: string, reason: string, options: ConstructorParameters<typeof DavitError>[2]) {
+    super("ssh_failed", `cannot connect to ${target}: ${reason}`, options);
+    this.reason = reason;
+  }
+}
+
 /** Connects to the last hop, through the hops before it. Rejects with a DavitError `ssh_failed`. */
 export async function connect(hops: readonly [Hop, ...Hop[]], options: ConnectOptions): Promise<Connection> {
   const openConnections: Connection[] = [];
@@ -168,9 +178,9 @@ export async function forward(from: Connection, target: SshTarget, timeoutMs: nu
   try {
     return await withTimeout(pendingStream, timeoutMs, (lateStream) => lateStream.destroy());
   } catch (error) {
-    throw new DavitError(
-      "ssh_failed",
-      `cannot connect to ${formatTarget(target)} through ${formatTarget(from.target)}: ${reasonOf(error)}`,
+    throw new ConnectError(
+      `${formatTarget(target)} through ${formatTarget(from.target)}`,
+      describeSshError(reasonOf(error)),
       {
         hint: `check that ${target.host} port ${target.port} can be reached from ${from.target.host}, and that the sshd there allows forwarding (AllowTcpForwarding)`,
         cause: error,
@@ -267,26 +277,26 @@ async function handshake(
 function describeSshError(message: string): string {
   if (/keepalive timeout/i.test(message)) return "the host stopped answering";
   if (/ECONNRESET/.test(message)) return "the connection was reset by the host or by a device in between";
-  return message;
+  return message.replace("(SSH) Channel open failure: ", "");
 }
 
 function unreachableError(target: SshTarget, error: Error, timeoutMs: number): DavitError {
   const code = (error as NodeJS.ErrnoException).code ?? "";
-  const prefix = `cannot connect to ${formatTarget(target)}`;
+  const name = formatTarget(target);
   if (code === "ECONNREFUSED") {
-    return new DavitError("ssh_failed", `${prefix}: connection refused: no SSH server answers on port ${target.port}`, {
+    return new ConnectError(name, `connection refused: no SSH server answers on port ${target.port}`, {
       hint: "check the address, start its SSH server (systemctl enable --now ssh), or use the right port: user@host:port",
       cause: error,
     });
   }
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
-    return new DavitError("ssh_failed", `${prefix}: the name ${target.host} cannot be resolved`, {
+    return new ConnectError(name, `the name ${target.host} cannot be resolved`, {
       hint: "check the spelling, use an IP address, or add a HostName for it to ~/.ssh/config",
       cause: error,
     });
   }
   const reason = error.message === "timed out" ? `no answer within ${timeoutMs / 1000} s` : error.message;
-  return new DavitError("ssh_failed", `${prefix}: the host cannot be reached: ${reason}`, {
+  return new ConnectError(name, `the host cannot be reached: ${reason}`, {
     hint: "check that the host is running, that the address is right, and that no firewall blocks SSH",
     cause: error,
   });
@@ -313,9 +323,9 @@ function isReadyTimeout(error: unknown): boolean {
 
 function handshakeError(target: SshTarget, error: Error, { handshakeTimeoutMs }: ConnectOptions): DavitError {
   if (isReadyTimeout(error)) {
-    return new DavitError(
-      "ssh_failed",
-      `cannot connect to ${formatTarget(target)}: the SSH login did not finish within ${handshakeTimeoutMs / 1000} s`,
+    return new ConnectError(
+      formatTarget(target),
+      `the SSH login did not finish within ${handshakeTimeoutMs / 1000} s`,
       {
         hint: "check whether the host is overloaded, and see the log of its SSH server (journalctl -u ssh)",
         cause: error,
@@ -323,17 +333,13 @@ function handshakeError(target: SshTarget, error: Error, { handshakeTimeoutMs }:
     );
   }
   if (/no matching host key/i.test(error.message)) {
-    return new DavitError(
-      "ssh_failed",
-      `cannot connect to ${formatTarget(target)}: the host no longer has a host key of the known type`,
-      {
-        kind: "host_key_changed",
-        hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
-        cause: error,
-      },
-    );
+    return new ConnectError(formatTarget(target), "the host no longer has a host key of the known type", {
+      kind: "host_key_changed",
+      hint: "the host was installed again, or another host answers at this address. If you know why, remove the old key (ssh-keygen -R)",
+      cause: error,
+    });
   }
-  return new DavitError("ssh_failed", `cannot connect to ${formatTarget(target)}: ${describeSshError(error.message)}`, {
+  return new ConnectError(formatTarget(target), describeSshError(error.message), {
     hint: "see the log of the SSH server on the host (journalctl -u ssh). If it limits parallel logins (MaxStartups), try again",
     cause: error,
   });

@@ -4,7 +4,15 @@
 
 import { DavitError, reasonOf } from "../core/model/errors.ts";
 import type { Node } from "../core/model/records.ts";
-import { connect, type Connection, forward, type Hop, isForwardingProhibited, type KeepAlive } from "./connection.ts";
+import {
+  connect,
+  ConnectError,
+  type Connection,
+  forward,
+  type Hop,
+  isForwardingProhibited,
+  type KeepAlive,
+} from "./connection.ts";
 import { HandshakeLimits } from "./handshake-limits.ts";
 import { wrapChannel } from "./wrap-channel.ts";
 
@@ -163,5 +171,5 @@ export class GatewayLinks {
 /** The remedy is part of the text, because a node's status has no field for a hint. */
 function describeFailure(error: unknown): string {
   if (isForwardingProhibited(error)) return `its SSH server does not forward TCP: ${FORWARDING_HINT}`;
-  return reasonOf(error).replace(/^cannot connect to \S+( through \S+)?: (\(SSH\) Channel open failure: )?/, "");
+  return error instanceof ConnectError ? error.reason : reasonOf(error);
 }
