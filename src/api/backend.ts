@@ -291,6 +291,7 @@ export type JoiningHost = {
 
 /** The status of the coordinator's session with a node. */
 export type NodeSessionStatus = {
+  readonly isBeingRemoved?: true | undefined;
   /** The current step of an edge node's upgrade in the background. */
   readonly upgradeProgress?: string | undefined;
   /** Why the node is disconnected, or which data cannot be sent to it. Empty if there is no problem. */

@@ -4,6 +4,7 @@
 import { createHash } from "node:crypto";
 import { checkRecordVersion } from "../core/commands/change-set.ts";
 import { ifUnchanged } from "../core/commands/if-match.ts";
+import { openInvitationsOf, revokeInvitation } from "../core/commands/invitations.ts";
 import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "../core/commands/nodes.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
 import { isLost } from "../core/facts/nodes.ts";
@@ -36,7 +37,12 @@ import { requestEdgeUpgrade } from "../core/commands/edge-upgrades.ts";
 const byName = (a: NodeView, b: NodeView): number => (a.name < b.name ? -1 : 1);
 
 export function nodeHandlers(deps: ApiDependencies): Handlers<typeof contract> {
-  return { ...nodeRecordHandlers(deps), ...removedNodeHandlers(deps), ...hostOperationHandlers(deps) };
+  return {
+    ...nodeRecordHandlers(deps),
+    ...removedNodeHandlers(deps),
+    ...invitationHandlers(deps),
+    ...hostOperationHandlers(deps),
+  };
 }
 
 export function findNode({ backend }: ApiDependencies, ref: string): Node {
@@ -125,13 +131,28 @@ function removedNodeHandlers(deps: ApiDependencies) {
   } satisfies Partial<Handlers<typeof contract>>;
 }
 
+function invitationHandlers(deps: ApiDependencies) {
+  const { backend } = deps;
+
+  return {
+    "POST /v1/node-invitations": ({ body, actor }) => backend.inviteNode(body, actor.name),
+    "GET /v1/node-invitations": () =>
+      openInvitationsOf(backend.world().state, backend.nowMs())
+        .filter(({ usedBy }) => usedBy === undefined)
+        .map(({ name, site, expiresAtMs }) => ({ name, site, expiresAt: toIsoTime(expiresAtMs) })),
+    "DELETE /v1/node-invitations/{name}": async ({ params, actor }) => {
+      await mutate(deps, actor, "node.revoke_invitation", revokeInvitation(params.name));
+      return undefined;
+    },
+  } satisfies Partial<Handlers<typeof contract>>;
+}
+
 /** Returns the handlers for long operations on hosts (join, upgrade, removal), which stream their progress. */
 function hostOperationHandlers(deps: ApiDependencies) {
   const { backend } = deps;
 
   return {
     "GET /v1/joins": () => backend.joiningHosts().map(joiningHostView),
-    "POST /v1/node-invitations": ({ body, actor }) => backend.inviteNode(body, actor.name),
     "POST /v1/nodes": ({ body, actor }) =>
       progressStream(deps, actor, async (onProgress, signal) => {
         const id = await backend.joinNode(body, onProgress, signal, actor.name);
@@ -204,7 +225,7 @@ const NO_RESOURCES: ResourceAmounts = { cpus: 0, memoryBytes: 0, generic: {} };
  */
 function peerCheckView(from: Node, to: Node, measurement: PeerMeasurement): PeerCheckView {
   const { small: smallPings, full: fullSizePings, bitsPerSecond } = measurement;
-  const evaluation = evaluatePeer(from.name, measurement);
+  const evaluation = evaluatePeer(from.name, measurement, from.edge?.site);
   return {
     from: from.name,
     to: to.name,
@@ -253,6 +274,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     role: node.isManager === true ? "manager" : "worker",
     ...(node.defaultManager === undefined ? {} : { isDefaultManager: true as const }),
     ...optionalField("drainUntil", node.drainUntilMs === undefined ? undefined : toIsoTime(node.drainUntilMs)),
+    ...optionalField("isBeingRemoved", sessionStatus.isBeingRemoved),
     presence: presenceOf(world, node),
     message: prependConditionTexts(
       conditions,
@@ -386,7 +408,7 @@ function fingerprintOf(hostKey: string): string {
 
 /** Formats an SSH address, omitting the default port. */
 function formatAddress({ host, port }: SshAddress): string {
-  return port === 22 ? host : `${host}:${port}`;
+  return port === 22 ? host : formatMeshEndpoint({ host, port });
 }
 
 function joiningHostView({ address, name, startedAtMs, steps }: JoiningHost): JoiningHostView {

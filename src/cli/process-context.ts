@@ -6,10 +6,12 @@ import { Writable } from "node:stream";
 import type { DavitClient } from "../client/types.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { limited } from "../images/streams.ts";
+import { NODE_FILE } from "../ssh/paths.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { connectTo, type CoordinatorAddress, needsToken, parseHosts } from "./connect.ts";
 import type { CliContext, StreamName, Terminal } from "./context.ts";
+import { throwIfOnlyNode } from "./node/local-node.ts";
 
 /** The size to assume if a terminal does not report one. */
 const DEFAULT_TERMINAL_SIZE = { columns: 120, rows: 40 };
@@ -32,6 +34,8 @@ export function createProcessContext(
   const addresses = (): readonly CoordinatorAddress[] => parseHosts(cluster.current.host, process.env);
   const inform = (message: string): void => void process.stderr.write(`${message}\n`);
   const connect = (to: readonly CoordinatorAddress[]): Promise<DavitClient> => {
+    const [first] = to;
+    if (!cluster.current.host && first?.kind === "socket") throwIfOnlyNode(first.path, NODE_FILE);
     if (process.env["DAVIT_TOKEN"] && !to.some(needsToken)) inform(UNUSED_TOKEN_WARNING);
     return connectTo(to, process.env, cluster.current.token, inform);
   };

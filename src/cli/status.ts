@@ -3,7 +3,10 @@
 
 import { buildCommand } from "@stricli/core";
 import { DavitError } from "../core/model/errors.ts";
+import { STATUS_SOCKET_NAME } from "../core/protocol/local-status.ts";
+import { RUNTIME_DIR } from "../ssh/paths.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "./context.ts";
+import { NoLocalCoordinatorError, showLocalNode } from "./node/local-node.ts";
 import { createColorizer } from "./render/color.ts";
 import { renderControllers, renderProblems } from "./render/status.ts";
 
@@ -14,7 +17,7 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
   docs: {
     brief: "show the problems of the cluster, and what to do about them",
     fullDescription:
-      "Shows the problems of nodes, services, jobs, volumes, certificates, tokens and the coordinator, each with its reason and remedy. The exit code is 0 even if there are problems. With a token for one stack, it shows only the problems of that stack.",
+      "Shows the problems of nodes, services, jobs, volumes, certificates, tokens and the coordinator, each with its reason and remedy. The exit code is 0 even if there are problems. With a token for one stack, it shows only the problems of that stack. On a node without a coordinator, it shows whether that node is connected, and exits with 5 if not.",
   },
   parameters: {
     flags: {
@@ -23,7 +26,15 @@ export const status = buildCommand<{ readonly verbose: boolean; readonly json: b
     },
   },
   async func({ verbose, json }) {
-    const client = await this.client();
+    const client = await this.client().catch((error: unknown) =>
+      error instanceof NoLocalCoordinatorError ? error : Promise.reject(error),
+    );
+    if (client instanceof NoLocalCoordinatorError)
+      return await showLocalNode(this, {
+        name: client.nodeName,
+        socketPath: `${RUNTIME_DIR}/${STATUS_SOCKET_NAME}`,
+        json,
+      });
     const view = await client("GET /v1/status").catch((cause: unknown) => {
       if (!(cause instanceof DavitError) || cause.code !== "not_found") throw cause;
       throw new DavitError("not_supported", "cannot show the status: the coordinator is too old to report it", {

@@ -32,6 +32,8 @@ const nodeSchema = z
     isDefaultManager: optional(z.literal(true)),
     /** For a draining node: the deadline at which its remaining tasks are stopped. */
     drainUntil: optional(timestamp),
+    /** Set while a removal of the node runs. The availability `active` cancels it until the node's tasks have stopped. */
+    isBeingRemoved: optional(z.literal(true)),
     presence: z.enum(["ready", "silent", "lost", "joining", "confirmed dead"]),
     /**
      * Describes the node's problem, if any. For a disconnected node: the connection attempts and their errors.
@@ -273,6 +275,9 @@ const invitationSchema = z
   .openapi("NodeInvitation");
 export type InvitationView = Infer<typeof invitationSchema>;
 
+const openInvitationSchema = z.object({ name: text, site: text, expiresAt: timestamp }).openapi("OpenNodeInvitation");
+export type OpenInvitationView = Infer<typeof openInvitationSchema>;
+
 export type JoinProgress = {
   readonly step: string;
   readonly state: "started" | "done" | "skipped" | "failed";
@@ -354,6 +359,17 @@ export const inviteNode = endpoint("POST /v1/node-invitations", {
   access: "admin",
   body: invitationRequestSchema,
   answer: invitationSchema,
+});
+
+export const listNodeInvitations = endpoint("GET /v1/node-invitations", {
+  summary: "Lists the invitations of edge nodes that are neither used nor expired, without their tokens",
+  access: "read",
+  answer: z.array(openInvitationSchema),
+});
+
+export const revokeNodeInvitation = endpoint("DELETE /v1/node-invitations/{name}", {
+  summary: "Ends an unused invitation of an edge node, so that its token stops working",
+  access: "admin",
 });
 
 export const listJoins = endpoint("GET /v1/joins", {

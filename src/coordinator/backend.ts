@@ -122,6 +122,7 @@ export function commandContextFactory(
 export function createBackend(input: BackendInput): Backend {
   const { queue, store, coordinator, clock } = input;
   const tokenLastUsedMs = new Map<TokenId, number>();
+  const removals = new Set<{ readonly id: NodeId }>();
   const baseContext = commandContextFactory(input);
   const context = (): CommandContext => ({ ...baseContext(), hasStandby: input.standby.exists() });
   return {
@@ -154,7 +155,11 @@ export function createBackend(input: BackendInput): Backend {
     joiningHosts: () => input.joins.joiningHosts(),
     upgradeNode: (id, request, onProgress, signal) =>
       input.upgrades.upgrade(nodeOf(input, id), request, onProgress, signal),
-    removeNode: (id, options, onProgress) => drainAndRemoveNode(input, context, id, options, onProgress),
+    removeNode: (id, options, onProgress) => {
+      const removal = { id };
+      removals.add(removal);
+      return drainAndRemoveNode(input, context, id, options, onProgress).finally(() => removals.delete(removal));
+    },
     verifyHostKey: (id, fingerprint, address = nodeOf(input, id).address) =>
       verifyHostKey(input.links, { ...nodeOf(input, id), address }, fingerprint),
     ...logCalls(input),
@@ -169,7 +174,12 @@ export function createBackend(input: BackendInput): Backend {
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
-    nodeSessionStatus: (id) => nodeSessionStatusOf(input, id),
+    nodeSessionStatus: (id) =>
+      nodeSessionStatusOf(
+        input,
+        id,
+        [...removals].some((removal) => removal.id === id),
+      ),
     encrypt: input.encrypt,
     encryptSecret: input.encryptSecret,
     encryptCertificate: (...args) => encryptCertificate(input, ...args),
@@ -189,10 +199,15 @@ async function readAudit(
   return await store.audit(sinceSeq, limit);
 }
 
-function nodeSessionStatusOf(input: BackendInput, id: NodeId): ReturnType<Backend["nodeSessionStatus"]> {
+function nodeSessionStatusOf(
+  input: BackendInput,
+  id: NodeId,
+  isBeingRemoved: boolean,
+): ReturnType<Backend["nodeSessionStatus"]> {
   const { coordinator } = input;
   return {
     ...connectionStatus(input, id),
+    ...(isBeingRemoved && { isBeingRemoved }),
     needsUpgrade: coordinator.needsUpgrade(id),
     rejectionReason: coordinator.refusalReasonOf(id),
     pause: coordinator.coordinatorPauseOf(id),
@@ -440,6 +455,9 @@ async function waitForDrain(
     : "move its tasks to other nodes";
   report({ step: "drain", state: "started", message, elapsedMs: 0 });
   for (;;) {
+    const { availability = "drain" } = queue.state.node.get(node.id) ?? {};
+    if (availability !== "drain")
+      throw new DavitError("conflict", `${node.name} was not removed: its availability was set to ${availability}`);
     // Do not wait for tasks that have run to completion, because they are never moved to another node.
     const remaining = [...queue.state.task.values()].filter(
       (task) => task.nodeId === node.id && !hasReleasedResources(queue.state, task) && !isCompleted(queue.state, task),

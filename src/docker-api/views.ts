@@ -1,5 +1,6 @@
 // Translates davit's views of services, tasks and nodes to Swarm's objects. Pure.
 
+import { isIpv6, withoutBrackets } from "../core/model/ip-address.ts";
 import type { JobView } from "../contract/jobs.ts";
 import type { NodeView } from "../contract/nodes.ts";
 import type { ServiceView } from "../contract/services.ts";
@@ -121,7 +122,7 @@ const NODE_STATES: Readonly<Record<NodeView["presence"], string>> = {
 export function toSwarmNode(node: NodeView): SwarmNode {
   const { role = "worker", platform, resources } = node;
   const State = NODE_STATES[node.presence];
-  const Addr = node.address.replace(/:\d+$/, "");
+  const Addr = isIpv6(node.address) ? node.address : withoutBrackets(node.address.replace(/:\d+$/, ""));
   const Reachability = State === "ready" ? "reachable" : "unreachable";
   return {
     ID: node.id,

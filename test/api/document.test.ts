@@ -173,6 +173,8 @@ function everyCall(receiverUrl: string): readonly Call[] {
     ["DELETE", "/v1/volumes/shop_data"],
     ["POST", "/v1/nodes", JOIN],
     ["POST", "/v1/node-invitations", { name: "pi1" }],
+    ["GET", "/v1/node-invitations"],
+    ["DELETE", "/v1/node-invitations/pi1"],
     ["POST", "/v1/nodes/n1/upgrade", {}],
   ];
 }

@@ -4,6 +4,8 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { nodeViews } from "../../src/api/nodes.ts";
+import { renderNodes } from "../../src/cli/node/commands.ts";
 import { applyChanges } from "../../src/core/model/world.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
 import { deploy, serve, type Serving, until } from "../api/serving.ts";
@@ -246,6 +248,23 @@ describe("commands that change the cluster", () => {
       backend.model.status(id, { state: "complete", exhausted: true });
     backend.run(1_000);
     expect(await new Harness({ client }).run("node", "rm", "n1")).toBe(0);
+  });
+
+  test("`node ls` shows a removal that waits for tasks, and activating the node cancels it", async () => {
+    const { backend, cli } = await shop();
+    const node = backend.model.state.node.get("n1") ?? expect.fail("no node");
+    let table = "";
+    const listAndActivate = (): void => {
+      table = renderNodes(nodeViews({ backend }), { version: "", protocol: 1 }, 0);
+      backend.model.state.node.set("n1", node);
+    };
+    const options = { force: false, volumes: false };
+    await expect(backend.removeNode(node.id, options, listAndActivate, new AbortController().signal)).rejects.toThrow(
+      "n1 was not removed",
+    );
+    expect(table).toMatch(/drain.*being removed/);
+    await cli.run("node", "ls");
+    expect(cli.stdout).toMatch(/^n1 (?!.*being removed)/m);
   });
 
   test("`node rm` removes the node and prints each step", async () => {

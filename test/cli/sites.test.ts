@@ -115,7 +115,9 @@ test("node check leaves out edge nodes that are offline, unless they are named",
   const { text } = await run("node check n1");
   expect(text).toContain("pi1 is not checked: it is an edge node that is offline");
   expect(text).not.toContain("n1 to pi1");
-  expect((await run("node check n1 pi1")).text).toContain("n1 to pi1");
+  const { text: pairText } = await run("node check n1 pi1");
+  expect(pairText).toContain("n1 to pi1");
+  expect(pairText).not.toContain("pi2");
 });
 
 test("a gateway that gets its former address again counts only when the edge nodes have reached it anew", async () => {
@@ -142,4 +144,30 @@ test("an edge node that is offline can be removed only with --force, which leave
   expect(model.state.node.get("pi1")?.availability).toBe("active");
   expect((await run("node rm pi1 --yes --force")).text).toContain("run /usr/local/lib/davit/remove there");
   expect([model.state.node.has("pi1"), model.state.removedNode.has("pi1")]).toEqual([false, false]);
+});
+
+test("`node update` describes only the settings that it was given", async () => {
+  const { run } = await cluster();
+  expect((await run("node update n2 --gateway two.example.com")).text).toMatch(/^n2 is a gateway at [^\n]*\n$/);
+  expect((await run("node update pi1 --endpoint 192.168.1.9")).text).toBe(
+    "the other nodes of its site reach pi1 at 192.168.1.9:51820\n",
+  );
+});
+
+test("an edge node keeps its SSH port when it gets a new address", async () => {
+  const { run } = await cluster();
+  await run("node update pi1 --address [fd00::8]:2222");
+  expect((await run("node update pi1 --address fd00::9")).text).toMatch(
+    /^pi1 is at \[fd00::9\]:2222\nonly the other nodes of its site use/,
+  );
+});
+
+test("`node ls` lists an invitation until it is revoked", async () => {
+  const { run } = await cluster();
+  await run("node invite pi3 --site shop");
+  expect((await run("node ls")).text).toContain("pi3 is invited to site shop for another");
+  expect((await run("node invite pi3 --revoke")).text).toBe("the token for pi3 no longer works\n");
+  expect((await run("node ls")).text).not.toContain("pi3");
+  expect((await run("node invite pi3 --revoke")).exitCode).toBe(3);
+  expect((await run("node invite pi3 --revoke --site shop")).text).toContain("cannot be combined");
 });

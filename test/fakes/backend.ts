@@ -220,12 +220,13 @@ class FakeCluster {
         joiningHosts: () => this.hostsJoining,
       },
       invitations: {
-        invite: async ({ name, site = name }, actor) => ({
-          name,
-          site,
-          token: `token-from-${actor}`,
-          expiresAt: new Date(0).toISOString(),
-        }),
+        invite: async ({ name, site = name }, invitedBy) => {
+          const [cluster, expiresAtMs] = [clusterOf(this.model.state), this.model.nowMs + 3_600_000];
+          const keys = { nodeId: name as NodeId, encryptedSecret: "", publicKey: name };
+          const invitations = [...(cluster.invitations ?? []), { name, site, invitedBy, expiresAtMs, ...keys }];
+          this.model.state.cluster.set(cluster.id, { ...cluster, invitations });
+          return { name, site, token: `token-from-${invitedBy}`, expiresAt: new Date(expiresAtMs).toISOString() };
+        },
       },
       upgrades: {
         upgrade: async (node, request, report) => {

@@ -41,10 +41,10 @@ async function check(this: CliContext, flags: Flags, ...refs: string[]): Promise
     ({ id, edge, presence }) =>
       edge !== undefined && presence !== "ready" && !namedNodes.some((node) => node.id === id),
   );
-  for (const { name } of offlineNodes) printInfo(this, `${name} is not checked: it is an edge node that is offline`);
-  const pairs = selectPairs(allNodes, namedNodes, flags.all).filter((pair) =>
-    pair.every((node) => !offlineNodes.includes(node)),
-  );
+  const selectedPairs = selectPairs(allNodes, namedNodes, flags.all);
+  for (const { name } of offlineNodes.filter((node) => selectedPairs.some((pair) => pair.includes(node))))
+    printInfo(this, `${name} is not checked: it is an edge node that is offline`);
+  const pairs = selectedPairs.filter((pair) => pair.every((node) => !offlineNodes.includes(node)));
   const checks: PeerCheckView[] = [];
   for (const [from, to] of pairs) {
     if (!flags.json) printInfo(this, `${from.name} to ${to.name} …`);

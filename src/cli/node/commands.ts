@@ -2,7 +2,7 @@
 
 import { buildCommand } from "@stricli/core";
 import { listIfSupported } from "../../client/client.ts";
-import type { JoiningHostView, NodeView, RemovedNodeView } from "../../contract/nodes.ts";
+import type { JoiningHostView, NodeView, OpenInvitationView, RemovedNodeView } from "../../contract/nodes.ts";
 import { conditionLabels } from "../../core/model/node-conditions.ts";
 import type { VersionView } from "../../contract/system.ts";
 import { DavitError } from "../../core/model/errors.ts";
@@ -12,7 +12,7 @@ import { parseLabelChanges } from "../labels.ts";
 import { variadicRefArgument, completeNodeNames, NODE_REF } from "../refs.ts";
 import { type Colorize, createColorizer, noColor } from "../render/color.ts";
 import { renderTable } from "../render/table.ts";
-import { formatAge, formatBytes } from "../render/units.ts";
+import { formatAge, formatBytes, formatDuration } from "../render/units.ts";
 import { nodeAdd } from "./add.ts";
 import { nodeCheck } from "./check.ts";
 import { nodeDrain } from "./drain.ts";
@@ -50,8 +50,15 @@ const nodeLs = buildCommand<{ readonly json: boolean }, [], CliContext>({
       const line = renderRemovedNode(removedNode);
       if (line !== "") printInfo(this, line);
     }
+    for (const invitation of await listIfSupported(client("GET /v1/node-invitations")))
+      printInfo(this, renderInvitation(invitation, this.nowMs()));
   },
 });
+
+function renderInvitation({ name, site, expiresAt }: OpenInvitationView, nowMs: number): string {
+  const remaining = formatDuration(Math.max(0, Date.parse(expiresAt) - nowMs));
+  return `${name} is invited to site ${site} for another ${remaining}; davit node invite ${name} --revoke ends that`;
+}
 
 /** Formats a notice about a removed node. Returns "" if its host has been cleaned up. */
 export function renderRemovedNode({ name, address, state, message }: RemovedNodeView): string {
@@ -102,10 +109,14 @@ function nodeRow(
     Object.entries(node.labels)
       .map(([key, value]) => `${key}=${value}`)
       .join(","),
-    [node.message, describeEdgeUpgrade(node) ?? describeVersionMismatch(node, coordinator)]
+    [describeRemoval(node), node.message, describeEdgeUpgrade(node) ?? describeVersionMismatch(node, coordinator)]
       .filter((text) => text !== "")
       .join("; "),
   ];
+}
+
+function describeRemoval({ name, isBeingRemoved }: NodeView): string {
+  return isBeingRemoved === true ? `being removed (davit node activate ${name} cancels that while it has tasks)` : "";
 }
 
 function describeEdgeUpgrade({ edge }: NodeView): string | undefined {

@@ -7,13 +7,13 @@ import { type CliContext, delay, JSON_FLAG, printInfo, printJson, printResult } 
 import { singleRefArgument } from "../refs.ts";
 import { JoinProgressPrinter } from "./join-progress.ts";
 
-type InviteFlags = { readonly site?: string; readonly json: boolean };
+type InviteFlags = { readonly site?: string; readonly revoke: boolean; readonly json: boolean };
 
 export const nodeInvite = buildCommand<InviteFlags, [string], CliContext>({
   docs: {
     brief: "print a token with which a device behind NAT joins as an edge node",
     fullDescription:
-      "Prints a token for one device, valid for an hour. On the device, run sudo davit join TOKEN. The cluster needs a gateway: davit node update NODE --gateway HOST. If you invite an edge node again, its device keeps its ID and its data, and earlier tokens for it stop working.",
+      "Prints a token for one device, valid for an hour. On the device, run sudo davit join TOKEN. The cluster needs a gateway: davit node update NODE --gateway HOST. If you invite an edge node again, its device keeps its ID and its data, and earlier tokens for it stop working. davit node ls lists the open invitations.",
   },
   parameters: {
     positional: singleRefArgument("NAME", "name of the new node"),
@@ -25,11 +25,18 @@ export const nodeInvite = buildCommand<InviteFlags, [string], CliContext>({
         brief: "site of the node, whose nodes reach each other directly; default: a site with the node's name",
         placeholder: "SITE",
       },
+      revoke: { kind: "boolean", brief: "end the open invitation of this name instead", default: false },
       json: JSON_FLAG,
     },
   },
-  async func({ site, json }, name) {
+  async func({ site, revoke, json }, name) {
+    if (revoke && (site !== undefined || json))
+      throw new DavitError("invalid_input", "--revoke cannot be combined with --site or --json");
     const client = await this.client();
+    if (revoke) {
+      await client("DELETE /v1/node-invitations/{name}", { name });
+      return printResult(this, `the token for ${name} no longer works`);
+    }
     const invitation = await client("POST /v1/node-invitations", {
       body: { name, ...(site === undefined ? {} : { site }) },
     });

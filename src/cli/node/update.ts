@@ -1,10 +1,12 @@
 // Defines `davit node update`.
 
 import { buildCommand } from "@stricli/core";
+import type { DavitClient } from "../../client/types.ts";
 import { NODE_ROLES } from "../../contract/constants.ts";
 import type { NodePatch, NodeView } from "../../contract/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
+import type { SshAddress } from "../../core/model/records.ts";
 import { type CliContext, printInfo, printResult } from "../context.ts";
 import { NODE_REF } from "../refs.ts";
 import { describeEdgeNode, LINK_FLAGS, type LinkFlags, linkPatchOf } from "./edge-flags.ts";
@@ -93,24 +95,49 @@ export const nodeUpdate = buildCommand<UpdateFlags, [string], CliContext>({
       ...(flags.force === true ? { force: true } : {}),
       ...(flags.site === undefined ? {} : { site: flags.site }),
       ...linkPatchOf(flags),
-      ...(flags.address === undefined ? {} : { address: await parseAddress(flags.address) }),
     };
+    const address = flags.address === undefined ? undefined : await parseAddress(flags.address);
     const client = await this.client();
-    const node = await client("PATCH /v1/nodes/{ref}", { ref, body: patch });
-    const generic = Object.entries(node.resources.generic).map(
-      ([kind, amount]) => `${kind}=${node.genericIds?.[kind]?.join(",") ?? amount}`,
-    );
-    printResult(
-      this,
-      `${node.name} is at ${node.address}${flags.hostKey === undefined ? "" : `, with the host key ${flags.hostKey}`}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`,
-    );
-    if (node.edge !== undefined) printResult(this, describeEdgeNode(node.name, node.edge));
-    if (flags.gateway !== undefined) printResult(this, describeGateway(node));
-    if (flags.role !== undefined) printResult(this, describeRole(node));
+    const addressField = address && { address: await withSshPort(client, ref, address) };
+    const node = await client("PATCH /v1/nodes/{ref}", { ref, body: { ...patch, ...addressField } });
+    for (const line of describeChanges(flags, node)) printResult(this, line);
     if (flags.address !== undefined && flags.hostKey === undefined)
-      printInfo(this, "davit has not tried this address yet; davit node ls shows whether the node connects");
+      printInfo(
+        this,
+        node.edge === undefined
+          ? "davit has not tried this address yet; davit node ls shows whether the node connects"
+          : `only the other nodes of its site use this address; davit node check ${node.name} tests it`,
+      );
   },
 });
+
+/** The default port is 22. An edge node keeps its port, at which the coordinator reaches it through the mesh. */
+async function withSshPort(client: DavitClient, ref: string, { host, port }: MeshEndpoint): Promise<SshAddress> {
+  if (port !== undefined) return { host, port };
+  const { edge, address } = await client("GET /v1/nodes/{ref}", { ref });
+  return { host, port: (edge && parseMeshEndpoint(address).port) ?? 22 };
+}
+
+/** Describes the settings that the flags name, as the node has them now. */
+function describeChanges(flags: UpdateFlags, node: NodeView): readonly string[] {
+  const has = (...names: readonly (keyof UpdateFlags)[]): boolean => names.some((name) => flags[name] !== undefined);
+  const { name, edge } = node;
+  const callers = edge === undefined ? "other nodes" : "the other nodes of its site";
+  return [
+    has("address", "hostKey", "name", "generic") && describeHost(node, flags.hostKey),
+    has("endpoint") && `${callers} reach ${name} at ${node.meshEndpoint}`,
+    has("site", "lease", "bandwidth") && edge !== undefined && describeEdgeNode(name, edge),
+    has("gateway") && describeGateway(node),
+    has("role") && describeRole(node),
+  ].filter((line) => line !== false);
+}
+
+function describeHost(node: NodeView, hostKey: string | undefined): string {
+  const generic = Object.entries(node.resources.generic).map(
+    ([kind, amount]) => `${kind}=${node.genericIds?.[kind]?.join(",") ?? amount}`,
+  );
+  return `${node.name} is at ${node.address}${hostKey === undefined ? "" : `, with the host key ${hostKey}`}${generic.length === 0 ? "" : ` and has ${generic.join(" ")}`}`;
+}
 
 function parseEndpointOrNone(text: string): MeshEndpoint | null {
   return text === "none" ? null : parseMeshEndpoint(text);
@@ -148,7 +175,7 @@ function parseGenericResources(texts: readonly string[]): NonNullable<NodePatch[
   return changes;
 }
 
-async function parseAddress(text: string): Promise<{ host: string; port: number }> {
+async function parseAddress(text: string): Promise<MeshEndpoint> {
   const { parseTarget } = await import("../../ssh/config/resolve.ts");
   const { host, port, user } = parseTarget(text);
   if (user !== undefined)
@@ -156,5 +183,5 @@ async function parseAddress(text: string): Promise<{ host: string; port: number 
       "invalid_input",
       `'${text}': the SSH user is always 'davit' after the join; give the address alone`,
     );
-  return { host, port: port ?? 22 };
+  return port === undefined ? { host } : { host, port };
 }

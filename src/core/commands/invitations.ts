@@ -1,4 +1,4 @@
-// Defines the commands that invite a device as an edge node, and that admit it. An invitation admits one device. That
+// Defines the commands that invite a device as an edge node, revoke that, and admit it. An invitation admits one device. That
 // device may repeat its join until the invitation expires. Pure.
 
 import { clusterOf } from "../facts/nodes.ts";
@@ -50,7 +50,7 @@ export function inviteNode(input: InviteInput): Command<NodeInvitation> {
     const others = openInvitationsOf(state, nowMs).filter((other) => other.name !== name && other.nodeId !== node?.id);
     if (others.length >= MAX_INVITATIONS)
       throw new DavitError("too_many", `${prefix}: ${MAX_INVITATIONS} devices were invited within the last hour`, {
-        hint: "wait until some of these invitations have expired",
+        hint: "wait until some of these invitations have expired, or end unused ones: davit node invite NAME --revoke",
       });
     const nodeId = node?.id ?? newId<"node">();
     const invitation: NodeInvitation = { ...input, site, nodeId, expiresAtMs: nowMs + INVITATION_LIFETIME_MS };
@@ -62,6 +62,31 @@ export function inviteNode(input: InviteInput): Command<NodeInvitation> {
       message: `${name} was invited${node === undefined ? "" : " again"} to site ${site}`,
     });
     return changeSet.finish(invitation);
+  };
+}
+
+/** Ends an invitation that no device has used. */
+export function revokeInvitation(name: string): Command<void> {
+  return (state, { nowMs }) => {
+    const prefix = `cannot revoke the invitation of ${name}`;
+    const invitation = openInvitationsOf(state, nowMs).find((other) => other.name === name);
+    if (invitation === undefined)
+      throw new DavitError("not_found", `${prefix}: there is none, or it has expired`, {
+        hint: "davit node ls lists the open invitations",
+      });
+    const { nodeId, usedBy } = invitation;
+    if (usedBy !== undefined)
+      throw new DavitError("conflict", `${prefix}: a device has already used it, and no other device can`, {
+        hint: `to shut that device out, run davit node rm --force ${state.node.get(nodeId)?.name ?? name}`,
+      });
+    const changeSet = new ChangeSet();
+    for (const change of withdrawInvitationOf(state, nodeId)) changeSet.addChange(change);
+    changeSet.addEvent({
+      type: "node.invitation_revoked",
+      subject: { kind: "node", id: nodeId, name },
+      message: `the invitation of ${name} was revoked`,
+    });
+    return changeSet.finish(undefined);
   };
 }
 

@@ -39,10 +39,19 @@ const GOOD: PeerEvaluation = { verdict: "good", problem: "", hint: "" };
 /** Loss of small packets is reported only above this fraction. */
 const MAX_TOLERATED_LOSS = 0.1;
 
-/** Rates the connection from a node to a peer, and describes any problem in one sentence. */
-export function evaluatePeer(sourceName: string, measurement: PeerMeasurement): PeerEvaluation {
+/**
+ * Rates the connection from a node to a peer, and describes any problem in one sentence. `edgeSite` is the node's site,
+ * if it is an edge node.
+ */
+export function evaluatePeer(sourceName: string, measurement: PeerMeasurement, edgeSite?: string): PeerEvaluation {
   const { small: smallPackets, full: largePackets, name } = measurement;
   if (measurement.betweenSites !== undefined) return evaluateBetweenSites(sourceName, measurement);
+  if (smallPackets.back === 0 && edgeSite !== undefined)
+    return {
+      verdict: "bad",
+      problem: `${sourceName} gets no answer from ${name} at ${measurement.endpoint}, although both are in site ${edgeSite}`,
+      hint: `if ${name} is in another place, run davit node update ${name} --site SITE. If its address has changed, use --address. Otherwise check that it is on, and that no firewall in the site drops UDP to that port`,
+    };
   if (smallPackets.back === 0) return diagnoseUnreachablePeer(sourceName, measurement);
   if (largePackets.back === 0)
     return {

@@ -7,6 +7,7 @@ import { duplexPair } from "node:stream";
 import { expect, test } from "vitest";
 import { answerDevice } from "../../../src/coordinator/nodes/device-requests.ts";
 import { InvitationController } from "../../../src/coordinator/nodes/invitation-controller.ts";
+import { revokeInvitation } from "../../../src/core/commands/invitations.ts";
 import { removeNode } from "../../../src/core/commands/nodes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { DavitError } from "../../../src/core/model/errors.ts";
@@ -237,4 +238,15 @@ test("the number of open invitations is limited", async () => {
   const { invite } = cluster();
   for (let number = 0; number < MAX_INVITATIONS; number++) await invite(`pi${number}`);
   await expect(invite("one-more")).rejects.toThrow("100 devices were invited within the last hour");
+});
+
+test("a revoked token stops working, and one that a device has used cannot be revoked", async () => {
+  const { clock, context, invite, call } = cluster();
+  const revoke = (name: string) =>
+    context.queue.commit((state) => revokeInvitation(name)(state, commandContext(clock.nowMs())));
+  const [first, second] = [await invite("pi1"), await invite("pi2")];
+  await revoke("pi1");
+  await expect(call(first, "register", newDevice())).rejects.toThrow(UNKNOWN_INVITATION_LINE);
+  await call(second, "register", newDevice());
+  await expect(revoke("pi2")).rejects.toThrow("a device has already used it");
 });

@@ -84,3 +84,7 @@ test.each([
     expect(evaluation.hint).toContain(hint);
   },
 );
+
+test("an edge node that does not reach another of its site is told to check the site and the address", () => {
+  expect(evaluatePeer("n1", { ...good, ...silent }, "shop").hint).toMatch(/n2 --site SITE.*--address/);
+});

@@ -76,6 +76,14 @@ export async function measurePeer(
   };
 }
 
+/** Whether the peer echoes any small packet. That fails too while this node's mesh is not set up. */
+export async function answersInMesh(self: MeshNode, peer: MeshNode): Promise<boolean> {
+  return await measureRoundTrips(self.meshAddress, peer.meshAddress, SMALL_PACKET_BYTES, SMALL_PACKET_COUNT).then(
+    ({ roundTripsMs }) => roundTripsMs.length > 0,
+    () => false,
+  );
+}
+
 /** Sends UDP packets to the peer's echo server. Returns the round-trip times of the echoed ones, in milliseconds. */
 async function measureRoundTrips(
   from: string,
