@@ -88,6 +88,20 @@ function staysOnEdgeNode({ builder, snapshot }: JobContext, task: EvaluatedTask)
   return reasonToStayOnEdgeNode(builder.view, snapshot, task, task.record.specVersion) !== undefined;
 }
 
+/**
+ * Whether an active run of a global job waits only for lost edge nodes. Later runs leave those nodes out, so they do not
+ * overlap with it, and a site that is cut off for days does not stop the job in the other sites.
+ */
+export function waitsOnlyForLostEdgeNodes({ builder: { view }, snapshot }: JobContext, run: JobRun): boolean {
+  const version = snapshot.versionOf(run.specVersion);
+  if (version === undefined) return false;
+  const tasks = snapshot.tasks.filter(({ record }) => record.run === run.number);
+  return slotsOf(view, run, version, tasks).every(
+    ({ state, boundNodeId: id }) =>
+      state.kind === "done" || (id !== undefined && view.isOfflineEdgeNode(id) && view.isLost(id)),
+  );
+}
+
 /** Stops all tasks of a run. */
 export function stopRunTasks({ builder, snapshot }: JobContext, run: JobRun, reason: string): void {
   for (const task of snapshot.tasks)

@@ -10,7 +10,7 @@ import {
   type NextRunTime,
   type RunCause,
 } from "../../model/job.ts";
-import { finishRun, type JobContext, createRun } from "./run.ts";
+import { finishRun, type JobContext, createRun, waitsOnlyForLostEdgeNodes } from "./run.ts";
 
 /** Scheduled times are whole seconds. */
 const SCHEDULE_RESOLUTION_MS = 1_000;
@@ -82,7 +82,7 @@ function handledSuccesses({ builder, spec, job }: JobContext): JobState["trigger
 }
 
 function planScheduledRun(context: JobContext): void {
-  const { builder, spec, job, runs, nextRunTime } = context;
+  const { builder, spec, job, nextRunTime } = context;
   const { nowMs } = builder.view;
   const { schedule } = spec;
   if (schedule === undefined || job.nextScheduledAtMs === undefined || !builder.view.isDue(job.nextScheduledAtMs))
@@ -102,7 +102,7 @@ function planScheduledRun(context: JobContext): void {
       scheduleFields,
       `it was ${Math.round(lateMs / 1_000)} s late, and the limit is ${spec.startingDeadlineMs / 1_000} s`,
     );
-  const activeRun = runs.find(({ state }) => state === "running");
+  const [activeRun] = blockingRunsOf(context);
   if (activeRun !== undefined && spec.overlap === "forbid")
     return skipRun(updatedContext, scheduleFields, `run ${activeRun.number} was still running`);
   startRun(updatedContext, "scheduled", {}, scheduleFields);
@@ -144,7 +144,7 @@ function skipRun(context: JobContext, scheduleFields: Partial<JobRun>, reason: s
 
 /** Starts a run when all jobs in the `after` list have succeeded again. Removed jobs do not count. */
 function planRunAfterJobs(context: JobContext): void {
-  const { builder, spec, job, runs } = context;
+  const { builder, spec, job } = context;
   const successes = builder.view.lastSuccessfulRunsOf(spec.after);
   const entries = Object.entries(successes);
   if (
@@ -153,8 +153,13 @@ function planRunAfterJobs(context: JobContext): void {
   )
     return;
   // While a run is active, leave the successes unhandled, so that they trigger a run later.
-  if (spec.overlap === "forbid" && runs.some(({ state }) => state === "running")) return;
+  if (spec.overlap === "forbid" && blockingRunsOf(context).length > 0) return;
   startRun(context, "after", { triggeringRuns: successes });
+}
+
+/** Returns the runs that a new one would overlap with. */
+function blockingRunsOf(context: JobContext): readonly JobRun[] {
+  return context.runs.filter((run) => run.state === "running" && !waitsOnlyForLostEdgeNodes(context, run));
 }
 
 function startRun(
@@ -172,14 +177,14 @@ function startRun(
   const cancelsActiveRuns = spec.overlap === "replace" || (cause === "deployed" && spec.overlap === "forbid");
   if (cancelsActiveRuns)
     for (const run of activeRuns) finishRun(context, run, "cancelled", `run ${number} replaces it`);
-  if (!cancelsActiveRuns && activeRuns.length > 0 && spec.overlap === "forbid") {
-    const [first] = activeRuns;
+  const [first] = blockingRunsOf(context);
+  if (!cancelsActiveRuns && first !== undefined && spec.overlap === "forbid") {
     createRun(
       context,
       {
         cause,
         state: "skipped",
-        message: `run ${first?.number} was still running`,
+        message: `run ${first.number} was still running`,
         endedAtMs: view.nowMs,
         ...scheduleFields,
       },
