@@ -34,8 +34,9 @@ export function decideRetry(run: TaskRun, attempt: EndedAttempt): RetryDecision 
   if (attempt.interrupted && !(attempt.isJob && policy.condition === "none"))
     return { retryAtMs: nowMs, quickExitsInARow: 0 };
   if (policy.condition === "none") return { isLastAttempt: true, reason: "restart condition is 'none'" };
-  const recentRetries =
-    policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter((at) => at > nowMs - policy.windowMs);
+  // A time in the future is from before the clock was set back, as at the boot of a device without a battery.
+  const isInWindow = (atMs: number): boolean => Math.abs(nowMs - atMs) < policy.windowMs;
+  const recentRetries = policy.windowMs === 0 ? run.retriedAtMs : run.retriedAtMs.filter(isInWindow);
   if (policy.maxAttempts > 0 && recentRetries.length >= Math.min(policy.maxAttempts, MAX_RETRY_TIMESTAMPS)) {
     return { isLastAttempt: true, reason: `no attempts left: it was restarted ${policy.maxAttempts} times` };
   }
