@@ -25,6 +25,14 @@ const disable = buildCommand<Flags, [], CliContext>({
   async func({ json }) {
     const client = await this.client();
     printIpv6(this, await client("PUT /v1/ipv6", { body: { enabled: false } }), json);
+    const names = (await client("GET /v1/nodes"))
+      .filter(({ meshEndpoint }) => meshEndpoint.startsWith("["))
+      .map(({ name }) => name);
+    if (names.length > 0)
+      printInfo(
+        this,
+        `warning: nodes that have only IPv6 now serve no clients. These have an IPv6 address in the cluster: ${names.join(", ")}`,
+      );
   },
 });
 

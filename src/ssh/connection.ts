@@ -1,10 +1,11 @@
 // Opens an authenticated SSH connection with keep-alives, through jump hosts if needed. Verifies each host key before
 // it logs in, and turns every failure into a clear error. host-shell.ts and node-links.ts use the connection.
 
-import { connect as connectTcp, type Socket } from "node:net";
+import { connect as connectTcp, isIP, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+import { hasRouteTo } from "../system/has-route.ts";
 import { prepareAuthentication } from "./authentication.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";
 import { hostKeyLine, hostKeyError, hostKeyAlgorithms } from "./host-keys.ts";
@@ -128,7 +129,20 @@ async function openHop(
   }
 }
 
-function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
+async function openSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
+  try {
+    return await connectSocket(target, timeoutMs);
+  } catch (cause) {
+    const version = isIP(target.host);
+    if (version === 0 || (await hasRouteTo(target.host))) throw cause;
+    throw new ConnectError(formatTarget(target), `this machine has no IPv${version} route to that address`, {
+      hint: `give this machine IPv${version}, or use another address of the host`,
+      cause,
+    });
+  }
+}
+
+function connectSocket(target: SshTarget, timeoutMs: number): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket = connectTcp({ host: target.host, port: target.port, noDelay: true });
     const timer = setTimeout(() => fail(new Error("timed out")), timeoutMs);

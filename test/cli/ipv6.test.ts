@@ -27,3 +27,12 @@ test("`davit ipv6 enable` names the nodes whose agents are too old for IPv6", as
   await cli.run("ipv6", "enable");
   expect(cli.stderr).toContain("the agent on old is too old for IPv6: run davit upgrade");
 });
+
+test("`davit ipv6 disable` names the nodes that may have only IPv6", async () => {
+  const { backend, client } = await serve();
+  for (const name of ["four", "six"]) backend.model.node(name);
+  await client("PATCH /v1/nodes/{ref}", { ref: "six", body: { address: { host: "2001:db8::6", port: 22 } } });
+  const cli = new Harness({ client });
+  await cli.run("ipv6", "disable");
+  expect(cli.stderr).toMatch(/now serve no clients.*: six\n/);
+});

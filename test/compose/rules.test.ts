@@ -54,3 +54,8 @@ test.each(readdirSync(FIXTURES))("the fixture for the Compose rule %s matches it
   expect(existsSync(path) || process.env["CI"] === undefined, "the golden file is missing").toBe(true);
   await expect(`${JSON.stringify(golden, undefined, 2)}\n`).toMatchFileSnapshot(path);
 });
+
+test("a port that is published on both 0.0.0.0 and [::] becomes one port for both IP versions", () => {
+  const { ports } = web('ports: ["0.0.0.0:9000:80", "[::]:9000:80", "0.0.0.0:9001:80"]').template;
+  expect(ports.map(({ hostIp, published }) => `${hostIp} ${published.from}`)).toEqual([":: 9000", "0.0.0.0 9001"]);
+});

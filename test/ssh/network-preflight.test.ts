@@ -152,3 +152,10 @@ describe("the host's firewall", () => {
     expect(planFirewall(factsOf(), context.mesh)).toBeUndefined();
   });
 });
+
+test("a host without IPv6 gets a warning if a node has an IPv6 address in the cluster", () => {
+  const findingsOf = (addresses: string) =>
+    checkPreflight(factsOf({ "ipv6-addresses": addresses }), { ...context, ipv6NodeNames: ["n2"] });
+  expect(findingsOf("")).toMatchObject([{ isBlocking: false, message: expect.stringContaining("cannot reach n2") }]);
+  expect(findingsOf("eth0 2001:db8::3/64")).toEqual([]);
+});

@@ -21,6 +21,12 @@ test.each([
     { host: "10.1.1.4" },
   ],
   [
+    "its IPv6 address if only Docker's bridge has an IPv4 address",
+    { ...NO_DEFAULT_ROUTE, addresses: "docker0 172.17.0.1/16", "ipv6-addresses": "eth0 2001:db8::7/64" },
+    true,
+    { host: "2001:db8::7" },
+  ],
+  [
     "localhost if it has no other address",
     { ...NO_DEFAULT_ROUTE, addresses: "lo 127.0.0.1/8" },
     true,

@@ -60,6 +60,8 @@ const AGENT_AUTH_FILES = /^src\/auth\/(verifier|claims|encryption)\.ts$/;
 const CONSTANTS = "src/contract/constants.ts";
 /** The dashboard may import this file to format sizes and times as the CLI does. */
 const UNITS = "src/cli/render/units.ts";
+/** The SSH client and the agent may import this file, which has no state and needs no construction. */
+const HAS_ROUTE = "src/system/has-route.ts";
 /** The Docker API may import this file to protect its socket as the coordinator does. */
 const PRIVATE_SOCKET = "src/api/private-socket.ts";
 /** The only file that imports pages of the manual. */
@@ -103,6 +105,7 @@ function violationOf(path: string, module: string, allowed: readonly string[], s
   const target = normalize(join(dirname(path), specifier));
   if (COMMON.has(target) || target === CONSTANTS || (module === "dashboard" && target === UNITS)) return undefined;
   if (module === "docker-api" && target === PRIVATE_SOCKET) return undefined;
+  if (["ssh", "workers/agent"].includes(module) && target === HAS_ROUTE) return undefined;
   if (path === MANUAL && target.startsWith("docs/")) return undefined;
   if (ADAPTERS.test(target) && module !== moduleOf(target))
     return ROOTS.has(path) ? undefined : "only composition roots construct adapters";

@@ -5,7 +5,7 @@ import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../../client/types.ts";
 import type { JoinProgress, JoinRequest, NodeView } from "../../contract/nodes.ts";
 import { DavitError, type ErrorDetail, reasonOf } from "../../core/model/errors.ts";
-import { type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
+import { formatMeshEndpoint, type MeshEndpoint, parseMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 import type { LockedKey, ResolvedTarget } from "../../ssh/config/resolve.ts";
 import { type CliContext, JSON_FLAG, printInfo, printResult, printJson } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
@@ -261,7 +261,7 @@ async function findExistingMember(
 }
 
 function hasAddress({ address }: NodeView, { host, port }: Pick<JoinRequest, "host" | "port">): boolean {
-  return [port === 22 ? host : "", `${host}:${port}`].includes(address);
+  return [port === 22 ? host : "", formatMeshEndpoint({ host, port })].includes(address);
 }
 
 /**

@@ -1,5 +1,6 @@
 // Renders the table of tasks for all `ps` commands.
 
+import { withBrackets } from "../../core/model/ip-address.ts";
 import type { TaskView } from "../../contract/tasks.ts";
 import { type CliContext, printResult } from "../context.ts";
 import { sanitize } from "./sanitize.ts";
@@ -40,7 +41,7 @@ export function renderTasks(tasks: readonly TaskView[], nowMs: number, paint: Co
 }
 
 export function formatHostPort({ hostIp, published, target, protocol }: TaskView["hostPorts"][number]): string {
-  return `${hostIp === undefined ? "" : `${hostIp}:`}${published}→${target}${protocol === "udp" ? "/udp" : ""}`;
+  return `${hostIp === undefined ? "" : `${withBrackets(hostIp)}:`}${published}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 
 /**

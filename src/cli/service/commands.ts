@@ -1,6 +1,7 @@
 // Defines the `davit service` commands, except `logs` and `exec`, which have their own files.
 
 import { buildCommand } from "@stricli/core";
+import { withBrackets } from "../../core/model/ip-address.ts";
 import type { NodeExplainView, ServiceExplainView, ServicePatch, ServiceView } from "../../contract/services.ts";
 import { retainedDataNote } from "../../core/commands/volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../../core/commands/volumes/shared-volumes.ts";
@@ -97,7 +98,7 @@ function formatPorts({ ports, publishedPorts }: ServiceView): string {
 }
 
 function formatPort({ hostIp, published: { from, to }, target, protocol }: ServiceView["ports"][number]): string {
-  return `${hostIp === undefined ? "" : `${hostIp}:`}${from === to ? from : `${from}–${to}`}→${target}${protocol === "udp" ? "/udp" : ""}`;
+  return `${hostIp === undefined ? "" : `${withBrackets(hostIp)}:`}${from === to ? from : `${from}–${to}`}→${target}${protocol === "udp" ? "/udp" : ""}`;
 }
 
 /** davit service ps SERVICE…: lists the tasks of services. With --all it includes ended tasks. */

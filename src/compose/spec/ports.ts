@@ -48,8 +48,11 @@ export function readPorts(reader: ComposeReader, node: ComposeNode | undefined, 
       );
     return expandRanges(reader, item, keyPath, parsed);
   });
-  // Remove duplicates.
-  return [...new Map(ports.map((port) => [JSON.stringify(port), port])).values()];
+  const portsByText = new Map(ports.map((port) => [JSON.stringify(port), port]));
+  // In Docker, `0.0.0.0` and `::` together mean both IP versions. In davit, `::` alone does.
+  const isCovered = (port: PortSpec): boolean =>
+    port.hostIp === "0.0.0.0" && port.mode === "ingress" && portsByText.has(JSON.stringify({ ...port, hostIp: "::" }));
+  return [...portsByText.values()].filter((port) => !isCovered(port));
 }
 
 /** The order of a service's ports. It is part of the specification's hash, so it must not change. */

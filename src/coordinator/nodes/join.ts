@@ -7,8 +7,8 @@ import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress, JoinRequest } from "../../contract/nodes.ts";
 import { type AddedNode, addNode, checkNewNodeName, hasUnreportedVolumes } from "../../core/commands/add-node.ts";
 import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
-import { clusterOf } from "../../core/facts/nodes.ts";
-import { nodesAtSameAddress } from "../../core/facts/nodes.ts";
+import { clusterOf, hasIpv6Endpoint, nodesAtSameAddress } from "../../core/facts/nodes.ts";
+import { mainSiteNodes } from "../../core/facts/sites.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import { asId, ID_BYTES, idFromBytes, type NodeId } from "../../core/model/ids.ts";
 import { type AuditDraft, DEFAULT_MESH_PORT, type Node } from "../../core/model/records.ts";
@@ -135,6 +135,9 @@ export class NodeJoiner {
       mesh: { port: cluster.meshPort ?? DEFAULT_MESH_PORT, encryption: cluster.encryption ?? "wireguard" },
       servicesByPublishedPort: servicesByPublishedPort(queue.state),
       ...(meshEndpoint === undefined ? {} : { meshHost: meshEndpoint.host }),
+      ipv6NodeNames: mainSiteNodes(queue.state)
+        .filter(hasIpv6Endpoint)
+        .map(({ name }) => name),
       nodeNamesById: new Map([...queue.state.node.values()].map((node) => [node.id as string, node.name])),
       connectedNodes: this.#snapshotConnections(),
       onHostKey: (key) => (attempt.hostKey = key),

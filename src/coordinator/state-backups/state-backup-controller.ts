@@ -3,6 +3,7 @@
 // and is retried with the next backup.
 
 import type { RecoveryView } from "../../contract/system.ts";
+import { mainSiteNodes } from "../../core/facts/sites.ts";
 import { reasonOf } from "../../core/model/errors.ts";
 import type { PackedBackup } from "../../core/model/backup.ts";
 import type { NodeId } from "../../core/model/ids.ts";
@@ -75,11 +76,10 @@ export class StateBackupController extends Controller {
     await Promise.race([sendFinalBackup(), timeout.promise]).finally(() => timer.cancel());
   }
 
-  /** Lists each node's latest backup since this coordinator started, sorted by node name. */
+  /** Lists each node's latest backup since this coordinator started, by name. Edge nodes get none. */
   list(): RecoveryView["copies"] {
-    const { node: nodes } = this.context.queue.state;
-    return [...nodes.values()]
-      .sort((a, b) => (a.name < b.name ? -1 : 1))
+    return mainSiteNodes(this.context.queue.state)
+      .toSorted((a, b) => (a.name < b.name ? -1 : 1))
       .map(({ id, name }) => {
         const sentBackup = this.#lastSent.get(id);
         const problem = this.#lastErrors.get(id);

@@ -2,6 +2,7 @@
 // or reuses an address only after the nodes have applied the new routes. Pure.
 
 import { deepEqual } from "../model/canonical.ts";
+import { isIpv6 } from "../model/ip-address.ts";
 import { asId, type NodeId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { NodeCondition } from "../model/node-conditions.ts";
@@ -88,6 +89,11 @@ export function oldestAppliedGeneration(world: World): number {
     (id) => world.appliedGenerations.get(asId(id))?.routesApplied ?? 0,
   );
   return Math.min(Infinity, ...appliedGenerations);
+}
+
+/** Whether the other nodes of its site send to an IPv6 address of the node. */
+export function hasIpv6Endpoint({ meshEndpoint, address }: Node): boolean {
+  return isIpv6(meshEndpoint?.host ?? address.host);
 }
 
 /** Returns the cluster record. */

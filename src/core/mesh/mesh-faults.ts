@@ -1,8 +1,9 @@
 // Decides which nodes are at fault when agents cannot connect to each other over the mesh, the network between nodes. A
 // single agent cannot decide that, because its peer may be down or the peer's firewall may drop the packets. Pure.
 
+import { hasIpv6Endpoint } from "../facts/nodes.ts";
 import type { NodeId } from "../model/ids.ts";
-import type { NodeStatus } from "../model/records.ts";
+import type { Node, NodeStatus } from "../model/records.ts";
 import type { World } from "../model/world.ts";
 
 const MAX_NAMES_SHOWN = 3;
@@ -27,7 +28,8 @@ export function findMeshFaults({ state, presence }: Pick<World, "state" | "prese
   const faults = new Map<NodeId, string>();
   for (const id of new Set(links.map(([from, to]) => (brokenLinkCount(from) > brokenLinkCount(to) ? from : to)))) {
     const names = [...(brokenPeersByNode.get(id) ?? [])].map((peer) => state.node.get(peer)?.name ?? peer).sort();
-    faults.set(id, `connections with ${formatNames(names)} over the mesh fail`);
+    const nodes = [id, ...(brokenPeersByNode.get(id) ?? [])].flatMap((each) => state.node.get(each) ?? []);
+    faults.set(id, `connections with ${formatNames(names)} over the mesh fail${describeIpVersions(nodes)}`);
   }
   for (const { id, meshCheck } of statuses)
     if (meshCheck?.hasSetupFailed === true) faults.set(id, meshCheck.reason ?? "the agent cannot set up the network");
@@ -44,6 +46,13 @@ function brokenLinks(statuses: readonly NodeStatus[]): readonly (readonly [from:
   return configured.flatMap(({ id, meshCheck }) =>
     (meshCheck?.unreachablePeers ?? []).filter((peer) => ids.has(peer)).map((peer) => [id, peer] as const),
   );
+}
+
+/** Returns a remark if only some of the nodes have an IPv6 address in the cluster. */
+function describeIpVersions(nodes: readonly Node[]): string {
+  const names = nodes.filter((node) => !hasIpv6Endpoint(node)).map(({ name }) => name);
+  if (names.length === 0 || names.length === nodes.length) return "";
+  return ` (the other end has an IPv6 address: check that IPv6 works on ${formatNames(names.sort())})`;
 }
 
 function formatNames(names: readonly string[]): string {

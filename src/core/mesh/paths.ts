@@ -1,6 +1,7 @@
 // Decides how two nodes reach each other in the mesh, the network between nodes. Nodes of one site connect directly.
-// An edge node connects to each gateway. All other pairs send their packets through the relay, which is one of the
-// gateways. Pure.
+// An edge node connects to each gateway. All other pairs send their packets through a relay: a gateway that both
+// reach. Both directions of a pair must take the same way, because WireGuard accepts an address only from the peer to
+// which it sends that address's packets. Pure.
 
 import type { MeshNode, MeshRoutes } from "../model/routes.ts";
 
@@ -26,7 +27,41 @@ export function pathBetween(mesh: MeshRoutes, from: MeshNode, to: MeshNode): Mes
   if (from.site === to.site) return { kind: "site", endpoint: to.endpoint };
   if (to.gateway !== undefined) return { kind: "toGateway", endpoint: to.gateway };
   if (from.gateway !== undefined) return { kind: "toEdgeNode" };
-  return { kind: "relayed", relay: mesh.nodes.find(({ nodeId }) => nodeId === mesh.relay) };
+  // Without a common gateway, each end uses its own, and those two pass the packets on in the main site.
+  return { kind: "relayed", relay: relayFor(mesh, [from, to]) ?? relayFor(mesh, [from]) };
+}
+
+/**
+ * Returns the WireGuard peer to which `from` sends its packets for `to`. An edge node and a gateway that it does not
+ * reach use another gateway. `workingLinks` has the IDs of peers with which `from` has a recent handshake all the same:
+ * that other gateway may have failed, and then no coordinator could correct the routes.
+ */
+export function nextHopOf(
+  mesh: MeshRoutes,
+  from: MeshNode,
+  to: MeshNode,
+  workingLinks: readonly string[] = [],
+): MeshNode | undefined {
+  const path = pathBetween(mesh, from, to);
+  if (path.kind === "relayed") return path.relay;
+  if (!isMissedLink(from, to) || workingLinks.includes(to.nodeId)) return to;
+  return relayFor(mesh, [from, to]) ?? to;
+}
+
+/** Whether one of the nodes is a gateway that the other has not reached, according to the routes. */
+export function isMissedLink(a: MeshNode, b: MeshNode): boolean {
+  const [gateway, other] = a.gateway === undefined ? [b, a] : [a, b];
+  return gateway.gateway !== undefined && !reaches(other, gateway);
+}
+
+/** Returns the mesh's relay if all these nodes reach it, or else the first gateway that they all reach. */
+function relayFor(mesh: MeshRoutes, nodes: readonly MeshNode[]): MeshNode | undefined {
+  const common = mesh.nodes.filter((each) => each.gateway !== undefined && nodes.every((node) => reaches(node, each)));
+  return common.find(({ nodeId }) => nodeId === mesh.relay) ?? common[0];
+}
+
+function reaches({ onlyGateways }: MeshNode, gateway: MeshNode): boolean {
+  return onlyGateways?.includes(gateway.nodeId) ?? true;
 }
 
 /** Returns the site of an edge node, or undefined for a node of the main site. */

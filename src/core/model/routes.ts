@@ -25,7 +25,7 @@ export type MeshRoutes = {
   readonly port: number;
   /** Set if the ingress and published ports answer on the hosts' IPv6 addresses. Older agents ignore it. */
   readonly ipv6?: true;
-  /** The gateway that forwards packets between sites. Absent if the cluster has no edge nodes or no gateway. */
+  /** The preferred gateway for packets between sites. Absent if the cluster has no edge nodes or no gateway. */
   readonly relay?: NodeId;
   /** All nodes of the cluster, including the receiving one, sorted by id. */
   readonly nodes: readonly MeshNode[];
@@ -60,6 +60,8 @@ export type MeshNode = {
    * node's `gatewaySerial`.
    */
   readonly gateway?: { readonly host: string; readonly port: number; readonly serial?: number };
+  /** Set on an edge node that reaches only some of the working gateways: those that it reaches. */
+  readonly onlyGateways?: readonly NodeId[];
 };
 
 /**

@@ -3,6 +3,7 @@
 
 import { isStoredAsLost } from "../facts/nodes.ts";
 import { gatewaysOf, hasReached, isEdgeNode } from "../facts/sites.ts";
+import type { NodeId } from "../model/ids.ts";
 import type { Node } from "../model/records.ts";
 import type { State } from "../model/world.ts";
 
@@ -23,4 +24,15 @@ export function chooseRelay(state: State): Node | undefined {
   return connected.toSorted(
     (a, b) => faultCount(a) - faultCount(b) || reachCount(b) - reachCount(a) || lastChangeMs(a) - lastChangeMs(b),
   )[0];
+}
+
+/**
+ * Returns the working gateways that an edge node has reached, if it has missed others. That happens, for example, if
+ * the node has only IPv4 and a gateway has only IPv6.
+ */
+export function onlyGatewaysOf(state: State, node: Node): readonly NodeId[] | undefined {
+  if (!isEdgeNode(node)) return undefined;
+  const working = gatewaysOf(state).filter(({ id }) => !isStoredAsLost(state, id));
+  const reached = working.filter((gateway) => hasReached(state, node, gateway));
+  return reached.length === 0 || reached.length === working.length ? undefined : reached.map(({ id }) => id);
 }

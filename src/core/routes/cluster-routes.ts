@@ -7,7 +7,7 @@ import { type Cidr, parseCidr, renderCidr, withBrackets } from "../model/ip-addr
 import type { MeshEndpoint } from "../model/mesh-endpoint.ts";
 import { meshAddress, nodeNumber, servicePool } from "../model/subnets.ts";
 import type { State } from "../model/world.ts";
-import { chooseRelay } from "./choose-relay.ts";
+import { chooseRelay, onlyGatewaysOf } from "./choose-relay.ts";
 
 export const MESH_SECTION_KEY = "mesh";
 
@@ -44,6 +44,7 @@ export function meshNodeOf(state: State, node: Node): MeshNode | undefined {
 function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshNode {
   // An edge node keeps the key of its join. A stolen device could otherwise report the key of another node.
   const meshKey = node.edge?.meshKey ?? state.nodeStatus.get(node.id)?.meshKey;
+  const onlyGateways = onlyGatewaysOf(state, node);
   const withPort = ({ host, port }: MeshEndpoint): MeshNode["endpoint"] => ({
     host: withBrackets(host),
     port: port ?? cluster.meshPort ?? DEFAULT_MESH_PORT,
@@ -58,6 +59,7 @@ function meshNode(state: State, cluster: Cluster, pool: Cidr, node: Node): MeshN
     ...(meshKey === undefined ? {} : { meshKey }),
     agentKey: node.agentKey,
     ...(node.edge === undefined ? {} : { site: node.edge.site }),
+    ...(onlyGateways === undefined ? {} : { onlyGateways }),
     ...(node.gateway === undefined
       ? {}
       : {

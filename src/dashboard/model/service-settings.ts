@@ -1,6 +1,7 @@
 // Translates a service's specification back to the keys of a Compose file, so that users see the words that they wrote.
 // Services, volumes and networks appear under their full names, as everywhere else in the dashboard. Pure.
 
+import { withBrackets } from "../../core/model/ip-address.ts";
 import type { HealthSpec, Probe } from "../../contract/container.ts";
 import type { IngressSpec } from "../../contract/ingress-spec.ts";
 import type * as specs from "../../contract/service-spec.ts";
@@ -143,7 +144,7 @@ function describePort({ target, published: { from, to }, protocol, mode, hostIp,
   const published = from === to ? from : `${from}-${to}`;
   if (mode === "host" || names !== undefined)
     return { target, published, protocol, mode, host_ip: hostIp, name: names?.join(", ") };
-  return `${hostIp === undefined ? "" : `${hostIp}:`}${published}:${target}${protocol === "tcp" ? "" : `/${protocol}`}`;
+  return `${hostIp === undefined ? "" : `${withBrackets(hostIp)}:`}${published}:${target}${protocol === "tcp" ? "" : `/${protocol}`}`;
 }
 
 function describeResources({ limits, reservations }: specs.ResourceSpec): object {

@@ -15,6 +15,7 @@ export function checkNetwork(facts: HostFacts, context: PreflightContext): reado
     ...checkMeshPort(facts, context),
     ...checkPublishedPorts(facts, context),
     ...checkEndpoint(context),
+    ...checkIpv6(facts, context),
     ...checkTools(facts),
     ...checkFirewall(facts, context),
   ];
@@ -88,6 +89,19 @@ function checkEndpoint({ host, mesh }: PreflightContext): readonly Finding[] {
       isBlocking: true,
       message,
       hint: "use the host's IPv4 address or a name that resolves to it, or set the address with --endpoint",
+    },
+  ];
+}
+
+/** Only a warning, because those nodes may have IPv4 too, and can then begin the connection. */
+function checkIpv6({ ipv6Networks }: HostFacts, { ipv6NodeNames = [] }: PreflightContext): readonly Finding[] {
+  if (ipv6Networks.length > 0 || ipv6NodeNames.length === 0) return [];
+  return [
+    {
+      where: "mesh",
+      isBlocking: false,
+      message: `the host has no IPv6 address, so it cannot reach ${ipv6NodeNames.join(", ")} at theirs`,
+      hint: "give the host IPv6, unless those nodes have IPv4 too. davit node check tests the connections",
     },
   ];
 }

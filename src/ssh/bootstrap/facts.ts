@@ -41,6 +41,8 @@ export type HostFacts = {
   readonly networks: readonly { readonly interfaceName: string; readonly cidr: string }[];
   /** The source address of the host's default route. Empty if it has none. */
   readonly defaultRouteAddress: string;
+  /** The host's lasting IPv6 addresses, in the form of `networks`. */
+  readonly ipv6Networks: HostFacts["networks"];
   readonly packageManager: "apt" | "dnf" | undefined;
   /** The output of `dpkg --audit`, which lists partly installed packages. */
   readonly dpkgAudit: string;
@@ -122,9 +124,8 @@ export function parseFacts(output: string): HostFacts {
           ?.split(/\s+/)[1] ?? 0,
       ) * 1024,
     listeningPorts: parseListening(lines("listening")),
-    networks: [...lines("addresses"), ...lines("routes")]
-      .map((line) => firstTwoWords(line))
-      .map(([interfaceName, cidr]) => ({ interfaceName, cidr })),
+    networks: [...lines("addresses"), ...lines("routes")].map(parseNetwork),
+    ipv6Networks: lines("ipv6-addresses").map(parseNetwork),
     defaultRouteAddress: text("own-address"),
     packageManager: packageManagers.includes("apt-get") ? "apt" : packageManagers.includes("dnf") ? "dnf" : undefined,
     dpkgAudit: text("dpkg-audit"),
@@ -171,6 +172,11 @@ function splitSections(output: string): ReadonlyMap<string, string> {
   for (let index = 0; index + 1 < parts.length; index += 2)
     sections.set((parts[index] ?? "").trim(), parts[index + 1] ?? "");
   return sections;
+}
+
+function parseNetwork(line: string): HostFacts["networks"][number] {
+  const [interfaceName, cidr] = firstTwoWords(line);
+  return { interfaceName, cidr };
 }
 
 function firstTwoWords(line: string): readonly [string, string] {

@@ -22,6 +22,8 @@ export type PreflightContext = ClusterMembership & {
   readonly published: ReadonlyMap<string, string>;
   /** The host name or address at which other nodes reach the host. */
   readonly host: string;
+  /** The names of the nodes in the host's site that others reach at an IPv6 address. */
+  readonly ipv6NodeNames?: readonly string[] | undefined;
   /** True if the host joins with an invitation. It may then be a node already. */
   readonly isEdgeNode?: boolean;
   /** The SSH address as the user wrote it, for hints. */

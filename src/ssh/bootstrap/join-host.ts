@@ -44,6 +44,8 @@ export type JoinInput = {
   readonly servicesByPublishedPort: ReadonlyMap<string, string>;
   /** The host name or address at which other nodes reach the host, if it differs from the SSH address. */
   readonly meshHost?: string;
+  /** The names of the nodes that others reach at an IPv6 address. */
+  readonly ipv6NodeNames?: readonly string[];
   /** The names of the cluster's nodes, by ID. */
   readonly nodeNamesById: ReadonlyMap<string, string>;
   /**
@@ -148,6 +150,7 @@ function preflightStep(
         addressPool,
         mesh,
         published: servicesByPublishedPort,
+        ipv6NodeNames: input.ipv6NodeNames,
         host,
         sshAddress: formatAddress(request),
       },

@@ -31,12 +31,14 @@ export async function chooseOwnAddress(
   };
 }
 
-/** Returns the address at which the hosts of the same network reach this one. */
+/** Returns the address at which the hosts of the same network reach this one. IPv4 comes first. */
 export function ownAddressOf(facts: HostFacts): string | undefined {
-  return facts.defaultRouteAddress || firstExternalAddress(facts);
+  return (
+    facts.defaultRouteAddress || (firstExternalAddress(facts.networks) ?? firstExternalAddress(facts.ipv6Networks))
+  );
 }
 
-function firstExternalAddress({ networks }: HostFacts): string | undefined {
+function firstExternalAddress(networks: HostFacts["networks"]): string | undefined {
   const isExternal = (link: string): boolean => !DAVIT_INTERFACES.has(link) && !/^(lo$|docker|br-|virbr)/.test(link);
   return networks.find(({ interfaceName }) => isExternal(interfaceName))?.cidr.split("/")[0];
 }

@@ -113,6 +113,6 @@ function noAnswerError({ expiresAtMs }: JoinToken, failures: readonly Failure[],
     });
   return new DavitError("ssh_failed", "cannot join: no gateway leads to the coordinator", {
     details: failures.map(({ gateway, error }) => ({ where: formatAddress(gateway), message: reasonOf(error) })),
-    hint: "this device must reach the SSH port of a gateway. Check its network and the gateways' addresses (davit node ls), then run the same command again",
+    hint: "this device must reach the SSH port of a gateway. Check its network and the gateways' addresses (davit site ls), then run the same command again. A token has the gateways of the time when it was made: after adding or changing one, run davit node invite again",
   });
 }

@@ -88,6 +88,9 @@ ip -4 route show table main | awk '$1 != "default" { for (i = 1; i < NF; i++) if
 # The source address of the default route. No packet is sent.
 section own-address
 ip -4 -o route get 192.0.2.1 | sed -n 's/.* src \([0-9.]*\).*/\1/p'
+# Temporary addresses change every day.
+section ipv6-addresses
+ip -6 -o addr show scope global | awk '!/ temporary | deprecated / { print $2, $4 }'
 section firewalls
 has ufw && ufw status | grep -q '^Status: active' && echo ufw
 systemctl is-active -q firewalld && echo firewalld

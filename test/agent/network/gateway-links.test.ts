@@ -12,12 +12,13 @@ import { silentLog } from "../../fakes/silent-log.ts";
 const [RIGHT, WRONG] = ["192.0.2.1:51820", "192.0.2.99:51820"];
 const EDGE_NODE: WireguardPeer = { publicKey: "key=", path: "toEdgeNode", allowedIps: ["10.210.4.0/24"] };
 
-/** A host whose WireGuard interface has one peer. */
+/** A host whose WireGuard interface has the peer `key=`, and the peer `other=` for tests that plan it. */
 function host() {
   const clock = new FakeClock();
   const wireguardDirectory = mkdtempSync(join(tmpdir(), "davit-links-"));
   onTestFinished(() => rmSync(wireguardDirectory, { recursive: true }));
   const peer = { endpoint: "(none)", handshakeAt: 0 };
+  const other = { isWorking: false };
   const changes: string[] = [];
   const run = (argv: readonly string[]) => {
     const [setting, value = ""] = argv.slice(5);
@@ -25,7 +26,8 @@ function host() {
     if (setting === "endpoint") peer.endpoint = value;
     if (setting === "remove") Object.assign(peer, { endpoint: "(none)", handshakeAt: 0 });
     const stdout = `private\tpublic\t51820\nkey=\t(none)\t${peer.endpoint}\t10.210.4.0/24\t${peer.handshakeAt}\n`;
-    return Promise.resolve({ exitCode: 0, stdout, stderr: "" });
+    const otherLine = `other=\t(none)\t${WRONG}\t(none)\t${other.isWorking ? clock.nowMs() / 1_000 : 0}\n`;
+    return Promise.resolve({ exitCode: 0, stdout: stdout + otherLine, stderr: "" });
   };
   const startAgent = () => new GatewayLinks({ run, clock, log: silentLog, wireguardDirectory });
   const handshake = (endpoint: string) => Object.assign(peer, { endpoint, handshakeAt: clock.nowMs() / 1_000 });
@@ -37,7 +39,7 @@ function host() {
     await clock.advance(seconds * 1_000);
     await links.check();
   };
-  return { wireguardDirectory, changes, startAgent, handshake, planGateway, checkAfter };
+  return { wireguardDirectory, peer, other, changes, startAgent, handshake, planGateway, checkAfter };
 }
 
 test("a gateway counts as reached only after a handshake at its current address, and stays so through an outage", async () => {
@@ -48,9 +50,9 @@ test("a gateway counts as reached only after a handshake at its current address,
   expect(links.hasAnswered("key=")).toBe(false);
   handshake(RIGHT);
   await checkAfter(links, 1);
-  expect([links.hasAnswered("key="), links.isSilent("key=")]).toEqual([true, false]);
+  expect([links.hasAnswered("key="), links.isWorking("key=")]).toEqual([true, true]);
   await checkAfter(links, 600);
-  expect([links.hasAnswered("key="), links.isSilent("key=")]).toEqual([true, true]);
+  expect([links.hasAnswered("key="), links.isWorking("key=")]).toEqual([true, false]);
   handshake(RIGHT);
   await checkAfter(links, 30);
   planGateway(links, WRONG);
@@ -86,4 +88,47 @@ test("a gateway stores an edge node's address for its next boot, and recreates t
   expect(changes).toEqual([]);
   for (const seconds of [30, 30]) await checkAfter(links, seconds);
   expect(changes).toEqual(["remove", "allowed-ips 10.210.4.0/24"]);
+});
+
+test("a gateway no longer counts as reached when it stays silent while another one answers", async () => {
+  const { other, startAgent, handshake, checkAfter } = host();
+  const links = startAgent();
+  const gateway = { ...EDGE_NODE, path: "toGateway", endpoint: RIGHT } as const;
+  links.setPeers([gateway, { ...gateway, publicKey: "other=", endpoint: WRONG }], true);
+  handshake(RIGHT);
+  for (const seconds of [1, 7 * 86_400, 30]) await checkAfter(links, seconds);
+  other.isWorking = true;
+  await checkAfter(links, 30);
+  expect(links.hasAnswered("key=")).toBe(true);
+  await checkAfter(links, 30);
+  expect(links.hasAnswered("key=")).toBe(false);
+  handshake(RIGHT);
+  await checkAfter(links, 1);
+  expect(links.hasAnswered("key=")).toBe(true);
+});
+
+test("a gateway also recreates the peer of an edge node whose handshake was begun but never completed", async () => {
+  const { peer, changes, startAgent, checkAfter } = host();
+  const links = startAgent();
+  links.setPeers([EDGE_NODE], true);
+  await checkAfter(links, 600);
+  peer.endpoint = "198.51.100.7:40123";
+  for (const seconds of [30, 180]) await checkAfter(links, seconds);
+  expect(changes).toEqual([]);
+  for (const seconds of [30, 30, 600]) await checkAfter(links, seconds);
+  expect(changes).toEqual(["remove", "allowed-ips 10.210.4.0/24"]);
+});
+
+test("a link that the routes call missed counts as recovered only after a new handshake", async () => {
+  const { startAgent, handshake, checkAfter } = host();
+  const links = startAgent();
+  links.setPeers([EDGE_NODE], true);
+  handshake(RIGHT);
+  await checkAfter(links, 30);
+  expect(links.findRecovered(["key="])).toEqual([]);
+  handshake(RIGHT);
+  await checkAfter(links, 30);
+  expect(links.findRecovered(["key="])).toEqual(["key="]);
+  await checkAfter(links, 180);
+  expect(links.findRecovered(["key="])).toEqual([]);
 });

@@ -5,11 +5,11 @@ import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { buildMeshSection } from "../../../src/core/routes/cluster-routes.ts";
 import { planFirewall } from "../../../workers/agent/network/firewall/plan-firewall.ts";
 import { planMesh } from "../../../workers/agent/network/mesh/plan-mesh.ts";
-import { usableEndpoints } from "../../../workers/agent/network/mesh/underlay.ts";
+import { chooseAddress, usableEndpoints } from "../../../workers/agent/network/mesh/underlay.ts";
 import type { RunHostCommand } from "../../../workers/agent/network/run-command.ts";
 import { serve } from "../../api/serving.ts";
 import { viewOf } from "../firewall/views.ts";
-import { meshOf } from "./network-fixtures.ts";
+import { meshOf, meshWithSites } from "./network-fixtures.ts";
 
 const ENDPOINTS = new Map([
   ["n1", "192.0.2.1"],
@@ -48,5 +48,26 @@ test.each([
       Promise.resolve({ exitCode: routesTo.test(argv.at(-1) ?? "") ? 0 : 2, stdout: "", stderr: "" });
     const usable = await usableEndpoints(run, ENDPOINTS, { ...meshOf(3), encryption }, nodeId);
     expect([...usable.keys()]).toEqual(expected);
+  },
+);
+
+test("an edge node keeps a gateway's address while it has no route there", async () => {
+  const endpoints = new Map([...ENDPOINTS, ["n6", "192.168.1.6"]]);
+  const run: RunHostCommand = () => Promise.resolve({ exitCode: 2, stdout: "", stderr: "" });
+  expect((await usableEndpoints(run, endpoints, meshWithSites(), "n6")).get("n2")).toBe("2001:db8::2");
+});
+
+test.each([
+  { records: ["192.0.2.1", "2001:db8::1"], routesTo: /./, expected: "192.0.2.1" },
+  { records: ["192.0.2.1", "2001:db8::1"], routesTo: /:/, expected: "2001:db8::1" },
+  { records: ["192.0.2.1", "2001:db8::1"], routesTo: /none/, expected: "192.0.2.1" },
+  { records: ["2001:db8::1"], routesTo: /none/, expected: "2001:db8::1" },
+  { records: [], routesTo: /./, expected: undefined },
+])(
+  "a host with routes to $routesTo resolves a name with $records to $expected",
+  async ({ records, routesTo, expected }) => {
+    const addressOf = async (family: 4 | 6) =>
+      records.find((address) => address.includes(":") === (family === 6)) ?? Promise.reject(new Error("not found"));
+    expect(await chooseAddress(addressOf, async (address) => routesTo.test(address))).toBe(expected);
   },
 );

@@ -1,7 +1,10 @@
 // Tests the mesh of a cluster with edge nodes: which nodes are WireGuard peers, and how the others reach each other.
 
+import fc from "fast-check";
 import { expect, test } from "vitest";
+import { isMissedLink, nextHopOf } from "../../../src/core/mesh/paths.ts";
 import { asId } from "../../../src/core/model/ids.ts";
+import type { MeshNode, MeshRoutes } from "../../../src/core/model/routes.ts";
 import { MeshController } from "../../../workers/agent/network/mesh/mesh-controller.ts";
 import { type MeshPlan, planMesh, renderWireguardConfig } from "../../../workers/agent/network/mesh/plan-mesh.ts";
 import { parseRoutes } from "../../../workers/agent/network/mesh/read-state.ts";
@@ -38,6 +41,42 @@ test("both ends of a relayed connection follow a change of the relay", () => {
   const mesh = meshWithSites({ relay: asId<"node">("n2") });
   expect(carriedNodes("n6", mesh)).toEqual({ "key1=": "1", "key2=": "2 3 4 5" });
   expect(carriedNodes("n3", mesh)).toEqual({ "key1=": "1", "key2=": "2 4 5 6" });
+});
+
+/** Returns the mesh in which n4 reaches only the gateway n1, and n6 only n2. */
+function meshWithMissedGateways(): MeshRoutes {
+  const only: Record<string, string> = { n4: "n1", n6: "n2" };
+  const nodes = meshWithSites().nodes.map((node) =>
+    node.name in only ? { ...node, onlyGateways: [asId<"node">(only[node.name] ?? "")] } : node,
+  );
+  return meshWithSites({ nodes });
+}
+
+test("an edge node and a gateway that it does not reach use another gateway, until they have a handshake", () => {
+  const mesh = meshWithMissedGateways();
+  expect(carriedNodes("n6", mesh)).toEqual({ "key1=": "", "key2=": "1 2 3 4 5" });
+  expect(carriedNodes("n1", mesh)).toEqual({ "key2=": "2 6", "key3=": "3", "key4=": "4", "key5=": "5", "key6=": "" });
+  const underlay = { endpoints: new Map(), smallestMtu: 1_500, reversePathFilter: 0, workingLinks: ["n1"] };
+  expect(planMesh(mesh, "n6", underlay)?.wireguard?.peers[0]?.allowedIps).toEqual(["10.210.0.1/32", "10.210.1.0/24"]);
+});
+
+test("whichever gateways the edge nodes reach, each pair of nodes has one working way for both directions", () => {
+  const gateways = [1, 2, 3].map((number) => meshNode(number, { gateway: { host: "vps", port: 51_820 } }));
+  const ids = gateways.map(({ nodeId }) => nodeId);
+  const reached = fc.array(fc.subarray(ids, { minLength: 1 }), { minLength: 3, maxLength: 3 });
+  const check = (lists: readonly (typeof ids)[], relay: (typeof ids)[number]): void => {
+    const devices = lists.map((onlyGateways, at) => meshNode(5 + at, { site: at === 0 ? "a" : "b", onlyGateways }));
+    const mesh = meshWithSites({ relay, nodes: [...gateways, meshNode(4), ...devices] });
+    const wayBetween = (from: MeshNode, to: MeshNode): readonly string[] => {
+      if (from === to) return [to.name];
+      const hop = nextHopOf(mesh, from, to) ?? expect.fail("no next hop");
+      expect(isMissedLink(from, hop)).toBe(false);
+      return [from.name, ...wayBetween(hop, to)];
+    };
+    for (const a of mesh.nodes)
+      for (const b of mesh.nodes) expect(wayBetween(a, b)).toEqual(wayBetween(b, a).toReversed());
+  };
+  fc.assert(fc.property(reached, fc.constantFrom(...ids), check), { seed: 1 });
 });
 
 test("an edge node sends keep-alives to a gateway's public port, and the gateway has no address for it and sends none", () => {

@@ -114,3 +114,9 @@ describe("state backups", () => {
     expect(sending.takeSent()).toEqual([]);
   });
 });
+
+test("the list of state backups leaves out edge nodes, which never get one", () => {
+  const { world, copies } = new BackupFixture();
+  world.edgeNode("pi1", "shop");
+  expect(copies.list().map(({ node }) => node)).toEqual(["n1", "n2"]);
+});

@@ -60,3 +60,27 @@ test("a broken link between sites is no node's fault, and one inside a site is",
   report(one, { meshCheck: { hasSetupFailed: false, unreachablePeers: [device, two] } });
   expect([...findMeshFaults(model.world()).keys()]).toEqual([two]);
 });
+
+test("the mesh names an edge node's gateways only if it has reached some, but not all, of those that work", () => {
+  const { model, one, two, device, report, lose } = cluster();
+  const onlyGateways = () => buildMeshSection(model.state)?.nodes.find(({ site }) => site)?.onlyGateways;
+  expect(onlyGateways()).toBeUndefined();
+  report(device, { reachedGateways: [{ nodeId: two, endpoint: { host: "two", port: 51_820 } }] });
+  expect(onlyGateways()).toEqual([two]);
+  lose(two);
+  expect(onlyGateways()).toBeUndefined();
+  model.reconnect(two);
+  lose(one);
+  expect(onlyGateways()).toBeUndefined();
+});
+
+test("a broken link to a node with an IPv6 address is reported with the node that may lack IPv6", () => {
+  const { model, one, two, report } = cluster();
+  model.state.node.set(two, {
+    ...(model.state.node.get(two) ?? expect.fail("no node")),
+    meshEndpoint: { host: "fd00::2" },
+  });
+  report(two, { meshCheck: { hasSetupFailed: false, unreachablePeers: [] } });
+  report(one, { meshCheck: { hasSetupFailed: false, unreachablePeers: [two] } });
+  expect(findMeshFaults(model.world()).get(two)).toContain("check that IPv6 works on one");
+});

@@ -7,8 +7,9 @@ import { edgeSiteOf, gatewaysFor } from "../../../src/core/mesh/paths.ts";
 import { CONDITION_NAMES, describeCondition } from "../../../src/core/model/node-conditions.ts";
 import type { LocalStatus } from "../../../src/core/protocol/local-status.ts";
 import type { AgentCore } from "../agent-core.ts";
-import { answersInMesh } from "../network/check/measure.ts";
+import { answersDirectly } from "../network/check/measure.ts";
 import { meshOf } from "../network/network-view.ts";
+import { runOnHost } from "../network/run-command.ts";
 
 export function serveStatus(path: string, readStatus: () => Promise<LocalStatus>): Server {
   rmSync(path, { force: true });
@@ -29,7 +30,7 @@ export async function readLocalStatus(core: AgentCore): Promise<LocalStatus> {
     (mesh === undefined ? [] : gatewaysFor(mesh, core.nodeId)).map(async (gateway) => ({
       name: gateway.name,
       endpoint: `${gateway.endpoint.host}:${gateway.endpoint.port}`,
-      hasAnswered: self !== undefined && (await answersInMesh(self, gateway)),
+      hasAnswered: self !== undefined && (await answersDirectly(runOnHost, self, gateway)),
     })),
   );
   const { conditions, networkError } = await core.readNodeInfo();

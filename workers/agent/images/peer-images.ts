@@ -82,7 +82,7 @@ export class PeerImageTransfer {
         errors.push(`${peer.name}: ${reasonOf(error)}`);
       }
     }
-    throw new Error(errors.join("; ") || "there are no other nodes");
+    throw new Error(errors.join("; ") || "there is no other node in this site");
   }
 
   async #fetchFrom(peer: Peer, reference: string, load: LoadArchive): Promise<void> {

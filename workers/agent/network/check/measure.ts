@@ -2,11 +2,12 @@
 // mesh (the network between nodes), measures TCP throughput, and reads the age of the last WireGuard handshake. If no
 // echo arrives, also pings the peer's host without using the mesh.
 
-import { MTU_BETWEEN_SITES, pathBetween } from "../../../../src/core/mesh/paths.ts";
-import { withoutBrackets } from "../../../../src/core/model/ip-address.ts";
+import { isMissedLink, MTU_BETWEEN_SITES, pathBetween } from "../../../../src/core/mesh/paths.ts";
+import { isIpv6, withoutBrackets } from "../../../../src/core/model/ip-address.ts";
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { PeerMeasurement } from "../../../../src/core/mesh/evaluate-peer.ts";
 import { readFileSync } from "node:fs";
+import { SILENT_AFTER_SECONDS } from "../mesh/gateway-links.ts";
 import { WIREGUARD_LINK, VXLAN_LINK } from "../mesh/names.ts";
 import { parseWireguard } from "../mesh/read-state.ts";
 import type { RunHostCommand } from "../run-command.ts";
@@ -19,6 +20,9 @@ const LARGE_PACKET_COUNT = 5;
 const PACKET_INTERVAL_MS = 20;
 /** How long to wait for the last echoes. A first handshake adds one round trip. */
 const ECHO_TIMEOUT_MS = 1_500;
+/** WireGuard repeats a handshake every 5 s. */
+const HANDSHAKE_POLLS = 12;
+const HANDSHAKE_POLL_MS = 500;
 const STREAM_DURATION_MS = 1_000;
 /** The throughput measurement fails if it has not finished within this time. */
 const STREAM_TIMEOUT_MS = 8_000;
@@ -41,6 +45,7 @@ export async function measurePeer(
   const path = pathBetween(mesh, self, peer);
   const mtuBytes =
     path.kind !== "site" ? MTU_BETWEEN_SITES : Number(readFileSync(`/sys/class/net/${link}/mtu`, "utf8"));
+  if (path.kind === "site" && link === WIREGUARD_LINK) await waitForFirstHandshake(run, self, peer);
   const smallEchoes = await measureRoundTrips(
     self.meshAddress,
     peer.meshAddress,
@@ -76,12 +81,24 @@ export async function measurePeer(
   };
 }
 
-/** Whether the peer echoes any small packet. That fails too while this node's mesh is not set up. */
-export async function answersInMesh(self: MeshNode, peer: MeshNode): Promise<boolean> {
-  return await measureRoundTrips(self.meshAddress, peer.meshAddress, SMALL_PACKET_BYTES, SMALL_PACKET_COUNT).then(
+/** Whether the gateway echoes any small packet, and not only through another gateway. */
+export async function answersDirectly(run: RunHostCommand, self: MeshNode, gateway: MeshNode): Promise<boolean> {
+  if (isMissedLink(self, gateway) && ((await secondsSinceHandshake(run, gateway)) ?? Infinity) > SILENT_AFTER_SECONDS)
+    return false;
+  return await measureRoundTrips(self.meshAddress, gateway.meshAddress, SMALL_PACKET_BYTES, SMALL_PACKET_COUNT).then(
     ({ roundTripsMs }) => roundTripsMs.length > 0,
+    // The node has no mesh address yet.
     () => false,
   );
+}
+
+/** If only one of two nodes can send to the other's address, their first handshake may wait for its next attempt. */
+async function waitForFirstHandshake(run: RunHostCommand, self: MeshNode, peer: MeshNode): Promise<void> {
+  if (isIpv6(withoutBrackets(self.endpoint.host)) === isIpv6(withoutBrackets(peer.endpoint.host))) return;
+  for (let pollsLeft = HANDSHAKE_POLLS; pollsLeft > 0; pollsLeft--) {
+    if ((await secondsSinceHandshake(run, peer)) !== undefined) return;
+    await Bun.sleep(HANDSHAKE_POLL_MS);
+  }
 }
 
 /** Sends UDP packets to the peer's echo server. Returns the round-trip times of the echoed ones, in milliseconds. */
@@ -172,8 +189,8 @@ async function secondsSinceHandshake(run: RunHostCommand, peer: MeshNode): Promi
   return timestamp === 0 ? undefined : Math.max(0, Date.now() / 1_000 - timestamp);
 }
 
-/** Whether the host responds to ping. Returns undefined if `ping` is not installed. */
+/** Whether the host responds to ping. Returns undefined if `ping` is not installed, or has no route there. */
 async function respondsToPing(run: RunHostCommand, host: string): Promise<boolean | undefined> {
   const result = await run(["ping", "-n", "-q", "-c", "2", "-i", "0.3", "-W", "1", withoutBrackets(host)]);
-  return result.exitCode === 127 ? undefined : result.exitCode === 0;
+  return result.exitCode > 1 ? undefined : result.exitCode === 0;
 }

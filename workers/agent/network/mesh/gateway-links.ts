@@ -13,10 +13,12 @@ import type { WireguardPeer } from "./plan-mesh.ts";
 import { parseWireguard, type WireguardPeerState } from "./read-state.ts";
 
 /** WireGuard renews a working link's keys every two minutes, and stops using them after three. */
-const SILENT_AFTER_SECONDS = 180;
+export const SILENT_AFTER_SECONDS = 180;
 const CHECK_INTERVAL_MS = 25_000;
 /** The interval while a gateway has not answered at its address yet. It lets a new node report its gateways soon. */
 const EARLY_CHECK_INTERVAL_MS = 1_000;
+/** After an outage, the gateways answer within some seconds of each other. One that stays silent longer is missed. */
+const MISSED_AFTER_MS = 20_000;
 
 export type GatewayLinksDeps = {
   readonly run: RunHostCommand;
@@ -33,7 +35,16 @@ export class GatewayLinks {
   /** When the agent last set endpoints, in Unix seconds. An earlier handshake says nothing about those endpoints. */
   #configuredAtSeconds = 0;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
-  #silentKeys: ReadonlySet<string> = new Set();
+  #workingKeys: ReadonlySet<string> = new Set();
+  /** The peers that have answered since the agent started, without the gateways that were missed since. */
+  readonly #answeredKeys = new Set<string>();
+  /** Since when each gateway has been silent while another one worked, on the boot clock. */
+  #missedSinceMs: ReadonlyMap<string, number> = new Map();
+  /** Since when each edge node has had an address but no completed handshake, on the boot clock. */
+  #halfOpenSinceMs: ReadonlyMap<string, number> = new Map();
+  #states: ReadonlyMap<string, WireguardPeerState> = new Map();
+  /** The last handshake that each peer had when the routes began to call its link missed. */
+  #handshakesWhenMissed: ReadonlyMap<string, number> = new Map();
 
   constructor(deps: GatewayLinksDeps) {
     this.#deps = deps;
@@ -45,15 +56,27 @@ export class GatewayLinks {
     if (wereApplied) this.#configuredAtSeconds = this.#nowSeconds();
   }
 
-  /** Whether the peer had no recent handshake at the last check. */
-  isSilent(publicKey: string): boolean {
-    return this.#silentKeys.has(publicKey);
+  /** Whether the peer had a recent handshake at the last check. */
+  isWorking(publicKey: string): boolean {
+    return this.#workingKeys.has(publicKey);
   }
 
-  /** Whether the peer has answered at its planned endpoint. */
+  /**
+   * Takes the peers whose links the routes call missed, and returns those that have had a handshake since. An earlier
+   * one does not count, because the other end may know better that the link has failed.
+   */
+  findRecovered(missedKeys: readonly string[]): readonly string[] {
+    const handshakeOf = (key: string): number => this.#states.get(key)?.handshakeAt ?? 0;
+    const earlier = new Map(missedKeys.map((key) => [key, this.#handshakesWhenMissed.get(key) ?? handshakeOf(key)]));
+    this.#handshakesWhenMissed = earlier;
+    return missedKeys.filter((key) => this.isWorking(key) && handshakeOf(key) !== earlier.get(key));
+  }
+
+  /** Whether the peer has answered at its planned endpoint. That stays true while the whole uplink is down. */
   hasAnswered(publicKey: string): boolean {
     const endpoint = this.#peers.find((peer) => peer.publicKey === publicKey)?.endpoint;
-    return endpoint !== undefined && this.#workingEndpoints?.get(publicKey) === endpoint;
+    const hasWorked = endpoint !== undefined && this.#workingEndpoints?.get(publicKey) === endpoint;
+    return hasWorked && this.#answeredKeys.has(publicKey);
   }
 
   /** Records the addresses of working links, and repairs silent ones. Does nothing if the last check was recent. */
@@ -65,12 +88,15 @@ export class GatewayLinks {
     this.#checkedAtMs = clock.bootMs();
     const states = parseWireguard((await run(["wg", "show", WIREGUARD_LINK, "dump"])).stdout)?.peers;
     if (states === undefined) return;
+    this.#states = states;
     const nowSeconds = this.#nowSeconds();
     // The clock of a device without a battery can jump in both directions.
     const silentPeers = this.#peers.filter(
       ({ publicKey }) => Math.abs(nowSeconds - (states.get(publicKey)?.handshakeAt ?? 0)) > SILENT_AFTER_SECONDS,
     );
-    this.#silentKeys = new Set(silentPeers.map(({ publicKey }) => publicKey));
+    this.#recordAnswers(silentPeers);
+    const halfOpenPeers = silentPeers.filter(({ publicKey }) => isHalfOpen(states.get(publicKey)));
+    this.#halfOpenSinceMs = trackSince(this.#halfOpenSinceMs, halfOpenPeers, clock.bootMs());
     await this.#recordWorkingEndpoints(states);
     for (const peer of silentPeers) {
       const state = states.get(peer.publicKey);
@@ -79,12 +105,22 @@ export class GatewayLinks {
     }
   }
 
+  #recordAnswers(silentPeers: readonly WireguardPeer[]): void {
+    const bootMs = this.#deps.clock.bootMs();
+    const workingPeers = this.#peers.filter((peer) => !silentPeers.includes(peer));
+    this.#workingKeys = new Set(workingPeers.map(({ publicKey }) => publicKey));
+    for (const key of this.#workingKeys) this.#answeredKeys.add(key);
+    this.#missedSinceMs = trackSince(this.#missedSinceMs, workingPeers.length === 0 ? [] : silentPeers, bootMs);
+    for (const [key, sinceMs] of this.#missedSinceMs)
+      if (bootMs - sinceMs >= MISSED_AFTER_MS) this.#answeredKeys.delete(key);
+  }
+
   async #recordWorkingEndpoints(states: ReadonlyMap<string, WireguardPeerState>): Promise<void> {
     const path = `${this.#deps.wireguardDirectory}/endpoints.conf`;
     const previous = this.#workingEndpoints ?? parseEndpoints((await readIfExists(path)) ?? "");
     const entries = this.#peers.flatMap(({ publicKey }) => {
       const state = states.get(publicKey);
-      const isWorking = !this.isSilent(publicKey) && (state?.handshakeAt ?? 0) >= this.#configuredAtSeconds;
+      const isWorking = this.isWorking(publicKey) && (state?.handshakeAt ?? 0) >= this.#configuredAtSeconds;
       const endpoint = isWorking ? state?.endpoint : previous.get(publicKey);
       return endpoint === undefined ? [] : [[publicKey, endpoint] as const];
     });
@@ -107,10 +143,13 @@ export class GatewayLinks {
 
   /**
    * Makes a gateway forget a silent edge node's last handshake. WireGuard ignores handshakes with an earlier time, and
-   * so would lock out a device whose clock has started again from the past.
+   * so would lock out a device whose clock has started again from the past. It also remembers the time of a handshake
+   * whose answer was lost.
    */
   async #recreate({ publicKey, allowedIps }: WireguardPeer, { handshakeAt }: WireguardPeerState): Promise<void> {
-    if (handshakeAt === 0) return;
+    const bootMs = this.#deps.clock.bootMs();
+    const halfOpenMs = bootMs - (this.#halfOpenSinceMs.get(publicKey) ?? bootMs);
+    if (handshakeAt === 0 && halfOpenMs <= SILENT_AFTER_SECONDS * 1_000) return;
     await this.#setPeer(publicKey, "remove");
     await this.#setPeer(publicKey, "allowed-ips", allowedIps.join(","));
   }
@@ -123,6 +162,20 @@ export class GatewayLinks {
   #nowSeconds(): number {
     return Math.floor(this.#deps.clock.nowMs() / 1_000);
   }
+}
+
+/** WireGuard learns a peer's address from the first packet of a handshake, and records its time after the last. */
+function isHalfOpen(state: WireguardPeerState | undefined): boolean {
+  return state?.handshakeAt === 0 && state.endpoint !== undefined;
+}
+
+/** Returns, for each of the peers, its earlier time, or else `nowMs`. */
+function trackSince(
+  earlier: ReadonlyMap<string, number>,
+  peers: readonly WireguardPeer[],
+  nowMs: number,
+): ReadonlyMap<string, number> {
+  return new Map(peers.map(({ publicKey }) => [publicKey, earlier.get(publicKey) ?? nowMs]));
 }
 
 function parseEndpoints(text: string): ReadonlyMap<string, string> {

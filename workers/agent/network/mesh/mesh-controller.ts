@@ -3,7 +3,7 @@
 // setup script, with which the mesh's systemd unit can restore everything without the agent.
 
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { edgeSiteOf, gatewaysFor, nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
+import { edgeSiteOf, gatewaysFor, isMissedLink, nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
 import { isIpv6 } from "../../../../src/core/model/ip-address.ts";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import { deepEqual } from "../../../../src/core/model/canonical.ts";
@@ -70,7 +70,7 @@ export class MeshController implements NetworkController {
   readonly #echoServer = new EchoServer();
   /** The nftables rules that this agent process loaded last. */
   #appliedRules: string | undefined;
-  #lastApplied: MeshView | undefined;
+  #lastApplied: (MeshView & Pick<Underlay, "workingLinks">) | undefined;
   readonly #checks: CheckSchedule;
   #watcher: MeshWatcher | undefined;
   /** Set if a rule or route was deleted after the last reconcile began. */
@@ -102,16 +102,24 @@ export class MeshController implements NetworkController {
     this.reportedProblem = wouldCutOff ? NO_GATEWAY_PROBLEM : undefined;
     await this.#checkGatewayLinks();
     if (wouldCutOff) return;
-    const isUnchanged = !this.#hasDeletion && deepEqual(this.#lastApplied, { mesh, node });
+    const input = { mesh, node, workingLinks: this.#workingLinks(mesh, node.nodeId) };
+    const isUnchanged = !this.#hasDeletion && deepEqual(this.#lastApplied, input);
     if (isUnchanged && this.#checks.isRecent(clock.bootMs())) return;
     const signs = await this.#externalInputs(mesh, node.nodeId);
     if (isUnchanged && !this.#checks.isDue(clock.bootMs(), signs)) return;
     this.#hasDeletion = false;
     this.#lastApplied = undefined;
     await this.#reconcile(mesh, node);
-    this.#lastApplied = { mesh, node };
+    this.#lastApplied = input;
     this.#checks.record(clock.bootMs(), signs);
     await this.#checkGatewayLinks();
+  }
+
+  #workingLinks(mesh: MeshRoutes, nodeId: string): readonly string[] {
+    const self = mesh.nodes.find((node) => node.nodeId === nodeId);
+    const missedPeers = mesh.nodes.filter((peer) => self !== undefined && isMissedLink(self, peer));
+    const recoveredKeys = this.#gatewayLinks.findRecovered(missedPeers.flatMap(({ meshKey }) => meshKey ?? []));
+    return missedPeers.filter(({ meshKey = "" }) => recoveredKeys.includes(meshKey)).map((peer) => peer.nodeId);
   }
 
   /** A failure is only logged, because it must not keep the agent from setting up the mesh. */
@@ -134,7 +142,7 @@ export class MeshController implements NetworkController {
       (node) =>
         gateways.includes(node) &&
         this.#deps.isCoordinatorConnected() &&
-        !this.#gatewayLinks.isSilent(node.meshKey ?? ""),
+        this.#gatewayLinks.isWorking(node.meshKey ?? ""),
     );
   }
 
@@ -240,7 +248,12 @@ export class MeshController implements NetworkController {
     const addresses = [...endpoints.values()].filter((address) => !isOwn(address));
     const rpFilter = await readFile("/proc/sys/net/ipv4/conf/all/rp_filter", "utf8");
     const uplinks = await findUplinks(this.#deps.run, addresses);
-    const underlay = { endpoints, smallestMtu: smallestMtu(uplinks, state.mtuOf), reversePathFilter: Number(rpFilter) };
+    const underlay = {
+      endpoints,
+      smallestMtu: smallestMtu(uplinks, state.mtuOf),
+      reversePathFilter: Number(rpFilter),
+      workingLinks: this.#workingLinks(mesh, nodeId),
+    };
     return { underlay, uplinks };
   }
 

@@ -19,7 +19,8 @@ export function renderPacketRules(mesh: MeshRoutes, nodeId: string, underlay: Un
       : peerAddresses.length === 0
         ? ""
         : `ip saddr != { ${[...new Set(peerAddresses)].toSorted().join(", ")} }`;
-  // The relay sends packets back out of the interface that they came from, so the kernel would send redirects.
+  const isGateway = mesh.nodes.some((node) => node.nodeId === nodeId && node.gateway !== undefined);
+  // A relay sends packets back out of the interface that they came from, so the kernel would send redirects.
   const redirectGuard = `  chain no_redirects {
     type filter hook output priority filter; policy accept;
     oifname "${WIREGUARD_LINK}" icmp type redirect drop
@@ -37,6 +38,6 @@ table ip ${MESH_NFT_TABLE} {
     oifname { "${WIREGUARD_LINK}", "${VXLAN_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
     iifname { "${WIREGUARD_LINK}", "${VXLAN_LINK}" } tcp flags syn / syn,rst tcp option maxseg size set rt mtu
   }
-${mesh.relay === nodeId ? redirectGuard : ""}}
+${isGateway ? redirectGuard : ""}}
 `;
 }

@@ -7,6 +7,7 @@
 import {
   type MeshPath,
   MTU_BETWEEN_SITES,
+  nextHopOf,
   pathBetween,
   WIREGUARD_OVERHEAD_BYTES,
 } from "../../../../src/core/mesh/paths.ts";
@@ -32,6 +33,8 @@ export type Underlay = {
   readonly endpoints: ReadonlyMap<string, string>;
   /** The value of net.ipv4.conf.all.rp_filter. The kernel uses the larger of this and the interface's own value. */
   readonly reversePathFilter: number;
+  /** The IDs of peers in other sites that answer, although the routes say that they do not. */
+  readonly workingLinks?: readonly string[];
 };
 
 export type WireguardPeer = {
@@ -132,7 +135,7 @@ function planWireguard(
   others: readonly MeshNode[],
   underlay: Underlay,
 ): NonNullable<MeshPlan["wireguard"]> {
-  const relayedNodes = others.filter((node) => pathBetween(mesh, self, node).kind === "relayed");
+  const nodesByHop = Map.groupBy(others, (node) => nextHopOf(mesh, self, node, underlay.workingLinks));
   return {
     port: mesh.port,
     mtu: bridgeMtu(underlay.smallestMtu),
@@ -140,10 +143,7 @@ function planWireguard(
       const path = pathBetween(mesh, self, peer);
       if (peer.meshKey === undefined || path.kind === "relayed") return [];
       const address = underlay.endpoints.get(peer.nodeId);
-      const allowedIps = [peer, ...(peer.nodeId === mesh.relay ? relayedNodes : [])].flatMap((node) => [
-        `${node.meshAddress}/32`,
-        node.subnet,
-      ]);
+      const allowedIps = (nodesByHop.get(peer) ?? []).flatMap((node) => [`${node.meshAddress}/32`, node.subnet]);
       const endpoint =
         address === undefined || path.kind === "toEdgeNode"
           ? {}
@@ -217,7 +217,7 @@ export function renderWireguardConfig(wireguard: NonNullable<MeshPlan["wireguard
     const lines = [
       "[Peer]",
       `PublicKey = ${publicKey}`,
-      `AllowedIPs = ${allowedIps.join(", ")}`,
+      ...(allowedIps.length === 0 ? [] : [`AllowedIPs = ${allowedIps.join(", ")}`]),
       ...(endpoint === undefined ? [] : [`Endpoint = ${endpoint}`]),
       `PersistentKeepalive = ${KEEP_ALIVE_SECONDS[path]}`,
     ];

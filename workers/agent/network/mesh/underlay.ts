@@ -3,16 +3,18 @@
 // caller is content with the last address. If a lookup fails, the last known address is used.
 
 import { lookup } from "node:dns/promises";
+import { gatewaysFor } from "../../../../src/core/mesh/paths.ts";
 import { isIpv4, isIpv6, withoutBrackets } from "../../../../src/core/model/ip-address.ts";
 import type { MeshNode, MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { Log } from "../../../../src/ports/log.ts";
+import { hasRouteTo } from "../../../../src/system/has-route.ts";
 import type { RunHostCommand } from "../run-command.ts";
 
 const LOOKUP_TIMEOUT_MS = 2_000;
 /** The Ethernet MTU, used if no route gives one. */
 const DEFAULT_MTU = 1_500;
 
-/** Resolves a name to an IPv4 address or, if it has none, to an IPv6 address. Returns undefined on failure or timeout. */
+/** Resolves a name to one address. Returns undefined on failure or timeout. */
 export type Lookup = (name: string) => Promise<string | undefined>;
 
 /** Resolves a name with the host's resolver. */
@@ -20,17 +22,23 @@ export const resolveHostName: Lookup = async (name) => {
   const { promise: timeout, resolve } = Promise.withResolvers<undefined>();
   const timer = setTimeout(() => resolve(undefined), LOOKUP_TIMEOUT_MS);
   try {
-    const resolved = await Promise.race([
-      lookup(name, { family: 4 }).catch(() => lookup(name, { family: 6 })),
-      timeout,
-    ]);
-    return resolved?.address;
-  } catch {
-    return undefined;
+    const addressOf = async (family: 4 | 6): Promise<string> => (await lookup(name, { family })).address;
+    return await Promise.race([chooseAddress(addressOf, hasRouteTo), timeout]);
   } finally {
     clearTimeout(timer);
   }
 };
+
+/** Returns a name's IPv4 address, unless it has none, or this host has a route only to its IPv6 address. */
+export async function chooseAddress(
+  addressOf: (family: 4 | 6) => Promise<string>,
+  hasRoute: (address: string) => Promise<boolean>,
+): Promise<string | undefined> {
+  const ipv4 = await addressOf(4).catch(() => undefined);
+  if (ipv4 !== undefined && (await hasRoute(ipv4))) return ipv4;
+  const ipv6 = await addressOf(6).catch(() => undefined);
+  return ipv4 === undefined || (ipv6 !== undefined && (await hasRoute(ipv6))) ? ipv6 : ipv4;
+}
 
 export class EndpointResolver {
   readonly #lookup: Lookup;
@@ -76,21 +84,23 @@ export class EndpointResolver {
 }
 
 /**
- * Returns the endpoints that the node can send to. With IPv6 at either end, that needs a route. A peer that is left out
- * can still connect to this node, and WireGuard then uses the address that the peer's packets come from. The mesh
- * without encryption uses only IPv4.
+ * Returns the endpoints that the node can send to. An address of another IP version than the node's own needs a route.
+ * A peer that is left out can still connect to this node, and WireGuard then uses the address that the peer's packets
+ * come from. A gateway cannot do that, so it always stays: the uplink may come up later. The mesh without encryption
+ * uses only IPv4.
  */
 export async function usableEndpoints(
   run: RunHostCommand,
   endpoints: ReadonlyMap<string, string>,
-  { encryption }: MeshRoutes,
+  mesh: MeshRoutes,
   nodeId: string,
 ): Promise<ReadonlyMap<string, string>> {
-  if (encryption === "off") return new Map([...endpoints].filter(([, address]) => isIpv4(address)));
+  if (mesh.encryption === "off") return new Map([...endpoints].filter(([, address]) => isIpv4(address)));
   const isSelfIpv6 = isIpv6(endpoints.get(nodeId) ?? "");
   const usable = new Map(endpoints);
+  const gatewayIds = new Set<string>(gatewaysFor(mesh, nodeId).map((gateway) => gateway.nodeId));
   for (const [id, address] of endpoints) {
-    if (id === nodeId || !(isSelfIpv6 || isIpv6(address))) continue;
+    if (isIpv6(address) === isSelfIpv6 || gatewayIds.has(id)) continue;
     if ((await run(["ip", "-j", "route", "get", address])).exitCode !== 0) usable.delete(id);
   }
   return usable;
