@@ -2,6 +2,7 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { chooseName } from "../../src/cli/node/add-edge.ts";
 import { formatBandwidth, parseBandwidth } from "../../src/core/model/bandwidth.ts";
 import { asId } from "../../src/core/model/ids.ts";
 import { serve } from "../api/serving.ts";
@@ -76,6 +77,9 @@ test.each([
   ["node update pi1 --bandwidth 1kbit", "at least 32kbit"],
   ["node update pi1 --site main", "not edge nodes"],
   ["node update pi1 --site Shop", "is not a site name"],
+  ["node add --site shop root@192.0.2.1", "only with --edge"],
+  ["node add --edge root@192.0.2.1 root@192.0.2.2", "--edge is for one host"],
+  ["node add --edge --endpoint vps root@192.0.2.1", "cannot be combined with --edge"],
   ["site update shp --lease 5m", "no edge node is in a site named shp"],
   ["site update shop", "nothing to change"],
 ])("`%s` is refused", async (command, expected) => {
@@ -170,4 +174,22 @@ test("`node ls` lists an invitation until it is revoked", async () => {
   expect((await run("node ls")).text).not.toContain("pi3");
   expect((await run("node invite pi3 --revoke")).exitCode).toBe(3);
   expect((await run("node invite pi3 --revoke --site shop")).text).toContain("cannot be combined");
+});
+
+test("a device gets its host name, unless it is a node already or another node has that name", async () => {
+  const device = (nodeFile: string) => ({
+    target: "pi@device",
+    exec: async ([program]: readonly string[]) => ({
+      exitCode: 0,
+      stdout: program === "cat" ? nodeFile : "Pi_4\n",
+      stderr: "",
+    }),
+  });
+  const nodes = [
+    { id: "a", name: "pi-4" },
+    { id: "b", name: "till" },
+  ];
+  expect(await chooseName(device(""), [])).toBe("pi-4");
+  expect(await chooseName(device('{"clusterId":"c","nodeId":"b"}'), nodes)).toBe("till");
+  await expect(chooseName(device(""), nodes)).rejects.toThrow("another node has its host name");
 });

@@ -1,5 +1,5 @@
 // Defines `davit node add`, which joins hosts to the cluster over SSH, in parallel, and shows each step. The CLI reads
-// the user's SSH files, because they are on this machine; the coordinator performs the join.
+// the user's SSH files, because they are on this machine; the coordinator performs the join, except that of an edge node.
 
 import { buildCommand } from "@stricli/core";
 import type { DavitClient } from "../../client/types.ts";
@@ -22,6 +22,8 @@ type Flags = {
   readonly name?: string;
   readonly label?: readonly string[];
   readonly endpoint?: string;
+  readonly edge: boolean;
+  readonly site?: string;
   readonly acceptHostKey: boolean;
   readonly sudoPasswordStdin: boolean;
   readonly takeOver: boolean;
@@ -55,6 +57,16 @@ export const nodeAdd = buildCommand<Flags, string[], CliContext>({
           "address that other nodes use to reach this node, if it differs from the host's address, for example behind NAT (one host only)",
         placeholder: "HOST[:PORT]",
       },
+      edge: {
+        kind: "boolean",
+        brief: "add a device behind NAT as an edge node (one host only); this machine must reach it and a gateway",
+        default: false,
+      },
+      site: {
+        ...STRING_FLAG,
+        brief: "with --edge: its site; default: a site with the node's name",
+        placeholder: "SITE",
+      },
       acceptHostKey: { kind: "boolean", brief: "accept new host keys without asking", default: false },
       sudoPasswordStdin: { kind: "boolean", brief: "read the sudo password from standard input", default: false },
       takeOver: {
@@ -74,10 +86,7 @@ type Failure = { readonly target: string; readonly error: unknown };
 
 async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): Promise<void> {
   const targets = [...new Set(hostArgs)];
-  if (flags.name !== undefined && targets.length > 1)
-    throw new DavitError("invalid_input", "--name is for one host, but several were given");
-  if (flags.endpoint !== undefined && targets.length > 1)
-    throw new DavitError("invalid_input", "--endpoint is for one host, but several were given");
+  checkFlags(flags, targets.length);
   const meshEndpoint = flags.endpoint === undefined ? undefined : parseMeshEndpoint(flags.endpoint);
   const labels = parseLabels(flags.label ?? []);
   const sudoPassword = flags.sudoPasswordStdin ? (await this.readStdin()).replace(/\r?\n$/, "") : undefined;
@@ -116,7 +125,7 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
     this.process.exitCode = EXIT.detached;
     return;
   }
-  if (joinedNodes.length > 0 && !flags.json) await suggestRebalance(this);
+  if (joinedNodes.length > 0 && !flags.json && !flags.edge) await suggestRebalance(this);
   const failures = results.flatMap((result, index): Failure[] =>
     result.status === "rejected" ? [{ target: targets[index] ?? "", error: result.reason }] : [],
   );
@@ -124,6 +133,15 @@ async function addNodes(this: CliContext, flags: Flags, ...hostArgs: string[]): 
   if (wereKeysRejected && joinedNodes.length === 0 && failures.every(({ error }) => isUnknownHostKeyError(error)))
     throw new DavitError("ssh_failed", "no host was added: you did not accept the host keys");
   throw combineFailures(failures, targets.length);
+}
+
+function checkFlags(flags: Flags, hostCount: number): void {
+  for (const flag of ["name", "endpoint", "edge"] as const)
+    if (hostCount > 1 && flags[flag] !== undefined && flags[flag] !== false)
+      throw new DavitError("invalid_input", `--${flag} is for one host, but several were given`);
+  if (flags.site !== undefined && !flags.edge) throw new DavitError("invalid_input", "--site works only with --edge");
+  if (flags.endpoint !== undefined && flags.edge)
+    throw new DavitError("invalid_input", "--endpoint cannot be combined with --edge: an edge node needs no open port");
 }
 
 type JoinJob = {
@@ -149,14 +167,15 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
   try {
     const { lockedKeys, skippedKeyMessages, ...access } = await resolveSshTarget(job, target);
     const client = await context.client();
+    // Devices in different sites can have the same address.
     const existingMember = (await client("GET /v1/nodes")).find(
-      (node) => node.presence === "ready" && hasAddress(node, access),
+      (node) => !job.flags.edge && node.edge === undefined && node.presence === "ready" && hasAddress(node, access),
     );
     if (existingMember !== undefined) return reportExistingMember(job, target, existingMember);
     for (let request = buildJoinRequest(job, access); ;) {
       const failedSteps: JoinProgress[] = [];
       try {
-        return await client.join(request, (progress) => reportStep(job, target, progress, failedSteps), signal);
+        return await attemptJoin(job, request, (progress) => reportStep(job, target, progress, failedSteps));
       } catch (error) {
         const retryRequest = signal.aborted ? undefined : await promptForRetry(job, target, request, lockedKeys, error);
         if (retryRequest === undefined) {
@@ -176,6 +195,16 @@ async function joinHost(job: JoinJob, target: string): Promise<NodeView> {
   } finally {
     hostKeys.markNoMoreKeys(target);
   }
+}
+
+async function attemptJoin(
+  { context, flags, signal }: JoinJob,
+  request: JoinRequest,
+  report: (progress: JoinProgress) => void,
+): Promise<NodeView> {
+  if (!flags.edge) return await (await context.client()).join(request, report, signal);
+  const { addEdgeNode } = await import("./add-edge.ts");
+  return await addEdgeNode(context, { request, site: flags.site, report, signal });
 }
 
 function reportExistingMember({ printer }: JoinJob, target: string, node: NodeView): NodeView {
@@ -202,7 +231,7 @@ function buildJoinRequest(
     ...access,
     labels,
     acceptNewHostKey: flags.acceptHostKey,
-    ...(agentSocket === undefined || !context.isCoordinatorLocal() ? {} : { agentSocket }),
+    ...(agentSocket === undefined || !(flags.edge || context.isCoordinatorLocal()) ? {} : { agentSocket }),
     ...(flags.name === undefined ? {} : { name: flags.name }),
     ...(meshEndpoint === undefined ? {} : { meshEndpoint }),
     ...(sudoPassword === undefined ? {} : { sudoPassword }),

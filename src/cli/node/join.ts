@@ -79,6 +79,7 @@ async function joinCluster(this: CliContext, flags: { readonly takeOver: boolean
     });
   const { joinDevice } = await import("../../ssh/invitation/join-device.ts");
   const { createCoordinatorCalls } = await import("../../ssh/invitation/coordinator-calls.ts");
+  const { ensureBinaryFromFile } = await import("../../ssh/bootstrap/agent.ts");
   const { hashOfFile } = await import("../../ssh/bootstrap/binary.ts");
   const { readHostKey } = await import("../../ssh/connection.ts");
   const { LOCAL_SHELL } = await import("../../ssh/local-shell.ts");
@@ -89,7 +90,8 @@ async function joinCluster(this: CliContext, flags: { readonly takeOver: boolean
       ...timers,
       shell: LOCAL_SHELL,
       call: createCoordinatorCalls(token, timers),
-      binary: { path: process.execPath, sha256: await hashOfFile(process.execPath) },
+      installBinary: async (facts) =>
+        await ensureBinaryFromFile(LOCAL_SHELL, facts, process.execPath, await hashOfFile(process.execPath)),
       readHostKey: (port) => readHostKey({ host: "127.0.0.1", port }),
       takesOver: flags.takeOver,
       report: (progress) => printer.printStep("join", progress, progress.state === "failed"),

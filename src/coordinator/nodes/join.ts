@@ -5,7 +5,13 @@
 import { isIP } from "node:net";
 import type { JoiningHost } from "../../api/backend.ts";
 import type { JoinProgress, JoinRequest } from "../../contract/nodes.ts";
-import { type AddedNode, addNode, checkNewNodeName, hasUnreportedVolumes } from "../../core/commands/add-node.ts";
+import {
+  type AddedNode,
+  addNode,
+  checkNewNodeName,
+  hasUnreportedVolumes,
+  nodeNameOfHost,
+} from "../../core/commands/add-node.ts";
 import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf, hasIpv6Endpoint, nodesAtSameAddress } from "../../core/facts/nodes.ts";
 import { mainSiteNodes } from "../../core/facts/sites.ts";
@@ -271,12 +277,7 @@ export class NodeJoiner {
 
   /** Reserves the requested name, or the first free one of name-2, name-3, and so on. */
   #reserveName(requested: string): string {
-    const base =
-      requested
-        .toLowerCase()
-        .replaceAll(/[^a-z0-9.-]/g, "-")
-        .replace(/^[.-]+/, "")
-        .slice(0, 58) || "node";
+    const base = nodeNameOfHost(requested);
     let name = base;
     for (let number = 2; this.#isNameTaken(name); number++) name = `${base}-${number}`;
     this.#reservedNames.add(name);

@@ -109,3 +109,9 @@ function describeRecoveredData({ found, missing, awaitingDeletion }: ReassignedV
       : [`the deletion of ${awaitingDeletion.join(", ")} has waited for it, and goes on now`]),
   ].join("; ");
 }
+
+/** Turns a host name into a valid node name. It leaves room for a suffix such as "-2". */
+export function nodeNameOfHost(hostName: string): string {
+  const name = hostName.toLowerCase().replaceAll(/[^a-z0-9.-]/g, "-");
+  return name.replace(/^[.-]+/, "").slice(0, 58) || "node";
+}

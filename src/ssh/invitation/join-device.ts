@@ -1,10 +1,10 @@
-// Joins this machine to a cluster as an edge node. It runs the checks and steps of any join in a local shell, registers
-// with the coordinator, starts the mesh, and waits until the coordinator has connected through a gateway. Every step is
-// idempotent, so an interrupted join can be run again.
+// Joins a device to a cluster as an edge node. It runs the checks and steps of any join in a shell on the device,
+// registers with the coordinator, starts the mesh, and waits until the coordinator has connected through a gateway.
+// Every step is idempotent, so an interrupted join can be run again.
 
 import { DavitError } from "../../core/model/errors.ts";
 import type { HostCommands } from "../../ports/host-shell.ts";
-import { ensureAgentRunning, ensureBinaryFromFile } from "../bootstrap/agent.ts";
+import { ensureAgentRunning } from "../bootstrap/agent.ts";
 import type { HostFacts } from "../bootstrap/facts.ts";
 import { checkHost, installNode, type InstalledNode } from "../bootstrap/install-node.ts";
 import { ownAddressOf } from "../bootstrap/own-address.ts";
@@ -18,11 +18,14 @@ import type { JoinCalls } from "./messages.ts";
 import { formatMeshEndpoint } from "../../core/model/mesh-endpoint.ts";
 
 export type JoinDeviceInput = Timers & {
-  /** A root shell on this machine. */
+  /** A root shell on the device. */
   readonly shell: HostCommands;
   readonly call: CallCoordinator;
-  /** The binary that becomes the agent. */
-  readonly binary: { readonly path: string; readonly sha256: string };
+  /** Brings the agent's binary to the device. The outcome's value is true if the binary has changed. */
+  readonly installBinary: (
+    facts: HostFacts,
+    reportProgress: (message: string) => void,
+  ) => Promise<StepOutcome<boolean>>;
   /** Returns the host key of the SSH server on this port of the machine. */
   readonly readHostKey: (port: number) => Promise<string>;
   readonly takesOver: boolean;
@@ -41,8 +44,8 @@ const STATUS_REQUESTS = 8;
 const REMOVAL_POLLS = 60;
 
 /** Resolves when the node is ready. Rejects with a DavitError. */
-export async function joinDevice(input: JoinDeviceInput): Promise<Pick<Cluster, "nodeName" | "site">> {
-  const { shell, call, binary, report, nowMs } = input;
+export async function joinDevice(input: JoinDeviceInput): Promise<Pick<Cluster, "nodeId" | "nodeName" | "site">> {
+  const { shell, call, report, nowMs } = input;
   const steps = createStepRunner(report, nowMs);
   const cluster = await steps.run("connect", "ask the coordinator through a gateway", () => greet(input));
   if (cluster.isFinished) return cluster;
@@ -70,7 +73,7 @@ export async function joinDevice(input: JoinDeviceInput): Promise<Pick<Cluster, 
     takesOver: input.takesOver,
     isEdgeNode: true,
     installBinary: () =>
-      steps.run("agent", "install the agent", () => ensureBinaryFromFile(shell, facts, binary.path, binary.sha256)),
+      steps.run("agent", "install the agent", (reportProgress) => input.installBinary(facts, reportProgress)),
   });
   const { gateways, notes } = await steps.run("register", "register with the coordinator", () =>
     register(input, node, { address, hostKey, formerId }),

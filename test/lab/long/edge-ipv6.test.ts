@@ -6,6 +6,7 @@ import { AGENT_BINARY } from "../../../src/ssh/paths.ts";
 import { BINARY, type Cluster, startCluster, waitUntil } from "../cluster.ts";
 import { invite, nodeView, untilCalled, untilReached } from "../edge-sites.ts";
 import { testLab } from "../lab.ts";
+import { runOrThrow } from "../run-command.ts";
 import { LabStack } from "../stack.ts";
 
 const HOSTS = ["n1", "n2", "e4", "e6"];
@@ -59,13 +60,30 @@ test("a device with only IPv6 joins through a gateway with only IPv6, with a tok
   expect((await lab.shell("e6", "davit ps")).stderr).toContain("this machine is the node e6");
 });
 
-test("a device with only IPv4 is told that it has no route to that gateway, and joins through another", async () => {
+test("a device with only IPv4 is told that it has no route to that gateway, and a revoked token is refused", async () => {
   expect((await lab.shell("e4", await invite(cluster, "e4", "four"))).stderr).toContain("has no IPv6 route");
   await setGateway("n1", lab.ip("n1"));
   const revoked = await invite(cluster, "e4", "four");
   await cluster.coordinator.must(["node", "invite", "e4", "--revoke"]);
   expect((await lab.shell("e4", revoked)).stderr).toContain("the gateways do not accept this token");
-  expect(await lab.on("e4", await invite(cluster, "e4", "four"))).toContain("e4 is ready in site four");
+});
+
+test("`node add --edge` adds a device from a laptop in its site, as a user with a sudo password, and can be repeated", async () => {
+  await lab.on(
+    "e4",
+    "useradd -m -G sudo pi && echo pi:secret | chpasswd && cp -r /root/.ssh /home/pi && chown -R pi /home/pi",
+  );
+  const access = ["--identity", lab.identityPath, "--accept-host-key", "--sudo-password-stdin"];
+  const add = (...flags: readonly string[]) =>
+    runOrThrow([...lab.inside("four"), BINARY, "node", "add", "--edge", `pi@${lab.ip("e4")}`, ...access, ...flags], {
+      env: cluster.coordinator.environment,
+      stdin: "secret\n",
+      timeoutMs: 240_000,
+    });
+  expect(await add("--site", "four", "--label", "till=1")).toContain("e4 (192.168.79.11) is ready");
+  const { id } = await nodeView(cluster, "e4");
+  await add();
+  expect(await nodeView(cluster, "e4")).toMatchObject({ id, labels: { till: "1" }, edge: { site: "four" } });
 });
 
 test("tasks on all nodes reach each other, although each device reaches only one gateway", async () => {
