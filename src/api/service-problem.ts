@@ -25,6 +25,7 @@ import {
   taskName,
   templateOf,
 } from "../core/facts/tasks.ts";
+import { isClusterImage } from "../core/model/image.ts";
 import type { Service, Task, TaskStatus } from "../core/model/records.ts";
 import { isJobMode, type TaskTemplate } from "../core/model/service-spec.ts";
 import type { World } from "../core/model/world.ts";
@@ -73,6 +74,14 @@ const RULES: readonly Rule[] = [
     applies: (_, status) => isNotListening(status),
     cause: "not_listening",
     hint: "the task runs, but cannot be reached: correct the Compose file and deploy it again",
+  },
+  {
+    applies: (task, status, { state }) =>
+      hasFailed(status) &&
+      isImageFailure(failureCauseOf(status)) &&
+      isClusterImage(templateOf(state, task)?.container.image ?? ""),
+    cause: "image",
+    hint: "the image is one that the cluster stores. If it is missing there, send it again with davit deploy --build or davit image push",
   },
   {
     applies: (_, status) => hasFailed(status) && isImageFailure(failureCauseOf(status)),

@@ -122,7 +122,6 @@ export function commandContextFactory(
 export function createBackend(input: BackendInput): Backend {
   const { queue, store, coordinator, clock } = input;
   const tokenLastUsedMs = new Map<TokenId, number>();
-  const removals = new Set<{ readonly id: NodeId }>();
   const baseContext = commandContextFactory(input);
   const context = (): CommandContext => ({ ...baseContext(), hasStandby: input.standby.exists() });
   return {
@@ -155,11 +154,7 @@ export function createBackend(input: BackendInput): Backend {
     joiningHosts: () => input.joins.joiningHosts(),
     upgradeNode: (id, request, onProgress, signal) =>
       input.upgrades.upgrade(nodeOf(input, id), request, onProgress, signal),
-    removeNode: (id, options, onProgress) => {
-      const removal = { id };
-      removals.add(removal);
-      return drainAndRemoveNode(input, context, id, options, onProgress).finally(() => removals.delete(removal));
-    },
+    ...nodeRemovalCalls(input, context),
     verifyHostKey: (id, fingerprint, address = nodeOf(input, id).address) =>
       verifyHostKey(input.links, { ...nodeOf(input, id), address }, fingerprint),
     ...logCalls(input),
@@ -174,18 +169,29 @@ export function createBackend(input: BackendInput): Backend {
     ...volumeCalls(input),
     ingressStats: (id) => input.calls.trafficStats(nodeOf(input, id)),
     measurePeer: (id, peer, withStream) => input.calls.measurePeer(nodeOf(input, id), peer, withStream),
-    nodeSessionStatus: (id) =>
-      nodeSessionStatusOf(
-        input,
-        id,
-        [...removals].some((removal) => removal.id === id),
-      ),
     encrypt: input.encrypt,
     encryptSecret: input.encryptSecret,
     encryptCertificate: (...args) => encryptCertificate(input, ...args),
     renewalJitterOf: input.jitterOf,
     recordTokenUse: (id) => void tokenLastUsedMs.set(id, clock.nowMs()),
     tokenLastUsedMs: (id) => tokenLastUsedMs.get(id),
+  };
+}
+
+/** A node's status says whether a removal is running, also after its client has gone. */
+function nodeRemovalCalls(
+  input: BackendInput,
+  context: () => CommandContext,
+): Pick<Backend, "removeNode" | "nodeSessionStatus"> {
+  const removals = new Set<{ readonly id: NodeId }>();
+  const isBeingRemoved = (id: NodeId): boolean => [...removals].some((removal) => removal.id === id);
+  return {
+    removeNode: (id, options, onProgress) => {
+      const removal = { id };
+      removals.add(removal);
+      return drainAndRemoveNode(input, context, id, options, onProgress).finally(() => removals.delete(removal));
+    },
+    nodeSessionStatus: (id) => nodeSessionStatusOf(input, id, isBeingRemoved(id)),
   };
 }
 

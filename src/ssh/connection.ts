@@ -5,6 +5,7 @@ import { connect as connectTcp, isIP, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { Client, type Algorithms, type ServerHostKeyAlgorithm } from "ssh2";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
+// oxlint-disable-next-line no-restricted-imports -- a plain function that the agent needs too, and no adapter
 import { hasRouteTo } from "../system/has-route.ts";
 import { prepareAuthentication } from "./authentication.ts";
 import type { HandshakeLimits } from "./handshake-limits.ts";

@@ -334,3 +334,11 @@ test("when a dead node has two volumes of a service, the hint names the way out 
   model.run(12_000);
   expect(problemIn(model)?.hint).toMatch(/davit volume forget data .*\. For dumps: .*davit volume forget dumps/);
 });
+
+test("a service whose pushed image is missing is told to push it again", () => {
+  const model = deployed({ image: "davit.invalid/web:1" });
+  model.planUntilIdle();
+  const { id } = model.live("web")[0] ?? expect.fail("no task");
+  model.status(id, { state: "rejected", reason: "the coordinator does not have it", failureCause: "image_pull" });
+  expect(problemIn(model)?.hint).toContain("davit image push");
+});

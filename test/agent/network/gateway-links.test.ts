@@ -17,7 +17,7 @@ function host() {
   const clock = new FakeClock();
   const wireguardDirectory = mkdtempSync(join(tmpdir(), "davit-links-"));
   onTestFinished(() => rmSync(wireguardDirectory, { recursive: true }));
-  const peer = { endpoint: "(none)", handshakeAt: 0 };
+  const peer = { endpoint: "(none)", handshakeAt: 0, received: 0, sent: 0 };
   const other = { isWorking: false };
   const changes: string[] = [];
   const run = (argv: readonly string[]) => {
@@ -25,7 +25,7 @@ function host() {
     if (argv[1] === "set") changes.push(argv.slice(5).join(" "));
     if (setting === "endpoint") peer.endpoint = value;
     if (setting === "remove") Object.assign(peer, { endpoint: "(none)", handshakeAt: 0 });
-    const stdout = `private\tpublic\t51820\nkey=\t(none)\t${peer.endpoint}\t10.210.4.0/24\t${peer.handshakeAt}\n`;
+    const stdout = `private\tpublic\t51820\nkey=\t(none)\t${peer.endpoint}\t10.210.4.0/24\t${peer.handshakeAt}\t${peer.received}\t${peer.sent}\n`;
     const otherLine = `other=\t(none)\t${WRONG}\t(none)\t${other.isWorking ? clock.nowMs() / 1_000 : 0}\n`;
     return Promise.resolve({ exitCode: 0, stdout: stdout + otherLine, stderr: "" });
   };
@@ -131,4 +131,22 @@ test("a link that the routes call missed counts as recovered only after a new ha
   expect(links.findRecovered(["key="])).toEqual(["key="]);
   await checkAfter(links, 180);
   expect(links.findRecovered(["key="])).toEqual([]);
+});
+
+test("a link stops working when data stays unanswered, but not because of keep-alives", async () => {
+  const { peer, startAgent, handshake, planGateway, checkAfter } = host();
+  const links = startAgent();
+  planGateway(links, RIGHT);
+  handshake(RIGHT);
+  const worksWith = async (received: number, sent: number): Promise<boolean> => {
+    Object.assign(peer, { received, sent });
+    await checkAfter(links, 30);
+    return links.isWorking("key=");
+  };
+  expect([await worksWith(92, 5_000), await worksWith(92, 5_600), await worksWith(92, 6_100)]).toEqual([
+    true,
+    true,
+    false,
+  ]);
+  expect(await worksWith(124, 9_000)).toBe(true);
 });

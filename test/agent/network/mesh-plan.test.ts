@@ -162,7 +162,13 @@ describe("changes to an existing mesh", () => {
     const peers = new Map(
       wireguard.peers.map(({ publicKey, allowedIps }) => [
         publicKey,
-        { allowedIps: allowedIps.toSorted(), endpoint: "203.0.113.9:4000", handshakeAt: 0 },
+        {
+          allowedIps: allowedIps.toSorted(),
+          endpoint: "203.0.113.9:4000",
+          handshakeAt: 0,
+          receivedBytes: 0,
+          sentBytes: 0,
+        },
       ]),
     );
     const there = { publicKey: "own=", port: 51_820, peers };

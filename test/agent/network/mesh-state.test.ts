@@ -74,9 +74,15 @@ test("WireGuard peers are parsed with their allowed networks, endpoint and last 
     peers: new Map([
       [
         "key2",
-        { allowedIps: ["10.210.0.2/32", "10.210.2.0/24"], handshakeAt: 1_764_000_000, endpoint: "192.0.2.2:51820" },
+        {
+          allowedIps: ["10.210.0.2/32", "10.210.2.0/24"],
+          handshakeAt: 1_764_000_000,
+          receivedBytes: 1,
+          sentBytes: 2,
+          endpoint: "192.0.2.2:51820",
+        },
       ],
-      ["key3", { allowedIps: [], handshakeAt: 0 }],
+      ["key3", { allowedIps: [], handshakeAt: 0, receivedBytes: 0, sentBytes: 0 }],
     ]),
   });
   expect(parseWireguard("")).toBeUndefined();

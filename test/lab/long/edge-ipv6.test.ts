@@ -104,24 +104,28 @@ test("both devices reach a gateway by a name that has both addresses", async () 
   await cluster.coordinator.must(["node", "update", "n1", "--gateway", "both.test", "--force"]);
   await Promise.all([untilGatewaysAre("e4", "n1"), untilGatewaysAre("e6", "n1,n2")]);
   await untilCalled(lab, "e6", "s_one6", "one4:8080", WAIT_MS);
+  expect(await lab.on("e6", "wg show davit-wg endpoints")).toContain(`[${lab.ipv6("n1")}]`);
 });
 
-test("a device says that it is cut off, and afterwards reports only the gateway that it still reaches", async () => {
+test("a device says that it is cut off", async () => {
   await lab.cut("six", "all");
-  expect(await lab.shell("e6", "davit status")).toMatchObject({
-    exitCode: 5,
-    stdout: expect.stringContaining("outgoing UDP"),
-  });
-  await lab.on("e6", `ip -6 route add blackhole ${lab.ipv6("n1")} && systemctl restart davit-wireguard`);
+  const status = await lab.shell("e6", "davit status");
   await lab.heal();
-  await untilGatewaysAre("e6", "n2");
+  expect(status).toMatchObject({ exitCode: 5, stdout: expect.stringContaining("outgoing UDP") });
+});
+
+test("a device that loses the way to one gateway reaches that gateway's tasks through the other", async () => {
+  const table = `table ip6 block { chain out { type filter hook postrouting priority 0; ip6 daddr ${lab.ipv6("n1")} drop; }; }`;
+  await lab.run("inside", "six", "nft", table);
+  await untilCalled(lab, "e6", "s_one6", "onn1:8080", 150_000);
+  await untilCalled(lab, "e6", "s_one6", "one4:8080", WAIT_MS);
   expect((await setGateway("n2", "none")).stderr).toContain("e6 reached no other gateway");
-  await untilCalled(lab, "e6", "s_one6", "onn1:8080", WAIT_MS);
 });
 
 test("a device returns through a gateway that it had missed, when the only one that it reached fails", async () => {
   await lab.crash("n2");
-  await lab.on("e6", `ip -6 route del blackhole ${lab.ipv6("n1")}`);
+  await lab.run("inside", "six", "nft", "delete table ip6 block");
   await untilReached(cluster, "e6", WAIT_MS);
   await untilCalled(lab, "e6", "s_one6", "one4:8080", WAIT_MS);
+  expect(await lab.on("e6", "davit status")).toMatch(/n1 at both.test:51820 answers/);
 });

@@ -19,6 +19,11 @@ const CHECK_INTERVAL_MS = 25_000;
 const EARLY_CHECK_INTERVAL_MS = 1_000;
 /** After an outage, the gateways answer within some seconds of each other. One that stays silent longer is missed. */
 const MISSED_AFTER_MS = 20_000;
+/**
+ * WireGuard answers all data within 10 s, but not keep-alives, which add up to 600 bytes between two handshakes. More
+ * unanswered bytes show a broken link sooner than the age of its handshake does.
+ */
+const MAX_UNANSWERED_BYTES = 1_000;
 
 export type GatewayLinksDeps = {
   readonly run: RunHostCommand;
@@ -42,6 +47,8 @@ export class GatewayLinks {
   #missedSinceMs: ReadonlyMap<string, number> = new Map();
   /** Since when each edge node has had an address but no completed handshake, on the boot clock. */
   #halfOpenSinceMs: ReadonlyMap<string, number> = new Map();
+  /** Each peer's state at the last check that found new bytes from it. */
+  #statesAtLastAnswer: ReadonlyMap<string, WireguardPeerState> = new Map();
   #states: ReadonlyMap<string, WireguardPeerState> = new Map();
   /** The last handshake that each peer had when the routes began to call its link missed. */
   #handshakesWhenMissed: ReadonlyMap<string, number> = new Map();
@@ -56,7 +63,7 @@ export class GatewayLinks {
     if (wereApplied) this.#configuredAtSeconds = this.#nowSeconds();
   }
 
-  /** Whether the peer had a recent handshake at the last check. */
+  /** Whether the peer had a recent handshake at the last check, and answered what was sent to it. */
   isWorking(publicKey: string): boolean {
     return this.#workingKeys.has(publicKey);
   }
@@ -94,7 +101,7 @@ export class GatewayLinks {
     const silentPeers = this.#peers.filter(
       ({ publicKey }) => Math.abs(nowSeconds - (states.get(publicKey)?.handshakeAt ?? 0)) > SILENT_AFTER_SECONDS,
     );
-    this.#recordAnswers(silentPeers);
+    this.#recordAnswers([...new Set([...silentPeers, ...this.#findUnansweringPeers()])]);
     const halfOpenPeers = silentPeers.filter(({ publicKey }) => isHalfOpen(states.get(publicKey)));
     this.#halfOpenSinceMs = trackSince(this.#halfOpenSinceMs, halfOpenPeers, clock.bootMs());
     await this.#recordWorkingEndpoints(states);
@@ -103,6 +110,16 @@ export class GatewayLinks {
       if (state === undefined) continue;
       await (peer.path === "toGateway" ? this.#tryOtherEndpoint(peer, state) : this.#recreate(peer, state));
     }
+  }
+
+  #findUnansweringPeers(): readonly WireguardPeer[] {
+    const atLastAnswer = new Map(this.#states);
+    for (const [key, earlier] of this.#statesAtLastAnswer)
+      if (earlier.receivedBytes === this.#states.get(key)?.receivedBytes) atLastAnswer.set(key, earlier);
+    this.#statesAtLastAnswer = atLastAnswer;
+    const unansweredBytes = (key: string): number =>
+      (this.#states.get(key)?.sentBytes ?? 0) - (atLastAnswer.get(key)?.sentBytes ?? 0);
+    return this.#peers.filter(({ publicKey }) => unansweredBytes(publicKey) > MAX_UNANSWERED_BYTES);
   }
 
   #recordAnswers(silentPeers: readonly WireguardPeer[]): void {

@@ -18,6 +18,8 @@ export type WireguardPeerState = {
   readonly endpoint?: string;
   /** The time of the last handshake in Unix seconds, or 0 if there was none. */
   readonly handshakeAt: number;
+  readonly receivedBytes: number;
+  readonly sentBytes: number;
 };
 
 export type MeshState = {
@@ -129,10 +131,12 @@ export function parseWireguard(output: string): WireguardState | undefined {
   if (head === undefined) return undefined;
   const [, publicKey = "", port = "0"] = head.split("\t");
   const peers = lines.map((line) => {
-    const [key = "", , endpoint = "(none)", allowedIps = "", handshakeAt = "0"] = line.split("\t");
+    const [key = "", , endpoint = "(none)", allowedIps = "", handshakeAt = "0", received = "0", sent = "0"] =
+      line.split("\t");
     const networks = allowedIps === "(none)" ? [] : allowedIps.split(",").toSorted();
     const endpointField = endpoint === "(none)" ? {} : { endpoint };
-    return [key, { allowedIps: networks, handshakeAt: Number(handshakeAt), ...endpointField }] as const;
+    const counters = { handshakeAt: Number(handshakeAt), receivedBytes: Number(received), sentBytes: Number(sent) };
+    return [key, { allowedIps: networks, ...counters, ...endpointField }] as const;
   });
   return { publicKey, port: Number(port), peers: new Map(peers) };
 }
