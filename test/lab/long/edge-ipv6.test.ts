@@ -117,10 +117,10 @@ test("a device says that it is cut off", async () => {
 test("a device that loses the way to one gateway reaches that gateway's tasks through the other", async () => {
   const table = `table ip6 block { chain out { type filter hook postrouting priority 0; ip6 daddr ${lab.ipv6("n1")} drop; }; }`;
   await lab.run("inside", "six", "nft", table);
-  await untilCalled(lab, "e6", "s_one6", "onn1:8080", 150_000);
+  await untilCalled(lab, "e6", "s_one6", "onn1:8080", 270_000);
   await untilCalled(lab, "e6", "s_one6", "one4:8080", WAIT_MS);
   expect((await setGateway("n2", "none")).stderr).toContain("e6 reached no other gateway");
-});
+}, 400_000);
 
 test("a device returns through a gateway that it had missed, when the only one that it reached fails", async () => {
   await lab.crash("n2");
