@@ -1,6 +1,7 @@
 // Tests that requests to the API do not wait for edge nodes that have nothing to do with them, or do not answer.
 
 import { expect, test } from "vitest";
+import { asId } from "../../src/core/model/ids.ts";
 import { FakeClock } from "../fakes/fake-clock.ts";
 import { templateFor, withSites } from "../fakes/sites.ts";
 import { serviceOf, stackOf } from "../fakes/stacks.ts";
@@ -42,4 +43,23 @@ test("logs wait eight seconds for an edge node that does not answer, and not at 
   await ended;
   expect(JSON.stringify(got)).toContain("logs of shop1 are missing: it did not answer within 8 s");
   expect(JSON.stringify(got)).toContain("logs of lab1 are missing: it is offline");
+});
+
+test("the sizes of volumes arrive before the client gives up, although an edge node's link is down", async () => {
+  const clock = new FakeClock();
+  const { backend, client, world, n1, shop1 } = await deployed("node.site == *", clock);
+  world.volume("data");
+  world.state.volumePin.set("data", { id: asId("data"), nodeIds: [n1, shop1] });
+  let isAsked = false;
+  backend.volumeSizes = (id) => {
+    isAsked ||= id === shop1;
+    return id === shop1 ? new Promise(() => undefined) : Promise.resolve(new Map([["data", 7]]));
+  };
+  const sizes = client("GET /v1/volume-sizes");
+  await until(() => isAsked);
+  await clock.advance(9_500);
+  expect(await sizes).toMatchObject([
+    { node: "n1", bytes: 7 },
+    { node: "shop1", isUnreachable: true },
+  ]);
 });

@@ -19,6 +19,7 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { Node } from "../../core/model/records.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
+import { answerWithin } from "../answer-within.ts";
 import { optionalField } from "../view-helpers.ts";
 
 /**
@@ -72,10 +73,8 @@ function withEdgeTimeout(
   node: Node,
   listing: Promise<NodeListing>,
 ): Promise<NodeListing> {
-  const { promise, resolve } = Promise.withResolvers<NodeListing>();
   const reason = `it did not answer within ${EDGE_TIMEOUT_MS / 1_000} s; davit service logs TASK waits longer`;
-  const timer = options.clock.after(EDGE_TIMEOUT_MS, () => resolve({ kind: "failed", node, logs: [], reason }));
-  return Promise.race([listing, promise]).finally(() => timer.cancel());
+  return answerWithin(options.clock, EDGE_TIMEOUT_MS, listing, { kind: "failed", node, logs: [], reason });
 }
 
 async function listLogs(

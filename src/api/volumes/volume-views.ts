@@ -25,6 +25,7 @@ import { nodesUsingVolume } from "../../core/volume-history/inventory.ts";
 import type { VolumeDeletionView, VolumeSizeView, VolumeView } from "../../contract/volumes.ts";
 import type { Actor } from "../context.ts";
 import type { ApiDependencies } from "../dependencies.ts";
+import { answerWithin } from "../answer-within.ts";
 import { toIsoTime, optionalField } from "../view-helpers.ts";
 import { volumeBackupView } from "./volume-backups.ts";
 
@@ -151,11 +152,14 @@ function transferView(state: State, { id }: Volume): VolumeView["transfer"] {
   };
 }
 
+/** A node measures for up to 8 s, and the command line waits 10 s for the coordinator. */
+const SIZES_TIMEOUT_MS = 9_500;
+
 /**
  * Returns the sizes of volumes, querying all nodes in parallel. Data on removed nodes is omitted.
  */
 export async function volumeSizes(
-  { backend, nodeStreamLimits }: ApiDependencies,
+  { backend, nodeStreamLimits, options }: ApiDependencies,
   actor: Actor,
   volumes: readonly Volume[],
 ): Promise<readonly VolumeSizeView[]> {
@@ -166,7 +170,9 @@ export async function volumeSizes(
     for (const nodeId of [...(isMissing === true ? [] : nodeIds), ...staleNodeIds])
       if (state.node.has(nodeId)) volumeNamesByNode.set(nodeId, [...(volumeNamesByNode.get(nodeId) ?? []), name]);
   }
-  const queries = [...volumeNamesByNode].map(async ([nodeId, names]): Promise<readonly VolumeSizeView[]> => {
+  const unreachable = (nodeId: NodeId, names: readonly string[], message: string): readonly VolumeSizeView[] =>
+    names.map((volume) => ({ volume, node: nodeName(state, nodeId), isUnreachable: true, message }));
+  const measure = async (nodeId: NodeId, names: readonly string[]): Promise<readonly VolumeSizeView[]> => {
     const node = nodeName(state, nodeId);
     const ask = <Result>(call: () => Promise<Result>): Promise<Result> =>
       nodeStreamLimits.during(actor, { id: nodeId, name: node }, call);
@@ -186,9 +192,17 @@ export async function volumeSizes(
         };
       });
     } catch (error) {
-      return names.map((volume) => ({ volume, node, isUnreachable: true, message: reasonOf(error) }));
+      return unreachable(nodeId, names, reasonOf(error));
     }
-  });
+  };
+  const queries = [...volumeNamesByNode].map(([id, names]) =>
+    answerWithin(
+      options.clock,
+      SIZES_TIMEOUT_MS,
+      measure(id, names),
+      unreachable(id, names, "it did not answer in time"),
+    ),
+  );
   const compare = (a: VolumeSizeView, b: VolumeSizeView): number =>
     `${a.volume} ${a.node}` < `${b.volume} ${b.node}` ? -1 : 1;
   return (await Promise.all(queries)).flat().sort(compare);
