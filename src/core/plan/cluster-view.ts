@@ -258,6 +258,14 @@ export class ClusterView {
     return isOfflineEdgeNode(this.#world, id);
   }
 
+  /** Whether an edge node is offline, but neither lost nor silent for `ms`. If so, plans again when that time is up. */
+  isOfflineForLessThan(id: NodeId, ms: number): boolean {
+    const remainingMs = ms - this.#world.unresponsiveMs(id);
+    if (!this.isOfflineEdgeNode(id) || this.isLost(id) || remainingMs <= 0) return false;
+    this.recheckIn(remainingMs);
+    return true;
+  }
+
   /** Whether a node that might take the task is not responding, but is not lost yet. */
   isAnyNodeUnresponsiveFor({ template }: EvaluatedTask): boolean {
     return isAnyNodeUnresponsive(this.#world, nodesForTemplates(this.#world.state, template ? [template] : []));

@@ -24,6 +24,7 @@ import {
 import { dropFinishedMoves, dropStuckMoves, MoveBudget } from "./moves.ts";
 import { PlanBuilder } from "./plan-builder.ts";
 import { stopObsoletePreparedTasks } from "./prepared.ts";
+import { isBrieflyInterrupted } from "./rollout/by-site.ts";
 import { planRollout } from "./rollout/rollout.ts";
 import {
   isCurrentRollout,
@@ -258,9 +259,12 @@ function surplusReason(view: ClusterView, service: Service, { record }: Evaluate
 /**
  * Whether a rollout waits for this slot. The rollout of a global service skips nodes that are lost or whose engine is
  * down. Every rollout skips the slots on edge nodes that are offline, however long their lease is. A
- * replica with a task on trial is never skipped, because another replica would then get a second canary.
+ * replica with a task on trial is never skipped, because another replica would then get a second canary. A short outage
+ * does not end a site's turn.
  */
-function countsForRollout(view: ClusterView, { rollout }: ServiceSnapshot, { boundNodeId: id, active }: Slot): boolean {
+function countsForRollout(view: ClusterView, { rollout, version }: ServiceSnapshot, slot: Slot): boolean {
+  const { boundNodeId: id, active } = slot;
+  if (version.spec.update.bySite === true && isBrieflyInterrupted(view, slot)) return true;
   if (id !== undefined) return !view.isLost(id) && !view.isOfflineEdgeNode(id) && view.isEngineUp(id);
   if (runsBothVersions(rollout) && active.some(({ isCurrent }) => isCurrent)) return true;
   const nodeIds = active.flatMap(({ record }) => record.nodeId ?? []);

@@ -1,10 +1,27 @@
 // Decides how a rollout treats sites. With `by_site` it updates one site at a time: first the main site, then the others
-// by name. It never waits for an edge node that is offline. Pure.
+// by name. It waits for an edge node that is offline only briefly, and only if that node's update has begun. Pure.
 
 import { MAIN_SITE } from "../../facts/sites.ts";
 import type { ClusterView } from "../cluster-view.ts";
 import { type EvaluatedTask, isHealthyOrCompleted, type Slot } from "../service-snapshot.ts";
 import type { SlotProgress } from "./batch.ts";
+
+/** Long enough for a reboot of a device or its router. */
+export const SHORT_OUTAGE_MS = 120_000;
+
+/**
+ * Whether the slot's update has begun on an edge node that has just gone offline. The next site then waits, because
+ * the new version may be the cause, and has not been proven yet.
+ */
+export function isBrieflyInterrupted(view: ClusterView, { active }: Slot): boolean {
+  return active.some(
+    (task) =>
+      task.isCurrent &&
+      !isHealthyOrCompleted(task) &&
+      task.record.nodeId !== undefined &&
+      view.isOfflineForLessThan(task.record.nodeId, SHORT_OUTAGE_MS),
+  );
+}
 
 /**
  * Returns the outdated slots that may be updated now. The next site begins only when no slot of another site is being

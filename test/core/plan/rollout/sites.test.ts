@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { placementWarnings } from "../../../../src/core/commands/checks/placement-warnings.ts";
 import { asId } from "../../../../src/core/model/ids.ts";
 import { parseConstraint } from "../../../../src/core/place/constraint.ts";
+import { SHORT_OUTAGE_MS } from "../../../../src/core/plan/rollout/by-site.ts";
 import { template, WorldModel } from "../../../fakes/world-model.ts";
 import { ON_SSD } from "./rollout-fixtures.ts";
 
@@ -119,6 +120,20 @@ describe("rollouts", () => {
     for (const id of offline) world.reconnect(id);
     world.run(30_000);
     expect([nodesWith(world, 1), nodesWith(world, 2)]).toEqual([[], ["lab1", "lab2", "shop1", "shop2"]]);
+  });
+
+  test("a site that goes offline during its update keeps its turn for a short time", () => {
+    const { world, update } = runningOn("node.edge == true");
+    update();
+    world.planUntilIdle();
+    for (const id of [asId<"node">("lab1"), asId<"node">("lab2")]) {
+      world.presence.set(id, "silent");
+      world.heardMs.set(id, world.nowMs);
+    }
+    world.run(SHORT_OUTAGE_MS - 10_000);
+    expect(nodesWith(world, 1)).toEqual(expect.arrayContaining(["shop1", "shop2"]));
+    world.run(40_000);
+    expect(nodesWith(world, 2)).toEqual(expect.arrayContaining(["shop1", "shop2"]));
   });
 
   test("a version whose nodes are all offline becomes stable only after it has run on one that is back", () => {
