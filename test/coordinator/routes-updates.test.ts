@@ -9,7 +9,7 @@ import {
   type RoutesUpdate,
   RoutesUpdateCache,
 } from "../../src/coordinator/documents/routes-updates.ts";
-import { asId, idSourceFrom } from "../../src/core/model/ids.ts";
+import { asId, batchIdSourceFrom, idSourceFrom } from "../../src/core/model/ids.ts";
 import type { Endpoint, MeshRoutes, Routes, RoutesSection, ServiceRoutes } from "../../src/core/model/routes.ts";
 import { encodeFrame, FrameDecoder } from "../../src/core/protocol/codec.ts";
 import { ROUTES_PART_BYTES, type RoutesFrame } from "../../src/core/protocol/frames.ts";
@@ -50,8 +50,7 @@ function serviceOf(endpoints: readonly Endpoint[], fields: Partial<ServiceRoutes
   };
 }
 
-function manyEndpoints(count: number): readonly Endpoint[] {
-  const newId = idSourceFrom("seed");
+function manyEndpoints(count: number, newId = idSourceFrom("seed")): readonly Endpoint[] {
   return Array.from({ length: count }, (_, at) => ({
     taskId: newId<"task">(),
     nodeId: asId<"node">("n1"),
@@ -84,18 +83,26 @@ function bytesOf({ frames }: RoutesUpdate): number {
   return frames.reduce((bytes, frame) => bytes + encodeFrame(frame).length, 0);
 }
 
-/** Few values, so that two documents often share tasks. Some have an unknown node or an address of another subnet. */
+/** The IDs of two plans. */
+const TASK_IDS = ["first", "second"]
+  .flatMap((seed) => manyEndpoints(6, batchIdSourceFrom(seed)))
+  .map(({ taskId }) => taskId);
+
+/**
+ * Few values, so that two documents often share tasks. Some have an unknown node, an address of another subnet or an ID
+ * of another form.
+ */
 const anyEndpoint = fc
   .record({
     task: fc.integer({ min: 1, max: 12 }),
-    oddity: fc.constantFrom("node", "subnet", "slot", "field", ...Array.from({ length: 30 }, () => "none")),
+    oddity: fc.constantFrom("node", "subnet", "slot", "field", "id", ...Array.from({ length: 30 }, () => "none")),
     weight: fc.constantFrom(0, 100),
     standing: fc.constantFrom("in" as const, "waiting" as const, "out" as const),
   })
   .map(({ task, oddity, weight, standing }): Endpoint => {
     const node = oddity === "node" ? 4 : 1 + (task % 3);
     return {
-      taskId: asId<"task">(`t${task}`),
+      taskId: asId<"task">(oddity === "id" ? `T-${task}` : (TASK_IDS[task - 1] ?? "")),
       nodeId: asId<"node">(`n${node}`),
       address: `10.210.${oddity === "subnet" ? 9 : node}.${task}`,
       slot: oddity === "slot" ? 0 : task % 5,
@@ -161,6 +168,25 @@ test("when one of 1,000 tasks becomes ready and another is removed, the update h
   expect(bytesOf(updateTo(first.result, next, "whole"))).toBeGreaterThan(100_000);
 });
 
+test("1,000 new tasks of one plan need less than 8 bytes each", () => {
+  const mesh = meshOf([1]);
+  const next = sectionsOf({ mesh, "service/web": serviceOf(manyEndpoints(1_000, batchIdSourceFrom("plan"))) });
+  expect(bytesOf(updateTo(updateTo(NO_ROUTES, sectionsOf({ mesh })).result, next))).toBeLessThan(8_000);
+});
+
+test("when one of 100 nodes gets a key, one leaves and one joins, the update has less than 600 bytes", async () => {
+  const mesh = meshOf(Array.from({ length: 101 }, (_, at) => 100 + at));
+  const first = updateTo(NO_ROUTES, sectionsOf({ mesh: { ...mesh, nodes: mesh.nodes.toSpliced(50, 1) } }));
+  const nodes = mesh.nodes.slice(1).map((node) => (node.number === 107 ? { ...node, meshKey: "key" } : node));
+  const next = sectionsOf({ mesh: { ...mesh, nodes } });
+  const update = updateTo(first.result, next);
+  expect(bytesOf(update)).toBeLessThan(600);
+  const store = await RoutesStore.load(new MemoryDisk(), hasher);
+  await deliver(store, first);
+  await deliver(store, update);
+  expect(store.sections).toEqual(next);
+});
+
 test("a large packed update is split into parts of limited size", async () => {
   const sections = sectionsOf({ mesh: meshOf([1]), "service/web": serviceOf(manyEndpoints(5_000)) });
   const update = updateTo(NO_ROUTES, sections);
@@ -202,4 +228,19 @@ test("nodes share an update only if they have the same routes and need the same 
   expect(cache.get(atTwo.result, next, "packed").frames).toHaveLength(1);
   const later = { ...one, version: { epoch: 1, generation: 9 } };
   expect(cache.get(NO_ROUTES, later, "packed").frames[0]?.delta.generation).toBe(9);
+});
+
+test("connecting agents share an update only if they report the same version and the same hashes", () => {
+  const cache = new RoutesUpdateCache();
+  const sections = sectionsOf({ mesh: meshOf([1]) });
+  const hashes = { mesh: sections["mesh"]?.hash ?? "" };
+  const updateFor = (generation: number, reported: Record<string, string>): RoutesUpdate => {
+    const from = cache.reportedRoutes({ version: { epoch: 1, generation }, hashes: { ...reported } });
+    return cache.get(from, { version: { epoch: 1, generation: 9 }, sections }, "packed");
+  };
+  const first = updateFor(1, {});
+  expect(updateFor(1, hashes).frames).toHaveLength(0);
+  expect(updateFor(2, {}).frames[0]?.delta.base?.generation).toBe(2);
+  expect(updateFor(1, {})).toBe(first);
+  expect(first.frames[0]?.delta.base?.generation).toBe(1);
 });

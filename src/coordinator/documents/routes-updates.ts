@@ -8,6 +8,10 @@ import { ROUTES_PART_BYTES, type RoutesFrame, type Welcome } from "../../core/pr
 import { describeChanges, type KnownSections } from "../../core/routes/routes-changes.ts";
 
 type Sections = Routes["sections"];
+type RoutesReport = NonNullable<Welcome["routes"]>;
+
+/** Nodes that lose their connections together differ by a few updates at most. */
+const MAX_KEPT_REPORTS = 8;
 
 /** The routes that an agent has. `version` is absent if it has none. */
 export type AgentRoutes = {
@@ -38,17 +42,18 @@ type CacheEntry = { readonly difference: Difference; readonly generation: number
 export class RoutesUpdateCache {
   readonly #byTarget = new WeakMap<Sections, { readonly id: number; readonly entries: Map<string, CacheEntry> }>();
   #lastId = 0;
-  /** The last routes that a connecting agent reported. When many connect at once, most report the same. */
-  #lastReported: AgentRoutes | undefined;
+  /** The routes that connecting agents reported last, newest first. When many connect at once, most report the same. */
+  #reports: readonly { readonly report: RoutesReport; readonly routes: AgentRoutes }[] = [];
 
   /** Returns what is known about the routes of an agent that has just connected. */
-  reportedRoutes(routes: NonNullable<Welcome["routes"]>): AgentRoutes {
-    // The key also includes the hashes, because a restarted agent may lack sections that it had only in memory.
-    const cacheKey = JSON.stringify(routes);
-    if (this.#lastReported?.cacheKey === cacheKey) return this.#lastReported;
-    const sections = Object.fromEntries(Object.entries(routes.hashes).map(([key, hash]) => [key, { hash }]));
-    this.#lastReported = { version: routes.version, sections, cacheKey };
-    return this.#lastReported;
+  reportedRoutes(report: RoutesReport): AgentRoutes {
+    // The hashes are compared too, because a restarted agent may lack sections that it had only in memory.
+    const known = this.#reports.find((entry) => Bun.deepEquals(entry.report, report));
+    if (known !== undefined) return known.routes;
+    const sections = Object.fromEntries(Object.entries(report.hashes).map(([key, hash]) => [key, { hash }]));
+    const routes = { version: report.version, sections, cacheKey: `report ${++this.#lastId}` };
+    this.#reports = [{ report, routes }, ...this.#reports].slice(0, MAX_KEPT_REPORTS);
+    return routes;
   }
 
   get(from: AgentRoutes, target: RoutesTarget, encoding: RoutesEncoding): RoutesUpdate {

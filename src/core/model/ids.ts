@@ -52,22 +52,39 @@ export function idSourceFrom(seed: string): IdSource {
 }
 
 /** The characters in which the ids of one batch differ: 51 bits, and more than container names show. */
-const OWN_CHARS_IN_BATCH = 10;
+const START_CHARS = 10;
+const START_COUNT = 36 ** START_CHARS;
+/**
+ * The step from one id of a batch to the next. It has no factor in common with START_COUNT, so no id repeats. It divides
+ * START_COUNT in the golden ratio, so the ids already differ in their first characters.
+ */
+const BATCH_STEP = 2_259_630_184_213_741;
+
+/** Describes an id by the one before it: the step between their first characters as numbers, and its other characters. */
+export type IdStep = { readonly step: number; readonly end: string };
 
 /**
- * Like `idSourceFrom`, but all ids have the same end, which also depends on `seed`. Every node is sent the id of every
- * task, and the shared end is sent only once.
+ * Like `idSourceFrom`, but only the first id is random. The others follow in equal steps and have the same end. Every
+ * node is sent the id of every task, and such a series compresses to a few bytes.
  */
 export function batchIdSourceFrom(seed: string): IdSource {
-  const newId = idSourceFrom(seed);
-  const sharedEnd = idFromBytes(hashToBytes(`${seed}/end`)).slice(OWN_CHARS_IN_BATCH);
-  const usedStarts = new Set<string>();
-  return <Kind extends string>() => {
-    let start = newId().slice(0, OWN_CHARS_IN_BATCH);
-    while (usedStarts.has(start)) start = newId().slice(0, OWN_CHARS_IN_BATCH);
-    usedStarts.add(start);
-    return asId<Kind>(start + sharedEnd);
-  };
+  let last: string = idFromBytes(hashToBytes(seed));
+  const next: IdStep = { step: BATCH_STEP, end: last.slice(START_CHARS) };
+  return <Kind extends string>() => asId<Kind>((last = idAfterStep(last, next)));
+}
+
+/** Returns the step from one id to another. `previous` is empty for the first id of a list. */
+export function stepBetweenIds(previous: string, id: string): IdStep {
+  return { step: (startOf(id) - startOf(previous) + START_COUNT) % START_COUNT, end: id.slice(START_CHARS) };
+}
+
+/** The reverse of `stepBetweenIds`. */
+export function idAfterStep(previous: string, { step, end }: IdStep): string {
+  return ((startOf(previous) + step) % START_COUNT).toString(36).padStart(START_CHARS, "0") + end;
+}
+
+function startOf(id: string): number {
+  return id === "" ? 0 : Number.parseInt(id.slice(0, START_CHARS), 36);
 }
 
 /**

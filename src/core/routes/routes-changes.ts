@@ -2,9 +2,10 @@
 // Every node receives every change, so a changed service lists only the tasks that were added or removed. Values of one
 // kind stand together in one list, because such lists compress well. Pure.
 
-import { asId } from "../model/ids.ts";
+import { asId, idAfterStep, stepBetweenIds } from "../model/ids.ts";
 import type { Endpoint, MeshNode, Routes, RoutesSection, ServiceRoutes } from "../model/routes.ts";
 import { MESH_SECTION_KEY } from "./cluster-routes.ts";
+import { describeMesh, type MeshChange, rebuildMesh } from "./mesh-changes.ts";
 
 type Sections = Routes["sections"];
 
@@ -27,9 +28,9 @@ type ServiceChange = {
   readonly removed?: readonly number[];
   /** Each list has one item for each new endpoint. */
   readonly added?: {
-    /** The task IDs without their common end, separated by spaces. */
-    readonly idStarts: string;
-    readonly idEnd: string;
+    /** Each task's ID as a step from the one before it. Both values repeat for the tasks of one plan. */
+    readonly idSteps: readonly number[];
+    readonly idEnds: readonly string[];
     /** The number of the task's node, minus that of the task before it. */
     readonly nodeSteps: readonly number[];
     /** The last byte of the task's address. The other bytes are those of its node's subnet. */
@@ -42,11 +43,13 @@ type ServiceChange = {
   readonly statusIndexes: readonly number[];
 };
 
-/** One new or changed section. */
-export type SectionChange = { readonly key: string; readonly hashPrefix: string } & (
+type ContentChange =
   | { readonly content: RoutesSection }
   | { readonly service: ServiceChange }
-);
+  | { readonly mesh: MeshChange };
+
+/** One new or changed section. */
+export type SectionChange = { readonly key: string; readonly hashPrefix: string } & ContentChange;
 
 /** Describes the sections of `next` with these keys for a node that has `previous`. */
 export function describeChanges(
@@ -60,12 +63,12 @@ export function describeChanges(
     if (section === undefined) return [];
     const { content } = section;
     const header = { key, hashPrefix: section.hash.slice(0, CHECKED_HASH_CHARS) };
-    if (content.kind !== "service") return [{ ...header, content }];
-    const before = serviceOf(previous[key]?.content);
-    const service = describeService(before, content, nodes);
-    // Some services cannot be described this way, for example one with an address outside its node's subnet.
-    const isExact = JSON.stringify(rebuildService(before, service, nodes)) === JSON.stringify(content);
-    return [isExact ? { ...header, service } : { ...header, content }];
+    const before = previous[key]?.content;
+    const change = describeContent(before, content, nodes);
+    // Some sections cannot be described this way, for example a service with an address outside its node's subnet.
+    const isExact =
+      "content" in change || JSON.stringify(rebuildContent(before, change, nodes)) === JSON.stringify(content);
+    return [{ ...header, ...(isExact ? change : { content }) }];
   });
 }
 
@@ -79,15 +82,13 @@ export function rebuildSections(
   hashOf: (text: string) => string,
 ): Sections | undefined {
   const meshChange = changes.find(({ key }) => key === MESH_SECTION_KEY);
+  const oldMesh = previous[MESH_SECTION_KEY]?.content;
   const nodes = indexNodes(
-    meshChange !== undefined && "content" in meshChange ? meshChange.content : previous[MESH_SECTION_KEY]?.content,
+    meshChange === undefined ? oldMesh : rebuildContent(oldMesh, meshChange, indexNodes(oldMesh)),
   );
   const sections: Record<string, Sections[string]> = {};
   for (const change of changes) {
-    const content =
-      "content" in change
-        ? change.content
-        : rebuildService(serviceOf(previous[change.key]?.content), change.service, nodes);
+    const content = rebuildContent(previous[change.key]?.content, change, nodes);
     if (content === undefined) return undefined;
     const hash = hashOf(JSON.stringify(content));
     if (!hash.startsWith(change.hashPrefix)) return undefined;
@@ -104,6 +105,22 @@ function indexNodes(mesh: RoutesSection | undefined): NodeIndex {
     byId: new Map(nodes.map((node) => [node.nodeId, node])),
     byNumber: new Map(nodes.map((node) => [node.number, node])),
   };
+}
+
+function describeContent(before: RoutesSection | undefined, after: RoutesSection, nodes: NodeIndex): ContentChange {
+  if (after.kind === "service") return { service: describeService(serviceOf(before), after, nodes) };
+  if (after.kind === "mesh" && before?.kind === "mesh") return { mesh: describeMesh(before, after) };
+  return { content: after };
+}
+
+function rebuildContent(
+  before: RoutesSection | undefined,
+  change: ContentChange,
+  nodes: NodeIndex,
+): RoutesSection | undefined {
+  if ("content" in change) return change.content;
+  if ("service" in change) return rebuildService(serviceOf(before), change.service, nodes);
+  return before?.kind === "mesh" ? rebuildMesh(before, change.mesh) : undefined;
 }
 
 function serviceOf(content: RoutesSection | undefined): ServiceRoutes | undefined {
@@ -138,20 +155,14 @@ function fieldsOf({ endpoints: _endpoints, ...fields }: ServiceRoutes): Omit<Ser
 
 function describeAdded(added: readonly Endpoint[], nodes: NodeIndex): NonNullable<ServiceChange["added"]> {
   const numbers = added.map(({ nodeId }) => nodes.byId.get(nodeId)?.number ?? 0);
-  const idEnd = added.map(({ taskId }): string => taskId).reduce(commonEnd);
+  const ids = added.map(({ taskId }, index) => stepBetweenIds(added[index - 1]?.taskId ?? "", taskId));
   return {
-    idStarts: added.map(({ taskId }) => taskId.slice(0, taskId.length - idEnd.length)).join(" "),
-    idEnd,
+    idSteps: ids.map(({ step }) => step),
+    idEnds: ids.map(({ end }) => end),
     nodeSteps: numbers.map((number, index) => number - (numbers[index - 1] ?? 0)),
     hosts: added.map(({ address }) => Number(address.slice(address.lastIndexOf(".") + 1))),
     slots: added.map(({ slot }) => slot),
   };
-}
-
-function commonEnd(a: string, b: string): string {
-  let start = 0;
-  while (!b.endsWith(a.slice(start))) start += 1;
-  return a.slice(start);
 }
 
 function describeStatuses(endpoints: readonly Endpoint[]): Pick<ServiceChange, "statuses" | "statusIndexes"> {
@@ -189,17 +200,19 @@ function rebuildService(
 }
 
 function rebuildAdded(
-  { idStarts, idEnd, nodeSteps, hosts, slots }: NonNullable<ServiceChange["added"]>,
+  { idSteps, idEnds, nodeSteps, hosts, slots }: NonNullable<ServiceChange["added"]>,
   nodes: NodeIndex,
 ): readonly FixedFields[] | undefined {
   const endpoints: FixedFields[] = [];
   let nodeNumber = 0;
-  for (const [index, idStart] of idStarts.split(" ").entries()) {
+  let taskId = "";
+  for (const [index, step] of idSteps.entries()) {
     nodeNumber += nodeSteps[index] ?? 0;
-    const [node, host, slot] = [nodes.byNumber.get(nodeNumber), hosts[index], slots[index]];
-    if (node === undefined || host === undefined || slot === undefined) return undefined;
+    const [node, host, slot, end] = [nodes.byNumber.get(nodeNumber), hosts[index], slots[index], idEnds[index]];
+    if (node === undefined || host === undefined || slot === undefined || end === undefined) return undefined;
+    taskId = idAfterStep(taskId, { step, end });
     const address = `${node.subnet.slice(0, node.subnet.lastIndexOf("."))}.${host}`;
-    endpoints.push({ taskId: asId(idStart + idEnd), nodeId: node.nodeId, address, slot });
+    endpoints.push({ taskId: asId(taskId), nodeId: node.nodeId, address, slot });
   }
   return endpoints;
 }

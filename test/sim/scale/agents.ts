@@ -23,6 +23,7 @@ import { joinRoutesParts, unpackSections } from "../../../workers/agent/state/ro
 import { signerBy } from "../fakes/trust.ts";
 import { serveCommands } from "./command-lines.ts";
 import type { AgentsCommand } from "./messages.ts";
+import { agentKeyOf, meshKeyOf } from "./node-keys.ts";
 
 type Sections = Routes["sections"];
 
@@ -138,7 +139,7 @@ class Agent {
       exp: 0,
       challenge: frame.nonce,
     };
-    const token = await signerBy(() => `agent-${this.#number}`).sign(claims);
+    const token = await signerBy(() => agentKeyOf(this.#number)).sign(claims);
     this.#isOpen = true;
     this.#send({
       type: "welcome",
@@ -150,6 +151,7 @@ class Agent {
         bootId: `boot-${this.#number}`,
         agentVersion: "1.0.0",
         protocol: PROTOCOL_VERSION,
+        meshKey: meshKeyOf(this.#number),
         engineVersion: "20.10.24",
         engineLabels: {},
         platform: { os: "linux", arch: "x86_64" },

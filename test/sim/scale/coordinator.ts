@@ -36,6 +36,7 @@ import {
   type ReaderCommand,
   type ReadLatencies,
 } from "./messages.ts";
+import { agentKeyOf } from "./node-keys.ts";
 
 const REPLICAS = 100;
 const SERVICES_PER_STACK = 10;
@@ -79,7 +80,7 @@ async function createCoordinator(agentsSocket: string) {
     log: createLog("coordinator"),
     dialer: { openControlStream: (node) => dial(agentsSocket, node) },
     signerOf: () => signerBy(() => ISSUER.id),
-    verifierOf: (jwk) => verifierOf(() => [jwk]),
+    verifierOf: (jwk) => verifierOf(() => [publicKey(jwk)]),
     newIssuerKey: async () => ISSUER,
     decrypt: (encrypted) => encrypted,
     onNodeRemoved: () => {},
@@ -128,7 +129,7 @@ function nodeOf(number: number): Node {
     name: `n${number}`,
     address: { host: `192.168.${number >> 8}.${number & 255}`, port: 22 },
     hostKey: "",
-    agentKey: publicKey(`agent-${number}`),
+    agentKey: agentKeyOf(number),
     jump: [],
     labels: { zone: `z${number % 3}` },
     availability: "active",
