@@ -1,5 +1,6 @@
 // Tracks the allocations on each node: resources, host ports, addresses, volumes and task counts by service. Each plan
 // builds its own `ClusterUsage` from the state and updates it with every placement, so that no node is overcommitted.
+// A plan asks about few services, so the tasks of a service are counted by node only on demand.
 
 import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
@@ -7,15 +8,18 @@ import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";
-import type { Node, NodeStatus, ServiceVersion, Task, Volume } from "../model/records.ts";
+import type { Node, ServiceVersion, Task, Volume } from "../model/records.ts";
 import { isNodeLocalVolume, type ResourceAmounts, type TaskTemplate } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
-import { templateKeyOf, type NodeUsage, type PinnedVolume, type TemplateKey } from "./node-usage.ts";
+import { NodeAddresses } from "./node-addresses.ts";
+import { templateKeyOf, type NodeUsage, type PinnedVolume, type TaskCounts } from "./node-usage.ts";
 import type { PlacementRequest } from "./placement-request.ts";
 
 /** A node ranks last for a service version after this many failed attempts within FAILURE_WINDOW_MS. */
 const FAILURE_THRESHOLD = 3;
 const FAILURE_WINDOW_MS = 600_000;
+
+const NO_TASKS: Readonly<TaskCounts> = emptyCounts();
 
 /** The eligible nodes for a placement request, best first. */
 export type RankedNodes = {
@@ -26,16 +30,16 @@ export type RankedNodes = {
 
 export class ClusterUsage {
   readonly #state: State;
-  readonly #routesByAddress: boolean;
   readonly #usages = new Map<NodeId, NodeUsage>();
   readonly #pins = new Map<string, PinnedVolume>();
   #templatesByVolume: ReadonlyMap<string, readonly TaskTemplate[]> | undefined;
   /** Names of the volumes that this plan creates. */
   readonly #createdVolumes = new Set<string>();
-  readonly #nodesByService = new Map<ServiceId, Set<NodeUsage>>();
+  /** The placed tasks of each service before this plan. */
+  readonly #tasksByService = new Map<ServiceId, Task[]>();
+  readonly #countsByService = new Map<ServiceId, Map<NodeUsage, TaskCounts>>();
   /** The result of the last lookup, because most tasks follow one of the same service and version. */
   #lastVersion: ServiceVersion | undefined;
-  #lastTemplate: { readonly version: ServiceVersion; readonly task: Task; readonly key: TemplateKey } | undefined;
   #sidecarsByMainId: ReadonlyMap<string, readonly Sidecar[]> | undefined;
   #serviceIdsByName: ReadonlyMap<string, ServiceId> | undefined;
   #antiAffinityByTarget: ReadonlyMap<string, readonly ServiceId[]> | undefined;
@@ -55,16 +59,42 @@ export class ClusterUsage {
   /** With `routesByAddress`, an address is free only after all nodes have dropped it from their routes. */
   constructor(state: State, routesByAddress: boolean) {
     this.#state = state;
-    this.#routesByAddress = routesByAddress;
-    for (const node of state.node.values()) this.#usages.set(node.id, emptyUsage(node, state.nodeStatus.get(node.id)));
+    const reservesAddress = (task: Task): boolean =>
+      !hasReleasedResources(state, task) || (routesByAddress && task.isAddressReleased !== true);
+    for (const node of state.node.values())
+      this.#usages.set(node.id, this.#emptyUsage(node, new NodeAddresses(node, reservesAddress)));
     for (const volume of state.volume.values()) {
       if (!isNodeLocalVolume(volume) || volume.perReplica === true) continue;
       const { nodeIds = [], tiedNodeIds, staleNodeIds = [] } = state.volumePin.get(volume.id) ?? {};
       this.#pins.set(volume.name, { volume, nodeIds, staleNodeIds, ...(tiedNodeIds && { tiedNodeIds }) });
     }
     for (const status of state.taskStatus.values()) if (hasTerminated(status)) this.#terminated.add(status.id);
-    for (const task of state.task.values()) if (task.nodeId !== undefined) this.allocate(task, task.nodeId);
+    for (const task of state.task.values()) {
+      const usage = this.#usageOfTask(task);
+      if (usage === undefined) continue;
+      this.#addTask(usage, task);
+      const tasks = this.#tasksByService.get(task.serviceId);
+      if (tasks === undefined) this.#tasksByService.set(task.serviceId, [task]);
+      else tasks.push(task);
+    }
     if (routesByAddress) this.#reserveQuarantinedAddresses();
+  }
+
+  #emptyUsage(node: Node, addresses: NodeAddresses): NodeUsage {
+    const usage: NodeUsage = {
+      node,
+      status: this.#state.nodeStatus.get(node.id),
+      cpus: 0,
+      memoryBytes: 0,
+      generic: new Map(),
+      usedGenericIds: new Map(),
+      taskCount: 0,
+      countsOf: (id) => this.#countsOf(id).get(usage) ?? NO_TASKS,
+      antiAffinityByTarget: new Map(),
+      ports: [],
+      addresses,
+    };
+    return usage;
   }
 
   /** All nodes with their allocations. */
@@ -74,6 +104,10 @@ export class ClusterUsage {
 
   usageOf(id: NodeId): NodeUsage | undefined {
     return this.#usages.get(id);
+  }
+
+  #usageOfTask({ nodeId }: Task): NodeUsage | undefined {
+    return nodeId === undefined ? undefined : this.#usages.get(nodeId);
   }
 
   /** Finds a service by its full name. */
@@ -97,8 +131,8 @@ export class ClusterUsage {
   }
 
   /** Returns the nodes that have non-terminating tasks of a service, placed by this plan or earlier. */
-  nodesWithService(id: ServiceId): Iterable<NodeUsage> {
-    return this.#nodesByService.get(id) ?? [];
+  nodesWithService(id: ServiceId): readonly NodeUsage[] {
+    return [...this.#countsOf(id)].flatMap(([usage, { active }]) => (active > 0 ? [usage] : []));
   }
 
   /** Returns the tasks that a slot (one replica of a service) had before this plan. */
@@ -150,12 +184,8 @@ export class ClusterUsage {
   /** Reserves quarantined addresses: they were released, but some node may still route to them. */
   #reserveQuarantinedAddresses(): void {
     const bySubnet = new Map([...this.#usages.values()].map((usage) => [subnetPrefixOf(usage.node.subnet), usage]));
-    for (const { id, generation = Infinity } of this.#state.quarantinedAddress.values()) {
-      const usage = bySubnet.get(subnetPrefixOf(id));
-      if (usage === undefined) continue;
-      recordAddressUse(usage, id, true, 0);
-      usage.quarantinedAddresses.set(id, generation);
-    }
+    for (const { id, generation = Infinity } of this.#state.quarantinedAddress.values())
+      bySubnet.get(subnetPrefixOf(id))?.addresses.addQuarantined(id, generation);
   }
 
   /**
@@ -166,16 +196,25 @@ export class ClusterUsage {
     const usage = this.#usages.get(nodeId);
     if (usage === undefined) return;
     this.changedNodes.add(usage);
-    const holdsResources = !hasReleasedResources(this.#state, task);
-    const isRouted = this.#routesByAddress && task.isAddressReleased !== true;
-    const countsForStack = holdsResources && this.#predecessorOnSameNode(task) === undefined;
-    const stack = countsForStack ? this.#versionOf(task)?.spec.stack : undefined;
-    if (task.address !== undefined)
-      recordAddressUse(usage, task.address, holdsResources || isRouted, task.createdAtMs, stack);
-    if (!holdsResources) return;
-    this.#countTask(usage, task, 1);
+    this.#addTask(usage, task);
+    this.#countForService(usage, task, 1);
+  }
+
+  #addTask(usage: NodeUsage, task: Task): void {
+    usage.addresses.addTask(task);
+    if (hasReleasedResources(this.#state, task)) return;
+    this.#countForNode(usage, task, 1);
     if (this.#hasTerminated(task)) return;
     for (const port of task.hostPorts) usage.ports.push({ port, taskId: task.id, serviceId: task.serviceId });
+  }
+
+  /**
+   * Returns the stack to whose share of addresses a task counts. A task that has stopped, or is only prepared to replace
+   * one on the same node, counts to none.
+   */
+  chargedStackOf(task: Task): string | undefined {
+    if (hasReleasedResources(this.#state, task) || this.#predecessorOnSameNode(task) !== undefined) return undefined;
+    return this.#versionOf(task)?.spec.stack;
   }
 
   /**
@@ -183,11 +222,11 @@ export class ClusterUsage {
    * affinity.
    */
   markTerminating(task: Task): void {
-    const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
-    const countsForAffinity = task.desired === "running" && !this.isTerminating(task) && usage !== undefined;
-    if (countsForAffinity) {
+    const usage = this.#usageOfTask(task);
+    if (usage !== undefined && task.desired === "running" && !this.isTerminating(task)) {
       this.changedNodes.add(usage);
-      this.#countAffinity(usage, task, this.#versionOf(task), -1);
+      this.#countAntiAffinity(usage, task, -1);
+      this.#countActive(this.#countsOn(usage, task.serviceId), task, -1);
     }
     this.#terminating.add(task.id);
   }
@@ -202,20 +241,20 @@ export class ClusterUsage {
 
   /** Calls `query` as if this task were not on its node, to check whether a replacement would fit there. */
   withoutTask<Result>(task: Task, query: () => Result): Result {
-    const usage = task.nodeId === undefined ? undefined : this.#usages.get(task.nodeId);
+    const usage = this.#usageOfTask(task);
     if (usage === undefined || hasReleasedResources(this.#state, task)) return query();
     this.changedNodes.add(usage);
     const taskPorts = usage.ports.filter((claim) => claim.taskId === task.id);
     const otherPorts = usage.ports.filter((claim) => claim.taskId !== task.id);
-    this.#countTask(usage, task, -1);
-    const restoreAddress = withoutAddress(usage, task.address);
+    this.#countForNode(usage, task, -1);
+    this.#countForService(usage, task, -1);
     usage.ports.splice(0, usage.ports.length, ...otherPorts);
     try {
-      return query();
+      return usage.addresses.without(task, query);
     } finally {
       this.changedNodes.add(usage);
-      this.#countTask(usage, task, 1);
-      restoreAddress();
+      this.#countForNode(usage, task, 1);
+      this.#countForService(usage, task, 1);
       usage.ports.push(...taskPorts);
     }
   }
@@ -234,17 +273,46 @@ export class ClusterUsage {
   }
 
   /** Adds the task to the node's totals, or subtracts it if `sign` is -1. */
-  #countTask(usage: NodeUsage, task: Task, sign: 1 | -1): void {
-    const version = this.#versionOf(task);
-    if (!this.#hasTerminated(task)) this.#countResources(usage, task, version, sign);
+  #countForNode(usage: NodeUsage, task: Task, sign: 1 | -1): void {
+    if (!this.#hasTerminated(task)) this.#countResources(usage, task, this.#versionOf(task), sign);
     if (task.desired !== "running") return;
-    if (this.#predecessorOnSameNode(task)?.desired !== "running") {
-      usage.taskCount += sign;
-      usage.taskCountByService.set(task.serviceId, (usage.taskCountByService.get(task.serviceId) ?? 0) + sign);
+    if (this.#predecessorOnSameNode(task)?.desired !== "running") usage.taskCount += sign;
+    if (!this.isTerminating(task)) this.#countAntiAffinity(usage, task, sign);
+  }
+
+  /** Adds the task to its service's counts on the node, or subtracts it if `sign` is -1. */
+  #countForService(usage: NodeUsage, task: Task, sign: 1 | -1): void {
+    if (task.desired !== "running") return;
+    const counts = this.#countsOn(usage, task.serviceId);
+    if (this.#predecessorOnSameNode(task)?.desired !== "running") counts.total += sign;
+    const key = templateKeyOf(task.serviceId, this.#versionOf(task)?.templateHash ?? "", task.forceUpdateCount);
+    counts.byTemplate.set(key, (counts.byTemplate.get(key) ?? 0) + sign);
+    if (!this.isTerminating(task)) this.#countActive(counts, task, sign);
+  }
+
+  #countActive(counts: TaskCounts, task: Task, sign: 1 | -1): void {
+    counts.active += sign;
+    if (this.#hasTerminated(task)) counts.completed += sign;
+  }
+
+  /** Returns a service's counts by node. The first call counts the tasks from before this plan. */
+  #countsOf(id: ServiceId): Map<NodeUsage, TaskCounts> {
+    const known = this.#countsByService.get(id);
+    if (known !== undefined) return known;
+    const countsByNode = new Map<NodeUsage, TaskCounts>();
+    this.#countsByService.set(id, countsByNode);
+    for (const task of this.#tasksByService.get(id) ?? []) {
+      const usage = this.#usageOfTask(task);
+      if (usage !== undefined) this.#countForService(usage, task, 1);
     }
-    const templateKey = this.#templateKeyOf(task, version);
-    usage.taskCountByTemplate.set(templateKey, (usage.taskCountByTemplate.get(templateKey) ?? 0) + sign);
-    if (!this.isTerminating(task)) this.#countAffinity(usage, task, version, sign);
+    return countsByNode;
+  }
+
+  #countsOn(usage: NodeUsage, id: ServiceId): TaskCounts {
+    const countsByNode = this.#countsOf(id);
+    const counts = countsByNode.get(usage) ?? emptyCounts();
+    countsByNode.set(usage, counts);
+    return counts;
   }
 
   /**
@@ -281,17 +349,9 @@ export class ClusterUsage {
     }
   }
 
-  #countAffinity(usage: NodeUsage, task: Task, version: ServiceVersion | undefined, sign: 1 | -1): void {
-    const count = (usage.activeByService.get(task.serviceId) ?? 0) + sign;
-    usage.activeByService.set(task.serviceId, count);
-    const nodes = this.#nodesByService.get(task.serviceId) ?? new Set();
-    this.#nodesByService.set(task.serviceId, nodes);
-    if (count > 0) nodes.add(usage);
-    else nodes.delete(usage);
-    if (this.#hasTerminated(task)) {
-      usage.completedByService.set(task.serviceId, (usage.completedByService.get(task.serviceId) ?? 0) + sign);
-      return;
-    }
+  #countAntiAffinity(usage: NodeUsage, task: Task, sign: 1 | -1): void {
+    if (this.#hasTerminated(task)) return;
+    const version = this.#versionOf(task);
     for (const { service, required } of version?.spec.template.placement.antiAffinity ?? []) {
       if (!required || version === undefined) continue;
       const countsByService = usage.antiAffinityByTarget.get(service) ?? new Map<string, number>();
@@ -306,15 +366,6 @@ export class ClusterUsage {
     if (this.#lastVersion?.serviceId !== serviceId || this.#lastVersion.version !== number)
       this.#lastVersion = this.#state.serviceVersion.get(versionKey(serviceId, number));
     return this.#lastVersion;
-  }
-
-  #templateKeyOf(task: Task, version: ServiceVersion | undefined): TemplateKey {
-    const last = this.#lastTemplate;
-    if (last !== undefined && last.version === version && last.task.forceUpdateCount === task.forceUpdateCount)
-      return last.key;
-    const key = templateKeyOf(task.serviceId, version?.templateHash ?? "", task.forceUpdateCount);
-    if (version !== undefined) this.#lastTemplate = { version, task, key };
-    return key;
   }
 
   /**
@@ -421,58 +472,13 @@ function indexAntiAffinity({ service, serviceVersion }: State): ReadonlyMap<stri
   return index;
 }
 
-function recordAddressUse(
-  usage: NodeUsage,
-  address: string,
-  isInUse: boolean,
-  taskCreatedAtMs: number,
-  stack?: string,
-): void {
-  const before = usage.addresses.get(address) ?? { reservationCount: 0, lastAssignedAtMs: 0, stack };
-  if (isInUse && before.reservationCount === 0) usage.usedAddressCount += 1;
-  usage.addresses.set(address, {
-    reservationCount: before.reservationCount + (isInUse ? 1 : 0),
-    lastAssignedAtMs: Math.max(before.lastAssignedAtMs, taskCreatedAtMs),
-    stack: stack ?? before.stack,
-  });
-}
-
-/** Stops counting a task's address for its node and its stack. Returns a function that undoes this. */
-function withoutAddress(usage: NodeUsage, address: string | undefined): () => void {
-  const before = usage.addresses.get(address ?? "");
-  if (address === undefined || before === undefined) return () => undefined;
-  usage.usedAddressCount -= 1;
-  usage.addresses.set(address, { ...before, stack: undefined });
-  return () => {
-    usage.usedAddressCount += 1;
-    usage.addresses.set(address, before);
-  };
-}
-
 /** Returns the first three octets of an address or subnet, such as "10.210.3". */
 function subnetPrefixOf(address: string): string {
   return address.slice(0, address.lastIndexOf("."));
 }
 
-function emptyUsage(node: Node, status: NodeStatus | undefined): NodeUsage {
-  return {
-    node,
-    status,
-    cpus: 0,
-    memoryBytes: 0,
-    generic: new Map(),
-    usedGenericIds: new Map(),
-    taskCount: 0,
-    taskCountByService: new Map(),
-    activeByService: new Map(),
-    completedByService: new Map(),
-    antiAffinityByTarget: new Map(),
-    taskCountByTemplate: new Map(),
-    ports: [],
-    addresses: new Map(),
-    usedAddressCount: 0,
-    quarantinedAddresses: new Map(),
-  };
+function emptyCounts(): TaskCounts {
+  return { total: 0, byTemplate: new Map(), active: 0, completed: 0 };
 }
 
 function indexTemplatesByVolume(state: State): ReadonlyMap<string, readonly TaskTemplate[]> {

@@ -27,7 +27,7 @@ import {
 import type { ClusterUsage } from "./cluster-usage.ts";
 import { findUnmetConstraint, NOT_ON_EDGE_NODES } from "./node-constraints.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
-import { hasFreeAddress, hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
+import { hostPortsFor, describeMissingResources, type NodeUsage } from "./node-usage.ts";
 
 /** The reason why a node is not eligible, phrased for one node and for several. */
 export type FilterFailure = { readonly singular: string; readonly plural: string; readonly missingLabel?: NodeLabel };
@@ -254,13 +254,10 @@ function checkAntiAffinity({ affinityRules }: SchedulingContext, usage: NodeUsag
   );
 }
 
-function checkMaxPerNode(
-  { request }: SchedulingContext,
-  { taskCountByService, completedByService }: NodeUsage,
-): FilterFailure | undefined {
+function checkMaxPerNode({ request }: SchedulingContext, { countsOf }: NodeUsage): FilterFailure | undefined {
   const { maxPerNode } = request.template.placement;
-  const count = (taskCountByService.get(request.serviceId) ?? 0) - (completedByService.get(request.serviceId) ?? 0);
-  if (maxPerNode === 0 || count < maxPerNode) return undefined;
+  const { total, completed } = countsOf(request.serviceId);
+  if (maxPerNode === 0 || total - completed < maxPerNode) return undefined;
   return failure(
     `has its maximum of ${maxPerNode} of the service`,
     `have their maximum of ${maxPerNode} of the service`,
@@ -284,20 +281,22 @@ function checkHostPorts({ world, request }: SchedulingContext, usage: NodeUsage)
 }
 
 function checkFreeAddress({ world }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
-  if (hasFreeAddress(world, usage)) return undefined;
+  if (usage.addresses.hasFree(world)) return undefined;
   const detail =
-    usage.quarantinedAddresses.size === 0
+    usage.addresses.quarantinedCount === 0
       ? ""
-      : `: ${usage.quarantinedAddresses.size} addresses stay reserved until all nodes have stopped routing to them`;
+      : `: ${usage.addresses.quarantinedCount} addresses stay reserved until all nodes have stopped routing to them`;
   return failure(`has no address left${detail}`, `have no address left${detail}`);
 }
 
-function checkConfinedShare({ world, request }: SchedulingContext, usage: NodeUsage): FilterFailure | undefined {
-  if (usage.usedAddressCount < MAX_CONFINED_ADDRESSES) return undefined;
+function checkConfinedShare(
+  { world, cluster, request }: SchedulingContext,
+  usage: NodeUsage,
+): FilterFailure | undefined {
+  if (usage.addresses.maxReservedCount < MAX_CONFINED_ADDRESSES) return undefined;
   const { stack = "" } = world.state.service.get(request.serviceId) ?? {};
   const isUsedUp = (pattern: string): boolean =>
-    [...usage.addresses.values()].filter((address) => matchesStack(pattern, address.stack)).length >=
-    MAX_CONFINED_ADDRESSES;
+    usage.addresses.count((task) => matchesStack(pattern, cluster.chargedStackOf(task))) >= MAX_CONFINED_ADDRESSES;
   const pattern = confinedPatternsOf(world.state, stack).find(isUsedUp);
   if (pattern === undefined || grantsOf(world.state, stack).includes("priority")) return undefined;
   const tasks = `${MAX_CONFINED_ADDRESSES} tasks of the confined stack ${pattern}, the limit without the grant priority`;

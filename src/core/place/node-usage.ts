@@ -1,24 +1,12 @@
-// Computes the allocated and free resources of one node: CPUs, memory, generic resources, addresses and host ports. The
-// addresses of a node's subnet are assigned in rotation, so that each is reused as late as possible. Pure.
+// Computes the allocated and free resources of one node: CPUs, memory, generic resources and host ports. Filters and
+// scores read them for every node that could take a task. Pure.
 
-import { nodesWithOutdatedRoutes } from "../facts/nodes.ts";
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
 import type { PortSpec, ResourceAmounts } from "../model/service-spec.ts";
-import { parseCidr, renderAddress } from "../model/ip-address.ts";
-import type { State, World } from "../model/world.ts";
-
-/**
- * Both tasks and quarantine records reserve an address. A quarantine record blocks the address of a former task while
- * nodes may still route to it. `lastAssignedAtMs` is the creation time of the newest task that has had the address.
- */
-type AddressUsage = {
-  readonly reservationCount: number;
-  readonly lastAssignedAtMs: number;
-  /** The stack of the task that has the address. Absent if the task has stopped, or is only prepared to replace one on this node. */
-  readonly stack: string | undefined;
-};
+import type { State } from "../model/world.ts";
+import type { NodeAddresses } from "./node-addresses.ts";
 
 /**
  * Identifies the tasks of one service that have the same template and the same number of forced restarts. A rollout
@@ -30,6 +18,17 @@ export function templateKeyOf(serviceId: ServiceId, templateHash: string, forceU
   return `${serviceId}/${forceUpdateCount}/${templateHash}`;
 }
 
+/** The numbers of one service's tasks on one node. */
+export type TaskCounts = {
+  /** The tasks that should run. */
+  total: number;
+  readonly byTemplate: Map<TemplateKey, number>;
+  /** The tasks that are not terminating. They count for affinity. */
+  active: number;
+  /** The completed tasks. They do not count for anti-affinity. */
+  completed: number;
+};
+
 /** One node with its allocations. */
 export type NodeUsage = {
   readonly node: Node;
@@ -40,25 +39,14 @@ export type NodeUsage = {
   /** IDs of the generic resources that tasks use. */
   readonly usedGenericIds: Map<string, Set<string>>;
   taskCount: number;
-  readonly taskCountByService: Map<ServiceId, number>;
-  /** Number of non-terminating tasks by service. They count for affinity. */
-  readonly activeByService: Map<ServiceId, number>;
-  /** Number of completed tasks by service. They do not count for anti-affinity. */
-  readonly completedByService: Map<ServiceId, number>;
+  readonly countsOf: (id: ServiceId) => Readonly<TaskCounts>;
   /**
    * Maps a service name to the services on this node that have a mandatory anti-affinity rule against that service,
    * with their task counts.
    */
   readonly antiAffinityByTarget: Map<string, Map<string, number>>;
-  readonly taskCountByTemplate: Map<TemplateKey, number>;
   readonly ports: { readonly port: HostPort; readonly taskId: TaskId; readonly serviceId: ServiceId }[];
-  readonly addresses: Map<string, AddressUsage>;
-  usedAddressCount: number;
-  /**
-   * Quarantined addresses have no task, but some node may still route to them. Each address maps to the first
-   * generation (version) of the routes that no longer contains the address.
-   */
-  readonly quarantinedAddresses: Map<string, number>;
+  readonly addresses: NodeAddresses;
 };
 
 /**
@@ -127,60 +115,6 @@ export function genericResourceCount(amount: number | readonly string[]): number
 export function reservedFraction({ status, cpus, memoryBytes }: NodeUsage): number {
   if (status === undefined) return 1;
   return Math.max(cpus / (status.resources.cpus || 1), memoryBytes / (status.resources.memoryBytes || 1));
-}
-
-/**
- * The range of host numbers for task addresses. Lower numbers belong to the bridge and the node's own services; higher
- * ones are spare.
- */
-export const FIRST_HOST_NUMBER = 10;
-export const LAST_HOST_NUMBER = 250;
-
-/** Whether a node has a free address. */
-export function hasFreeAddress(world: World, usage: NodeUsage): boolean {
-  return hasUnreservedAddress(usage) || oldestQuarantinedAddress(world, usage) !== undefined;
-}
-
-function hasUnreservedAddress({ usedAddressCount }: NodeUsage): boolean {
-  return usedAddressCount < LAST_HOST_NUMBER - FIRST_HOST_NUMBER + 1;
-}
-
-/**
- * Returns the next address for a task: one that was never used, or else the least recently used free one. Returns
- * undefined if all are in use.
- */
-export function nextAddress(world: World, usage: NodeUsage): string | undefined {
-  const { base } = parseCidr(usage.node.subnet);
-  let oldest: { readonly address: string; readonly lastAssignedAtMs: number } | undefined;
-  for (let host = FIRST_HOST_NUMBER; host <= LAST_HOST_NUMBER; host++) {
-    const address = renderAddress(base + host);
-    const addressUsage = usage.addresses.get(address);
-    if (addressUsage === undefined) return address;
-    if (
-      addressUsage.reservationCount === 0 &&
-      (oldest === undefined || addressUsage.lastAssignedAtMs < oldest.lastAssignedAtMs)
-    ) {
-      oldest = { address, lastAssignedAtMs: addressUsage.lastAssignedAtMs };
-    }
-  }
-  return oldest?.address ?? oldestQuarantinedAddress(world, usage);
-}
-
-/**
- * Returns the oldest quarantined address as a last resort, but only if all nodes that may still route to it are lost or
- * are edge nodes of another site. Without this exception, a node that is down for days would block placements on other nodes. A lost node gets new
- * routes as soon as it returns.
- */
-function oldestQuarantinedAddress(
-  world: World,
-  { node, quarantinedAddresses, addresses }: NodeUsage,
-): string | undefined {
-  // The quarantine record itself is one reservation. A second one belongs to a task.
-  const unused = [...quarantinedAddresses].filter(([address]) => (addresses.get(address)?.reservationCount ?? 0) < 2);
-  const [oldest] = unused.sort(([a, generationA], [b, generationB]) => generationA - generationB || (a < b ? -1 : 1));
-  if (oldest === undefined) return undefined;
-  const [address, generation] = oldest;
-  return nodesWithOutdatedRoutes(world, generation, [{ nodeId: node.id }]).length === 0 ? address : undefined;
 }
 
 /** Finds a free host port for each port in host mode, or returns the first port that is taken. */

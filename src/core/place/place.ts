@@ -14,7 +14,7 @@ import { type SchedulingContext, schedulingContext, colocatedTask } from "./sche
 import type { NodeLabel } from "./constraint.ts";
 import { isEligibleOnceConnected, type FilterFailure, filterFailure } from "./filters.ts";
 import type { ClusterUsage, RankedNodes } from "./cluster-usage.ts";
-import { hostPortsFor, pickGenericIds, nextAddress, type NodeUsage } from "./node-usage.ts";
+import { hostPortsFor, pickGenericIds, type NodeUsage } from "./node-usage.ts";
 import { type PlacementRequest, volumeNames } from "./placement-request.ts";
 import { findPreemption, type Preemption } from "./preempt.ts";
 import { constrainedServices, nodeComparator, scoresOf, sortedByScores } from "./ranking.ts";
@@ -77,7 +77,7 @@ function scanAllNodes(context: SchedulingContext): Placement {
 }
 
 function allocationOn(usage: NodeUsage, { world, request }: SchedulingContext): Allocation | undefined {
-  const address = nextAddress(world, usage);
+  const address = usage.addresses.next(world);
   const hostPorts = hostPortsFor(world.state, usage, request.template.ports, request.serviceId);
   const ids = pickGenericIds(usage, request.template.resources.reservations);
   if (address === undefined || ids === undefined || "takenPort" in hostPorts) return undefined;

@@ -121,11 +121,11 @@ function spread({ world, request, nowMs }: SchedulingContext): readonly Score[] 
   return [
     {
       name: "tasks of the same version",
-      scoreOf: ({ taskCountByTemplate }) => taskCountByTemplate.get(request.templateKey) ?? 0,
+      scoreOf: ({ countsOf }) => countsOf(request.serviceId).byTemplate.get(request.templateKey) ?? 0,
     },
     {
       name: "tasks of the service",
-      scoreOf: ({ taskCountByService }) => taskCountByService.get(request.serviceId) ?? 0,
+      scoreOf: ({ countsOf }) => countsOf(request.serviceId).total,
     },
     // Spreading the service matters more than avoiding flapping nodes: if all its tasks ran on the one stable node,
     // they could fail together.
@@ -176,7 +176,7 @@ function spreadScores({ cluster, request }: SchedulingContext): readonly Score[]
   for (const usage of cluster.nodes) {
     const nodeGroups = groupsOf(usage, spreadOver, groupsByPath);
     groups.set(usage, nodeGroups);
-    const count = usage.taskCountByTemplate.get(request.templateKey) ?? 0;
+    const count = usage.countsOf(request.serviceId).byTemplate.get(request.templateKey) ?? 0;
     for (const group of nodeGroups) group.count += count;
   }
   return spreadOver.map((attribute, level) => ({

@@ -136,7 +136,7 @@ function requiredServices({ state }: World, cluster: ClusterUsage, name: string)
 
 /** Whether a node runs tasks of a service. Terminating tasks do not count. */
 export function hasTasksOf({ id }: Pick<AffinityTerm, "id">, usage: NodeUsage): boolean {
-  return id !== undefined && (usage.activeByService.get(id) ?? 0) > 0;
+  return id !== undefined && usage.countsOf(id).active > 0;
 }
 
 /**
@@ -163,12 +163,14 @@ export function unmetAffinity(
  * working engine cannot.
  */
 function hasTaskOnUsableNode(world: World, cluster: ClusterUsage, id: ServiceId): boolean {
-  return [...cluster.nodesWithService(id)].some(
-    ({ node }) =>
-      node.availability !== "drain" &&
-      !isLost(world, node.id) &&
-      engineDownCondition(world.state, node.id) === undefined,
-  );
+  return cluster
+    .nodesWithService(id)
+    .some(
+      ({ node }) =>
+        node.availability !== "drain" &&
+        !isLost(world, node.id) &&
+        engineDownCondition(world.state, node.id) === undefined,
+    );
 }
 
 /**
@@ -195,7 +197,7 @@ export function countUnmetPreferences({ affinity, antiAffinity }: AffinityRules,
 
 /** Whether a node runs tasks of a service that have not completed yet. */
 function hasUncompletedTasksOf({ id }: AffinityTerm, usage: NodeUsage): boolean {
-  return id !== undefined && (usage.activeByService.get(id) ?? 0) > (usage.completedByService.get(id) ?? 0);
+  return id !== undefined && usage.countsOf(id).active > usage.countsOf(id).completed;
 }
 
 /**

@@ -43,7 +43,7 @@ import {
   type Allocation,
   type Placement,
 } from "../place/place.ts";
-import { type PlacementRequest, placementRequest } from "../place/placement-request.ts";
+import { type PlacementRequest, placementRequest, volumeNames } from "../place/placement-request.ts";
 import type { Preemption } from "../place/preempt.ts";
 import { blocksPlacement } from "./old-writers.ts";
 import { type EvaluatedTask, evaluateTask, type ServiceSnapshot } from "./service-snapshot.ts";
@@ -483,6 +483,8 @@ export class ClusterView {
    * For example, their nodes may be unavailable.
    */
   unavailableDataReason(owner: Pick<PlacementRequest, "serviceId" | "template" | "mode" | "slot">): string | undefined {
+    // Reading `usage` is slow, and makes the service depend on every change in the cluster.
+    if (volumeNames(owner.template, owner.slot).length === 0) return undefined;
     return unavailableVolumeReason(this.#world, this.usage, owner);
   }
 
