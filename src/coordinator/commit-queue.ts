@@ -5,9 +5,10 @@
 // transaction first shifts them by the size of the jump.
 
 import { type ReserveUse, reserveUseOf, REVOCATION_RESERVE_BYTES } from "../core/facts/reserve-use.ts";
+import { DraftState } from "../core/model/draft-state.ts";
 import { DavitError, DiskFullError, reasonOf } from "../core/model/errors.ts";
 import type { AuditDraft, Change, DavitEvent, EventDraft } from "../core/model/records.ts";
-import { applyChanges, copyState, type MutableState, type State } from "../core/model/world.ts";
+import { applyChanges, type MutableState, type State } from "../core/model/world.ts";
 import { clockJumpChanges } from "../core/plan/clock-jumps.ts";
 import type { DiskReserve } from "../disk/reserve.ts";
 import type { Clock } from "../ports/clock.ts";
@@ -150,15 +151,15 @@ export class CommitQueue {
 
   #prepare(batch: readonly PendingCommit[]): PreparedCommit[] {
     const corrections = this.#clockCorrections();
-    // A mutation must see the changes of earlier mutations in its batch. The state is copied only if there are any.
-    let draftState: MutableState | undefined;
+    // A mutation must see the changes of earlier mutations in its batch. Those of the last one need no draft.
+    const draft = new DraftState(this.#state);
     let unappliedChanges: readonly Change[] = corrections.flatMap(({ request }) => request.changes);
     const prepared: PreparedCommit[] = [...corrections];
     for (const pending of batch) {
       try {
-        if (unappliedChanges.length > 0) applyChanges((draftState ??= copyState(this.#state)), unappliedChanges);
+        draft.apply(unappliedChanges);
         unappliedChanges = [];
-        const state = draftState ?? this.#state;
+        const { state } = draft;
         const { events = [], ...outcome } = pending.mutate(state);
         const request = { ...outcome, events: events.length === 0 ? [] : withStacks(state, outcome.changes, events) };
         unappliedChanges = request.changes;

@@ -3,10 +3,11 @@
 // time. If a step is due at a later time, the controller wakes up at exactly that time. The planner skips services that
 // a cache lists as up to date, except for a periodic recheck.
 
+import { DraftState } from "../../core/model/draft-state.ts";
 import { batchIdSourceFrom, idFromBytes, ID_BYTES } from "../../core/model/ids.ts";
 import type { NextRunTime } from "../../core/model/job.ts";
 import type { Change, EventDraft } from "../../core/model/records.ts";
-import { applyChanges, copyState, type MutableState, type State } from "../../core/model/world.ts";
+import type { State } from "../../core/model/world.ts";
 import { type Plan, plan } from "../../core/plan/plan.ts";
 import { stepToChanges, type Step } from "../../core/plan/step.ts";
 import { describeStep, stepToEvent } from "../../core/plan/describe-step.ts";
@@ -137,12 +138,10 @@ export class SchedulerController extends Controller {
     };
     const volumeChanges = recordCreatedVolumes(state);
     const output: PlanOutput = { changes: [...volumeChanges], events: [], steps: [], passes: 0 };
-    const draftState = volumeChanges.length === 0 ? undefined : copyState(state);
-    if (draftState !== undefined) applyChanges(draftState, volumeChanges);
+    const draft = new DraftState(state);
+    draft.apply(volumeChanges);
     this.#upToDateServices.trackChanges(volumeChanges);
-    let nextPlan = planOf(draftState ?? state);
-    if (nextPlan.steps.length > 0)
-      nextPlan = this.#planUntilEmpty(draftState ?? copyState(state), nextPlan, planOf, output);
+    const nextPlan = this.#planUntilEmpty(draft, planOf, output);
     const isTruncated = output.steps.length >= MAX_STEPS;
     const { changes, events, steps } = output;
     const durationMs = clock.bootMs() - startedMs;
@@ -165,33 +164,28 @@ export class SchedulerController extends Controller {
   }
 
   /**
-   * Applies plans to a copy of the state until the plan is empty or the step limit is reached. Returns the last plan.
+   * Applies plans to the draft until the plan is empty or the step limit is reached. Returns the last plan.
    */
-  #planUntilEmpty(
-    draftState: MutableState,
-    firstPlan: Plan,
-    planOf: (plannedState: State) => Plan,
-    output: PlanOutput,
-  ): Plan {
-    let nextPlan = firstPlan;
+  #planUntilEmpty(draft: DraftState, planOf: (plannedState: State) => Plan, output: PlanOutput): Plan {
+    let nextPlan = planOf(draft.state);
     while (nextPlan.steps.length > 0) {
       output.passes += 1;
       if (output.passes > MAX_PASSES) {
-        const step = describeFirstStep(nextPlan.steps, draftState);
+        const step = describeFirstStep(nextPlan.steps, draft.state);
         this.context.log.error("the plan does not converge; committing the steps planned so far", { step });
         break;
       }
       for (const step of nextPlan.steps) {
-        output.steps.push(describeStep(step, draftState));
-        const event = stepToEvent(step, draftState);
+        output.steps.push(describeStep(step, draft.state));
+        const event = stepToEvent(step, draft.state);
         if (event !== undefined) output.events.push(event);
-        const stepChanges = stepToChanges(step, draftState);
-        applyChanges(draftState, stepChanges);
+        const stepChanges = stepToChanges(step, draft.state);
+        draft.apply(stepChanges);
         this.#upToDateServices.trackChanges(stepChanges);
         output.changes.push(...stepChanges);
       }
       if (output.steps.length >= MAX_STEPS) break;
-      nextPlan = planOf(draftState);
+      nextPlan = planOf(draft.state);
     }
     return nextPlan;
   }
