@@ -210,6 +210,7 @@ export type ServiceSummary = {
    * serving version count.
    */
   readonly serving: readonly Task[];
+  readonly runningCount: number;
   readonly healthy: readonly Task[];
   /** The number of tasks that the service should have. */
   readonly desiredTaskCount: number;
@@ -226,7 +227,9 @@ export function tasksByService(world: World): ReadonlyMap<string, readonly Task[
 export function summarizeService(world: World, service: Service, tasks: readonly Task[]): ServiceSummary {
   const version = currentVersion(world.state, service);
   const activeTasks = tasks.filter((task) => task.desired === "running" && task.deregistration === undefined);
-  const serving = activeTasks.filter((task) => isServing(world.state, service, version, task));
+  const serving = servingTasks(world.state, service, version, activeTasks);
+  const statuses = serving.map(({ id }) => world.state.taskStatus.get(id));
+  const runningCount = statuses.filter((status) => status?.state === "running").length;
   const healthy = isJobMode(service.mode)
     ? serving
     : serving.filter((task) => isHealthy(world, task) && !isUnreachableWithoutFailover(world, task));
@@ -234,22 +237,27 @@ export function summarizeService(world: World, service: Service, tasks: readonly
     activeTasks.length === 0 &&
     tasks.every((task) => !isDesiredOrNotTerminated(world.state, task) || isOnLostNode(world, task));
   const desiredTaskCount = desiredCount(world, service, version, activeTasks);
-  return { service, version, tasks, activeTasks, serving, healthy, desiredTaskCount, hasNoTasksLeft };
+  return { service, version, tasks, activeTasks, serving, runningCount, healthy, desiredTaskCount, hasNoTasksLeft };
 }
 
 /**
- * Whether the task belongs to the serving version. It is false for a new task that is not promoted yet (canary or
- * blue-green), and for an old task that is only kept for a rollback.
+ * Returns the tasks of the serving version. That leaves out new tasks that are not promoted yet (canary or blue-green),
+ * and old tasks that are only kept for a rollback.
  */
-function isServing(state: State, service: Service, version: ServiceVersion, task: Task): boolean {
+function servingTasks(
+  state: State,
+  service: Service,
+  version: ServiceVersion,
+  tasks: readonly Task[],
+): readonly Task[] {
   const rollout = state.rollout.get(service.id);
   if (
     !runsBothVersions(rollout) ||
     rollout.toVersion !== service.version ||
     rollout.forceUpdateCount !== service.forceUpdateCount
   )
-    return true;
-  return isTaskUpToDate(state, service, version, task) === (phaseOf(rollout) === "switched");
+    return tasks;
+  return tasks.filter((task) => isTaskUpToDate(state, service, version, task) === (phaseOf(rollout) === "switched"));
 }
 
 function desiredCount(world: World, service: Service, version: ServiceVersion, activeTasks: readonly Task[]): number {
@@ -333,7 +341,7 @@ export function serviceView(
     version: service.version,
     ...optionalField("previousVersion", service.previousVersion),
     desired: desiredTaskCount,
-    running: serving.filter((task) => state.taskStatus.get(task.id)?.state === "running").length,
+    running: summary.runningCount,
     healthy: healthy.length,
     ...optionalField("address", service.address),
     ports: version.spec.template.ports,

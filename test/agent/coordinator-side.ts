@@ -80,7 +80,7 @@ export class CoordinatorSide {
       newNonce: () => "coordinator-nonce",
       imagesToKeep: () => [],
       configOf: (_, config) => this.configs.get(config),
-      assignmentsOf: () => ({ revision: this.revision, sections: this.sections }),
+      assignmentsOf: () => ({ revision: this.revision, sections: new Map(Object.entries(this.sections)) }),
       statusOf: (taskId) => this.known.get(taskId),
       routes: () => ({ revision: this.revision, sections: this.routes }),
       routesUpdateCache: new RoutesUpdateCache(),

@@ -12,7 +12,11 @@ import { usedConfigIds, nodeAssignment, taskSectionKey, taskAssignment } from ".
 import type { Hasher } from "../../ports/hasher.ts";
 
 type Section = Assignments["sections"][string];
+/** The sections of one node by key. An object with so many different keys would be much slower to build. */
+export type AssignmentSections = ReadonlyMap<string, Section>;
+
 type CacheEntry = {
+  readonly key: string;
   readonly version: ServiceVersion | undefined;
   readonly volumeFacts: readonly unknown[];
   readonly section: Section;
@@ -36,21 +40,22 @@ export class AssignmentDocuments {
    * Returns all sections of a node's assignments, or none if the node does not exist. `taskIds` are the tasks placed on
    * the node.
    */
-  sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): Assignments["sections"] {
+  sectionsOf(state: State, id: NodeId, taskIds: Iterable<string>): AssignmentSections {
+    const sections = new Map<string, Section>();
     const node = state.node.get(id);
-    if (node === undefined) return {};
-    const sections: Record<string, Section> = {
-      node: this.#toHashedSection(nodeAssignment(state, node)),
-      logins: this.#loginsSection(state),
-    };
+    if (node === undefined) return sections;
+    sections.set("node", this.#toHashedSection(nodeAssignment(state, node)));
+    sections.set("logins", this.#loginsSection(state));
     for (const taskId of taskIds) {
       const task = state.task.get(taskId);
-      if (task !== undefined) sections[taskSectionKey(taskId)] = this.#taskSection(state, task);
+      if (task === undefined) continue;
+      const { key, section } = this.#taskEntry(state, task);
+      sections.set(key, section);
     }
     return sections;
   }
 
-  #taskSection(state: State, task: Task): Section {
+  #taskEntry(state: State, task: Task): CacheEntry {
     const version = state.serviceVersion.get(versionKey(task.serviceId, task.specVersion));
     const volumeFacts = task.volumes.flatMap((name) => volumeFactsOf(state, task, name));
     const cached = this.#cache.get(task);
@@ -59,11 +64,12 @@ export class AssignmentDocuments {
       cached.version === version &&
       cached.volumeFacts.every((fact, index) => fact === volumeFacts[index])
     )
-      return cached.section;
+      return cached;
     const assignment = taskAssignment(state, task);
     const section = this.#toHashedSection(task.desired === "running" ? assignment : stoppingAssignment(assignment));
-    this.#cache.set(task, { version, volumeFacts, section });
-    return section;
+    const entry = { key: taskSectionKey(task.id), version, volumeFacts, section };
+    this.#cache.set(task, entry);
+    return entry;
   }
 
   #toHashedSection(content: AssignmentSection): Section {

@@ -15,13 +15,14 @@ import {
 import { describeSize, jsonBytes } from "../../core/protocol/sizes.ts";
 import { nextAssignmentsPart, type SizedSection } from "../../core/assignments/assignment-parts.ts";
 import type { Log } from "../../ports/log.ts";
+import type { AssignmentSections } from "./assignment-documents.ts";
 
 type Section = Assignments["sections"][string];
 
 export type AssignmentSenderInput = {
   readonly epoch: number;
   readonly log: Log;
-  readonly snapshot: () => { readonly revision: number; readonly sections: Assignments["sections"] };
+  readonly snapshot: () => { readonly revision: number; readonly sections: AssignmentSections };
   readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
   readonly isStreamFull: () => boolean;
   readonly send: (frame: AssignmentsFrame) => void;
@@ -71,7 +72,7 @@ export class AssignmentSender {
   sendChanges(): void {
     const { revision, sections } = this.#input.snapshot();
     const missing = this.#missingSections(sections);
-    const drop = [...this.#sentHashes.keys()].filter((key) => sections[key] === undefined);
+    const drop = [...this.#sentHashes.keys()].filter((key) => !sections.has(key));
     const base = this.#sentVersion;
     if (base !== undefined && !this.#hasUnsentChanges && missing.length === 0 && drop.length === 0) {
       this.#targetVersion = base;
@@ -132,8 +133,8 @@ export class AssignmentSender {
    * Returns the sections that the agent lacks, except oversized sections. Sending an oversized section would close the
    * session and block all other sections.
    */
-  #missingSections(sections: Assignments["sections"]): readonly SizedSection[] {
-    const missing = Object.entries(sections)
+  #missingSections(sections: AssignmentSections): readonly SizedSection[] {
+    const missing = [...sections]
       .filter(([key, { hash }]) => this.#sentHashes.get(key) !== hash)
       .map(([key, section]): SizedSection => ({ key, section, bytes: this.#sizeOf(section) }));
     const problems = new Set(missing.filter(({ bytes }) => bytes > MAX_SECTION_BYTES).map(describeTooLarge));

@@ -8,7 +8,6 @@ import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import type { EpochHistory } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
-import type { Assignments } from "../../core/model/assignments.ts";
 import type { AppliedGenerations } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_PACKED_ROUTES } from "../../core/protocol/agent-features.ts";
 import {
@@ -28,6 +27,7 @@ import type { ControlStream } from "../../ports/node-session.ts";
 import type { ConfirmPrimary } from "../../ports/pair.ts";
 import { type RoutesSnapshot, RoutesSender } from "../documents/routes-sender.ts";
 import type { RoutesUpdateCache } from "../documents/routes-updates.ts";
+import type { AssignmentSections } from "../documents/assignment-documents.ts";
 import { AssignmentSender } from "../documents/assignment-sender.ts";
 import { HandshakeReader } from "./handshake-reader.ts";
 
@@ -88,7 +88,7 @@ export type SessionContext = {
   readonly configOf: (id: NodeId, config: string) => string | undefined;
   readonly isSentAsBlob?: (id: NodeId, config: string) => boolean;
   /** Returns the node's current assignments and their revision. */
-  readonly assignmentsOf: (id: NodeId) => { readonly revision: number; readonly sections: Assignments["sections"] };
+  readonly assignmentsOf: (id: NodeId) => { readonly revision: number; readonly sections: AssignmentSections };
   /** Returns the last reported status of a task. */
   readonly statusOf: (taskId: TaskId) => TaskStatus | undefined;
   /** Returns the current routes, which are the same for all nodes of a site. */
