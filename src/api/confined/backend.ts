@@ -15,7 +15,8 @@ import {
 import { filteredError, type TextFilter, textFilter, withAdminNotes } from "../../core/confinement/hidden-texts.ts";
 import { visibleState } from "../../core/confinement/visible-state.ts";
 import { DavitError } from "../../core/model/errors.ts";
-import type { TaskId } from "../../core/model/ids.ts";
+import type { NodeId, TaskId } from "../../core/model/ids.ts";
+import { LimitedQueue } from "../../core/model/limited-queue.ts";
 import type { DavitEvent, Volume } from "../../core/model/records.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 import type { State } from "../../core/model/world.ts";
@@ -24,6 +25,8 @@ import type { UsageBackend } from "../usage-backend.ts";
 
 /** The number of events that are read at once while searching for the events of the token's stacks. */
 const EVENT_PAGE_SIZE = 500;
+/** A node runs eight searches of past logs at once. A token's further searches wait on the coordinator. */
+export const MAX_SEARCHES_PER_NODE = 3;
 
 /** `changeCount` returns a number that grows with each change of the state. */
 export function confinedBackend(backend: Backend, confinement: Confinement, changeCount: () => number): Backend {
@@ -45,6 +48,7 @@ export function confinedBackend(backend: Backend, confinement: Confinement, chan
       const response = await backend.listLogs(id, request);
       return { ...response, logs: response.logs.filter(({ stack }) => matchesStack(pattern, stack)) };
     },
+    readLogs: limitedSearches(backend),
     // Nodes keep access logs by the service's name, which a service of another stack may have had before.
     accessLog: (id, name, options, onLine, signal) => {
       const onOwnLine = (line: TaskLogLine): void => {
@@ -55,6 +59,18 @@ export function confinedBackend(backend: Backend, confinement: Confinement, chan
     },
     nodeSessionStatus: () => ({ message: "", needsUpgrade: false, routesLagMs: 0 }),
     joiningHosts: () => [],
+  };
+}
+
+/** A search lasts until its reader has read everything, so a slow reader could block the logs of all other stacks. */
+function limitedSearches(backend: Backend): Backend["readLogs"] {
+  const queues = new Map<NodeId, LimitedQueue>();
+  return (id, request, onMessage, signal) => {
+    const queue = queues.get(id) ?? new LimitedQueue(MAX_SEARCHES_PER_NODE);
+    queues.set(id, queue);
+    return queue.run(async () => {
+      if (!signal.aborted) await backend.readLogs(id, request, onMessage, signal);
+    });
   };
 }
 

@@ -1,7 +1,9 @@
 // Tests what a confined token can do to another stack through a volume, a network or a service that both use.
 
 import { expect, test } from "vitest";
+import { confinedBackend, MAX_SEARCHES_PER_NODE } from "../../../src/api/confined/backend.ts";
 import { repositoryCheckKey } from "../../../src/core/commands/volumes/repository-checks.ts";
+import { asId } from "../../../src/core/model/ids.ts";
 import { deploy, refusal } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, setUp, stack } from "./set-up.ts";
 
@@ -92,4 +94,26 @@ test("a confined token cannot join a network that does not exist yet and would n
   expect((await refusal(deploy(serving.ci, { ...spec, networks: [] }))).message).toContain("ci_later");
   await serving.ci("POST /v1/networks", { body: { name: "ci_later", stack: "ci" } });
   await deploy(serving.ci, spec);
+});
+
+test("a confined token's slow reads of logs leave a node's other searches free, and its further reads wait for their turn", async () => {
+  const { backend } = await setUp();
+  const running: PromiseWithResolvers<void>[] = [];
+  const readLogs = (): Promise<void> =>
+    running[running.push(Promise.withResolvers<void>()) - 1]?.promise ?? expect.fail();
+  const confined = confinedBackend({ ...backend, readLogs }, { token: "ci", pattern: "ci" }, () => 0);
+  const read = (node: string, { signal } = new AbortController()) =>
+    confined.readLogs(asId<"node">(node), { keys: [] }, () => {}, signal);
+  const first = Array.from({ length: MAX_SEARCHES_PER_NODE }, () => read("n1"));
+  const cancelled = new AbortController();
+  const waiting = [read("n1", cancelled), read("n1")];
+  void read("n2");
+  expect(running).toHaveLength(MAX_SEARCHES_PER_NODE + 1);
+  cancelled.abort();
+  running[0]?.reject(new Error("the node is gone"));
+  await expect(first[0]).rejects.toThrow("the node is gone");
+  await waiting[0];
+  await expect.poll(() => running.length, { timeout: 60_000 }).toBe(MAX_SEARCHES_PER_NODE + 2);
+  running.at(-1)?.resolve();
+  await waiting[1];
 });
