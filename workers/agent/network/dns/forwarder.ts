@@ -5,18 +5,15 @@
 import { randomInt } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import type { Clock } from "../../../../src/ports/clock.ts";
+import { ClientQuota } from "./client-quota.ts";
 import { serverFailureFor } from "./respond.ts";
 import { parseNameservers } from "./resolv-conf.ts";
 
 /** Timeout for one server. After it, the next server is tried. */
 const SERVER_TIMEOUT_MS = 1_500;
 const MAX_SERVERS = 3;
-/**
- * Limits on pending queries, in total and per client. Without the limits, one container could block DNS for the others
- * with a flood of queries.
- */
-const MAX_PENDING = 512;
-const MAX_PENDING_PER_CLIENT = 128;
+/** Without these limits, a flood of queries from some containers could block DNS for the others. */
+const PENDING_QUERIES = { shared: 512, perClient: 128, guaranteed: 16 } as const;
 const RELOAD_INTERVAL_MS = 2_000;
 const DNS_PORT = 53;
 
@@ -25,8 +22,7 @@ export class Forwarder {
   readonly #resolvConfPath: string;
   readonly #ownAddresses: () => ReadonlySet<string>;
   readonly #port: number;
-  readonly #pendingByClient = new Map<string, number>();
-  #totalPending = 0;
+  readonly #pending = new ClientQuota(PENDING_QUERIES);
   #servers: readonly string[] = [];
   #checkedAtMs = -Infinity;
   #mtimeMs = -1;
@@ -49,10 +45,8 @@ export class Forwarder {
     transport: "udp" | "tcp",
     servers: readonly string[] | undefined,
   ): Promise<Uint8Array> {
-    const clientPending = this.#pendingByClient.get(client) ?? 0;
-    if (this.#totalPending >= MAX_PENDING || clientPending >= MAX_PENDING_PER_CLIENT) return serverFailureFor(query);
-    this.#totalPending++;
-    this.#pendingByClient.set(client, clientPending + 1);
+    const release = this.#pending.take(client);
+    if (release === undefined) return serverFailureFor(query);
     try {
       let errorResponse: Uint8Array | undefined;
       for (const server of (servers ?? (await this.#hostServers())).slice(0, MAX_SERVERS)) {
@@ -62,10 +56,7 @@ export class Forwarder {
       }
       return errorResponse ?? serverFailureFor(query);
     } finally {
-      this.#totalPending--;
-      const remaining = (this.#pendingByClient.get(client) ?? 1) - 1;
-      if (remaining === 0) this.#pendingByClient.delete(client);
-      else this.#pendingByClient.set(client, remaining);
+      release();
     }
   }
 

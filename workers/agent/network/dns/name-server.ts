@@ -3,6 +3,7 @@
 
 import type { Clock } from "../../../../src/ports/clock.ts";
 import { listenOnUdp } from "../udp-server.ts";
+import { ClientQuota } from "./client-quota.ts";
 import type { Forwarder } from "./forwarder.ts";
 import { withLengthPrefix, TcpMessageReader } from "./forwarder.ts";
 import { serverFailureFor, type Responder } from "./respond.ts";
@@ -13,8 +14,8 @@ import type { DnsClient, Zone } from "./zone.ts";
  * node may have newer data, and the delay lets that resolver answer first.
  */
 const NEGATIVE_DELAY_MS = 200;
-const MAX_DELAYED_ANSWERS = 1_024;
-const MAX_TCP_CONNECTIONS = 256;
+const DELAYED_ANSWERS = { shared: 1_024, perClient: 1_024, guaranteed: 16 } as const;
+const TCP_CONNECTIONS = { shared: 256, perClient: 256, guaranteed: 4 } as const;
 /** A TCP connection is closed after this many seconds without data. */
 const IDLE_TIMEOUT_SECONDS = 5;
 
@@ -52,31 +53,31 @@ export async function listen(
 }
 
 function listenOnTcp(address: string, port: number, handler: QueryHandler): { stop(closeAll: boolean): void } {
-  let connectionCount = 0;
-  return Bun.listen<TcpMessageReader | undefined>({
+  const connections = new ClientQuota(TCP_CONNECTIONS);
+  return Bun.listen<{ readonly reader: TcpMessageReader; readonly release: () => void } | undefined>({
     hostname: address,
     port,
     socket: {
       open(socket) {
-        if (++connectionCount > MAX_TCP_CONNECTIONS) {
+        const from = socket.remoteAddress;
+        const release = connections.take(from);
+        if (release === undefined) {
           socket.end();
           return;
         }
         socket.timeout(IDLE_TIMEOUT_SECONDS);
-        const from = socket.remoteAddress;
-        socket.data = new TcpMessageReader((query) =>
+        const reader = new TcpMessageReader((query) =>
           handler.handle(query, from, "tcp", (answer) => void socket.write(withLengthPrefix(answer))),
         );
+        socket.data = { reader, release };
       },
       data(socket, bytes) {
         socket.timeout(IDLE_TIMEOUT_SECONDS);
         // A connection over the limit has no reader.
-        socket.data?.push(bytes);
+        socket.data?.reader.push(bytes);
       },
       timeout: (socket) => void socket.end(),
-      close() {
-        connectionCount--;
-      },
+      close: (socket) => socket.data?.release(),
       error: (socket) => void socket.end(),
     },
   });
@@ -87,7 +88,7 @@ class QueryHandler {
   readonly #getState: () => ResolverState;
   readonly #forwarder: Forwarder;
   readonly #clock: Clock;
-  #delayedCount = 0;
+  readonly #delayed = new ClientQuota(DELAYED_ANSWERS);
 
   constructor(getState: () => ResolverState, forwarder: Forwarder, clock: Clock) {
     this.#getState = getState;
@@ -99,27 +100,21 @@ class QueryHandler {
     const { zone, responder, customDnsServersOf } = this.#getState();
     const client = zone.identifyClient(from);
     const response = responder.respond(client, query, transport);
-    if (response.kind === "reply")
-      this.#send(response.bytes, response.isNxdomain && isTaskOnOtherNode(client), query, send);
-    else if (response.kind === "forward") {
+    if (response.kind === "reply") {
+      if (response.isNxdomain && isTaskOnOtherNode(client)) this.#sendDelayed(response.bytes, query, from, send);
+      else send(response.bytes);
+    } else if (response.kind === "forward") {
       // The socket reuses its buffer after this call, so the query is copied.
       const queryCopy = Uint8Array.from(query);
       void this.#forwarder.forward(queryCopy, from, transport, customDnsServersOf(from)).then(send);
     }
   }
 
-  #send(bytes: Uint8Array, isDelayed: boolean, query: Uint8Array, send: (answer: Uint8Array) => void): void {
-    if (!isDelayed) {
-      send(bytes);
-      return;
-    }
-    if (this.#delayedCount >= MAX_DELAYED_ANSWERS) {
-      send(serverFailureFor(query));
-      return;
-    }
-    this.#delayedCount++;
+  #sendDelayed(bytes: Uint8Array, query: Uint8Array, client: string, send: (answer: Uint8Array) => void): void {
+    const release = this.#delayed.take(client);
+    if (release === undefined) return send(serverFailureFor(query));
     this.#clock.after(NEGATIVE_DELAY_MS, () => {
-      this.#delayedCount--;
+      release();
       send(bytes);
     });
   }
