@@ -47,6 +47,7 @@ export class RoutesBuilder {
   /** The reasons why ingress routes are not sent, keyed by service ID. */
   readonly #oversizedIngressErrors = new Map<string, string>();
   #dashboardHost: string | undefined;
+  #confinementKey: string;
   #isDashboardDirty = true;
   #isMeshDirty = true;
   #areNetworksDirty = true;
@@ -60,6 +61,7 @@ export class RoutesBuilder {
     this.#log = log;
     this.#hasher = hasher;
     this.#decrypt = decrypt;
+    this.#confinementKey = confinementKeyOf(state);
     for (const id of state.certificate.keys()) this.#dirtyCertificates.add(id);
     for (const task of state.task.values()) this.#addTask(task);
     for (const id of state.service.keys()) this.#dirtyServices.add(id);
@@ -75,6 +77,10 @@ export class RoutesBuilder {
         case "cluster":
           this.#isDashboardDirty = true;
           this.#isMeshDirty = true;
+          this.#trackConfinement(state);
+          break;
+        case "userToken":
+          this.#trackConfinement(state);
           break;
         case "node":
         case "nodeStatus":
@@ -135,6 +141,13 @@ export class RoutesBuilder {
     const sections = this.#sectionsBySite.get(siteOf(node)) ?? this.#selectForSite(state, siteOf(node));
     this.#sectionsBySite.set(siteOf(node), sections);
     return sections;
+  }
+
+  /** Confined tokens and grants decide which networks a task of an earlier version is in. */
+  #trackConfinement(state: State): void {
+    const key = confinementKeyOf(state);
+    if (key !== this.#confinementKey) for (const id of this.#tasksByService.keys()) this.#dirtyServices.add(id);
+    this.#confinementKey = key;
   }
 
   #selectForSite(state: State, site: string): Routes["sections"] {
@@ -271,4 +284,9 @@ export class RoutesBuilder {
     this.#tasksByService.set(serviceId, tasks.add(id satisfies TaskId));
     this.#dirtyServices.add(serviceId);
   }
+}
+
+function confinementKeyOf({ cluster, userToken }: State): string {
+  const patterns = [...userToken.values()].flatMap(({ confined, stack }) => (confined ? [stack] : []));
+  return JSON.stringify([patterns, [...cluster.values()].map(({ stackGrants }) => stackGrants)]);
 }

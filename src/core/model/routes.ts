@@ -82,7 +82,22 @@ export type Endpoint = {
   readonly weight: number;
   /** The endpoint's load-balancing state. */
   readonly standing: EndpointState;
+  /**
+   * Networks of the service that this task is not in, because only another version of the service may use them. Older
+   * agents ignore it.
+   */
+  readonly excludedNetworks?: readonly string[];
 };
+
+/** Returns the networks that a task is in, with its service's aliases in each. */
+export function networksOfEndpoint(
+  { networks }: ServiceRoutes,
+  { excludedNetworks }: Endpoint,
+): ServiceRoutes["networks"] {
+  return excludedNetworks === undefined
+    ? networks
+    : networks.filter(({ network }) => !excludedNetworks.includes(network));
+}
 
 /** Allows the service `from` to call the listed ports. If a service's `policy` is empty, no service may call it. */
 export type PolicyRule = {

@@ -2,6 +2,10 @@
 // endpoints. A removed service stays listed until its last task has ended. Its tasks stay in their networks but get no
 // connections. Pure.
 
+import { own } from "../confinement/container-rules.ts";
+import { findMissingGrants } from "../confinement/missing-grants.ts";
+import { StackScope } from "../confinement/stack-scope.ts";
+import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import type { ServiceId } from "../model/ids.ts";
 import type { ServiceVersion, Task } from "../model/records.ts";
 import { bindablePorts, isPort, publishedPortsOf, withoutIpv6Wildcard } from "../model/published-port.ts";
@@ -42,6 +46,7 @@ export function buildServiceSection(
     return undefined;
   const { spec } = currentVersion;
   const endpointStates = endpointStatesOf(state, endpointTasks, isJobMode(spec.mode));
+  const excludedByVersion = excludedNetworksOf(state, spec.stack, versions);
   return {
     kind: "service",
     serviceId,
@@ -63,7 +68,9 @@ export function buildServiceSection(
       : { waking: spec.scale.ports.filter(isPort) }),
     ...(spec.scale?.sleep === "light" && service?.idleReplicas !== undefined ? { isFrozen: true } : {}),
     ...(spec.reach?.policy === undefined ? {} : { policy: policyRulesOf(state, spec.reach.policy) }),
-    endpoints: endpointTasks.map((task, index) => endpointOf(task, endpointStates[index] ?? "waiting")),
+    endpoints: endpointTasks.map((task, index) =>
+      endpointOf(task, endpointStates[index] ?? "waiting", excludedByVersion.get(task.specVersion)),
+    ),
   };
 }
 
@@ -91,6 +98,28 @@ function networksOf(versions: readonly ServiceVersion[]): readonly NetworkAttach
   return [...aliases]
     .map(([network, names]) => ({ network, aliases: [...names].sort() }))
     .sort((a, b) => (a.network < b.network ? -1 : 1));
+}
+
+/**
+ * Returns, by version number, the merged networks that the version's tasks stay out of. A confined token controls the
+ * code in its stack's tasks. So they must not join a network without a grant when an admin gives it to another version.
+ */
+function excludedNetworksOf(
+  state: State,
+  stack: string | undefined,
+  versions: readonly ServiceVersion[],
+): ReadonlyMap<number, readonly string[]> {
+  if (versions.length < 2 || stack === undefined || confinedPatternsOf(state, stack).length === 0) return new Map();
+  const scope = new StackScope(state, stack);
+  const withoutGrant = networksOf(versions)
+    .map(({ network }) => network)
+    .filter((name) => findMissingGrants(scope, name, own("network")(name, scope)).length > 0);
+  return new Map(
+    versions.map(({ version, spec }) => [
+      version,
+      withoutGrant.filter((name) => !spec.template.networks.some(({ network }) => network === name)),
+    ]),
+  );
 }
 
 /**
@@ -141,6 +170,7 @@ function policyRulesOf(state: State, policy: readonly AllowedCaller[]): readonly
 function endpointOf(
   task: Task & { readonly nodeId: Endpoint["nodeId"]; readonly address: string },
   endpointState: Endpoint["standing"],
+  excludedNetworks: readonly string[] = [],
 ): Endpoint {
   return {
     taskId: task.id,
@@ -149,6 +179,7 @@ function endpointOf(
     slot: task.slot,
     weight: task.weight,
     standing: endpointState,
+    ...(excludedNetworks.length > 0 && { excludedNetworks }),
   };
 }
 

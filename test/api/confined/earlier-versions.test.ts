@@ -3,6 +3,8 @@
 
 import { describe, expect, test } from "vitest";
 import type { StackSpec } from "../../../src/contract/service-spec.ts";
+import { asId } from "../../../src/core/model/ids.ts";
+import { buildServiceSection } from "../../../src/core/routes/service-routes.ts";
 import { deploy } from "../serving.ts";
 import { backup, forbidden, grant, MOUNTS_D, setUp, stack, X } from "./set-up.ts";
 
@@ -71,5 +73,38 @@ describe.each([
     await ci("POST /v1/services/{ref}/stop", X);
     backend.run(60_000);
     expect(await forbidden(ci("POST /v1/services/{ref}/start", X))).toContain("in its earlier version 1");
+  });
+});
+
+describe("a network of another stack that an admin's version adds to a service", () => {
+  const NETWORKS = { networks: { n: { name: "shop_back", external: true }, own: {} } };
+  const UPDATE = { "x-davit": { update: { strategy: "canary", canaries: 1 } } };
+
+  /** Returns the excluded networks of the old task and of the new one. */
+  async function excludedNetworks(name: string, ...grants: readonly string[]) {
+    const serving = await setUp();
+    const { client, backend } = serving;
+    if (grants.length > 0) await grant(serving, name, ...grants);
+    await deploy(client, stack({}, {}, name));
+    backend.run(60_000);
+    await deploy(client, stack({ ...UPDATE, networks: ["default", "n", "own"] }, NETWORKS, name));
+    backend.run(60_000);
+    const { state } = backend.world();
+    const { id } = await client("GET /v1/services/{ref}", { ref: `${name}_x` });
+    const tasks = [...state.task.values()].filter(({ serviceId }) => serviceId === id);
+    const { endpoints = [] } = buildServiceSection(state, asId(id), tasks) ?? {};
+    return [1, 2].map((version) => {
+      const endpoint = endpoints.find(({ taskId }) => state.task.get(taskId)?.specVersion === version);
+      return (endpoint ?? expect.fail(`version ${version} has no task`)).excludedNetworks;
+    });
+  }
+
+  test("is closed to the old task of a confined stack, while a new network of the stack's own is not", async () => {
+    expect(await excludedNetworks("ci")).toEqual([["shop_back"], undefined]);
+  });
+
+  test("is open to the old task if the network is granted, or if the stack has no confined token", async () => {
+    expect(await excludedNetworks("ci", "network=shop_back")).toEqual([undefined, undefined]);
+    expect(await excludedNetworks("blog")).toEqual([undefined, undefined]);
   });
 });

@@ -3,7 +3,12 @@
 // `standing` field is `in` if the task is ready, and `out` if it is draining. Has no side effects.
 
 import { nodesInSiteOf } from "../../../../src/core/mesh/paths.ts";
-import type { Endpoint, MeshRoutes, ServiceRoutes } from "../../../../src/core/model/routes.ts";
+import {
+  type Endpoint,
+  type MeshRoutes,
+  networksOfEndpoint,
+  type ServiceRoutes,
+} from "../../../../src/core/model/routes.ts";
 import { type Cidr, contains, parseCidr, renderAddress } from "../../../../src/core/model/ip-address.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 
@@ -75,8 +80,11 @@ export class Zone {
       this.#reverseRecords.set(service.address, { service, name: qualifiedName(service) });
     for (const endpoint of service.endpoints) {
       const isLocal = endpoint.nodeId === ownNodeId;
-      const cacheScope = `${isLocal ? "own" : "foreign"} ${service.serviceId} `;
-      this.#clients.set(endpoint.address, { kind: "task", service, isLocal, cacheScope });
+      const { excludedNetworks } = endpoint;
+      const cacheScope = `${isLocal ? "own" : "foreign"} ${service.serviceId}${excludedNetworks?.join() ?? ""} `;
+      const ofTask =
+        excludedNetworks === undefined ? service : { ...service, networks: networksOfEndpoint(service, endpoint) };
+      this.#clients.set(endpoint.address, { kind: "task", service: ofTask, isLocal, cacheScope });
       if (endpoint.standing !== "out")
         this.#reverseRecords.set(endpoint.address, { service, name: taskName(service, endpoint) });
     }
@@ -222,7 +230,10 @@ function canResolve(client: DnsClient, { service, network }: NameEntry): boolean
   if (client.kind !== "task") return false;
   const clientNetworks = new Set(client.service.networks.map((candidate) => candidate.network));
   if (network !== undefined) return clientNetworks.has(network);
-  return client.service === service || service.networks.some((candidate) => clientNetworks.has(candidate.network));
+  return (
+    client.service.serviceId === service.serviceId ||
+    service.networks.some((candidate) => clientNetworks.has(candidate.network))
+  );
 }
 
 /** Returns the full name of the service that the client's `links` map this name to. */

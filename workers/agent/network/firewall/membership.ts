@@ -4,7 +4,7 @@
 // destination address. All nodes have the same sets, so a connection is checked at both ends. An unknown address can
 // reach nothing. Pure.
 
-import type { ServiceRoutes } from "../../../../src/core/model/routes.ts";
+import { networksOfEndpoint, type ServiceRoutes } from "../../../../src/core/model/routes.ts";
 import type { NetworkView } from "../../../../src/ports/node-network.ts";
 import { setElements, networkSetName, objectName } from "./rule-inputs.ts";
 import type { Chain, NamedSet } from "./ruleset.ts";
@@ -27,17 +27,24 @@ export function planNetworkAccess(view: NetworkView, servicePool: string): Netwo
   const members = new Map<string, Set<string>>();
   const chains = new Map<string, Chain>();
   const callers = new Set<string>();
-  for (const service of view.services) {
-    const networks = [...new Set(service.networks.map(({ network }) => network))].toSorted();
+  const addEgressChain = (attachments: ServiceRoutes["networks"]) => {
+    const networks = [...new Set(attachments.map(({ network }) => network))].toSorted();
     const egressChain = objectName("from", ...networks);
     if (!chains.has(egressChain)) chains.set(egressChain, { rules: egressRules(networks, internalNetworks) });
+    return { networks, egressChain };
+  };
+  for (const service of view.services) {
+    const ofService = addEgressChain(service.networks);
     const policyChain = objectName("to", service.name, service.serviceId);
     if (service.policy !== undefined) {
       chains.set(policyChain, { rules: policyRules(service.policy, servicePool) });
       for (const rule of service.policy) callers.add(rule.from);
     }
-    for (const network of networks) if (!members.has(network)) members.set(network, new Set());
-    for (const { address } of service.endpoints) {
+    for (const network of ofService.networks) if (!members.has(network)) members.set(network, new Set());
+    for (const endpoint of service.endpoints) {
+      const { address, excludedNetworks } = endpoint;
+      const { networks, egressChain } =
+        excludedNetworks === undefined ? ofService : addEgressChain(networksOfEndpoint(service, endpoint));
       egressJumps.set(address, `goto ${egressChain}`);
       if (service.policy !== undefined) policyJumps.set(address, `jump ${policyChain}`);
       for (const network of networks) members.get(network)?.add(address);
