@@ -74,6 +74,7 @@ test("the sandbox has the service's secret, volume and names, and hides the host
   expect(await davit("exec", "-T", "web", "sh", "-c", script)).toBe(
     "s3cret\n1\nwrote /data/new\nwrote /tmp/new\n/usr/bin",
   );
+  await expect(davit("exec", "-T", "-w", "/root", "web", "id")).rejects.toThrow("cannot enter /root");
   expect(await davit("exec", "-T", "tool", "ls", "-d", "/var/lib/davit")).toBe("/var/lib/davit");
 });
 

@@ -51,6 +51,8 @@ const SYSTEMD_TIMEOUT_MS = 60_000;
 /** The pauses between the checks of a start grow, so that many starts at once do not slow systemd down further. */
 const FIRST_POLL_MS = 25;
 const LAST_POLL_MS = 400;
+/** systemd's exit code for a working directory that it cannot enter. It prints no message to the command's output. */
+const EXIT_CHDIR = 200;
 
 export type SystemdDriverContext = {
   readonly engineSocket: string;
@@ -286,9 +288,18 @@ export class SystemdDriver implements TaskDriver {
     if (problem !== undefined) throw new EngineError("invalid", `cannot run a command: ${problem}`);
     const unitName = `davit-exec-${crypto.randomUUID()}.service`;
     await this.#folders.write(unit.name, unitName, renderEnvironment(request.env ?? {}));
-    const session = startSession(execCommand(unit, unitName, request), request, onOutput);
-    let hasExited = false;
-    const exited = session.exited.finally(() => {
+    let [hasOutput, hasExited] = [false, false];
+    const session = startSession(execCommand(unit, unitName, request), request, (stream, bytes) => {
+      hasOutput = true;
+      return onOutput(stream, bytes);
+    });
+    const explain = (exitCode: number): number => {
+      const message = `davit: cannot enter ${request.workingDir}: the folder does not exist for the program, or its user may not open it\n`;
+      if (exitCode === EXIT_CHDIR && !hasOutput && request.workingDir !== undefined)
+        onOutput("stderr", Buffer.from(message));
+      return exitCode;
+    };
+    const exited = session.exited.then(explain).finally(() => {
       hasExited = true;
       // If this fails, the file is deleted later with the program's folder.
       this.#folders.remove(unit.name, unitName).catch(() => {});
