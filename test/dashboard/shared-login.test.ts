@@ -89,6 +89,30 @@ describe("sessions", () => {
     expect(backend.entries.at(-1)).toMatchObject({ actor: "deployer 2", action: "service.scale" });
   });
 
+  test("the session of a confined token sees only its stack, and deploys only what is granted", async () => {
+    const { client, logIn, port } = await setUp();
+    await deploy(client, stackOf("blog", [serviceOf("blog", "web")]));
+    const { token } = await client("POST /v1/tokens", {
+      body: { name: "ci", role: "deployer", stack: "shop", confined: true },
+    });
+    const tab = await openTab(port, (await logIn(token)).session);
+    const deployWith = (keys: string) => {
+      const compose = `services: { web: { image: 'web:v1', ${keys} } }`;
+      return tab.send({ kind: "deploy", upload: { name: "shop", compose, variables: "", files: [], confirmed: {} } });
+    };
+    expect(await deployWith("privileged: true")).toMatchObject(FORBIDDEN);
+    expect(await deployWith("ports: ['8080:80']")).toMatchObject(FORBIDDEN);
+    await client("PATCH /v1/grants/{name}", { name: "shop", body: { add: ["port=8080"] } });
+    expect(await deployWith("ports: ['8080:80']")).toMatchObject({ kind: "done" });
+    expect(await tab.send({ kind: "ask", route: "GET /v1/stacks" })).toMatchObject({ value: [{ name: "shop" }] });
+    const scaleBlog = {
+      kind: "ask",
+      route: "POST /v1/services/{ref}/scale",
+      input: { ref: "blog_web", body: { replicas: 5 } },
+    };
+    expect(await tab.send(scaleBlog)).toMatchObject({ failure: { code: "not_found" } });
+  });
+
   test.each(["revocation", "expiry", "logout", "disabling", "a new host name"] as const)(
     "%s ends a session and closes its idle WebSocket",
     async (cause) => {

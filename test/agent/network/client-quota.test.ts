@@ -1,7 +1,17 @@
 // Tests how the name server shares its pending queries and connections among its clients.
 
-import { expect, test } from "vitest";
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import { streamEncode } from "dns-packet";
+import { expect, onTestFinished, test } from "vitest";
+import { asId } from "../../../src/core/model/ids.ts";
 import { ClientQuota } from "../../../workers/agent/network/dns/client-quota.ts";
+import { Forwarder } from "../../../workers/agent/network/dns/forwarder.ts";
+import { listen } from "../../../workers/agent/network/dns/name-server.ts";
+import { Responder } from "../../../workers/agent/network/dns/respond.ts";
+import { Zone } from "../../../workers/agent/network/dns/zone.ts";
+import { FakeClock } from "../../fakes/fake-clock.ts";
+import { endpoint, meshOf, serviceRoutes } from "./network-fixtures.ts";
 
 const LIMITS = { shared: 20, perClient: 10, guaranteed: 2 };
 
@@ -22,4 +32,34 @@ test("the places of all DNS clients together are limited, however many clients t
   const quota = new ClientQuota(LIMITS);
   const places = Array.from({ length: 1_000 }, (_, at) => takeAll(quota, `client ${at}`)).flat();
   expect(places).toHaveLength(20 + 2 * 256);
+});
+
+test("the name server answers a container over TCP while another one holds all the connections that it can get", async () => {
+  const [flooder, other] = ["127.0.0.2", "127.0.0.3"];
+  const endpoints = [flooder, other].map((address) => ({ ...endpoint(1, 10), address }));
+  const services = [serviceRoutes("shop", "web", { address: "10.210.224.1", endpoints })];
+  const zone = new Zone({ mesh: meshOf(1), services, node: { nodeId: asId<"node">("n1") } as never }, (items) => items);
+  const state = { zone, responder: new Responder(zone), customDnsServersOf: () => [] };
+  const clock = new FakeClock();
+  const probe = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => {} } });
+  const { port } = probe;
+  probe.stop(true);
+  const server = await listen(
+    "127.0.0.1",
+    port,
+    () => state,
+    new Forwarder(clock, "/no/such/file", () => new Set()),
+    clock,
+  );
+  onTestFinished(server.close);
+  const isAnswered = (localAddress: string): Promise<boolean> => {
+    const socket: Socket = connect({ host: "127.0.0.1", port, localAddress });
+    socket.write(streamEncode({ type: "query", id: 1, questions: [{ type: "A", name: "web" }] }));
+    return Promise.race([once(socket, "data").then(() => true), once(socket, "close").then(() => false)]).catch(
+      () => false,
+    );
+  };
+  const flood = await Promise.all(Array.from({ length: 300 }, () => isAnswered(flooder)));
+  expect(flood).toContain(true);
+  expect(await isAnswered(other)).toBe(true);
 });
