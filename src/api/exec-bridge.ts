@@ -125,7 +125,7 @@ function createSocketHandlers(bridge: Bridge): SocketHandlers {
       });
       stream.on("end", () => end(socket));
       stream.on("close", () => end(socket));
-      stream.on("error", (error) => end(socket, `the connection to the node broke: ${error.message}`));
+      stream.on("error", (error) => end(socket, describeStreamError(error)));
       stream.resume();
       void tokenInvalidated.then((reason) => end(socket, reason.message));
     },
@@ -143,6 +143,14 @@ function createSocketHandlers(bridge: Bridge): SocketHandlers {
       stream.destroy();
     },
   };
+}
+
+/** A confined token's stream ends with a refusal if its stack loses a grant. */
+function describeStreamError(error: Error): string {
+  if (!(error instanceof DavitError) || error.code !== "forbidden")
+    return `the connection to the node broke: ${error.message}`;
+  const settings = error.details.map(({ where, message }) => `${where} ${message}`);
+  return settings.length > 1 ? `${error.message}: ${settings.join("; ")}` : error.message;
 }
 
 export function requireWebSocket(c: ApiContext): void {

@@ -30,7 +30,7 @@ const grantAdd = buildCommand<Record<never, never>, string[], CliContext>({
 });
 
 const grantRm = buildCommand<Record<never, never>, string[], CliContext>({
-  docs: { brief: "take grants from a stack; what runs keeps running" },
+  docs: { brief: "take grants from a stack; its services keep running" },
   parameters: { positional: ARGUMENTS, flags: {} },
   async func(_flags, name = "", ...grants) {
     await changeGrants(this, name, { remove: requireGrants(grants) });

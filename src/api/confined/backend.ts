@@ -2,6 +2,7 @@
 // normal API handlers. But the handlers read a state that has only the token's stacks, and their commands are checked
 // inside the commit. So no handler has to filter out the other stacks itself.
 
+import type { Duplex } from "node:stream";
 import type { DeployStepView } from "../../contract/stacks.ts";
 import { truncateAuditEntry, type Command } from "../../core/commands/command.ts";
 import { withinLimits } from "../../core/commands/limits.ts";
@@ -14,10 +15,11 @@ import {
 } from "../../core/confinement/confine.ts";
 import { filteredError, type TextFilter, textFilter, withAdminNotes } from "../../core/confinement/hidden-texts.ts";
 import { visibleState } from "../../core/confinement/visible-state.ts";
+import { clusterOf } from "../../core/facts/nodes.ts";
 import { DavitError } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
 import { LimitedQueue } from "../../core/model/limited-queue.ts";
-import type { DavitEvent, Volume } from "../../core/model/records.ts";
+import type { Cluster, DavitEvent, Volume } from "../../core/model/records.ts";
 import { matchesStack } from "../../core/model/stack-name.ts";
 import type { State } from "../../core/model/world.ts";
 import type { Backend, EventPage, TaskLogLine } from "../backend.ts";
@@ -104,16 +106,51 @@ function confinedActions(backend: Backend, confinement: Confinement) {
     audited(() => check(confinement, backend.world().state, record));
     return record;
   };
+  const session = async (id: TaskId, open: () => Promise<Duplex>): Promise<Duplex> => {
+    const { stackGrants } = clusterOf(backend.world().state);
+    task(id);
+    const stream = await open();
+    endWithGrants(backend, stream, stackGrants, () => backend.world().state.task.has(id) && task(id));
+    return stream;
+  };
   return {
     mutate: (command) => backend.mutate(authorized(command)),
     dryRun: (command) => backend.dryRun(authorized(command)),
-    openExec: async (id, options) => await backend.openExec(task(id), options),
-    openTaskStream: async (id, request) => await backend.openTaskStream(task(id), request),
+    openExec: (id, options) => session(id, () => backend.openExec(id, options)),
+    openTaskStream: (id, request) => session(id, () => backend.openTaskStream(id, request)),
     readVolume: (id, record) => backend.readVolume(id, volume(record)),
     receiveVolume: async (id, record, ...rest) => await backend.receiveVolume(id, volume(record), ...rest),
     volumeSnapshots: async (record, ...rest) =>
       await backend.volumeSnapshots(volume(record, checkBackupAccess), ...rest),
   } satisfies Partial<Backend>;
+}
+
+/**
+ * Repeats `checkAccess` whenever the grants differ from those that were last checked, and destroys the stream with its
+ * error. That also removes the container of `davit run`, which no deployment would replace.
+ */
+function endWithGrants(
+  backend: Backend,
+  stream: Duplex,
+  checkedGrants: Cluster["stackGrants"],
+  checkAccess: () => unknown,
+): void {
+  if (stream.destroyed) return;
+  let lastGrants = checkedGrants;
+  const recheck = (): void => {
+    const { stackGrants } = clusterOf(backend.world().state);
+    if (stackGrants === lastGrants) return;
+    lastGrants = stackGrants;
+    try {
+      checkAccess();
+    } catch (error) {
+      // An SSH channel drops the error that `destroy` is given. The caller may not listen for errors yet.
+      stream.on("error", () => undefined).emit("error", error);
+      stream.destroy();
+    }
+  };
+  stream.once("close", backend.onChange(recheck));
+  recheck();
 }
 
 /**

@@ -1,7 +1,8 @@
 // Tests through the API what a confined token can do with a stack that has settings without a grant.
 
+import { PassThrough } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { deploy } from "../serving.ts";
+import { deploy, refusal } from "../serving.ts";
 import { forbidden, grant, setUp, stack, WITH_DATA, X } from "./set-up.ts";
 
 describe("a stack that an admin has made privileged", () => {
@@ -111,4 +112,20 @@ describe("a stack that an admin has made privileged", () => {
     backend.run(15 * 60_000);
     expect(await ci("GET /v1/services/{ref}", X)).toMatchObject({ version: 2, rolloutState: "paused" });
   });
+});
+
+test("a confined token's exec session ends when a grant that its stack uses is removed, but not for another grant", async () => {
+  const serving = await setUp();
+  const { ci, client, backend } = serving;
+  const streams: PassThrough[] = [];
+  backend.execOf = () => streams[streams.push(new PassThrough()) - 1] ?? expect.fail();
+  await grant(serving, "ci", "secret=shared", "port=9000");
+  await deploy(ci, stack({ secrets: ["shared"] }, { secrets: { shared: { external: true } } }));
+  backend.run(10_000);
+  const ended = refusal((await ci.exec("ci_x.1", { argv: ["sh"], tty: false })).exited);
+  await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["port=9000"] } });
+  expect(streams.map(({ destroyed }) => destroyed)).toEqual([false]);
+  await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["secret=shared"] } });
+  expect((await ended).message).toMatch(/^exec: permission denied: .* uses the secret shared/);
+  expect(streams[0]?.destroyed).toBe(true);
 });

@@ -124,6 +124,51 @@ test("while old tasks have another stack's volume, network or secret, a token ca
   });
 });
 
+test("a token's old task stays out of a network that an admin's version adds, until the network is granted", async () => {
+  await token(`deploy ${fileOf(CANARY_SHOP)}`);
+  const web = { ...CANARY_SHOP.services.web, networks: ["default", "vault"], environment: { FROM_ADMIN: "1" } };
+  await admin(
+    `deploy --detach ${fileOf({ ...CANARY_SHOP, services: { ...CANARY_SHOP.services, web }, networks: OUTSIDE.networks })}`,
+  );
+  await waitUntil("the canary waits", 60_000, async () => (await admin("rollout ls")).includes("promot"));
+  const vaultAddress = await admin("service exec vault_web hostname -i");
+  /** Returns for the new task and then for each old one whether it reaches the vault by name and by address. */
+  const reach = async (): Promise<readonly string[]> => {
+    const results: string[] = [];
+    for (const { Id } of await lab.containers("n1", "davit.service=shop_web")) {
+      const succeeds = async (command: string) =>
+        (await lab.shell("n1", `docker exec ${Id} ${command}`)).exitCode === 0;
+      const byName = await succeeds("wget -qO- http://vault_web:8080/");
+      const byAddress = await succeeds(`wget -qO- http://${vaultAddress}:8080/`);
+      results.push(`${(await succeeds("sh -c 'test $FROM_ADMIN'")) ? "new" : "old"} ${byName} ${byAddress}`);
+      expect(await succeeds("wget -qO- http://db:8080/")).toBe(true);
+    }
+    return [...new Set(results)].sort();
+  };
+  expect(await reach()).toEqual(["new true true", "old false false"]);
+  await admin("grant add shop network=vault_default");
+  await waitUntil(
+    "the old tasks have joined",
+    60_000,
+    async () => (await reach()).join() === "new true true,old true true",
+  );
+  await admin("grant rm shop network=vault_default");
+});
+
+test("a token's run container is removed when a grant that it uses is taken back", async () => {
+  await admin("grant add shop secret=shared");
+  await token(
+    `deploy ${fileOf({ services: { web: { image: IMAGE, secrets: ["shared"] } }, secrets: OUTSIDE.secrets })}`,
+  );
+  const ended = refusalOf(token("run shop_web serve </dev/null"));
+  const isRunning = async () => (await lab.on("n1", "docker ps --format '{{.Names}}'")).includes("-run-");
+  await waitUntil("the container runs", 60_000, isRunning);
+  await admin("grant rm shop secret=shared");
+  expect(await ended).toContain("uses the secret shared");
+  await waitUntil("the container has stopped", 60_000, async () => !(await isRunning()));
+  await waitUntil("its task has ended", 60_000, async () => !(await admin("ps")).includes("-run-"));
+});
+
 test("an admin's service with a bind mount cannot mount a volume whose backup command a token has set", async () => {
   await token(`deploy ${fileOf(withBackupCommand({ db: ADMINS_SHOP.services.db }, "cat /private/file >/own/seen"))}`);
   const label = "--label com.docker.stack.namespace=shop";
