@@ -5,6 +5,7 @@
 // that the stack has no grant for. Pure.
 
 import type { Command, CommandContext } from "../commands/command.ts";
+import { currentVersion } from "../commands/versions.ts";
 import { mountedTogether } from "../commands/volumes/volume-users.ts";
 import { dataNodesOf } from "../facts/tied-nodes.ts";
 import { deepEqual } from "../model/canonical.ts";
@@ -17,6 +18,7 @@ import type { VolumeBackup } from "../model/volume-backup.ts";
 import { applyChanges, copyState, type State, versionKey } from "../model/world.ts";
 import {
   grantsFor,
+  grantsToReturnTo,
   replacedVersionViolations,
   stackViolations,
   earlierBackupViolations,
@@ -62,7 +64,7 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
     applyChanges(after, outcome.changes);
     const changesByStack = groupByStack(confinement, before, after, outcome.changes);
     for (const change of outcome.changes) checkStaysWithOthersVolumes(confinement, before, change);
-    const flaggedVersions = [...changesByStack].flatMap(([stack, changes]) => {
+    const warnings = [...changesByStack].flatMap(([stack, changes]) => {
       if (!requiresGrantCheck(before, changes)) return [];
       const scope = new StackScope(before, stack);
       throwIfAny(confinement, before, scope, [
@@ -70,13 +72,9 @@ export function confine<Result>(confinement: Confinement, command: Command<Resul
         ...replacedVersionViolations(before, after, scope),
         ...changes.flatMap((change) => changeViolations(before, after, scope, change)),
       ]);
-      return flagVersionsWithoutGrants(after, scope);
+      return rollbackWarnings(before, after, stack);
     });
-    const result = withWarnings(
-      outcome.result,
-      flaggedVersions.flatMap((change) => rollbackWarnings(before, after, change)),
-    );
-    return { ...outcome, isConfined: true, result, changes: [...outcome.changes, ...flaggedVersions] };
+    return { ...outcome, isConfined: true, result: withWarnings(outcome.result, warnings) };
   };
 }
 
@@ -215,26 +213,16 @@ function usesRepository(before: State, change: Change): boolean {
   return repository !== stored?.repository || (run !== undefined && !deepEqual(run, stored?.run));
 }
 
-/**
- * A failed update rolls back to an earlier version automatically. A token could use that to bring back a version that
- * it may not deploy. So the planner never rolls back to a version with the flag `lacksGrants`.
- */
-function flagVersionsWithoutGrants(after: State, scope: StackScope): readonly Change[] {
-  return [...after.serviceVersion.values()]
-    .filter(({ spec, lacksGrants }) => spec.stack === scope.stack && lacksGrants !== true)
-    .filter((version) => grantsFor(versionViolations(scope, version)).length > 0)
-    .map((version) => ({ op: "put", kind: "serviceVersion", record: { ...version, lacksGrants: true } }));
-}
-
-/** Warns if the change sets `lacksGrants` on the version that an update replaces, which prevents a rollback. */
-function rollbackWarnings(before: State, after: State, change: Change): readonly string[] {
-  if (change.op !== "put" || change.kind !== "serviceVersion") return [];
-  const { serviceId, version, spec } = change.record;
-  if (before.service.get(serviceId)?.version !== version || !after.service.has(serviceId)) return [];
-  const grants = grantsFor(versionViolations(new StackScope(before, spec.stack ?? ""), change.record));
-  return [
-    `${spec.name}: if this update fails, it cannot return to version ${version}, which needs the grants ${renderGrants(grants)}`,
-  ];
+/** Warns of each replaced version to which the planner will not return if the update fails. */
+function rollbackWarnings(before: State, after: State, stack: string): readonly string[] {
+  return [...before.service.values()].flatMap((service) => {
+    const updated = after.service.get(service.id);
+    if (service.stack !== stack || updated === undefined || updated.version === service.version) return [];
+    const grants = grantsToReturnTo(after, currentVersion(after, updated), currentVersion(before, service));
+    return grants.length === 0
+      ? []
+      : `${service.name}: if this update fails, it cannot return to version ${service.version}, which needs the grants ${renderGrants(grants)}`;
+  });
 }
 
 /** Only the results of deployments have warnings. */

@@ -115,8 +115,11 @@ const mountRule = kinds<Mount>({
   },
   bind: {
     // A grant names one exact path. Below a granted folder, a container could create a link to anywhere and mount that.
+    // A grant for a read-only mount ends in `:ro`, so a writable path must not.
     source: (path, _scope, { readOnly }) =>
-      requireGrant(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
+      path.endsWith(":ro")
+        ? refused(`mounts ${path} of its node, but a path cannot end in :ro`)
+        : requireGrant(`mounts ${path} of its node`, "bind", readOnly ? `${path}:ro` : path),
     target: "allowed",
     readOnly: "allowed",
     createSource: "allowed",

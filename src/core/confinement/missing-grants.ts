@@ -6,6 +6,7 @@ import { VOLUME_NAME } from "../commands/checks/check-spec.ts";
 import type { SecretSettings } from "../commands/command.ts";
 import { ownsRepository } from "../commands/volumes/backup-ownership.ts";
 import { backupRecordOf, repositoryOf } from "../commands/volumes/volume-backups.ts";
+import { confinedPatternsOf } from "../facts/confined-stacks.ts";
 import { runsBothVersions } from "../facts/rollouts.ts";
 import { hasTerminated } from "../facts/tasks.ts";
 import { grantOf, isGranted, reachesOutside } from "../model/grants.ts";
@@ -180,6 +181,18 @@ function earlierVersionsInUse(state: State, stack: string, current: ReadonlySet<
 function hasEnded(state: State, taskId: string, desired: string): boolean {
   const status = state.taskStatus.get(taskId);
   return hasTerminated(status) && (desired !== "running" || status?.exhausted === true);
+}
+
+/**
+ * Returns the missing grants that an earlier version needs beyond those of the current one. A confined token can make an
+ * update fail at any time, so the planner does not return to a version that needs any.
+ */
+export function grantsToReturnTo(state: State, current: ServiceVersion, earlier: ServiceVersion): readonly string[] {
+  const { stack } = current.spec;
+  if (stack === undefined || confinedPatternsOf(state, stack).length === 0) return [];
+  const scope = new StackScope(state, stack);
+  const inUse = grantsFor(versionViolations(scope, current));
+  return grantsFor(versionViolations(scope, earlier)).filter((grant) => !inUse.includes(grant));
 }
 
 /** Returns the missing `image=` grants of the services that use this image, in the stacks that match `pattern`. */

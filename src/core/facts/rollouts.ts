@@ -103,7 +103,7 @@ type VersionLookup = (version: number) => ServiceVersion | undefined;
 /**
  * Returns the target of an automatic rollback: the newest earlier version that was rolled out without a failure
  * (`stable`), or else the previous version. Returns undefined for a first deployment and for a forced restart of the
- * same version. Skips versions that need a permission that their stack does not have (`lacksGrants`).
+ * same version.
  */
 export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): ServiceVersion | undefined {
   if (rollout.fromVersion === undefined || rollout.fromVersion === rollout.toVersion) return undefined;
@@ -111,10 +111,9 @@ export function lastGoodVersion(versionOf: VersionLookup, rollout: Rollout): Ser
   // search starts at `fromVersion` at most.
   for (let version = Math.min(rollout.fromVersion, rollout.toVersion - 1); version > 0; version--) {
     const candidate = versionOf(version);
-    if (candidate?.stable === true && candidate.lacksGrants !== true) return candidate;
+    if (candidate?.stable === true) return candidate;
   }
-  const previous = versionOf(rollout.fromVersion);
-  return previous?.lacksGrants === true ? undefined : previous;
+  return versionOf(rollout.fromVersion);
 }
 
 /**

@@ -215,11 +215,6 @@ export type ServiceVersion = {
   };
   /** Set if the version was rebuilt from the tasks on the nodes when the coordinator was restored. */
   readonly isRebuiltFromTasks?: true;
-  /**
-   * Set if a confined token changed the stack while this version needed permissions beyond the stack's `stackGrants`.
-   * The planner never returns to this version.
-   */
-  readonly lacksGrants?: true;
   /** Set if a confined token has written this version, or an earlier one of which this version keeps parts. */
   readonly isFromConfinedToken?: true;
 };

@@ -2,6 +2,7 @@
 // resources. The view records which inputs were read, so that the planner can skip an up-to-date service until one of
 // those inputs may have changed. Each plan has its own view.
 
+import { grantsToReturnTo } from "../confinement/missing-grants.ts";
 import { unmetDependency, findServiceByName } from "../facts/dependencies.ts";
 import { runsOf } from "../facts/jobs.ts";
 import {
@@ -12,6 +13,7 @@ import {
   nodesWithOutdatedRoutes,
 } from "../facts/nodes.ts";
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
+import { lastGoodVersion } from "../facts/rollouts.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
 import {
   taskReplacementDelayMs,
@@ -29,6 +31,7 @@ import type { IdSource, NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import { invariant } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../model/records.ts";
+import type { Rollout } from "../model/rollout.ts";
 import { type Presence, versionKey, type World } from "../model/world.ts";
 import { colocatedTask, schedulingContext } from "../place/scheduling-context.ts";
 import { isEligibleIfEmpty, nodesForGlobalService, sidecarFailure } from "../place/filters.ts";
@@ -415,6 +418,16 @@ export class ClusterView {
   /** Finds a node on which stopping lower-priority tasks makes room. */
   planPreemption(request: PlacementRequest): Preemption | undefined {
     return planPreemption(this.#world, this.usage, this.nowMs, request);
+  }
+
+  /** Returns the version to which a failed rollout returns. It skips versions that a confined stack lacks grants for. */
+  fallbackVersion({ id }: Service, rollout: Rollout): ServiceVersion | undefined {
+    const { state } = this.#world;
+    const failed = this.requireVersion(id, rollout.toVersion);
+    return lastGoodVersion((number) => {
+      const version = state.serviceVersion.get(versionKey(id, number));
+      return version !== undefined && grantsToReturnTo(state, failed, version).length === 0 ? version : undefined;
+    }, rollout);
   }
 
   /** Whether another task of this version would fit on some node now. */

@@ -3,14 +3,7 @@
 // Pure.
 
 import { backoffMs } from "../facts/restarts.ts";
-import {
-  runsBothVersions,
-  isPausedByFailure,
-  lastGoodVersion,
-  phaseOf,
-  policyOf,
-  formatRoundedDuration,
-} from "../facts/rollouts.ts";
+import { runsBothVersions, isPausedByFailure, phaseOf, policyOf, formatRoundedDuration } from "../facts/rollouts.ts";
 import { safeReplacementDelayMs } from "../facts/tasks.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { TaskTemplate } from "../model/service-spec.ts";
@@ -71,7 +64,7 @@ export function planSlot(builder: PlanBuilder, snapshot: ServiceSnapshot, slot: 
     if (task.record.nodeId !== undefined && task.record.isPrepareOnly !== true)
       builder.setWaitReason(task, { reason: waitReason });
   if (reachableTasks.length > 1)
-    resolveDuplicates(builder, snapshot, reachableTasks, (task) => versionFor(snapshot, task));
+    resolveDuplicates(builder, snapshot, reachableTasks, (task) => versionFor(builder.view, snapshot, task));
 }
 
 /** Stops a task whose node was removed or confirmed dead. Returns true if it did. */
@@ -135,7 +128,7 @@ function waitsForLostNode(builder: PlanBuilder, { service, version }: ServiceSna
 /** Whether a task stays on its lost edge node. Updates the task's wait reason. */
 function staysOnEdgeNode(builder: PlanBuilder, snapshot: ServiceSnapshot, task: EvaluatedTask | undefined): boolean {
   if (task === undefined || !builder.view.isOfflineEdgeNode(task.record.nodeId)) return false;
-  const reason = reasonToStayOnEdgeNode(builder.view, snapshot, task, versionFor(snapshot, task));
+  const reason = reasonToStayOnEdgeNode(builder.view, snapshot, task, versionFor(builder.view, snapshot, task));
   builder.setWaitReason(task, { reason: reason ?? "" });
   return reason !== undefined;
 }
@@ -176,7 +169,7 @@ function refill(
   const { view } = builder;
   const lastEndedTask = ended.at(-1);
   const predecessor = lostTask ?? lastEndedTask;
-  const version = versionFor(snapshot, predecessor);
+  const version = versionFor(builder.view, snapshot, predecessor);
   const failures = recentFailures(ended, version);
   if (lostTask === undefined && lastEndedTask !== undefined && failures.length > 0) {
     const { endedAtMs, createdAtMs } = lastEndedTask.record;
@@ -229,7 +222,7 @@ export function reasonToWait(
  * its version, and a failed version gets no new tasks. While two versions run side by side, `taskSet` says whether the
  * new or the old tasks are being planned.
  */
-function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | undefined): number {
+function versionFor(view: ClusterView, snapshot: ServiceSnapshot, predecessor: EvaluatedTask | undefined): number {
   const { service, rollout, taskSet, versionOf } = snapshot;
   if (rollout === undefined || rollout.toVersion !== service.version || taskSet?.isNewVersion === true)
     return service.version;
@@ -245,7 +238,7 @@ function versionFor(snapshot: ServiceSnapshot, predecessor: EvaluatedTask | unde
   }
   if (isPausedByFailure(rollout) && rollout.state === "paused") {
     const needsLastGoodVersion = previousVersion === undefined || previousVersion === rollout.toVersion;
-    const version = needsLastGoodVersion ? lastGoodVersion(versionOf, rollout)?.version : previousVersion;
+    const version = needsLastGoodVersion ? view.fallbackVersion(service, rollout)?.version : previousVersion;
     return isStored(version) ? version : service.version;
   }
   return phaseOf(rollout) === "updating" && isStored(previousVersion) ? previousVersion : service.version;
@@ -340,7 +333,7 @@ function planMove(
     builder.stopForReplacement(snapshot, task, reason);
     return "";
   }
-  const version = versionFor(snapshot, task);
+  const version = versionFor(builder.view, snapshot, task);
   const wouldFit = (): boolean => view.wouldFit(snapshot.service, version, { slot: slot.slot, replacedTask: task });
   if (task.isOnShuttingDownNode) {
     // The node's host is shutting down, and waits only briefly. Tasks that can run elsewhere move immediately. The

@@ -129,3 +129,44 @@ test("a confined token's exec session ends when a grant that its stack uses is r
   expect((await ended).message).toMatch(/^exec: permission denied: .* uses the secret shared/);
   expect(streams[0]?.destroyed).toBe(true);
 });
+
+describe("a grant that is removed after the update that dropped its setting has begun", () => {
+  const withBind = stack({ volumes: ["/srv:/srv:ro"] });
+  /** No node has this label, so the update fails at its deadline. */
+  const failing = (keys: object = {}) =>
+    stack({
+      ...keys,
+      deploy: { update_config: { failure_action: "rollback" }, placement: { constraints: ["node.labels.a==b"] } },
+    });
+
+  test.each(["ci", "client"] as const)(
+    "does not return with an automatic rollback of an update by the %s",
+    async (caller) => {
+      const serving = await setUp();
+      const { ci, client, backend } = serving;
+      await grant(serving, "ci", "bind=/srv:ro");
+      await deploy(ci, withBind);
+      backend.run(60_000);
+      await deploy(serving[caller], failing());
+      await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["bind=/srv:ro"] } });
+      backend.run(15 * 60_000);
+      expect(await ci("GET /v1/services/{ref}", X)).toMatchObject({ version: 2, rolloutState: "paused" });
+    },
+  );
+
+  test("does not keep an admin's failed update from returning to a version with the same settings", async () => {
+    const { client, backend } = await setUp();
+    await deploy(client, withBind);
+    backend.run(60_000);
+    await deploy(client, failing({ volumes: ["/srv:/srv:ro"] }));
+    backend.run(15 * 60_000);
+    expect(await client("GET /v1/services/{ref}", X)).toMatchObject({ rolloutState: "rolled_back" });
+  });
+});
+
+test("the grant for a read-only bind mount does not allow a writable one whose path ends in :ro", async () => {
+  const serving = await setUp();
+  await grant(serving, "ci", "bind=/srv:ro");
+  const spec = stack({ volumes: [{ type: "bind", source: "/srv:ro", target: "/srv" }] });
+  expect(await forbidden(deploy(serving.ci, spec))).toContain("a path cannot end in :ro");
+});

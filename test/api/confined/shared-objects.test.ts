@@ -101,7 +101,7 @@ test("a confined token's slow reads of logs leave a node's other searches free, 
   const running: PromiseWithResolvers<void>[] = [];
   const readLogs = (): Promise<void> =>
     running[running.push(Promise.withResolvers<void>()) - 1]?.promise ?? expect.fail();
-  const confined = confinedBackend({ ...backend, readLogs }, { token: "ci", pattern: "ci" }, () => 0);
+  const confined = confinedBackend(Object.assign(backend, { readLogs }), { token: "ci", pattern: "ci" }, () => 0);
   const read = (node: string, { signal } = new AbortController()) =>
     confined.readLogs(asId<"node">(node), { keys: [] }, () => {}, signal);
   const first = Array.from({ length: MAX_SEARCHES_PER_NODE }, () => read("n1"));

@@ -169,6 +169,27 @@ test("a token's run container is removed when a grant that it uses is taken back
   await waitUntil("its task has ended", 60_000, async () => !(await admin("ps")).includes("-run-"));
 });
 
+test("a token that makes its update fail gets no task with a bind mount whose grant was taken back", async () => {
+  const web = { image: IMAGE, deploy: { update_config: { failure_action: "rollback", monitor: "1h" } } };
+  await admin("grant add shop bind=/srv/private:ro");
+  await token(`deploy ${fileOf({ services: { web: { image: IMAGE, volumes: ["/srv/private:/private:ro"] } } })}`);
+  await token(`deploy --detach ${fileOf({ services: { web } })}`);
+  await admin("grant rm shop bind=/srv/private:ro");
+  await waitUntil("the token can end the new task", 60_000, async () => {
+    return !(await token("service exec shop_web kill 1").catch(String)).includes("davit:");
+  });
+  await waitUntil("the update has failed", 60_000, async () =>
+    /paused|roll(ed|ing) back/.test(await admin("rollout ls")),
+  );
+  expect(await admin("rollout ls")).toContain("paused");
+  await waitUntil(
+    "a task runs again",
+    60_000,
+    async () => (await lab.containers("n1", "davit.service=shop_web")).length > 0,
+  );
+  expect(await lab.on("n1", "docker ps --no-trunc --format '{{.Mounts}}'")).not.toContain("/srv/private");
+});
+
 test("an admin's service with a bind mount cannot mount a volume whose backup command a token has set", async () => {
   await token(`deploy ${fileOf(withBackupCommand({ db: ADMINS_SHOP.services.db }, "cat /private/file >/own/seen"))}`);
   const label = "--label com.docker.stack.namespace=shop";

@@ -188,8 +188,8 @@ const PLANS: readonly Mutant[] = [
   {
     name: "a rollback returns to the previous version even if it was not stable",
     in: "lastGoodVersion",
-    find: "if (candidate?.stable === true &&",
-    replace: "if (candidate !== undefined &&",
+    find: "if (candidate?.stable === true)",
+    replace: "if (candidate !== undefined)",
   },
   {
     name: "a failed version gets more tasks",

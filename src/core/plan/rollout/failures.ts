@@ -2,7 +2,7 @@
 // pauses or rolls back. A failed version gets no new tasks, and a rollback is never rolled back. Pauses and the delay
 // between batches do not count towards the progress deadline. Pure.
 
-import { lastGoodVersion, progressDeadlineMs, formatRoundedDuration } from "../../facts/rollouts.ts";
+import { progressDeadlineMs, formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";
 import type { TaskId } from "../../model/ids.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
@@ -93,10 +93,10 @@ function failRollout(
   policy: UpdatePolicy,
   reason: string,
 ): void {
-  const { service, versionOf } = snapshot;
+  const { service } = snapshot;
   const { nowMs } = builder.view;
   const shouldRollBack = policy.failureAction === "rollback" && !service.isRollback;
-  const rollbackVersion = shouldRollBack ? lastGoodVersion(versionOf, rollout) : undefined;
+  const rollbackVersion = shouldRollBack ? builder.view.fallbackVersion(service, rollout) : undefined;
   if (rollbackVersion === undefined) {
     const state: RolloutState = service.isRollback ? "rollback_paused" : "paused";
     const pauseInfo = { previousState: rollout.state, atMs: nowMs, isManual: false };
