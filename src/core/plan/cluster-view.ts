@@ -430,6 +430,13 @@ export class ClusterView {
     }, rollout);
   }
 
+  /** Returns the grants that the rollout's previous version lacks beyond those that the new version lacks. */
+  grantsToRollBack({ id }: Service, { fromVersion = 0, toVersion }: Rollout): readonly string[] {
+    const { state } = this.#world;
+    const previous = state.serviceVersion.get(versionKey(id, fromVersion));
+    return previous === undefined ? [] : grantsToReturnTo(state, this.requireVersion(id, toVersion), previous);
+  }
+
   /** Whether another task of this version would fit on some node now. */
   wouldFit(service: Service, version: number, target: PlacementTarget): boolean {
     return this.simulatePlacement(service, version, target) !== undefined;

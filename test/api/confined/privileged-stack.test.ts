@@ -151,6 +151,8 @@ describe("a grant that is removed after the update that dropped its setting has 
       await client("PATCH /v1/grants/{name}", { name: "ci", body: { remove: ["bind=/srv:ro"] } });
       backend.run(15 * 60_000);
       expect(await ci("GET /v1/services/{ref}", X)).toMatchObject({ version: 2, rolloutState: "paused" });
+      const { rollout } = await ci("GET /v1/rollouts/{ref}", X);
+      expect(rollout?.message).toContain("it cannot return to version 1, which needs the grants bind=/srv:ro");
     },
   );
 

@@ -4,6 +4,7 @@
 
 import { progressDeadlineMs, formatRoundedDuration } from "../../facts/rollouts.ts";
 import { hasFailedSinceResize } from "../../facts/tasks.ts";
+import { renderGrants } from "../../model/grants.ts";
 import type { TaskId } from "../../model/ids.ts";
 import type { Rollout, RolloutState } from "../../model/rollout.ts";
 import type { UpdatePolicy } from "../../model/update-policy.ts";
@@ -105,8 +106,13 @@ function failRollout(
       promotions: rollout.handledRequests?.promotions ?? 0,
       resumes: service.rolloutRequest?.resumes ?? 0,
     };
+    const grants = shouldRollBack ? builder.view.grantsToRollBack(service, rollout) : [];
+    const note =
+      grants.length === 0
+        ? ""
+        : `; it cannot return to version ${rollout.fromVersion}, which needs the grants ${renderGrants(grants)}`;
     builder.saveRollout(
-      { ...rollout, state, paused: pauseInfo, handledRequests, message: `paused: ${reason}` },
+      { ...rollout, state, paused: pauseInfo, handledRequests, message: `paused: ${reason}${note}` },
       reason,
     );
   } else {
