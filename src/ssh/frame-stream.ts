@@ -6,6 +6,7 @@ import type { Duplex } from "node:stream";
 import { reasonOf } from "../core/model/errors.ts";
 import { encodeFrame, FrameDecoder } from "../core/protocol/codec.ts";
 import { type AgentFrame, type CoordinatorFrame, MAX_QUEUED_BYTES } from "../core/protocol/frames.ts";
+import { RenewalShortener } from "../core/protocol/short-renewals.ts";
 import type { ControlStream } from "../ports/node-session.ts";
 
 /**
@@ -20,6 +21,8 @@ class FrameStream implements ControlStream {
   readonly #duplex: Duplex;
   readonly #release: () => void;
   readonly #decoder = new FrameDecoder();
+  /** Undefined unless the agent has said that it reads short renewals. */
+  #renewals: RenewalShortener | undefined;
   /**
    * Frames that wait for the current write to finish. Their total size is limited to `MAX_QUEUED_BYTES`. In addition,
    * the queue may hold one frame that is larger than this limit.
@@ -47,7 +50,7 @@ class FrameStream implements ControlStream {
 
   send(frame: CoordinatorFrame): void {
     if (this.#closeReason !== undefined) return;
-    const bytes = encodeFrame(frame);
+    const bytes = encodeFrame(this.#renewals?.shorten(frame) ?? frame);
     if (!this.#isWriting) return this.#write(bytes);
     const isLarge = bytes.length > MAX_QUEUED_BYTES;
     if (isLarge ? this.#hasLargeFrameQueued : this.#queuedBytes + bytes.length > MAX_QUEUED_BYTES) {
@@ -63,6 +66,7 @@ class FrameStream implements ControlStream {
       try {
         for (const frame of this.#decoder.push(chunk)) {
           if (this.#closeReason !== undefined) return;
+          if (frame.type === "challenge" && frame.readsShortRenewals === true) this.#renewals = new RenewalShortener();
           receive(frame as AgentFrame);
         }
       } catch (error) {

@@ -1,8 +1,9 @@
 // Tests frames over a byte stream, including split, oversized and malformed frames.
 
 import { Duplex } from "node:stream";
-import { expect, test } from "vitest";
-import type { AgentFrame, CoordinatorFrame } from "../../src/core/protocol/frames.ts";
+import { describe, expect, test } from "vitest";
+import { FrameDecoder } from "../../src/core/protocol/codec.ts";
+import type { AgentFrame, CoordinatorFrame, LeaseRenewal } from "../../src/core/protocol/frames.ts";
 import { openFrameStream } from "../../src/ssh/frame-stream.ts";
 
 /** Creates a stream whose peer reads only when the test calls `readOne`. */
@@ -100,4 +101,57 @@ test("when its connection closes, a frame stream reports the same close reason",
   const wire = makeWire();
   const stream = openFrameStream(wire.duplex, Promise.resolve("the host stopped answering"), () => undefined);
   expect(await new Promise<string>((resolve) => stream.onClose(resolve))).toBe("the host stopped answering");
+});
+
+describe("lease renewals", () => {
+  const first: LeaseRenewal = {
+    type: "leaseRenewal",
+    seq: 1,
+    epoch: 3,
+    nonce: "n",
+    leaseMs: 6_000,
+    coordinatorTimeMs: 9,
+  };
+  const changes: readonly Partial<LeaseRenewal>[] = [
+    {},
+    {},
+    { assignmentsVersion: { epoch: 3, generation: 1 } },
+    { assignmentsVersion: { epoch: 3, generation: 1 } },
+    { assignmentsVersion: { epoch: 3, generation: 2 } },
+    {},
+    { leaseMs: 9_000 },
+    { leaseMs: 9_000 },
+  ];
+  const renewals = changes.map((change, seq) => ({ ...first, ...change, seq, coordinatorTimeMs: 2_000 * seq }));
+
+  /** Sends the renewals to an agent whose challenge has these fields, and returns the lines on the wire. */
+  async function linesFor(challenge: object): Promise<readonly string[]> {
+    const wire = makeWire();
+    const stream = openFrameStream(wire.duplex, never, () => undefined);
+    const received = new Promise((resolve) => stream.onFrame(resolve));
+    wire.duplex.push(`${JSON.stringify({ type: "challenge", ...challenge })}\n`);
+    await received;
+    for (const renewal of renewals) {
+      stream.send(renewal);
+      wire.readOne();
+    }
+    return wire.written;
+  }
+
+  const isShort = (line: string): boolean => !line.includes("leaseMs");
+
+  test("a lease renewal that repeats the previous one is sent in short form, and the agent reads it whole", async () => {
+    const lines = await linesFor({ readsShortRenewals: true });
+    expect(lines.map(isShort)).toEqual([false, true, false, true, false, false, false, true]);
+    expect(new FrameDecoder().push(Buffer.from(lines.join("")))).toStrictEqual(renewals);
+  });
+
+  test("an older agent gets only whole lease renewals", async () => {
+    expect((await linesFor({})).map(isShort)).toEqual(renewals.map(() => false));
+  });
+
+  test("a short lease renewal that follows no whole one is an error", async () => {
+    const [, short = ""] = await linesFor({ readsShortRenewals: true });
+    expect(() => new FrameDecoder().push(Buffer.from(short))).toThrow("came before a whole one");
+  });
 });

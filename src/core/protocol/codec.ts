@@ -4,6 +4,7 @@
 import { DavitError } from "../model/errors.ts";
 import type { Routes } from "../model/routes.ts";
 import { type Frame, MAX_FRAME_BYTES, type RoutesFrame } from "./frames.ts";
+import { RenewalExpander, type ShortRenewal } from "./short-renewals.ts";
 import { frameFromWire, frameToWire } from "./wire-names.ts";
 
 type RoutesSection = Routes["sections"][string];
@@ -18,9 +19,9 @@ const encodedRoutes = new WeakMap<RoutesFrame, Uint8Array>();
 const encodedSections = new WeakMap<RoutesSection, Uint8Array>();
 
 /** Encodes one frame for the wire. */
-export function encodeFrame(frame: Frame): Uint8Array {
+export function encodeFrame(frame: Frame | ShortRenewal): Uint8Array {
   if (frame.type === "routes") return encodeCached(encodedRoutes, frame, encodeRoutes);
-  return encoder.encode(`${JSON.stringify(frameToWire(frame))}\n`);
+  return encoder.encode(`${JSON.stringify(frame.type === "again" ? frame : frameToWire(frame))}\n`);
 }
 
 /** Encodes a routes section for the wire, and caches the result. */
@@ -69,6 +70,7 @@ export class FrameDecoder {
   #pending: Uint8Array[] = [];
   #pendingBytes = 0;
   readonly #decoder = new TextDecoder("utf-8", { fatal: true });
+  readonly #renewals = new RenewalExpander();
   readonly #maxBytes: number;
 
   constructor(maxBytes: number = MAX_FRAME_BYTES) {
@@ -80,7 +82,7 @@ export class FrameDecoder {
     let start = 0;
     for (let end = chunk.indexOf(10); end !== -1; end = chunk.indexOf(10, start)) {
       this.#appendPending(chunk.subarray(start, end));
-      frames.push(this.#parseLine());
+      frames.push(this.#renewals.expand(this.#parseLine()));
       start = end + 1;
     }
     // Copy the rest, because the caller may reuse the chunk. `slice` would not copy a Buffer.

@@ -75,6 +75,8 @@ export type Challenge = {
   readonly canReportStoredState?: true;
   /** Set if the agent can be the witness of a pair (see VoteRequest). Older agents omit it. */
   readonly canWitness?: true;
+  /** Set if the agent reads the short form of a lease renewal (see short-renewals.ts). Older agents omit it. */
+  readonly readsShortRenewals?: true;
 };
 
 /**

@@ -73,6 +73,7 @@ export class AgentSession implements OpenSession {
       trustedKeyIds: shared.issuerKeys.ids,
       canReportStoredState: true,
       canWitness: true,
+      readsShortRenewals: true,
     });
   }
 
