@@ -99,6 +99,21 @@ test("in a two-node cluster, the node whose firewall drops incoming packets gets
   expect(conditionsOf(cluster)).toEqual(["n2 mesh"]);
 });
 
+test.each([0, 1, 2])(
+  "in an idle cluster of three, a node whose firewall drops incoming packets gets the 'mesh' condition while node %i is off",
+  (index) => {
+    for (const offset of [1, 2]) {
+      const { cluster } = start();
+      const host = cluster.nodes[(index + offset) % 3] ?? expect.fail("there are three nodes");
+      cluster.nodes[index]?.powerOff();
+      cluster.run(SETTLE_MS);
+      host.dropsMeshInput = true;
+      cluster.run(SETTLE_MS + 5_000);
+      expect(conditionsOf(cluster)).toEqual([`${host.name} mesh`]);
+    }
+  },
+);
+
 /** Fills the disk of the node that runs the only task, and kills the task's container. Returns that node. */
 function killOnFullDisk(cluster: Cluster): Host {
   const [home = expect.fail("the task runs")] = hostsWithContainers(cluster);

@@ -123,14 +123,25 @@ describe("idle nodes, which watch only the next node of a ring", () => {
 
   test("among ten nodes, each exchanges two heartbeats a second, and more only while it has traffic", () => {
     const { cluster, victim } = clusterWithoutCoordinator(1, 10);
-    // Each test connection causes two frames.
-    const idleLimit = 2 * 61 + 9 * 2 * 2 * 2;
+    // With each peer, a node exchanges four more heartbeats a minute, and the challenges of about two test connections.
+    const idleLimit = 2 * 61 + 9 * (4 + 3);
     expect(Math.max(...framesPerMinute(cluster))).toBeLessThanOrEqual(idleLimit);
     victim.hasMeshTraffic = true;
     expect(framesPerMinute(cluster)[0]).toBeGreaterThan(9 * 55);
     victim.hasMeshTraffic = false;
     cluster.run(65_000);
     expect(Math.max(...framesPerMinute(cluster))).toBeLessThanOrEqual(idleLimit);
+  });
+
+  test("among five nodes, each link is tested by one of its ends every 28 seconds, and by the other every five minutes", () => {
+    const { cluster } = clusterWithoutCoordinator(1, 5);
+    cluster.run(60_000);
+    for (const host of cluster.nodes) host.peerDialCount = 0;
+    cluster.run(600_000);
+    for (const { peerDialCount } of cluster.nodes) {
+      expect(peerDialCount).toBeGreaterThanOrEqual(2 * 20 + 2 * 2);
+      expect(peerDialCount).toBeLessThanOrEqual(2 * 22 + 2 * 2);
+    }
   });
 
   test("nodes without tasks exchange no heartbeats", () => {

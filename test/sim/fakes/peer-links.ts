@@ -181,6 +181,7 @@ export class SimPeerLinks implements PeerLinks {
 
   async dial(address: string): Promise<PeerStream> {
     const { scheduler, network, peerListeners } = this.#simulation;
+    this.#host.peerDialCount += 1;
     const target = this.#simulation.hosts.find((host) => host.meshAddress === address);
     const way = [this.#host.address, target?.address ?? ""];
     const isOpen = (): boolean => network.isOpen(way) && network.isOpen(way.toReversed());

@@ -80,6 +80,8 @@ export class Host implements NetworkMachine {
   hasMeshTraffic = false;
   /** How many frames the host's agents and their peers have sent to each other. */
   peerFrameCount = 0;
+  /** How many connections to peers the host's agents have tried to open. */
+  peerDialCount = 0;
   /** The simulation time until which the agent was last down or paused. */
   disturbedMs = 0;
   /** The simulation time until which the whole machine was last suspended. */

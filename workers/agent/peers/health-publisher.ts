@@ -11,6 +11,7 @@ import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
 import { HEARTBEAT_INTERVALS } from "./peer-health.ts";
+import { peersToTest } from "./watch-plan.ts";
 
 const FIRST_RECONNECT_MS = 200;
 const MAX_RECONNECT_MS = 2_000;
@@ -21,10 +22,17 @@ const TIMEOUT_INTERVALS = 6;
 /** A peer counts as unreachable when all new connections to it have failed for this long. */
 const UNREACHABLE_AFTER_MS = 5_000;
 /**
- * How often a test connection is opened to each peer. A newly enabled firewall does not affect the established stream,
+ * How often the link to each peer is tested with a new connection. A newly enabled firewall does not affect the established stream,
  * so only a new connection reveals the firewall. On an idle node it also reveals a broken link to a quiet peer.
  */
 export const TEST_CONNECTION_INTERVAL_MS = { withTraffic: 10_000, idle: 30_000 } as const;
+/**
+ * A connection in either direction tests a link, so one of two idle nodes is enough. That node opens its connection
+ * this much earlier than the other one would.
+ */
+const TESTER_LEAD_MS = 2_000;
+/** The longest time for which a peer's connections replace this node's own test connection. */
+const MAX_TEST_PAUSE_MS = 300_000;
 
 export type HealthPublisherContext = {
   readonly clock: Clock;
@@ -84,6 +92,11 @@ export class HealthPublisher {
     this.#connections.get(peer)?.connection.sendHeartbeat();
   }
 
+  /** Records that a peer has opened a connection to this node, so the link between them works. */
+  recordIncomingConnection(peer: NodeId): void {
+    this.#connections.get(peer)?.connection.recordIncomingConnection();
+  }
+
   /** Whether the last attempt to connect to a peer has failed. */
   isDialFailing(peer: NodeId): boolean {
     return this.#connections.get(peer)?.connection.isDialFailing === true;
@@ -120,9 +133,13 @@ export class HealthPublisher {
   }
 
   /** Sends the heartbeats and reports that are due. Returns the delay until the next call is due. */
-  keepAlive(): number {
+  keepAlive(ring: readonly NodeId[]): number {
+    const testedPeers = peersToTest(ring.filter((peer) => !this.isDialFailing(peer)));
+    for (const [id, { connection }] of this.#connections) {
+      connection.isTester = testedPeers.includes(id);
+      connection.keepAlive();
+    }
     const connections = [...this.#connections.values()].map(({ connection }) => connection);
-    for (const connection of connections) connection.keepAlive();
     const hasOldPeer = connections.some((connection) => !connection.acceptsHeartbeats);
     return this.#context.intervalMs * (hasOldPeer ? 1 : HEARTBEAT_INTERVALS);
   }
@@ -150,7 +167,12 @@ class PeerConnection {
   #lastResponseMs = 0;
   /** Whether a report was sent over the current stream. */
   #hasReported = false;
+  #heartbeatAtMs = 0;
   #dialedAtMs = 0;
+  /** When the peer last connected to this node. */
+  #acceptedAtMs = 0;
+  /** Whether this node tests the link to the peer, even if the peer does too. */
+  isTester = true;
   #dialFailingSinceMs: number | undefined;
   #isUnreachable = false;
   /** The number of reports that the peer has not acknowledged yet. */
@@ -190,19 +212,25 @@ class PeerConnection {
     }
   }
 
-  /**
-   * Opens a test connection if one is due. After a failure the interval is shorter, so that both an outage and the
-   * recovery are detected quickly. Returns whether it opened one.
-   */
-  #testConnectionWhenDue(): boolean {
-    const { clock, hasTraffic } = this.#context;
-    const usualIntervalMs = TEST_CONNECTION_INTERVAL_MS[hasTraffic() ? "withTraffic" : "idle"];
-    if (clock.bootMs() - this.#dialedAtMs < (this.isDialFailing ? MAX_RECONNECT_MS : usualIntervalMs)) return false;
+  recordIncomingConnection(): void {
+    this.#acceptedAtMs = this.#context.clock.bootMs();
+  }
+
+  /** After a failure the interval is shorter, so that both an outage and the recovery are detected quickly. */
+  #nextTestConnectionMs(): number {
+    const { withTraffic, idle } = TEST_CONNECTION_INTERVAL_MS;
+    if (this.isDialFailing) return this.#dialedAtMs + MAX_RECONNECT_MS;
+    if (this.#context.hasTraffic()) return this.#dialedAtMs + withTraffic;
+    if (this.isTester) return this.#dialedAtMs + idle - TESTER_LEAD_MS;
+    return Math.min(Math.max(this.#dialedAtMs, this.#acceptedAtMs) + idle, this.#dialedAtMs + MAX_TEST_PAUSE_MS);
+  }
+
+  #testConnectionWhenDue(): void {
+    if (this.#context.clock.bootMs() < this.#nextTestConnectionMs()) return;
     this.#dial().then(
       (stream) => stream.close("the connection test has ended"),
       () => undefined,
     );
-    return true;
   }
 
   open(): void {
@@ -215,7 +243,7 @@ class PeerConnection {
         this.#unacknowledgedCount = 0;
         this.#hasReported = false;
         this.#areHeartbeatsRequested = false;
-        this.#lastResponseMs = clock.bootMs();
+        this.#lastResponseMs = this.#heartbeatAtMs = clock.bootMs();
         stream.onClose((reason) => this.#handleClose(stream, reason));
         stream.onFrame((frame) => this.#handleFrame(stream, frame));
       },
@@ -225,17 +253,20 @@ class PeerConnection {
 
   /** Sends a heartbeat if the peer expects one. Sends a full report instead if the stream may have stopped working. */
   keepAlive(): void {
-    const { clock, isLive } = this.#context;
+    const { clock, isLive, hasTraffic } = this.#context;
     const isReportCurrent = this.#hasReported && this.#unacknowledgedCount === 0;
     if (this.#stream === undefined || !this.#acceptsHeartbeats || !isReportCurrent || !isLive(this.#peer.nodeId))
       return this.publish();
     this.#lastResponseMs = clock.bootMs();
-    // A heartbeat with each test connection reveals a quiet stream that only the peer has closed.
-    if (this.#testConnectionWhenDue() || this.#areHeartbeatsRequested || !this.#hasHeartbeatsOnRequest)
-      this.sendHeartbeat();
+    this.#testConnectionWhenDue();
+    // An occasional heartbeat reveals a quiet stream that only the peer has closed.
+    const isQuietForLong =
+      clock.bootMs() - this.#heartbeatAtMs >= TEST_CONNECTION_INTERVAL_MS[hasTraffic() ? "withTraffic" : "idle"];
+    if (isQuietForLong || this.#areHeartbeatsRequested || !this.#hasHeartbeatsOnRequest) this.sendHeartbeat();
   }
 
   sendHeartbeat(): void {
+    this.#heartbeatAtMs = this.#context.clock.bootMs();
     if (this.#hasReported && this.#acceptsHeartbeats) this.#stream?.send({ type: "same" });
   }
 

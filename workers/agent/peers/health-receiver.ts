@@ -34,6 +34,8 @@ export type HealthReceiverContext = {
   readonly onReport: (nodeId: NodeId, readyTaskIds: ReadonlySet<string>, mayBeQuiet: boolean) => void;
   /** Called when a peer says which node it watches. `previous` is the node that it named before. */
   readonly onWatching: (previous: NodeId | undefined) => void;
+  /** Called for each connection from a peer's address, including test connections. */
+  readonly onAccepted: (nodeId: NodeId) => void;
   /** Called when a peer has authenticated a new stream. */
   readonly onConnected: (nodeId: NodeId) => void;
   /** Called when a peer's authenticated stream has closed or was replaced. */
@@ -59,6 +61,7 @@ export class HealthReceiver {
     if (peer === undefined || streams.size >= MAX_STREAMS_PER_PEER)
       return stream.close(peer === undefined ? "not a peer" : "too many streams");
     this.#streamsByAddress.set(remoteAddress, streams.add(stream));
+    this.#context.onAccepted(peer.nodeId);
     const incoming: IncomingStream = new IncomingStream(this.#context, peer, stream, {
       onAuthenticated: () => this.#activate(peer.nodeId, incoming),
       onClosed: () => {

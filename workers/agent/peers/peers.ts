@@ -99,6 +99,7 @@ export class Peers {
         this.#updateWatching();
       },
       onWatching: (previous) => this.#updateWatching(previous),
+      onAccepted: (peer) => this.#publisher.recordIncomingConnection(peer),
       onConnected: (peer) => this.#publisher.testStream(peer),
       onDisconnected: (peer) => {
         this.#health.recordStreamEnd(peer, clock.bootMs());
@@ -203,7 +204,7 @@ export class Peers {
     this.#traffic.record(links.countOtherPackets(), this.#mesh?.nodes.length ?? 0, clock.bootMs());
     this.#requiredPeers = new Set(this.#ring.filter((peer) => this.#mustWatch(peer)));
     this.#updateWatching();
-    const delayMs = this.#publisher.keepAlive();
+    const delayMs = this.#publisher.keepAlive(this.#ring);
     // A node without peers stops the timer until it gets some.
     this.#timer = this.#peers.length === 0 ? undefined : clock.after(delayMs, () => void this.#runInterval());
   }

@@ -30,6 +30,14 @@ export function ringAfter(self: string, peers: readonly NodeId[]): readonly Node
 }
 
 /**
+ * Returns the peers to which an idle node opens test connections: the next half of the ring. The other half tests this
+ * node. So each link is tested, and so is each node's firewall.
+ */
+export function peersToTest(ring: readonly NodeId[]): readonly NodeId[] {
+  return ring.slice(0, Math.ceil(ring.length / 2));
+}
+
+/**
  * A peer is left to another only if that one comes earlier in the ring and is not silent. So a chain of heartbeats leads
  * from every serving peer to this node, and two dead peers cannot cover for each other. A silent peer is always watched,
  * so that its return is noticed.
