@@ -226,6 +226,7 @@ export class AgentWorld {
       drop: [],
     });
     this.core.onAssignmentsReceived(receipt.kind === "stored" ? receipt.changedSectionKeys : []);
+    await settle();
     await this.clock.advance(5);
   }
 

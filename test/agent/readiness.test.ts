@@ -8,7 +8,7 @@ import type { PortSpec, ServiceSpec } from "../../src/core/model/service-spec.ts
 import type { ReadinessPorts, TaskAssignment } from "../../src/core/model/assignments.ts";
 import { type ListeningSocket, readListenersOfProcess } from "../../workers/agent/host/listening.ts";
 import type { ListenProbe } from "../../workers/agent/plan/types.ts";
-import { evaluateListening } from "../../workers/agent/tasks/probe-listening.ts";
+import { evaluateListening, probeListening } from "../../workers/agent/tasks/probe-listening.ts";
 import { serviceOf } from "../fakes/stacks.ts";
 import { template } from "../fakes/world-model.ts";
 import { AgentWorld, taskId, taskAssignmentOf } from "./agent-world.ts";
@@ -120,12 +120,23 @@ describe("readiness from a container's listening sockets", () => {
     );
   });
 
+  test.each(["0.0.0.0", "::"])(
+    "a process that listens on %s passes the probe, and fails it after it has stopped",
+    (hostname) => {
+      const server = Bun.listen({ hostname, port: 0, socket: { data: () => undefined } });
+      const probe = { ...listen([server.port]), pid: process.pid };
+      const whileListening = probeListening(probe);
+      server.stop(true);
+      expect([whileListening.ok, probeListening(probe).ok]).toEqual([true, false]);
+    },
+  );
+
   test("listening sockets are read from the network namespace of a process, and there are none for a process that has exited", () => {
     const server = Bun.listen({ hostname: "127.0.0.1", port: 0, socket: { data: () => undefined } });
     try {
-      const found = readListenersOfProcess(process.pid).find(({ port }) => port === `${server.port}/tcp`);
+      const found = readListenersOfProcess(process.pid, "tcp").find(({ port }) => port === `${server.port}/tcp`);
       expect(found).toMatchObject({ address: "127.0.0.1" });
-      expect(readListenersOfProcess(2 ** 30)).toEqual([]);
+      expect(readListenersOfProcess(2 ** 30, "tcp")).toEqual([]);
     } finally {
       server.stop(true);
     }

@@ -38,6 +38,15 @@ describe("task start", () => {
     expect(world.status(1)).toMatchObject({ state: "running", healthy: true });
   });
 
+  test("a container is inspected once after its start, although Docker also sends an event", async () => {
+    const world = await new AgentWorld().start();
+    await world.assign(taskAssignmentOf(1));
+    expect(world.engine.calls.filter((call) => call.endsWith(" c1"))).toEqual([
+      "startContainer c1",
+      "inspectContainer c1",
+    ]);
+  });
+
   test("reconciling running tasks again causes no disk writes and no status changes for them", async () => {
     const world = await new AgentWorld().start();
     await world.assign(taskAssignmentOf(1), taskAssignmentOf(2));

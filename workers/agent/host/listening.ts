@@ -65,10 +65,8 @@ export function readListeners(which: "all" | "ipv6" = "all"): readonly Listening
 const TABLE_HEAD_BYTES = 64 * 1024;
 
 /** Returns the listening TCP sockets in a process's network namespace, or none if the process has exited. */
-export function readListenersOfProcess(pid: number): readonly ListeningSocket[] {
-  return ["tcp", "tcp6"].flatMap((name) =>
-    parseListeners(tryRead(() => readTableHead(`/proc/${pid}/net/${name}`)) ?? "", "tcp"),
-  );
+export function readListenersOfProcess(pid: number, table: "tcp" | "tcp6"): readonly ListeningSocket[] {
+  return parseListeners(tryRead(() => readTableHead(`/proc/${pid}/net/${table}`)) ?? "", "tcp");
 }
 
 /**

@@ -3,7 +3,6 @@
 
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { rootCertificates } from "node:tls";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import { DIGEST_PATTERN } from "../../../src/core/model/image.ts";
 import type { ResolveImageResponse } from "../../../src/core/protocol/image-calls.ts";
@@ -85,6 +84,8 @@ async function createSender(endpoint: Endpoint, settings: RegistrySettings, sign
     ...names.filter((name) => name.endsWith(".crt")).map((name) => join(folder, name)),
   ];
   const texts = await Promise.all(paths.map((path) => readFile(path, "utf8").catch(() => "")));
+  // Loaded only here, because the module and its certificates take memory that most agents never need.
+  const { rootCertificates } = await import("node:tls");
   const ca = [...rootCertificates, ...texts.filter((text) => text !== "")];
   return (url, method, headers) => {
     const bypassesProxy = settings.noProxy.some(

@@ -3,7 +3,7 @@
 // include a directory, such as "configs/ab".
 
 import { renameSync, writeFileSync } from "node:fs";
-import { mkdir, open, opendir, readdir, readFile, rename, rm } from "node:fs/promises";
+import { type FileHandle, mkdir, open, opendir, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { FolderEntry } from "../../../src/core/model/folder-contents.ts";
 import { DiskReserve } from "../../../src/disk/reserve.ts";
@@ -112,8 +112,7 @@ export async function writeDurably(
   contents: string | Uint8Array,
   ownership?: FilePermissions,
 ): Promise<void> {
-  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-  const file = await open(`${path}.new`, "w", 0o600);
+  const file = await createFile(`${path}.new`);
   try {
     await file.writeFile(contents);
     if (ownership !== undefined) {
@@ -121,6 +120,7 @@ export async function writeDurably(
       // chmod after chown, because chown clears the setuid and setgid bits
       await file.chmod(ownership.mode);
     }
+    // Bun's `writeFile` with `flush` would be one call, but it ignores a failed sync.
     await file.sync();
   } finally {
     await file.close();
@@ -132,5 +132,16 @@ export async function writeDurably(
     await directory.sync();
   } finally {
     await directory.close();
+  }
+}
+
+/** Opens an empty file for writing, and creates its directory if that is missing. */
+async function createFile(path: string): Promise<FileHandle> {
+  try {
+    return await open(path, "w", 0o600);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+    await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+    return await open(path, "w", 0o600);
   }
 }

@@ -23,6 +23,8 @@ export class EngineView {
   readonly #engine: ContainerEngine;
   readonly #clusterLabel: string;
   readonly #containers = new Map<string, ObservedContainer>();
+  /** The containers that this agent is starting. True once Docker has sent the `start` event. */
+  readonly #startsInProgress = new Map<string, boolean>();
   readonly images = new Map<string, ImageInspection>();
   /** The IDs of the images that this cluster's containers have used. The image pruner clears the set. */
   readonly usedImageIds = new Set<string>();
@@ -98,6 +100,20 @@ export class EngineView {
     this.#containers.set(id, { ...container, ...exitInfoField, ...unobservedField, ...signal });
   }
 
+  /** Starts a container. One inspection afterwards also serves the `start` event, if that has arrived meanwhile. */
+  async startAndInspect(id: string): Promise<void> {
+    this.#startsInProgress.set(id, false);
+    let hasStarted = false;
+    try {
+      await this.#engine.startContainer(id);
+      hasStarted = true;
+    } finally {
+      const hasEvent = this.#startsInProgress.get(id) === true;
+      this.#startsInProgress.delete(id);
+      if (hasStarted || hasEvent) await this.inspect(id);
+    }
+  }
+
   /** Marks a container as dead on its `die` event, before it is inspected. Returns whether the cache changed. */
   applyDieEvent(event: EngineEvent): boolean {
     const cached =
@@ -115,6 +131,10 @@ export class EngineView {
     // A signal does not change the state, but can later explain why the container exited.
     if (cached !== undefined && event.signal !== undefined) this.put({ ...cached, signal: event.signal });
     if (!STATE_CHANGE_EVENTS.test(event.action)) return false;
+    if (event.action === "start" && this.#startsInProgress.has(event.containerId)) {
+      this.#startsInProgress.set(event.containerId, true);
+      return false;
+    }
     await this.inspect(event.containerId);
     return true;
   }

@@ -221,8 +221,7 @@ async function runContainerOperation(
       }
       await context.checkAndRecordVolumeUse(operation.taskId);
       await context.restoreSecrets(operation.taskId);
-      await engine.startContainer(operation.containerId);
-      await view.inspect(operation.containerId);
+      await view.startAndInspect(operation.containerId);
       return { ok: true };
     case "resize":
       await flushRunRecords();

@@ -13,8 +13,12 @@ import type { ProbeResult } from "./prober.ts";
  */
 const NO_LISTEN_GRACE_MS = 60_000;
 
+/** Reads no more tables than necessary, because for each one the kernel walks all connections of the host. */
 export function probeListening(probe: ListenProbe): ProbeResult {
-  return evaluateListening(probe, readListenersOfProcess(probe.pid));
+  const sockets: ListeningSocket[] = [];
+  for (const table of ["tcp", "tcp6"] as const)
+    if (!evaluateListening(probe, sockets).ok) sockets.push(...readListenersOfProcess(probe.pid, table));
+  return evaluateListening(probe, sockets);
 }
 
 /**

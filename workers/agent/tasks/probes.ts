@@ -1,7 +1,7 @@
 // Runs one health probe: an HTTP request, gRPC request or TCP connection to the task's address, a command in its
 // container, or a check of its listening sockets.
 
-import { connect, type IncomingHttpHeaders } from "node:http2";
+import type { IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { ProbeKind, ProbeOf } from "../../../src/core/model/service-spec.ts";
@@ -157,6 +157,8 @@ const [REQUEST_TAG, RESPONSE_TAG] = [0x0a, 0x08];
  * length.
  */
 async function probeGrpc(target: ProbeTarget, port: number, service: string): Promise<ProbeResult> {
+  // Loaded only here, because the module takes over a megabyte of memory and few nodes need it.
+  const { connect } = await import("node:http2");
   const { timeoutMs } = target.health;
   const name = Buffer.from(service);
   // The length is a protobuf varint. Lengths of 128 or more need a second byte.

@@ -3,6 +3,7 @@
 // because a bind mount keeps referring to the original file.
 
 import { chmod, mkdir, open, readdir, rm, writeFile } from "node:fs/promises";
+import { deepEqual } from "../../../../src/core/model/canonical.ts";
 import { DavitError, reasonOf } from "../../../../src/core/model/errors.ts";
 import type { MeshRoutes } from "../../../../src/core/model/routes.ts";
 import type { TaskAssignment } from "../../../../src/core/model/assignments.ts";
@@ -10,6 +11,7 @@ import type { Clock, Timer } from "../../../../src/ports/clock.ts";
 import type { Log } from "../../../../src/ports/log.ts";
 import type { NetworkController, NetworkView } from "../../../../src/ports/node-network.ts";
 import { readIfExists } from "../../state/disk.ts";
+import { CheckSchedule } from "../check-schedule.ts";
 import { type RunHostCommand, runOrThrow } from "../run-command.ts";
 import { Forwarder } from "./forwarder.ts";
 import { type ResolverState, listen, type NameServer } from "./name-server.ts";
@@ -26,6 +28,8 @@ export const DNS_FALLBACK_PORT = 7353;
 const DNS_REDIRECT_TABLE = "davit_names";
 /** Delay between attempts to bind. The bridge and its address do not exist until the node's first task starts. */
 const ADDRESS_RETRY_MS = 100;
+/** Minimum interval between checks of unchanged files. While tasks start, each pass would otherwise read all of them. */
+const FILES_CHECK_INTERVAL_MS = 25_000;
 
 export type DnsControllerDeps = {
   readonly run: RunHostCommand;
@@ -47,6 +51,9 @@ export class DnsController implements NetworkController {
   #retryTimer: Timer | undefined;
   #hasTasks = false;
   #rotation = 0;
+  /** The content of the resolv.conf files by path, or undefined if the last write failed. */
+  #writtenFiles: Readonly<Record<string, string>> | undefined;
+  readonly #fileChecks = new CheckSchedule(FILES_CHECK_INTERVAL_MS);
 
   constructor(deps: DnsControllerDeps) {
     this.#deps = deps;
@@ -67,6 +74,7 @@ export class DnsController implements NetworkController {
     this.#retryTimer?.cancel();
     this.#listener?.server.close();
     this.#listener = undefined;
+    this.#writtenFiles = undefined;
     await this.#deps.run(["nft", "delete", "table", "ip", DNS_REDIRECT_TABLE]);
     await rm(this.#deps.directory, { recursive: true, force: true });
   }
@@ -142,16 +150,21 @@ export class DnsController implements NetworkController {
   }
 
   async #writeFiles(tasks: readonly TaskAssignment[], mesh: MeshRoutes, nodeId: string): Promise<void> {
-    const { directory } = this.#deps;
-    await mkdir(directory, { recursive: true, mode: 0o755 });
+    const { directory, clock } = this.#deps;
     const managedTasks = tasks.filter((task) => hasManagedResolvConf(task));
-    // Write in parallel: each new file is synced to disk, and no container starts before all are written.
-    await Promise.all(
-      managedTasks.map((task) => writeInPlace(resolvConfPath(directory, task), renderResolvConf(task, mesh, nodeId))),
+    const files = Object.fromEntries(
+      managedTasks.map((task) => [resolvConfPath(directory, task), renderResolvConf(task, mesh, nodeId)]),
     );
+    if (deepEqual(files, this.#writtenFiles) && this.#fileChecks.isRecent(clock.bootMs())) return;
+    this.#writtenFiles = undefined;
+    await mkdir(directory, { recursive: true, mode: 0o755 });
+    // Write in parallel: each new file is synced to disk, and no container starts before all are written.
+    await Promise.all(Object.entries(files).map(([path, text]) => writeInPlace(path, text)));
     const taskIds = new Set<string>(managedTasks.map(({ taskId }) => taskId));
     for (const name of await readdir(directory))
       if (!taskIds.has(name)) await rm(`${directory}/${name}`, { force: true });
+    this.#writtenFiles = files;
+    this.#fileChecks.record(clock.bootMs(), undefined);
   }
 }
 
