@@ -137,6 +137,24 @@ describe("heartbeats", () => {
     expect(await pass(10)).toEqual([]);
   });
 
+  test("a test connection is closed when the peer has answered it, or after a second without an answer", async () => {
+    const { pass } = await connected({ acceptsHeartbeats: true });
+    const nextTestConnection = async (): Promise<Queue | undefined> => {
+      const count = world.links.dialled.length;
+      for (let second = 0; second < 30 && world.links.dialled.length === count; second++) await pass(1);
+      return world.links.dialled[count];
+    };
+    const answered = await nextTestConnection();
+    expect(answered).toMatchObject({ closed: undefined });
+    answered?.send({ type: "challenge", nonce: "n" });
+    await settle();
+    expect(answered?.closed).toBeDefined();
+    const unanswered = await nextTestConnection();
+    expect(unanswered).toMatchObject({ closed: undefined });
+    await pass(1);
+    expect(unanswered?.closed).toBeDefined();
+  });
+
   test("an older agent, which would close the stream, is not asked for heartbeats", async () => {
     const { incoming, pass } = await connected({ acceptsHeartbeats: true });
     await pass(3);

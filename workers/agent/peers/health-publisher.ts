@@ -33,6 +33,7 @@ export const TEST_CONNECTION_INTERVAL_MS = { withTraffic: 10_000, idle: 30_000 }
 const TESTER_LEAD_MS = 2_000;
 /** The longest time for which a peer's connections replace this node's own test connection. */
 const MAX_TEST_PAUSE_MS = 300_000;
+const TEST_ANSWER_TIMEOUT_MS = 1_000;
 
 export type HealthPublisherContext = {
   readonly clock: Clock;
@@ -228,9 +229,17 @@ class PeerConnection {
   #testConnectionWhenDue(): void {
     if (this.#context.clock.bootMs() < this.#nextTestConnectionMs()) return;
     this.#dial().then(
-      (stream) => stream.close("the connection test has ended"),
+      (stream) => this.#endTestConnection(stream),
       () => undefined,
     );
+  }
+
+  /** Waits for the peer's first frame. If the connection were reset earlier, the peer could not tell who opened it. */
+  #endTestConnection(stream: PeerStream): void {
+    const close = (): void => stream.close("the connection test has ended");
+    const timer = this.#context.clock.after(TEST_ANSWER_TIMEOUT_MS, close);
+    stream.onClose(() => timer.cancel());
+    stream.onFrame(close);
   }
 
   open(): void {
