@@ -7,7 +7,7 @@ import { functionStackName } from "../model/function.ts";
 import { shortReference } from "../model/image.ts";
 import type { Cluster } from "../model/records.ts";
 import type { MissingItem, RestoreRecord } from "../model/restore.ts";
-import { addAgainCommand } from "../restore/add-again.ts";
+import { ADD_AGAIN_WARNING, addAgainCommand } from "../restore/add-again.ts";
 import { createProblem, subjectOf } from "./problem.ts";
 
 /** Limits the names in a message, so that it stays readable in a cluster with many jobs. */
@@ -36,7 +36,7 @@ export function restoreProblems(
     .map(({ name, host, site }): MissingGroup => ({
       title: `the node ${name}`,
       reason: "it joined after the backup was made",
-      remedy: `Run ${addAgainCommand({ name, host, site })}. If it is gone for good, run davit node confirm-dead ${name}.`,
+      remedy: `Run ${addAgainCommand({ name, host, site })}. ${ADD_AGAIN_WARNING}. If it is gone for good, run davit node confirm-dead ${name}.`,
     }));
   return [
     ...[...groupMissing(items), ...missingNodeGroups, ...replacedCoordinatorGroups(restore)].map(

@@ -12,7 +12,7 @@ import { isJobMode } from "../model/service-spec.ts";
 import { type State, versionKey } from "../model/world.ts";
 import { volumeNames } from "../place/placement-request.ts";
 import { deleteTaskRecords } from "../plan/step.ts";
-import { addAgainCommand } from "./add-again.ts";
+import { ADD_AGAIN_WARNING, addAgainCommand } from "./add-again.ts";
 import { adoptService } from "./adopt-service.ts";
 import { type AdoptionContext, AdoptionBuilder } from "./draft.ts";
 import {
@@ -235,7 +235,7 @@ function reportNodeChanges(draft: AdoptionBuilder, routes: readonly RoutesSectio
   for (const { nodeId, name, endpoint, site } of nodes)
     if (!knownNodes.has(nodeId))
       draft.addNote(
-        `${name} (${endpoint.host}) joined after the backup was made. Add it again: ${addAgainCommand({ name, host: endpoint.host, site })}`,
+        `${name} (${endpoint.host}) joined after the backup was made. Add it again: ${addAgainCommand({ name, host: endpoint.host, site })}. ${ADD_AGAIN_WARNING}`,
       );
   const meshNodeIds = new Set<string>(nodes.map(({ nodeId }) => nodeId));
   for (const { id, name } of knownNodes.values())

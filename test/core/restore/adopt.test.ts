@@ -54,7 +54,7 @@ describe("a coordinator that starts from a backup", () => {
     const adoption = startedWith(now, backup, adoptRunningTasks(backup, reports, commandContext(now.nowMs, "restore")));
     const versions = [...adoption.world.state.serviceVersion.values()];
     expect(versions.find(({ spec }) => spec.name === "web")?.spec.template.networks).toHaveLength(1);
-    expect(adoption.notes.join("\n")).toContain("Add it again: davit node invite pi3 --site shop");
+    expect(adoption.notes.join("\n")).toContain("davit node invite pi3 --site shop. That replaces its containers");
     expectUntouched(now, adoption);
   });
 
