@@ -90,8 +90,11 @@ function checkNoCustomVolumeNames({ name: stack, volumes }: Pick<StackSpec, "nam
 
 /** Throws `conflict` if one of the preview's volumes would use data that is older than the preview. */
 function checkNoEarlierData(state: State, { name: stack, volumes }: Pick<StackSpec, "name" | "volumes">): void {
-  for (const { name } of volumes.filter(({ external }) => !external)) {
-    const existing = [...state.volume.values()].find((volume) => volume.name === name);
+  for (const { name, folder } of volumes.filter(({ external }) => !external)) {
+    // A folder also gets a volume without an owner whose name has the folder's hash appended.
+    const mayBeOfFolder = (volume: Volume): boolean =>
+      folder !== undefined && volume.isUnclaimed === true && volume.name.replace(/-[0-9a-f]{8}$/, "") === name;
+    const existing = [...state.volume.values()].find((volume) => volume.name === name || mayBeOfFolder(volume));
     const hasEarlierData =
       existing === undefined ? nodesWithKeptData(state, name).length > 0 : existing.expiresAtMs === undefined;
     if (hasEarlierData)

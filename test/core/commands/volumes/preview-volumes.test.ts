@@ -3,6 +3,8 @@
 import { expect, test } from "vitest";
 import { deployStack, removeStack } from "../../../../src/core/commands/stacks/deploy-stack.ts";
 import { removeExpiredPreview, withLifetime } from "../../../../src/core/commands/stacks/previews.ts";
+import { unclaimedVolume } from "../../../../src/core/commands/volumes/backup-sources.ts";
+import { asId } from "../../../../src/core/model/ids.ts";
 import { importVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { removeStaleData } from "../../../../src/core/commands/volumes/volumes.ts";
 import { clusterOf } from "../../../../src/core/facts/nodes.ts";
@@ -83,3 +85,14 @@ test("`stack rm --volumes` deletes a volume from before a preview once an ordina
   shop.run(removeStack({ name: "shop", volumes: true }));
   expect(shop.world.state.volumeDeletion.has("data")).toBe(true);
 });
+
+test.each(["pr_data", "pr_data-0123abcd"])(
+  "a preview is refused if its folder could get the restored volume %s",
+  (name) => {
+    const shop = new Shop();
+    shop.world.state.volume.set(name, { ...unclaimedVolume(name, asId(name), 0), index: 1 });
+    const web = serviceOf("pr", "web", { replicas: 1, volume: "pr_data" });
+    const stack = { ...stackOf("pr", [web]), volumes: [{ ...volumeOf("pr", "pr_data"), folder: { path: "./data" } }] };
+    expect(() => shop.run(withLifetime(stack, 60_000, deployStack(stack)))).toThrow("there is data under the name");
+  },
+);
