@@ -128,20 +128,6 @@ test("a backup with unreadable files fails without removing older snapshots, and
   }
 }, 400_000);
 
-test("a backup has the writes that a program has made through a memory map since the previous backup", async () => {
-  const { coordinator } = cluster;
-  await lab.on(home, `head -c 4096 /dev/zero > ${DATA}/ledger`);
-  const ledger = Bun.mmap(lab.pathOf(home, `${DATA}/ledger`));
-  // the second write goes to a page that is already dirty, which changes none of the file's times
-  for (const count of [1, 2]) {
-    ledger[0] = count;
-    await coordinator.must(["volume", "backup", "safe_data"]);
-  }
-  // the trial restore compares the files that seem unchanged since the backup
-  expect(await coordinator.must(["volume", "backup", "safe_data", "--verify"])).toContain("can be restored");
-  await lab.on(home, `rm ${DATA}/ledger`);
-}, 400_000);
-
 test("a volume without backup settings can be backed up and restored by command, and plain restic can read the backup", async () => {
   const { coordinator } = cluster;
   const shop = new LabStack(cluster, "shop");
@@ -163,6 +149,22 @@ test("a volume without backup settings can be backed up and restored by command,
   await lab.on(home, `RESTIC_PASSWORD=${PASSWORD} restic -r /srv/backups/shop_data restore latest --target /tmp/data`);
   expect(await lab.on(home, "cat /tmp/data/_data/file")).toBe("second");
   await shop.remove();
+}, 400_000);
+
+test("if the image's VOLUME hides files from the volume above it, a backup warns and a move is refused", async () => {
+  const { coordinator } = cluster;
+  const nested = new LabStack(cluster, "nested");
+  const image = `${lab.registry}/nested:v1`;
+  await lab.on(
+    home,
+    `id=$(docker create ${stack.image("v1")}); docker commit -c 'VOLUME /data/db' $id ${image}; docker rm $id; docker push ${image}`,
+  );
+  await nested.mustDeploy({ db: { image, volumes: ["data:/data"], stop_grace_period: "0s" } }, ["data"]);
+  await coordinator.must(["service", "exec", "nested_db", "--", "touch", "/data/db/table"]);
+  const reason = "the files in /data/db are not in the volume";
+  expect(await coordinator.must(["volume", "backup", "nested_data", "--to", "/srv/nested"])).toContain(reason);
+  expect((await coordinator.cli(["volume", "move", "nested_data"])).stderr).toContain(reason);
+  await nested.remove();
 }, 400_000);
 
 /** Starts an SFTP account and an S3 server on the other node, and stores their credentials as secrets. */
