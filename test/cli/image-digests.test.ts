@@ -175,7 +175,7 @@ test.each([
   },
 );
 
-test("a deployment, a restart, an update and a stop warn about each volume path that the image declares if the Compose file mounts nothing there", async () => {
+test("a deployment, a restart, an update, a drain and a stop warn about each volume path that the image declares if the Compose file mounts nothing there", async () => {
   const { deploy, backend, client } = await shop("tmpfs: [/cache/]");
   await deploy();
   backend.localImageOf = () => ({ isPresent: true, volumes: ["/cache", "/state"] });
@@ -186,6 +186,7 @@ test("a deployment, a restart, an update and a stop warn about each volume path 
     "service restart shop_web",
     "service update shop_web --env-add A=1",
     "service rollback shop_web",
+    "node drain n1",
     "stop -p shop",
   ]) {
     const cli = new Harness({ client });

@@ -2,8 +2,10 @@
 // is drained or removed.
 
 import type { NodeView } from "../../contract/nodes.ts";
+import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
 import { type CliContext, printInfo } from "../context.ts";
+import { warnOfUnmountedVolumes } from "../stack/unmounted-volumes.ts";
 
 type BoundVolume = { readonly volume: VolumeView; readonly services: readonly string[] };
 
@@ -71,7 +73,9 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
       context,
       `${name} has the only data of ${namesOf(withoutCopy)}, which no service uses. Before you retire the host, save it with davit volume move or davit volume export`,
     );
-  const folders = await findHostFolders(context, node);
+  const services = await findMovingServices(context, node);
+  if (node.presence === "ready") await warnOfUnmountedVolumes(context, services);
+  const folders = await findHostFolders(context, services);
   if (folders.length > 0)
     printInfo(
       context,
@@ -82,16 +86,18 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
 /** Matches the paths that hold no data of a service, such as Docker's socket. */
 const SYSTEM_PATH = /^\/(dev|proc|sys|run|var\/run|etc\/localtime|etc\/timezone)(\/|$)/;
 
-/**
- * Returns the services that run on the node with writable bind mounts, such as "shop_db (/srv/db)". Leaves out global
- * services, because they do not move to another node.
- */
-async function findHostFolders(context: CliContext, { id }: NodeView): Promise<readonly string[]> {
+/** Returns the services that run on the node. Leaves out global services, because they do not move to another node. */
+async function findMovingServices(context: CliContext, { id }: NodeView): Promise<readonly ServiceView[]> {
   const client = await context.client();
   const tasks = (await client("GET /v1/nodes/{ref}/tasks", { ref: id })).filter(({ desired }) => desired === "running");
-  const services = (await client("GET /v1/services")).filter(
+  return (await client("GET /v1/services")).filter(
     ({ name, mode }) => mode.kind !== "global" && tasks.some(({ service }) => service === name),
   );
+}
+
+/** Returns those of the services that have writable bind mounts, such as "shop_db (/srv/db)". */
+async function findHostFolders(context: CliContext, services: readonly ServiceView[]): Promise<readonly string[]> {
+  const client = await context.client();
   const details = await Promise.all(services.map((service) => client("GET /v1/services/{ref}", { ref: service.id })));
   return details.flatMap(({ name, spec }) => {
     const paths = spec.template.container.mounts.flatMap((mount) =>

@@ -224,13 +224,15 @@ const serviceUpdate = buildCommand<UpdateFlags, [string], CliContext>({
     printTargetCluster(this);
     const serviceBeforeUpdate = await client("GET /v1/services/{ref}", { ref });
     const service = await client("POST /v1/services/{ref}/update", { ref, body: patch });
-    if (service.index !== serviceBeforeUpdate.index) await warnOfUnmountedVolumes(this, [service]);
+    const warnings = service.index === serviceBeforeUpdate.index ? [] : await warnOfUnmountedVolumes(this, [service]);
     if (service.index === serviceBeforeUpdate.index)
       printResult(this, `nothing to change: ${service.name} already has these settings (version ${service.version})`);
     else if (flags.force && Object.keys(patch).length === 1)
       printResult(this, `replacing the tasks of ${service.name}`);
     else printResult(this, `${service.name} is updating to version ${service.version}`);
     await waitUnlessDetached(this, [{ ...withAcceptedVersion(service), ...withExpectedVersion(service) }], flags);
+    // The new image may declare other volumes.
+    if (flags.image !== undefined && !flags.detach) await warnOfUnmountedVolumes(this, [service], warnings);
   },
 });
 

@@ -29,13 +29,22 @@ export function createVolumeWarner(context: CliContext, stack: StackSpec): () =>
   };
 }
 
-/** Warns of the data that a restart, an update or a stop of these services leaves behind. Call this while the old tasks still run. */
-export async function warnOfUnmountedVolumes(context: CliContext, services: readonly ServiceView[]): Promise<void> {
+/**
+ * Warns of the data that new tasks of these services will lack. Call this while the old tasks still run. Skips the
+ * warnings in `printed`, and returns all that it has found.
+ */
+export async function warnOfUnmountedVolumes(
+  context: CliContext,
+  services: readonly ServiceView[],
+  printed: readonly string[] = [],
+): Promise<readonly string[]> {
   const client = await context.client();
+  const warnings: string[] = [];
   for (const name of new Set(services.flatMap(({ stack }) => stack ?? [])))
     for (const { service, path } of await listIfSupported(client("GET /v1/stacks/{name}/unmounted-volumes", { name })))
-      if (services.some((restarted) => restarted.name === service))
-        printInfo(context, unmountedVolumeWarning(service, path));
+      if (services.some((replaced) => replaced.name === service)) warnings.push(unmountedVolumeWarning(service, path));
+  for (const warning of warnings) if (!printed.includes(warning)) printInfo(context, warning);
+  return warnings;
 }
 
 function unmountedVolumeWarning(service: string, path: string): string {

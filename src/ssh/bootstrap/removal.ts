@@ -2,6 +2,7 @@
 // joins the cluster. systemd runs the script as root when the user `davit` writes to a FIFO. `davit node rm` therefore
 // needs only the cluster's key, not `sudo` or the user's key, and works even if the agent is down.
 
+import { IMAGE_VOLUME_PREFIX } from "../../core/model/mounts.ts";
 import { STATE_BACKUPS_FOLDER } from "../../core/model/state-backup.ts";
 import {
   AGENT_BINARY,
@@ -46,6 +47,7 @@ export const REMOVAL_SCRIPT = withVariables(removeScript, {
   CONFIG_DIR,
   EARLIER_CLUSTERS_DIR,
   FIREWALL_NAME: FIREWALL_RULE_NAME,
+  IMAGE_VOLUME_PREFIX,
   ISSUERS_FILE,
   NODE_FILE,
   PRIORITY_FILE: PRIORITY_DROP_IN_NAME,

@@ -17,6 +17,12 @@ fail() {
 try() { "$@" >/dev/null || fail "could not run: $*"; }
 docker_answers() { docker version >/dev/null 2>&1; }
 
+# davit does not list the volumes for an image's VOLUME paths, so the user cannot have meant their files.
+has_image_data() {
+  case $1 in "$IMAGE_VOLUME_PREFIX"*) ;; *) return 1 ;; esac
+  [ -n "$(ls -A "$(docker volume inspect -f '{{.Mountpoint}}' "$1")" 2>&1)" ]
+}
+
 # shellcheck disable=SC2086 # the lists are split into names on purpose
 remove_docker_objects() {
   containers=$(docker ps -aq --filter "label=davit.cluster=$cluster")
@@ -29,7 +35,14 @@ remove_docker_objects() {
     try docker network rm davit0
     echo "removed the network davit0"
   fi
-  volumes=$(docker volume ls -q --filter "label=davit.cluster=$cluster" | paste -s -d ' ' -)
+  volumes=
+  for volume in $(docker volume ls -q --filter "label=davit.cluster=$cluster"); do
+    if [ "$1" = with-volumes ] && has_image_data "$volume"; then
+      echo "kept $volume, which has files from an image's VOLUME path: docker volume rm deletes it"
+    else
+      volumes="${volumes:+$volumes }$volume"
+    fi
+  done
   if [ -z "$volumes" ]; then
     return
   elif [ "$1" != with-volumes ]; then
