@@ -560,7 +560,7 @@ export type Volume = VolumeSpec & {
   /** Set if a preview's volume has data in a Docker volume from before the preview. Its removal keeps the volume. */
   readonly predatesPreview?: true;
   /**
-   * Set if no stack owns the volume yet. Either a node reported it after the coordinator was restored from an older
+   * Set if no stack owns the volume yet. Either a node or a task reported it after the coordinator was restored from an older
    * state, or the volume was restored from a backup before its stack was deployed. The first stack that declares it
    * becomes its owner.
    */

@@ -5,6 +5,7 @@ import { tiedNodesOf } from "../facts/tied-nodes.ts";
 import { ChangeSet } from "../commands/change-set.ts";
 import { putPin } from "../commands/volumes/node-data.ts";
 import { stopTasksOnNodes } from "../commands/volumes/volumes.ts";
+import { fitsOneStack } from "../confinement/stack-scope.ts";
 import type { NodeId } from "../model/ids.ts";
 import type { Network, Service, Volume } from "../model/records.ts";
 import type { NetworkRoutes, RoutesSection } from "../model/routes.ts";
@@ -98,17 +99,25 @@ function createVolumeRecord(
     index: 1,
     createdAtMs: draft.context.nowMs,
     name,
-    ...(stack === undefined || external ? {} : { stack }),
+    ...(!external && ownerOf(name, stack)),
     driver,
     driverOpts,
     labels,
     external,
-    ...(!external && { isReconstructed: true as const }),
     ...(checksDriver && { checksDriver }),
     ...(declaredName === undefined ? {} : { replica: { templateName: declaredName, slot } }),
   };
   draft.apply({ op: "put", kind: "volume", record });
   return record;
+}
+
+/**
+ * A task does not show whether its stack owns a volume or has it from another stack. So the stack gets the volume only if
+ * the name says so. Otherwise `davit stack rm --volumes` could delete another stack's data.
+ */
+function ownerOf(name: string, stack: string | undefined): Pick<Volume, "stack" | "isReconstructed" | "isUnclaimed"> {
+  if (stack === undefined) return {};
+  return name.startsWith(`${stack}_`) && fitsOneStack(name) ? { stack, isReconstructed: true } : { isUnclaimed: true };
 }
 
 /**

@@ -31,11 +31,13 @@ export function withChangedMounts(state: State, inventories: Inventories, restor
   return entries.length === 0 ? restore : { ...restore, missing: [...restore.missing, ...entries] };
 }
 
-/** Returns the volumes that tasks have used, that no stack declares, and whose name starts with that of a stack. */
+/** Returns the volumes that tasks have used, that the backup lacks, and whose name starts with that of a stack. */
 function findUnknownVolumes(state: State, inventories: Inventories): readonly UnknownVolume[] {
   const [cluster] = state.cluster.values();
   const knownNames = new Set([
-    ...[...state.volume.values()].flatMap(({ name, isUnclaimed }) => (isUnclaimed === true ? [] : name)),
+    ...[...state.volume.values()].flatMap(({ name, isUnclaimed, isReconstructed }) =>
+      (isUnclaimed ?? isReconstructed) === true ? [] : name,
+    ),
     ...(cluster?.removedVolumesWithData ?? []).map(({ name }) => name),
   ]);
   const stacks = [...state.service.values()].flatMap(({ stack }) => stack ?? []).sort((a, b) => b.length - a.length);

@@ -6,7 +6,7 @@ import { mergeStatus } from "../../../src/core/assignments/merge-status.ts";
 import type { Command } from "../../../src/core/commands/command.ts";
 import { updateNode } from "../../../src/core/commands/nodes.ts";
 import { removeService } from "../../../src/core/commands/services.ts";
-import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
+import { deployStack, removeStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { previewExpiries, removeExpiredPreview, withLifetime } from "../../../src/core/commands/stacks/previews.ts";
 import { asId } from "../../../src/core/model/ids.ts";
 import { applyChanges, copyState, type State } from "../../../src/core/model/world.ts";
@@ -381,3 +381,22 @@ test("when a service was removed and redeployed after the backup, a restored coo
   expect(runningIds(world)).toEqual(runningIds(now));
   expect(notes.join()).toContain("shop_db is stopped");
 });
+
+test.each([
+  ["shop_data", { stack: "shop", isReconstructed: true }],
+  ["wiki_data", { isUnclaimed: true }],
+  ["shop_test_data", { isUnclaimed: true }],
+])(
+  "a restored coordinator gives the volume %s to the stack that mounts it only if no other stack can own that name",
+  (volume, owner) => {
+    const now = clusterOf(1);
+    const backup = copyState(now.state);
+    const deploy = deployStack(stackOf("shop", [serviceOf("shop", "db", { replicas: 1, volume })]));
+    applyChanges(now.state, deploy(now.state, commandContext(now.nowMs)).changes);
+    now.run(20_000);
+    const { state } = restored(now, backup).world;
+    expect([...state.volume.values()]).toMatchObject([owner]);
+    applyChanges(state, removeStack({ name: "shop", volumes: true })(state, commandContext(now.nowMs)).changes);
+    expect(state.volume.size).toBe("stack" in owner ? 0 : 1);
+  },
+);
