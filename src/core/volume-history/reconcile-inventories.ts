@@ -16,7 +16,7 @@ import type { Cluster, Node } from "../model/records.ts";
 import type { UnreportedHost } from "../model/volume-pin.ts";
 import type { VolumeReplica } from "../model/volume-replica.ts";
 import type { State } from "../model/world.ts";
-import { withChangedMounts } from "./changed-mounts.ts";
+import { withStackChanges } from "./stack-changes.ts";
 import { type Inventories, type Inventory, isMissingOnNode } from "./inventory.ts";
 import {
   markDataFromBeforePreviews,
@@ -70,7 +70,7 @@ export function reconcileInventories(
   const removedVolumesWithData = remainingRemovedVolumesWithData(state, inventories);
   putCluster({
     ...cluster,
-    ...(isAfterRestore && cluster.restore && { restore: withChangedMounts(state, inventories, cluster.restore) }),
+    ...(isAfterRestore && cluster.restore && { restore: withStackChanges(state, inventories, cluster.restore) }),
     ...(removedVolumesWithData.length === 0 ? {} : { removedVolumesWithData }),
     ...(stillUnreported.length === 0 ? {} : { unreportedHosts: stillUnreported }),
   });

@@ -479,6 +479,24 @@ test("a second copy from before an import is marked and not promoted automatical
   ]);
 });
 
+test.each([true, false])(
+  "a restored coordinator reports a second copy only if its backup does not ask for one (asks: %s)",
+  async (asksForCopy) => {
+    const cluster = await started(asksForCopy ? COPY : undefined);
+    const { state } = cluster.shop.world;
+    const backup = cluster.backUp();
+    const restore = { missing: [], uncheckedServices: [], uncheckedNodes: [] };
+    applyChanges(backup as MutableState, [{ op: "put", kind: "cluster", record: { ...clusterOf(backup), restore } }]);
+    for (const volume of state.volume.values()) state.volume.set(volume.id, { ...volume, copy: COPY });
+    await cluster.wait(RENEWAL_TURN_MS);
+    await cluster.restore(backup);
+    const expected = asksForCopy
+      ? []
+      : [{ stack: "shop", description: expect.stringContaining("data had a second copy") }];
+    expect(clusterOf(state).restore?.missing).toMatchObject(expected);
+  },
+);
+
 test("a volume that a joining host brings is on hold while another node has not answered, and is then used where its data is", async () => {
   const cluster = await started();
   const { state } = cluster.shop.world;

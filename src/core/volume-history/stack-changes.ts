@@ -1,6 +1,5 @@
-// Finds the services that may have changed to another volume after the backup from which the coordinator was restored.
-// A service without a running task cannot show its newest version. If the nodes have a volume of its stack that the
-// backup lacks, the backup's version might start on data that the service has left. Pure.
+// Finds the changes to stacks that a restored coordinator lacks, and that only the volumes on the nodes show: a service
+// has changed to another volume, or a volume has got a second copy. Pure.
 
 import { mountsVolume } from "../commands/volumes/volume-users.ts";
 import type { Volume } from "../model/records.ts";
@@ -10,12 +9,37 @@ import { copiesOf, type Inventories, nodesUsingVolume } from "./inventory.ts";
 
 type UnknownVolume = { readonly name: string; readonly stack: string; readonly usedAtMs: number };
 
-/** Adds an entry for each such service. It keeps the service's volumes on hold until the service is deployed again. */
-export function withChangedMounts(state: State, inventories: Inventories, restore: RestoreRecord): RestoreRecord {
+/** Adds an entry for each such change. A deployment of the stack clears it. */
+export function withStackChanges(state: State, inventories: Inventories, restore: RestoreRecord): RestoreRecord {
+  const entries = [...findChangedMounts(state, inventories, restore), ...findUnknownSecondCopies(state, inventories)];
+  return { ...restore, missing: [...restore.missing, ...entries] };
+}
+
+function findUnknownSecondCopies(state: State, inventories: Inventories): readonly MissingService[] {
+  return [...state.volume.values()].flatMap((volume): readonly MissingService[] => {
+    const { stack, copy } = volume;
+    const knownNodeIds = state.volumePin.get(volume.id)?.staleNodeIds ?? [];
+    const hasUnknownCopy = copiesOf(inventories, volume.name).some(
+      ({ nodeId, history }) => history?.role === "replica" && !knownNodeIds.includes(nodeId),
+    );
+    if (stack === undefined || copy !== undefined || !hasUnknownCopy) return [];
+    const service = [...state.service.values()].find((one) => one.stack === stack && mountsVolume(state, one, volume));
+    const description = `${volume.name} had a second copy, which is no longer renewed`;
+    return service === undefined
+      ? []
+      : [{ kind: "service", name: service.name, stack, serviceId: service.id, description }];
+  });
+}
+
+/**
+ * A service without a running task cannot show its newest version. If the nodes have a volume of its stack that the
+ * backup lacks, the backup's version might start on data that the service has left. So its volumes are put on hold.
+ */
+function findChangedMounts(state: State, inventories: Inventories, restore: RestoreRecord): readonly MissingService[] {
   const unknownVolumes = findUnknownVolumes(state, inventories);
   const lastUseMsOf = ({ name }: Volume): number =>
     Math.max(0, ...copiesOf(inventories, name).map(({ history }) => history?.usedAtMs ?? 0));
-  const entries = [...state.service.values()].flatMap((service): readonly MissingService[] => {
+  return [...state.service.values()].flatMap((service): readonly MissingService[] => {
     const { id: serviceId, name, stack } = service;
     const [newest] = unknownVolumes.filter((one) => one.stack === stack).sort((a, b) => b.usedAtMs - a.usedAtMs);
     if (newest === undefined || !restore.uncheckedServices.includes(name)) return [];
@@ -28,7 +52,6 @@ export function withChangedMounts(state: State, inventories: Inventories, restor
       ? []
       : [{ kind: "service", name, stack: newest.stack, serviceId, description, heldVolumes }];
   });
-  return entries.length === 0 ? restore : { ...restore, missing: [...restore.missing, ...entries] };
 }
 
 /** Returns the volumes that tasks have used, that the backup lacks, and whose name starts with that of a stack. */
