@@ -10,6 +10,7 @@ import { findByNameOrId } from "../core/commands/resolve.ts";
 import { isLost } from "../core/facts/nodes.ts";
 import { hasTerminated, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
+import { ownValue } from "../core/model/own-value.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { invariant } from "../core/model/invariant.ts";
 import type { RemovedNode } from "../core/model/host-leftovers.ts";
@@ -396,7 +397,7 @@ function presenceOf(world: World, node: Node): NodeView["presence"] {
 
 function addResources(a: ResourceAmounts, b: ResourceAmounts): ResourceAmounts {
   const generic: Record<string, number> = { ...a.generic };
-  for (const [kind, amount] of Object.entries(b.generic)) generic[kind] = (generic[kind] ?? 0) + amount;
+  for (const [kind, amount] of Object.entries(b.generic)) generic[kind] = (ownValue(generic, kind) ?? 0) + amount;
   return { cpus: a.cpus + b.cpus, memoryBytes: a.memoryBytes + b.memoryBytes, generic };
 }
 

@@ -4,6 +4,7 @@
 // a cache lists as up to date, except for a periodic recheck.
 
 import { DraftState } from "../../core/model/draft-state.ts";
+import { reasonOf } from "../../core/model/errors.ts";
 import { batchIdSourceFrom, idFromBytes, ID_BYTES } from "../../core/model/ids.ts";
 import type { NextRunTime } from "../../core/model/job.ts";
 import type { Change, EventDraft } from "../../core/model/records.ts";
@@ -54,6 +55,8 @@ type RunResult = {
   /** True if the plan hit the step limit, so another run must follow immediately. */
   readonly isTruncated: boolean;
   readonly durationMs: number;
+  /** The error of each service that could not be planned, by the service's name. */
+  readonly errors: ReadonlyMap<string, unknown>;
 };
 
 type PlanOutput = {
@@ -95,11 +98,14 @@ export class SchedulerController extends Controller {
 
   protected override async reconcile(): Promise<NextRunMs> {
     const { clock, log } = this.context;
-    const { steps, wakeAtMs, isTruncated, durationMs } = await this.#commitPlan();
+    const { steps, wakeAtMs, isTruncated, durationMs, errors } = await this.#commitPlan();
     this.#wakeAtMs = wakeAtMs;
     if (isTruncated) this.wake();
     for (const step of steps) log.info(step);
     if (this.isRunPending && durationMs > SLOW_RUN_MS) await clock.sleep(durationMs);
+    // The steps of all other services are committed. Failing the run now shows the error in `davit status`.
+    const reasons = [...errors].map(([name, error]) => `cannot plan ${name}: ${reasonOf(error)}`);
+    if (reasons.length > 0) throw new Error(reasons.join("; "), { cause: errors.values().next().value });
     if (!this.isRunPending && !this.isStopped) this.#input.onIdle();
     return this.#sleepMs();
   }
@@ -122,13 +128,15 @@ export class SchedulerController extends Controller {
     const newId = batchIdSourceFrom(idFromBytes(random.bytes(ID_BYTES)));
     const nowMs = clock.nowMs();
     const startedMs = clock.bootMs();
+    const errors = new Map<string, unknown>();
+    const onServiceError = ({ name }: { readonly name: string }, error: unknown): void => void errors.set(name, error);
     let recheckedIds: readonly string[] | undefined;
     const planOf = (plannedState: State): Plan => {
       const world = worldOf(plannedState);
       const isUpToDate = this.#upToDateServices.skipPredicate(world, nowMs);
       const isFirstPass = recheckedIds === undefined;
       recheckedIds ??= this.#upToDateServices.evictOverdue(nowMs, startedMs);
-      const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate });
+      const result = plan(world, nowMs, newId, nextRunTime, { limit: MAX_STEPS, isUpToDate, onServiceError });
       this.#upToDateServices.add(result.upToDate, startedMs);
       // Look for missed changes only if this plan used the committed state. Otherwise the state includes other changes
       // from the same commit batch, which the cache has not seen yet.
@@ -146,7 +154,7 @@ export class SchedulerController extends Controller {
     const { changes, events, steps } = output;
     const durationMs = clock.bootMs() - startedMs;
     const wakeAtMs = earlier(nextPlan.wakeAtMs, this.#upToDateServices.nextWakeAtMs);
-    return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs } };
+    return { changes, events, result: { steps, wakeAtMs, isTruncated, durationMs, errors } };
   }
 
   /**

@@ -5,6 +5,7 @@ import { hadGenerationOn, hadHistoryOn, isOnHoldFor } from "../facts/blocked-vol
 import { mountedVolumeName } from "../facts/per-replica-volumes.ts";
 import { mainServiceOf } from "../facts/sidecars.ts";
 import { taskLeaseMs } from "../facts/tasks.ts";
+import { ownValue } from "../model/own-value.ts";
 import { FENCING_TOKEN_VARIABLE } from "../model/fencing-token.ts";
 import { isServerlessFunction, RUNTIME_VARIABLES } from "../model/function.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -164,7 +165,7 @@ function withGenericResources({ container, resources }: TaskTemplate, assignedId
   if (entries.length === 0) return container;
   const variables = entries.map(([kind, amount]): [string, string] => [
     `DOCKER_RESOURCE_${kind.toUpperCase().replaceAll(/[^A-Z0-9]/g, "_")}`,
-    assignedIds[kind]?.join(",") ?? String(amount),
+    ownValue(assignedIds, kind)?.join(",") ?? String(amount),
   ]);
   return {
     ...container,

@@ -6,6 +6,7 @@ import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";
 import { failedAttempts, hasTerminated, hasReleasedResources } from "../facts/tasks.ts";
+import { ownValue } from "../model/own-value.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { VolumeDeletion } from "../model/host-leftovers.ts";
 import type { Node, ServiceVersion, Task, Volume } from "../model/records.ts";
@@ -444,7 +445,7 @@ function excessOver(
   if (needed === undefined || covered === undefined) return needed;
   const generic = Object.entries(needed.generic).map(([kind, amount]): [string, number] => [
     kind,
-    Math.max(0, amount - (covered.generic[kind] ?? 0)),
+    Math.max(0, amount - (ownValue(covered.generic, kind) ?? 0)),
   ]);
   return {
     cpus: Math.max(0, needed.cpus - covered.cpus),

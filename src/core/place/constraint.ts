@@ -5,6 +5,7 @@
 
 import { NODE_ROLES } from "../../contract/constants.ts";
 import { MAIN_SITE, siteOf } from "../facts/sites.ts";
+import { ownValue } from "../model/own-value.ts";
 import { assertNever } from "../model/invariant.ts";
 import { closestMatch } from "../model/closest-match.ts";
 import type { Node, NodeStatus } from "../model/records.ts";
@@ -184,7 +185,8 @@ function parseSyntax(text: string): ParsedConstraint {
     return { problem: `'${text}' is not a constraint: write node.labels.disk == ssd, or != instead of ==` };
   if (/^(in|notin)\b/.test(invalidOperator))
     return { problem: `'${text}': write its values in parentheses: ${invalidOperator} (a, b)` };
-  const suggestion = OPERATOR_SUGGESTIONS[invalidOperator] ?? closestMatch(invalidOperator, CONSTRAINT_OPERATORS);
+  const suggestion =
+    ownValue(OPERATOR_SUGGESTIONS, invalidOperator) ?? closestMatch(invalidOperator, CONSTRAINT_OPERATORS);
   const hint = suggestion === undefined ? `: ${CONSTRAINT_OPERATORS.join(" ")}` : `; did you mean ${suggestion}?`;
   return { problem: `'${text}': '${invalidOperator}' is not an operator${hint}` };
 }
@@ -265,8 +267,9 @@ const LABEL_NAME = /^[A-Za-z0-9_./-]+$/;
 
 /** Returns the value of a node's attribute, or undefined if the node does not have it. */
 export function attributeOf(node: Node, status: NodeStatus | undefined, attribute: string): string | undefined {
-  if (attribute.startsWith("node.labels.")) return node.labels[attribute.slice("node.labels.".length)];
-  if (attribute.startsWith("engine.labels.")) return status?.engineLabels[attribute.slice("engine.labels.".length)];
+  if (attribute.startsWith("node.labels.")) return ownValue(node.labels, attribute.slice("node.labels.".length));
+  if (attribute.startsWith("engine.labels."))
+    return ownValue(status?.engineLabels, attribute.slice("engine.labels.".length));
   switch (attribute) {
     case "node.id":
       return node.id;
@@ -336,7 +339,7 @@ export function matcherOf(attribute: string, pattern: string): (value: string) =
 
 /** Converts the kernel's name of an architecture to the name that images use. */
 function normalizeArchitecture(name: string): string {
-  return ARCHITECTURE_NAMES[name] ?? name;
+  return ownValue(ARCHITECTURE_NAMES, name) ?? name;
 }
 
 const ARCHITECTURE_NAMES: Readonly<Record<string, string>> = {

@@ -2,6 +2,7 @@
 // scores read them for every node that could take a task. Pure.
 
 import { firstFreePort, type HostPortBinding, PortClaims } from "../facts/ports.ts";
+import { ownValue } from "../model/own-value.ts";
 import type { NodeId, ServiceId, TaskId } from "../model/ids.ts";
 import type { GenericResourceIds, HostPort, Listener, Node, NodeStatus, Volume } from "../model/records.ts";
 import type { PortSpec, ResourceAmounts } from "../model/service-spec.ts";
@@ -76,7 +77,9 @@ export function describeMissingResources(usage: NodeUsage, requested: ResourceAm
   for (const kind of Object.keys(requested.generic).sort()) {
     const amount = requested.generic[kind] ?? 0;
     const free =
-      genericCapacityOf(node, status, kind) - (node.reserved.generic[kind] ?? 0) - (usage.generic.get(kind) ?? 0);
+      genericCapacityOf(node, status, kind) -
+      (ownValue(node.reserved.generic, kind) ?? 0) -
+      (usage.generic.get(kind) ?? 0);
     if (amount > free) missing.push(`${amount} ${kind}`);
   }
   return missing.join(" and ");
@@ -92,7 +95,7 @@ export function pickGenericIds(
 ): GenericResourceIds | undefined {
   const pickedIds: Record<string, readonly string[]> = {};
   for (const [kind, amount] of Object.entries(requested.generic)) {
-    const allIds = node.generic?.[kind];
+    const allIds = ownValue(node.generic, kind);
     if (allIds === undefined || typeof allIds === "number" || amount === 0) continue;
     const freeIds = allIds.filter((id) => usedGenericIds.get(kind)?.has(id) !== true).slice(0, amount);
     if (freeIds.length < amount) return undefined;
@@ -103,7 +106,7 @@ export function pickGenericIds(
 
 /** Returns a node's amount of a generic resource. A value set by a user overrides the one that the agent detected. */
 export function genericCapacityOf(node: Node, status: NodeStatus | undefined, kind: string): number {
-  return genericResourceCount(node.generic?.[kind] ?? status?.resources.generic[kind] ?? 0);
+  return genericResourceCount(ownValue(node.generic, kind) ?? ownValue(status?.resources.generic, kind) ?? 0);
 }
 
 /** Returns the amount of a generic resource that is given as a number or as a list of IDs. */

@@ -59,6 +59,8 @@ export type PlanScope = {
   readonly limit?: number;
   /** Whether an earlier plan found the service up to date and that result still holds. Such a service is skipped. */
   readonly isUpToDate?: (id: string) => boolean;
+  /** Is told of a service for which planning throws. The plan then leaves that service out. Default: the plan throws. */
+  readonly onServiceError?: (service: Service, error: unknown) => void;
 };
 
 /** Returns the next steps. Apply all of them in order, then plan again. */
@@ -67,8 +69,27 @@ export function plan(
   nowMs: number,
   newId: IdSource,
   nextRunTime: NextRunTime,
-  { limit = Number.POSITIVE_INFINITY, isUpToDate = () => false }: PlanScope = {},
+  scope: PlanScope = {},
 ): Plan {
+  const failedIds = new Set<string>();
+  const isUpToDate = (id: string): boolean => failedIds.has(id) || scope.isUpToDate?.(id) === true;
+  // The plan starts again after a failure, because the failed service may have reserved resources or volumes.
+  for (;;) {
+    const result = planServices(world, nowMs, newId, nextRunTime, { ...scope, isUpToDate });
+    if ("steps" in result) return result;
+    if (scope.onServiceError === undefined) throw result.error;
+    scope.onServiceError(result.service, result.error);
+    failedIds.add(result.service.id);
+  }
+}
+
+function planServices(
+  world: World,
+  nowMs: number,
+  newId: IdSource,
+  nextRunTime: NextRunTime,
+  { limit = Number.POSITIVE_INFINITY, isUpToDate = () => false }: PlanScope,
+): Plan | { readonly service: Service; readonly error: unknown } {
   const view = new ClusterView(world, nowMs);
   const builder = new PlanBuilder(view, newId);
   const { steps } = builder;
@@ -85,11 +106,15 @@ export function plan(
       continue;
     }
     const stepCountBefore = steps.length;
-    const upToDateUntil = view.trackDependencies(() =>
-      planService(builder, view.snapshotOf(service, tasks), nextRunTime),
-    );
-    if (upToDateUntil !== undefined && steps.length === stepCountBefore)
-      upToDate.push({ id: service.id, ...upToDateUntil });
+    try {
+      const upToDateUntil = view.trackDependencies(() =>
+        planService(builder, view.snapshotOf(service, tasks), nextRunTime),
+      );
+      if (upToDateUntil !== undefined && steps.length === stepCountBefore)
+        upToDate.push({ id: service.id, ...upToDateUntil });
+    } catch (error) {
+      return { service, error };
+    }
   }
   pruneConfigs(builder, world.state);
   pruneSecrets(builder, world.state);

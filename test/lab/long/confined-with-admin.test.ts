@@ -190,6 +190,14 @@ test("a token that makes its update fail gets no task with a bind mount whose gr
   expect(await lab.on("n1", "docker ps --no-trunc --format '{{.Mounts}}'")).not.toContain("/srv/private");
 });
 
+test("a token's constraint on a label named constructor matches no node, and does not stop the scheduler", async () => {
+  await token(`deploy ${fileOf({ services: { web: { image: IMAGE } } })}`);
+  const deploy = { placement: { constraints: ["node.labels.constructor == x"] } };
+  const file = fileOf({ services: { web: { image: IMAGE, deploy } } });
+  expect(await refusalOf(token(`run ${file} web true </dev/null`))).toContain("no node can run it");
+  await admin("service restart vault_web");
+});
+
 test("an admin's service with a bind mount cannot mount a volume whose backup command a token has set", async () => {
   await token(`deploy ${fileOf(withBackupCommand({ db: ADMINS_SHOP.services.db }, "cat /private/file >/own/seen"))}`);
   const label = "--label com.docker.stack.namespace=shop";
