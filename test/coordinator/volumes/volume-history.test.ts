@@ -497,6 +497,39 @@ test.each([true, false])(
   },
 );
 
+test.each([
+  ["has data", ["a"], false, "n2"],
+  ["is empty", [], false, "n1"],
+  ["is older than the copy that a move has left", ["a"], true, "n3"],
+])(
+  "a second copy is promoted automatically only if no better data may exist (the copy %s)",
+  async (_, writes, isMoved, node) => {
+    const cluster = new HistoryCluster({ everyMs: 3_600_000, promoteMs: 3_600_000 });
+    cluster.disk("n1").put("data", writes);
+    await cluster.wait(RENEWAL_TURN_MS);
+    await cluster.write("b");
+    cluster.shop.join("n3");
+    cluster.setReady("n2", false);
+    if (isMoved) await cluster.move("n3");
+    const lost = isMoved ? "n3" : "n1";
+    cluster.setReady(lost, false);
+    cluster.setReady("n2", true);
+    await cluster.wait();
+    await cluster.run(confirmDead({ ref: lost, isConnected: false }));
+    await cluster.wait(RENEWAL_TURN_MS);
+    expect(cluster.view().nodes).toEqual([node]);
+  },
+);
+
+test("a second copy on a third node is renewed right after a move", async () => {
+  const cluster = await started({ everyMs: 3_600_000 });
+  await cluster.write("b");
+  cluster.shop.join("n3");
+  await cluster.move("n3");
+  await cluster.wait();
+  expect(cluster.disk("n2").writesOf("data")).toContain("b");
+});
+
 test("a volume that a joining host brings is on hold while another node has not answered, and is then used where its data is", async () => {
   const cluster = await started();
   const { state } = cluster.shop.world;

@@ -143,11 +143,22 @@ export function shouldAutoPromote(world: World, replica: VolumeReplica, nowMs: n
   const node = state.node.get(primaryNodeId ?? "");
   const replicaLagMs = replicationLagMs(state, replica, nowMs);
   if (maxLagsMs.length === 0 || node === undefined || replicaLagMs === undefined || failoverSuspended) return false;
-  if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs) || hasEarlierData(replica)) return false;
+  if (!isLost(world, node.id) || replicaLagMs > Math.min(...maxLagsMs) || needsUserDecision(state, replica))
+    return false;
   const isPresumedDead =
     node.confirmedDeadAtMs !== undefined ||
     world.unresponsiveMs(node.id) >= autoPromoteDelayMs(world, replica, node.id);
   return isPresumedDead && promotionBlocker(world, replica, nowMs) === undefined;
+}
+
+/** Whether the replica is a poor choice although it is recent: it is empty or of replaced data, or an old copy is newer. */
+function needsUserDecision(state: State, replica: VolumeReplica): boolean {
+  const { volumeIds, nodeId, snapshotAtMs = 0 } = replica;
+  const pins = volumeIds.flatMap((id) => state.volumePin.get(id) ?? []);
+  const hasNewerOldCopy = pins.some(({ staleNodeIds = [], emptyNodeIds = [], staleUsedAtMs = {} }) =>
+    staleNodeIds.some((id) => id !== nodeId && !emptyNodeIds.includes(id) && (staleUsedAtMs[id] ?? 0) > snapshotAtMs),
+  );
+  return hasEarlierData(replica) || hasNewerOldCopy || pins.every(({ emptyNodeIds }) => emptyNodeIds?.includes(nodeId));
 }
 
 /**

@@ -557,10 +557,11 @@ export function completeTransfer(
           ...(replica.volumeIds.every((memberId) => volumeIds.includes(memberId)) && { snapshotAtMs: startedAtMs }),
         },
       });
-    if (replica !== undefined && from === undefined) {
+    else if (replica !== undefined) {
       // Without `syncEndedAtMs`, the next sync starts at once.
       const { syncEndedAtMs: _syncEndedAtMs, ...record } = replica;
-      changeSet.addChange({ op: "put", kind: "volumeReplica", record: { ...record, sourceReplacedAtMs: startedAtMs } });
+      const replaced = from === undefined && { sourceReplacedAtMs: startedAtMs };
+      changeSet.addChange({ op: "put", kind: "volumeReplica", record: { ...record, ...replaced } });
     }
     for (const change of backupChangesAfterTransfer(state, transfer, behindBackupIds)) changeSet.addChange(change);
     const [toName, fromName] = [to, from].map((node) => state.node.get(node ?? "")?.name ?? "a removed node");
