@@ -68,7 +68,8 @@ export class SiteChecks extends BaseObserver {
     for (const change of changes) {
       if (change.op !== "put") continue;
       if (change.kind === "task" && !state.task.has(change.record.id)) this.#checkReplacement(change.record);
-      if (change.kind === "task") this.#checkStop(change.record);
+      // A replacement repeats the reason why its predecessor was stopped.
+      if (change.kind === "task" && change.record.desired !== "running") this.#checkStop(change.record);
       if (change.kind !== "nodeStatus") continue;
       const { id, lastSeenAtMs } = change.record;
       const wasLost = state.nodeStatus.get(id)?.lastSeenAtMs !== undefined;
