@@ -28,13 +28,15 @@ export const SITE_FAULTS: readonly Fault[] = [
 ];
 
 /** Returns a command that changes a lease or a gateway. None is forced, and some addresses are mistyped. */
-export function randomSiteAction({ nodes }: Cluster, chance: SeededRandom): UserAction | undefined {
+export function randomSiteAction({ nodes, state }: Cluster, chance: SeededRandom): UserAction | undefined {
   const host = chance.pick(nodes);
   if (host === undefined) return undefined;
   if (host.plan.site !== undefined) {
     const leaseMs = chance.oneOf(15_000, 30_000, 60_000, 120_000);
     return { what: `lease of ${host.name} ${leaseMs} ms`, command: updateNode({ ref: host.id, patch: { leaseMs } }) };
   }
+  // A join ends with the node's first session. Until then the user may still correct the gateway's address.
+  if ([...state.node.keys()].some((id) => !state.nodeStatus.has(id))) return undefined;
   const address = chance.oneOf(publicNameOf(host), publicNameOf(host), "mistyped.example.com", undefined, undefined);
   const patch = { gateway: address === undefined ? null : { host: address } };
   return { what: `gateway ${host.name} at ${address ?? "none"}`, command: updateNode({ ref: host.id, patch }) };
