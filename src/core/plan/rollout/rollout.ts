@@ -249,7 +249,7 @@ function finishMonitoring(
 
 /**
  * Completes the rollout. The version becomes stable if it had no failures except those that a user dismissed by
- * resuming. The version of a first deployment becomes stable in any case. A version that waits for offline edge nodes
+ * resuming, and if one of its tasks works. The version of a first deployment becomes stable in any case. A version that waits for offline edge nodes
  * and has run nowhere else does not.
  */
 function complete(
@@ -261,14 +261,16 @@ function complete(
 ): void {
   const { nowMs } = builder.view;
   const offlineNames = offlineNodesWithOldTasks(builder.view, tasks);
-  const isUntried = offlineNames.length > 0 && !tasks.some((task) => task.isCurrent && isHealthyOrCompleted(task));
+  const hasWorkingTask = tasks.some((task) => task.isCurrent && isHealthyOrCompleted(task));
+  const isUntried = offlineNames.length > 0 && !hasWorkingTask;
   const message = offlineNames.length === 0 ? result : withOutdatedEdgeNodes(builder.view, tasks, result);
   const finalField = message === result ? {} : { finalMessage: isUntried ? REACHED_LATE : result };
   const convergedAtMs = rollout.convergedAtMs ?? nowMs;
   builder.saveRollout({ ...rollout, state, message, ...finalField, convergedAtMs, completedAtMs: nowMs }, message);
   // A task that was failing before this rollout began is counted only in `unhealthyCount`.
   const failureCount = Math.max(rollout.failedTaskIds.length, rollout.unhealthyCount ?? 0);
-  const shouldMarkStable = failureCount <= (rollout.ignoredFailures ?? 0) || rollout.fromVersion === undefined;
+  const areFailuresDismissed = failureCount === 0 || (failureCount <= (rollout.ignoredFailures ?? 0) && hasWorkingTask);
+  const shouldMarkStable = areFailuresDismissed || rollout.fromVersion === undefined;
   if (shouldMarkStable && !isUntried && versionOf(rollout.toVersion)?.stable === false)
     builder.steps.push({ kind: "markStable", service, version: rollout.toVersion });
 }

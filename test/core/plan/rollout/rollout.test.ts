@@ -101,6 +101,17 @@ describe("a failed version", () => {
     expect(world.plan()).toEqual([]);
   });
 
+  test("a version does not become stable if a user resumes its update and none of its tasks works", () => {
+    const world = running(one);
+    world.broken.add("web:v2");
+    world.deploy("web", one, template({ image: "web:v2" }));
+    world.run(30_000);
+    world.requestRollout("web", "resume");
+    world.run(30_000);
+    expect(world.state.rollout.get("web")?.state).toBe("completed");
+    expect(world.state.serviceVersion.get("web/2")?.stable).toBe(false);
+  });
+
   test("a rollback to a version whose task keeps failing does not mark that version as stable", () => {
     const world = running(one);
     world.broken.add("web:v2");
