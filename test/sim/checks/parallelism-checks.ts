@@ -66,7 +66,9 @@ export class ParallelismChecks {
       (task.boundNodeId === undefined || !this.#queries.isSkipped(state, task.boundNodeId)) &&
       !this.#queries.isOnOfflineEdgeNode(state, task) &&
       !this.#isUnhealthyInFailedSlot(state, service, task);
-    if (areAllOldTasksBroken(state, service, (one) => this.#queries.isHealthy(state, one), isCounted))
+    const isHealthy = (task: Task): boolean => this.#queries.isHealthy(state, task);
+    // The second call covers a service whose only old tasks are on skipped nodes.
+    if (areAllOldTasksBroken(state, service, isHealthy, isCounted) || areAllOldTasksBroken(state, service, isHealthy))
       this.#brokenServices.add(service.id);
     return this.#brokenServices.has(service.id);
   }
