@@ -7,6 +7,7 @@ import type { DavitClient } from "../client/types.ts";
 import { DavitError } from "../core/model/errors.ts";
 import { limited } from "../images/streams.ts";
 import { NODE_FILE } from "../ssh/paths.ts";
+import { MAX_TIMEOUT_MS } from "../ports/clock.ts";
 import type { ClusterFlags } from "./clusters/choose-cluster.ts";
 import { ClusterSelection } from "./clusters/cluster-selection.ts";
 import { connectTo, type CoordinatorAddress, needsToken, parseHosts } from "./connect.ts";
@@ -54,7 +55,7 @@ export function createProcessContext(
     nowMs: () => Date.now(),
     loadNextRunTime,
     setTimer: (delayMs, run) => {
-      const timer = setTimeout(run, delayMs);
+      const timer = setTimeout(run, Math.min(delayMs, MAX_TIMEOUT_MS));
       return () => clearTimeout(timer);
     },
     cluster,

@@ -18,3 +18,6 @@ export interface Clock {
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
 }
+
+/** The longest delay that `setTimeout` takes: 24.8 days. It runs a longer timer at once. A `Clock` has no such limit. */
+export const MAX_TIMEOUT_MS = 2 ** 31 - 1;

@@ -3,7 +3,8 @@
 
 import { dlopen, FFIType, ptr } from "bun:ffi";
 import { readFileSync } from "node:fs";
-import type { Clock, Timer } from "../ports/clock.ts";
+import type { Clock } from "../ports/clock.ts";
+import { startTimer } from "./timer.ts";
 
 const CLOCK_BOOTTIME = 7;
 
@@ -21,11 +22,6 @@ export function createSystemClock(): Clock {
     after: startTimer,
     sleep: (delayMs) => new Promise((resolve) => void startTimer(delayMs, resolve)),
   };
-}
-
-function startTimer(delayMs: number, run: () => void): Timer {
-  const handle = setTimeout(run, delayMs);
-  return { cancel: () => clearTimeout(handle) };
 }
 
 /** Outside Linux the monotonic clock starts with the process, so the id identifies the process instead of the boot. */

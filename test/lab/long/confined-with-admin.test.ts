@@ -198,6 +198,16 @@ test("a token's constraint on a label named constructor matches no node, and doe
   await admin("service restart vault_web");
 });
 
+test("an idle time and a health check interval of thirty days overflow no timer of the coordinator or the agent", async () => {
+  const healthcheck = { test: ["CMD", "true"], interval: "720h", timeout: "720h" };
+  const web = { image: IMAGE, expose: ["8080"], healthcheck, "x-davit": { scale: { min: 0, idle: "720h" } } };
+  await token(`deploy ${fileOf({ services: { web } })}`);
+  await admin("service restart vault_web");
+  const journal = await lab.on("n1", "journalctl --lines 2000 --unit davit --unit davit-agent");
+  expect(journal).toContain("shop_web");
+  expect(journal).not.toContain("TimeoutOverflowWarning");
+});
+
 test("an admin's service with a bind mount cannot mount a volume whose backup command a token has set", async () => {
   await token(`deploy ${fileOf(withBackupCommand({ db: ADMINS_SHOP.services.db }, "cat /private/file >/own/seen"))}`);
   const label = "--label com.docker.stack.namespace=shop";

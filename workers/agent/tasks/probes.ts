@@ -5,7 +5,7 @@ import type { IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { ProbeKind, ProbeOf } from "../../../src/core/model/service-spec.ts";
-import type { Clock } from "../../../src/ports/clock.ts";
+import { type Clock, MAX_TIMEOUT_MS } from "../../../src/ports/clock.ts";
 import type { ContainerEngine } from "../../../src/ports/container-engine.ts";
 import { describeCommandFailure, MAX_OUTPUT_BYTES, runCommand } from "../engine/run-command.ts";
 import type { AgentHealthCheck, ListenProbe, ProbeTarget } from "../plan/types.ts";
@@ -84,8 +84,12 @@ async function runProbe(context: ProbeContext): Promise<ProbeResult> {
   return runner.run(context, health.probe);
 }
 
+function timeoutOf({ health }: ProbeTarget): number {
+  return Math.min(health.timeoutMs, MAX_TIMEOUT_MS);
+}
+
 async function probeHttp(target: ProbeTarget, port: number, path: string): Promise<ProbeResult> {
-  const { timeoutMs } = target.health;
+  const timeoutMs = timeoutOf(target);
   // Without a slash after the port, the path could change the URL's port or host.
   const url = `http://${target.address}:${port}/${path.replace(/^\//, "")}`;
   const finished = new AbortController();
@@ -126,7 +130,7 @@ async function readStartOfBody({ body }: Response): Promise<string> {
 }
 
 async function probeTcp(target: ProbeTarget, port: number): Promise<ProbeResult> {
-  const { timeoutMs } = target.health;
+  const timeoutMs = timeoutOf(target);
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const timer = setTimeout(() => reject(new Error(`no connection within ${timeoutMs / 1_000} s`)), timeoutMs);
   const connecting = Bun.connect({
@@ -159,7 +163,7 @@ const [REQUEST_TAG, RESPONSE_TAG] = [0x0a, 0x08];
 async function probeGrpc(target: ProbeTarget, port: number, service: string): Promise<ProbeResult> {
   // Loaded only here, because the module takes over a megabyte of memory and few nodes need it.
   const { connect } = await import("node:http2");
-  const { timeoutMs } = target.health;
+  const timeoutMs = timeoutOf(target);
   const name = Buffer.from(service);
   // The length is a protobuf varint. Lengths of 128 or more need a second byte.
   const length = name.length < 128 ? [name.length] : [(name.length & 127) | 128, name.length >> 7];
@@ -203,7 +207,7 @@ async function probeGrpc(target: ProbeTarget, port: number, service: string): Pr
 }
 
 async function probeCommand({ engine, clock, target }: ProbeContext, argv: readonly string[]): Promise<ProbeResult> {
-  const { timeoutMs } = target.health;
+  const timeoutMs = timeoutOf(target);
   const result = await runCommand(engine, clock, target.containerId, { argv }, timeoutMs);
   return result.exitCode === 0
     ? { ok: true, output: "" }
