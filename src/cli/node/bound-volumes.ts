@@ -4,6 +4,7 @@
 import type { NodeView } from "../../contract/nodes.ts";
 import type { ServiceView } from "../../contract/services.ts";
 import type { VolumeView } from "../../contract/volumes.ts";
+import { writableHostFolders } from "../../core/commands/checks/check-host-folders.ts";
 import { type CliContext, printInfo } from "../context.ts";
 import { warnOfUnmountedVolumes } from "../stack/unmounted-volumes.ts";
 
@@ -83,9 +84,6 @@ export async function printAffectedData(context: CliContext, node: NodeView): Pr
     );
 }
 
-/** Matches the paths that hold no data of a service, such as Docker's socket. */
-const SYSTEM_PATH = /^\/(dev|proc|sys|run|var\/run|etc\/localtime|etc\/timezone)(\/|$)/;
-
 /** Returns the services that run on the node. Leaves out global services, because they do not move to another node. */
 async function findMovingServices(context: CliContext, { id }: NodeView): Promise<readonly ServiceView[]> {
   const client = await context.client();
@@ -100,9 +98,7 @@ async function findHostFolders(context: CliContext, services: readonly ServiceVi
   const client = await context.client();
   const details = await Promise.all(services.map((service) => client("GET /v1/services/{ref}", { ref: service.id })));
   return details.flatMap(({ name, spec }) => {
-    const paths = spec.template.container.mounts.flatMap((mount) =>
-      mount.kind === "bind" && !mount.readOnly && !SYSTEM_PATH.test(mount.source) ? [mount.source] : [],
-    );
+    const paths = writableHostFolders(spec);
     return paths.length === 0 ? [] : [`${name} (${paths.join(", ")})`];
   });
 }

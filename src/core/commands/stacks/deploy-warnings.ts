@@ -10,6 +10,7 @@ import { applyChanges, copyState, type State } from "../../model/world.ts";
 import { volumeReplicaWarnings } from "../checks/check-volume-replicas.ts";
 import { placementWarnings } from "../checks/placement-warnings.ts";
 import { portAddressWarnings } from "../published-ports.ts";
+import { hostFolderWarning } from "../checks/check-host-folders.ts";
 import type { CommandContext } from "../command.ts";
 import { retainedDataNote } from "../volumes/per-replica-volumes.ts";
 import { sharedVolumeWarning } from "../volumes/shared-volumes.ts";
@@ -36,6 +37,7 @@ export function serviceWarnings(state: State, services: readonly ServiceSpec[]):
     ...placementWarnings(state, services),
     ...portAddressWarnings(state, services),
     ...services.flatMap((service) => sharedVolumeWarning(service) ?? []),
+    ...services.flatMap((service) => hostFolderWarning(state, service) ?? []),
     ...services.flatMap((service) => retainedDataNote(service, state.volume.values()) ?? []),
     ...services.flatMap((service) =>
       service.mode.kind === "replicated" ? keptReplicaDataWarnings(state, service, service.mode.replicas) : [],
