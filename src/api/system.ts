@@ -2,6 +2,7 @@
 // stream that CLI commands wait on.
 
 import packageJson from "../../package.json" with { type: "json" };
+import { confinementOfScopes } from "../auth/roles.ts";
 import { resolveService } from "../core/commands/resolve.ts";
 import { parseDurationMs } from "../core/model/duration.ts";
 import { DavitError, reasonOf } from "../core/model/errors.ts";
@@ -9,6 +10,7 @@ import { isId } from "../core/model/ids.ts";
 import type { AuditEntry, DavitEvent } from "../core/model/records.ts";
 import type { AuditView, EventView, ProgressView, VersionView } from "../contract/system.ts";
 import { PROTOCOL_VERSION } from "../core/protocol/frames.ts";
+import type { EventPage } from "./backend.ts";
 import { type Handlers, writeAuditEntry } from "./bind.ts";
 import type { Actor } from "./context.ts";
 import { problemResponse } from "./errors.ts";
@@ -85,11 +87,7 @@ export function systemHandlers(deps: ApiDependencies): Handlers<typeof contract>
           : await backend.events(requestedSince ?? 0, 1);
       // Without an explicit start, `last` selects the newest stored events, and `past` alone selects all of them. With
       // neither, `since` stays undefined, and only new events are sent.
-      const since =
-        requestedSince ??
-        (logBounds === undefined
-          ? undefined
-          : Math.max(0, logBounds.oldestSeq - 1, logBounds.newestSeq - (query.last ?? Infinity)));
+      const since = requestedSince ?? (logBounds && (await seqBeforeLast(deps, actor, logBounds, query.last)));
       if (
         since !== undefined &&
         logBounds !== undefined &&
@@ -120,6 +118,20 @@ function serviceIdsOf({ backend }: ApiDependencies, refs: readonly string[]): re
 }
 
 type StartQuery = { readonly since?: number; readonly last?: number };
+
+/** Returns the sequence number after which the caller's newest `last` events begin. */
+async function seqBeforeLast(
+  { backend }: ApiDependencies,
+  actor: Actor,
+  { oldestSeq, newestSeq }: EventPage,
+  last = Infinity,
+): Promise<number> {
+  if (last === Infinity || confinementOfScopes(actor.scopes) === undefined)
+    return Math.max(0, oldestSeq - 1, newestSeq - last);
+  // A confined token sees only some of the events, so they must be read to be counted.
+  const { events } = await backend.events(0, Number.MAX_SAFE_INTEGER);
+  return events.at(-last - 1)?.seq ?? Math.max(0, oldestSeq - 1);
+}
 
 /** Converts a time with a zone, or a duration before now, to wall-clock milliseconds. Throws `invalid_input`. */
 function parseStartTime(text: string, nowMs: number): number {

@@ -91,6 +91,21 @@ describe("what a confined token sees", () => {
     expect(past.map(({ type }) => type)).toEqual(expect.arrayContaining(["service.created", "volume.created"]));
   });
 
+  test("the newest events of a confined token are counted among its own stack's events", async () => {
+    const { ci, client, url, token } = await setUp();
+    await deploy(ci, WITH_DATA);
+    for (const replicas of [3, 4, 5])
+      await client("POST /v1/services/{ref}/scale", { ref: "shop_web", body: { replicas } });
+    const seqs = (await Array.fromAsync(ci.events({ past: true }))).map(({ seq }) => seq);
+    for (const last of [2, 1_000]) {
+      const response = await fetch(`${url}/v1/events?past=1&last=${last}`, {
+        headers: { authorization: `Bearer ${token}` },
+      });
+      const ids = [...(await response.text()).matchAll(/^id: ?(\d+)/gm)].map(([, id]) => Number(id));
+      expect(ids).toEqual(seqs.slice(-last));
+    }
+  });
+
   test("the watch stream shows a confined token only its own stack", async () => {
     const { ci, url, token } = await setUp();
     await deploy(ci, WITH_DATA);
