@@ -5,6 +5,7 @@ import { isIP } from "node:net";
 import { z } from "@hono/zod-openapi";
 import { hasUnreportedVolumes } from "../../core/commands/add-node.ts";
 import { type CommandContext, withAudit } from "../../core/commands/command.ts";
+import { requestEdgeUpgrade } from "../../core/commands/edge-upgrades.ts";
 import { admitDevice, checkDevice, openInvitationsOf } from "../../core/commands/invitations.ts";
 import { volumesOnRemovedNodes } from "../../core/commands/volumes/node-data.ts";
 import { clusterOf, nodesAtSameAddress } from "../../core/facts/nodes.ts";
@@ -45,6 +46,7 @@ const agentKey = z
   .max(512)
   .refine((text) => /^\{("\w+":"[\w-]+",?)+\}$/.test(text) && /"x":"[\w-]{43}"/.test(text));
 const helloSchema = z.object({ agentKey: agentKey.optional() });
+const statusSchema = z.object({ hasReplacedAgent: z.boolean().optional() });
 const registerSchema = z.object({
   keys: z.object({
     hostKey: z.string().regex(/^[\w@.-]{1,64} [A-Za-z0-9+/]{1,4096}={0,2}$/),
@@ -89,7 +91,7 @@ async function answer(input: DeviceRequestsInput, invitation: NodeInvitation, { 
     case "register":
       return await register(input, invitation, parse(registerSchema, body));
     case "status":
-      return await waitForNode(input, invitation.nodeId);
+      return await finishJoin(input, invitation.nodeId, parse(statusSchema, body));
     default:
       throw new DavitError("not_supported", "cannot join: this davit is newer than the coordinator", {
         hint: "use the coordinator's version on the device, or run davit upgrade first",
@@ -160,6 +162,18 @@ async function register(
 function isReady({ queue, connections }: DeviceRequestsInput, id: NodeId): boolean {
   const isUp = connections.isConnected(id) && connections.connectionStatusOf(id).isReadyWithRoutes;
   return isUp && !hasUnreportedVolumes(queue.state, id);
+}
+
+/** The upgrade waits for the end of the join, because both restart the agent. It sends nothing if the binary is right. */
+async function finishJoin(
+  input: DeviceRequestsInput,
+  id: NodeId,
+  { hasReplacedAgent }: JoinCalls["status"]["request"],
+): Promise<JoinCalls["status"]["reply"]> {
+  const status = await waitForNode(input, id);
+  if (status.isReady && hasReplacedAgent === true)
+    await input.queue.commit((state) => requestEdgeUpgrade(id)(state, input.commandContext()));
+  return status;
 }
 
 async function waitForNode(input: DeviceRequestsInput, id: NodeId): Promise<JoinCalls["status"]["reply"]> {

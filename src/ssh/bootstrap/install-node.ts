@@ -54,6 +54,7 @@ export type InstalledNode = Omit<HostData, "formerId"> & {
   readonly agentKey: string;
   /** True if a running agent must be restarted. */
   readonly hasChanged: boolean;
+  readonly hasNewBinary: boolean;
 };
 
 /** Installs everything that a node needs, but does not start the agent. */
@@ -80,7 +81,7 @@ async function allAfterSettled<A, B>(promises: readonly [Promise<A>, Promise<B>]
 async function prepareAgent(
   steps: StepRunner,
   input: InstallInput,
-): Promise<Pick<InstalledNode, "agentKey" | "hasChanged">> {
+): Promise<Pick<InstalledNode, "agentKey" | "hasChanged" | "hasNewBinary">> {
   const { shell, facts, clusterKey } = input;
   const [, hasNewBinary] = await allAfterSettled([
     steps.run("access", `allow logins with the cluster's key as ${SSH_USER}`, () =>
@@ -89,7 +90,7 @@ async function prepareAgent(
     input.installBinary(),
   ]);
   const files = await steps.run("files", "write the agent's files", () => ensureFiles(shell, input));
-  return { agentKey: files.agentKey, hasChanged: hasNewBinary || files.changedPaths.length > 0 };
+  return { agentKey: files.agentKey, hasNewBinary, hasChanged: hasNewBinary || files.changedPaths.length > 0 };
 }
 
 async function findVolumes(input: InstallInput): Promise<Omit<HostData, "formerId">> {

@@ -98,7 +98,11 @@ export async function joinHost(input: JoinInput): Promise<JoinOutcome> {
     uploadConnection = await connectAsUser(input.request, input.handshakeLimits, connection);
     const uploadShell = new SshHostShell(uploadConnection, root.options);
     const nodeName = input.chooseNodeName(facts.hostName);
-    const { hasChanged, ...node } = await installNode(steps, {
+    const {
+      hasChanged,
+      hasNewBinary: _hasNewBinary,
+      ...node
+    } = await installNode(steps, {
       ...input,
       shell: root.shell,
       facts,

@@ -82,7 +82,10 @@ export async function joinDevice(input: JoinDeviceInput): Promise<Pick<Cluster, 
   // The agent reads the mesh from its disk only when it starts.
   await steps.run("start", "start the agent", () => ensureAgentRunning(shell, facts, true));
   await steps.run("mesh", "connect to the gateways with WireGuard", () => waitForHandshake(input, gateways));
-  await steps.run("ready", "wait until the coordinator has connected", () => waitUntilReady(call, cluster.nodeName));
+  const status = { hasReplacedAgent: cluster.isMember && node.hasNewBinary };
+  await steps.run("ready", "wait until the coordinator has connected", () =>
+    waitUntilReady(call, cluster.nodeName, status),
+  );
   for (const { host, port } of await silentGateways(shell, gateways)) {
     const message = `the gateway ${formatMeshEndpoint({ host, port })} has not answered over UDP yet, so it cannot replace another`;
     report({ step: "mesh", state: "done", message, elapsedMs: 0 });
@@ -183,9 +186,13 @@ async function waitForHandshake({ shell, sleep }: JoinDeviceInput, gateways: Gat
   });
 }
 
-async function waitUntilReady(call: CallCoordinator, name: string): Promise<StepOutcome<void>> {
+async function waitUntilReady(
+  call: CallCoordinator,
+  name: string,
+  request: JoinCalls["status"]["request"],
+): Promise<StepOutcome<void>> {
   for (let requestsLeft = STATUS_REQUESTS; ; requestsLeft--) {
-    const { isReady, reason } = await call("status", {});
+    const { isReady, reason } = await call("status", request);
     if (isReady) return { value: undefined, message: `the coordinator has connected to ${name}` };
     if (requestsLeft === 1)
       throw new DavitError("timeout", `${name} has joined, but is not ready: ${reason}`, {

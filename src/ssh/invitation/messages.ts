@@ -51,7 +51,13 @@ export type JoinCalls = {
     };
   };
   /** Waits some seconds for the node to become ready. `reason` says why it is not. */
-  status: { request: object; reply: { readonly isReady: boolean; readonly reason: string } };
+  status: {
+    request: {
+      /** True if the join has replaced the binary of a node, which may have been upgraded since its first join. */
+      readonly hasReplacedAgent?: boolean | undefined;
+    };
+    reply: { readonly isReady: boolean; readonly reason: string };
+  };
 };
 
 export type JoinCall = keyof JoinCalls;

@@ -59,7 +59,7 @@ function cluster() {
     clusterKey: { publicKey: "cluster key" },
     connections: {
       isConnected: (id: string) => model.presence.has(asId(id)),
-      connectionStatusOf: () => ({ sessionCount: 0, isReadyWithRoutes: false }),
+      connectionStatusOf: (id: string) => ({ sessionCount: 0, isReadyWithRoutes: model.presence.has(asId(id)) }),
       statusMessageOf: () => "no gateway reaches it",
       dialNow: () => undefined,
     },
@@ -249,4 +249,15 @@ test("a revoked token stops working, and one that a device has used cannot be re
   await expect(call(first, "register", newDevice())).rejects.toThrow(UNKNOWN_INVITATION_LINE);
   await call(second, "register", newDevice());
   await expect(revoke("pi2")).rejects.toThrow("a device has already used it");
+});
+
+test("a node whose agent a join has replaced gets the coordinator's version once it is ready", async () => {
+  const { model, invite, call, nodeNamed } = cluster();
+  const token = await invite("pi1");
+  await call(token, "register", newDevice());
+  model.presence.set(nodeNamed("pi1").id, "ready");
+  await call(token, "status", {});
+  expect(nodeNamed("pi1").edge?.upgrade).toBeUndefined();
+  await call(token, "status", { hasReplacedAgent: true });
+  expect(nodeNamed("pi1").edge?.upgrade).toEqual({});
 });

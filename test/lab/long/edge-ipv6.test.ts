@@ -86,6 +86,15 @@ test("`node add --edge` adds a device from a laptop in its site, as a user with 
   expect(await nodeView(cluster, "e4")).toMatchObject({ id, labels: { till: "1" }, edge: { site: "four" } });
 });
 
+test("a device that joins again with another binary gets the coordinator's agent back", async () => {
+  const agentHash = () => lab.on("e6", `sha256sum ${AGENT_BINARY}`);
+  const before = await agentHash();
+  await lab.on("e6", "echo >> /usr/local/bin/davit");
+  expect(await lab.on("e6", `${await invite(cluster, "e6", "six")} 2>&1`)).toContain("copied /usr/local/bin/davit");
+  await waitUntil("e6 is upgraded", WAIT_MS, async () => (await nodeView(cluster, "e6")).edge?.upgrade === undefined);
+  expect(await agentHash()).toBe(before);
+});
+
 test("tasks on all nodes reach each other, although each device reaches only one gateway", async () => {
   const serviceOn = (host: string) => ({
     image: stack.image("v1"),
