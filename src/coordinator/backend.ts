@@ -328,6 +328,8 @@ function execQuery({ argv, tty, cols, rows, user, workingDir, env }: TaskExecOpt
 /** Timeout for a drain without progress. The removal of a node fails if none of its tasks stops within this time. */
 const DRAIN_TIMEOUT_MS = 120_000;
 const DRAIN_POLL_INTERVAL_MS = 100;
+/** An edge node counts as ready for a whole lease after its link has failed. */
+const EDGE_DRAIN_REMARK = ` (if its link is down, this fails after ${DRAIN_TIMEOUT_MS / 60_000} minutes; --force does not wait)`;
 
 /**
  * Drains the node and cleans its host before deleting the node record, so that the command can be repeated after a
@@ -458,7 +460,7 @@ async function waitForDrain(
   const isLost = coordinator.worldOf(queue.state).presence.get(node.id) === "lost";
   const message = isLost
     ? "the node is lost; waiting for it to return and stop its tasks (--force does not wait)"
-    : "move its tasks to other nodes";
+    : `move its tasks to other nodes${isEdgeNode(node) ? EDGE_DRAIN_REMARK : ""}`;
   report({ step: "drain", state: "started", message, elapsedMs: 0 });
   for (;;) {
     const { availability = "drain" } = queue.state.node.get(node.id) ?? {};

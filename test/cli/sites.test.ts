@@ -193,3 +193,14 @@ test("a device gets its host name, unless it is a node already or another node h
   expect(await chooseName(device('{"clusterId":"c","nodeId":"b"}'), nodes)).toBe("till");
   await expect(chooseName(device(""), nodes)).rejects.toThrow("another node has its host name");
 });
+
+test("inviting a node to another site warns that it will move", async () => {
+  const { run } = await cluster();
+  expect((await run("node invite pi1 --site shop")).text).not.toContain("warning");
+  expect((await run("node invite pi1 --site lab")).text).toContain("pi1 is in site shop, and moves to lab");
+});
+
+test("the removal of an edge node says what to do if its link is down", async () => {
+  const { run } = await cluster();
+  expect((await run("node rm pi1 --yes")).text).toContain("if its link is down, this fails after 2 minutes");
+});

@@ -42,6 +42,9 @@ export const nodeInvite = buildCommand<InviteFlags, [string], CliContext>({
     });
     if (json) return printJson(this, invitation);
     printResult(this, invitation.token);
+    const { site: presentSite } = (await client("GET /v1/nodes")).find((node) => node.name === name)?.edge ?? {};
+    if (presentSite !== undefined && presentSite !== invitation.site)
+      printInfo(this, `warning: ${name} is in site ${presentSite}, and moves to ${invitation.site} when it joins`);
     printInfo(
       this,
       `\nThis token lets one device join as ${name} in site ${invitation.site}, within an hour. On the device, run:\n  sudo davit join TOKEN`,

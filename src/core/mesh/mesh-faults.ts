@@ -29,7 +29,10 @@ export function findMeshFaults({ state, presence }: Pick<World, "state" | "prese
   for (const id of new Set(links.map(([from, to]) => (brokenLinkCount(from) > brokenLinkCount(to) ? from : to)))) {
     const names = [...(brokenPeersByNode.get(id) ?? [])].map((peer) => state.node.get(peer)?.name ?? peer).sort();
     const nodes = [id, ...(brokenPeersByNode.get(id) ?? [])].flatMap((each) => state.node.get(each) ?? []);
-    faults.set(id, `connections with ${formatNames(names)} over the mesh fail${describeIpVersions(nodes)}`);
+    faults.set(
+      id,
+      `connections with ${formatNames(names)} over the mesh fail${describeIpVersions(nodes) || describeSite(siteOfId(id))}`,
+    );
   }
   for (const { id, meshCheck } of statuses)
     if (meshCheck?.hasSetupFailed === true) faults.set(id, meshCheck.reason ?? "the agent cannot set up the network");
@@ -46,6 +49,10 @@ function brokenLinks(statuses: readonly NodeStatus[]): readonly (readonly [from:
   return configured.flatMap(({ id, meshCheck }) =>
     (meshCheck?.unreachablePeers ?? []).filter((peer) => ids.has(peer)).map((peer) => [id, peer] as const),
   );
+}
+
+function describeSite(site: string | undefined): string {
+  return site === undefined ? "" : ` (check that these nodes of site ${site} are in one local network)`;
 }
 
 /** Returns a remark if only some of the nodes have an IPv6 address in the cluster. */

@@ -84,3 +84,11 @@ test("a broken link to a node with an IPv6 address is reported with the node tha
   report(one, { meshCheck: { hasSetupFailed: false, unreachablePeers: [two] } });
   expect(findMeshFaults(model.world()).get(two)).toContain("check that IPv6 works on one");
 });
+
+test("a broken link inside an edge site is reported with the advice to check the site", () => {
+  const { model, device, report } = cluster();
+  const other = model.edgeNode("pi2", "shop");
+  report(other, { meshCheck: { hasSetupFailed: false, unreachablePeers: [] } });
+  report(device, { meshCheck: { hasSetupFailed: false, unreachablePeers: [other] } });
+  expect(findMeshFaults(model.world()).get(other)).toContain("nodes of site shop are in one local network");
+});
