@@ -21,6 +21,7 @@ import { openStore } from "../../../src/store/open.ts";
 import { createNextRunCalculator } from "../../../src/system/calendar.ts";
 import { createSystemClock } from "../../../src/system/clock.ts";
 import { createHasher } from "../../../src/system/hasher.ts";
+import { limitHeapGrowth } from "../../../src/coordinator/heap-growth.ts";
 import { createLog } from "../../../src/system/log.ts";
 import { createSystemRandom } from "../../../src/system/random.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
@@ -45,6 +46,9 @@ const IDLE_MS = 20_000;
 /** The interval for sampling memory use, which costs half a millisecond each time. */
 const MEMORY_SAMPLE_INTERVAL_MS = 500;
 const WAIT_TIMEOUT_MS = 120_000;
+
+// As in `davit up`.
+limitHeapGrowth();
 
 const nodes = Number(process.argv[2]);
 const tasks = Number(process.argv[3]);
