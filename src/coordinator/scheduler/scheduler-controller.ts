@@ -26,7 +26,7 @@ const MAX_PASSES = 20;
  * Maximum number of steps per commit. Larger plans are split, so that heartbeats and user requests are handled in
  * between.
  */
-const MAX_STEPS = 300;
+const MAX_STEPS = 200;
 /**
  * Threshold for a slow run. A slow run is followed by a pause of the same length, so that a flood of status reports
  * cannot keep the planner busy.

@@ -335,9 +335,9 @@ export class ClusterUsage {
     if (reserved !== undefined) {
       usage.cpus += sign * reserved.cpus;
       usage.memoryBytes += sign * reserved.memoryBytes;
-      for (const [kind, amount] of Object.entries(reserved.generic)) {
-        usage.generic.set(kind, (usage.generic.get(kind) ?? 0) + sign * amount);
-      }
+      // This runs for every task in every plan, and `Object.entries` is slow even for an empty object.
+      for (const kind of Object.keys(reserved.generic))
+        usage.generic.set(kind, (usage.generic.get(kind) ?? 0) + sign * (reserved.generic[kind] ?? 0));
     }
     if (task.generic === undefined) return;
     for (const [kind, ids] of Object.entries(task.generic)) {
