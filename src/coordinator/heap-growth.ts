@@ -5,8 +5,8 @@
 
 import process from "node:process";
 
-/** Both mean 1.8 times the live data: the first on hosts with 16 GiB or more, the second on smaller ones. */
-const SETTINGS = { BUN_JSC_heapGrowthMaxIncrease: "0.8", BUN_JSC_smallHeapGrowthFactor: "1.8" };
+/** Both mean 1.6 times the live data: the first on hosts with 16 GiB or more, the second on smaller ones. */
+const SETTINGS = { BUN_JSC_heapGrowthMaxIncrease: "0.6", BUN_JSC_smallHeapGrowthFactor: "1.6" };
 
 /**
  * Starts this program again with the settings, in the same process. So call it before anything else. Values that the

@@ -37,13 +37,13 @@ test("a program that limits its heap keeps its process ID, arguments, input and 
     args: ["--no-install", "up", "two words", ""],
     input: "key",
     other: "kept",
-    settings: ["BUN_JSC_heapGrowthMaxIncrease=0.8", "BUN_JSC_smallHeapGrowthFactor=1.8"],
+    settings: ["BUN_JSC_heapGrowthMaxIncrease=0.6", "BUN_JSC_smallHeapGrowthFactor=1.6"],
     inherited: [],
   });
 });
 
 test("a user's own setting for the growth of the heap is kept", () => {
   expect(run({ BUN_JSC_heapGrowthMaxIncrease: "2" }).seen).toMatchObject({
-    settings: ["BUN_JSC_heapGrowthMaxIncrease=2", "BUN_JSC_smallHeapGrowthFactor=1.8"],
+    settings: ["BUN_JSC_heapGrowthMaxIncrease=2", "BUN_JSC_smallHeapGrowthFactor=1.6"],
   });
 });
