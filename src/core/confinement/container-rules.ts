@@ -28,6 +28,11 @@ const DEFAULT_BLOCK_IO_WEIGHT = 500;
 const MAX_STOP_TIMEOUT_MS = 3_610_000;
 /** Docker reads such a name as the ID of any image on the node. */
 const IMAGE_ID = /^(sha256:.*|[0-9a-f]+)$/;
+/**
+ * An optional host, an optional account and a repository with its tag. Docker drops "docker.io/" when it looks for an
+ * image on the node, so an account that looks like a host would name an image of that other registry.
+ */
+const HUB_NAME = /^([^/]+\.[^/]+\/)?((?!localhost\/)[a-z0-9_-]+\/)?[^/]+$/;
 
 /** Returns the rule for an object's name. The stack must own the object, or have a grant for it. */
 export function own(kind: NamedKind): Rule<string> {
@@ -93,6 +98,8 @@ function imageRule(image: string, scope: StackScope): readonly RequiredGrant[] {
   // Another spelling of the host could still name a stored image on a node.
   const registry = registryOf(image);
   if (registry.startsWith("davit.invalid")) return refused(`uses the image ${image}`);
+  if (registry === "docker.io" && !HUB_NAME.test(splitDigest(image).name))
+    return refused(`uses the image ${image}, which cannot be an image of Docker Hub`);
   const isOfficial = registry === "docker.io" && !name.includes("/");
   if (scope.hasLoginFor(registry) && !isOfficial)
     return requireGrant(`pulls ${name} with the cluster's login to ${registry}`, "image", name);

@@ -208,6 +208,15 @@ describe("names", () => {
     expect((await refusal(deploy(ci, foreign))).code).toBe("invalid_input");
   });
 
+  test("Docker Hub's host in front of another registry's image does not make it a public image", async () => {
+    const { ci } = await setUp();
+    for (const host of ["docker.io", "index.docker.io", "docker.io/docker.io"])
+      for (const name of ["10.0.0.1/app:1", "davit.invalid/shop:v1", "localhost/app", "registry.lab/team/app"])
+        expect(await forbidden(deploy(ci, stack({ image: `${host}/${name}` })))).toContain("cannot be an image of");
+    for (const image of ["docker.io/library/nginx:1.27", "docker.io/my-team/app.v2", "docker.io/redis", "team/app:1.0"])
+      await deploy(ci, stack({ image }));
+  });
+
   test("a stack-confined token cannot use an image that was pushed for another stack", async () => {
     const { ci, backend } = await setUp();
     const blob = { digest: `sha256:${"0".repeat(64)}`, sizeBytes: 1 };
