@@ -4,7 +4,8 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFi
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { RESTORED_SNAPSHOT_FOLDER, SNAPSHOT_ARGUMENTS, SNAPSHOT_FOLDER } from "../../src/core/model/function-files.ts";
+import { SNAPSHOT_ARGUMENTS, SNAPSHOT_FOLDER } from "../../src/core/model/function-files.ts";
+import { applySqliteCopies } from "../../workers/agent/volumes/backup/sqlite-copies.ts";
 
 const RUNTIME = [process.execPath, join(import.meta.dirname, "..", "..", "src", "main.ts"), "run-function"];
 
@@ -61,7 +62,7 @@ test.each(["delete", "wal"])(
     rmSync(data, { recursive: true });
     renameSync(join(folder, "backup"), data);
     writeFileSync(join(data, "notes.db"), "torn");
-    renameSync(join(data, SNAPSHOT_FOLDER), join(data, RESTORED_SNAPSHOT_FOLDER));
+    await applySqliteCopies(data);
     running = await start();
     expect(await running.hit()).toBe("2");
     writeFileSync(join(data, "damaged.db"), "SQLite format 3\0".repeat(100));

@@ -33,8 +33,6 @@ export const FILE_VARIABLES = {
 export const SNAPSHOT_FOLDER = ".davit-snapshot";
 /** The snapshot has this name while it is incomplete or outdated. The runtime deletes that folder. */
 export const UNFINISHED_SNAPSHOT_FOLDER = `${SNAPSHOT_FOLDER}.new`;
-/** A restore gives the snapshot this name. At its next start the runtime replaces the SQLite files with it. */
-export const RESTORED_SNAPSHOT_FOLDER = ".davit-restored-snapshot";
 /** With one of these arguments instead of a bundle's folder, the runtime only creates or removes the snapshot. */
 export const SNAPSHOT_ARGUMENTS = { before: "--create-snapshot", after: "--remove-snapshot" } as const;
 

@@ -8,7 +8,7 @@ import type { VolumeOperations } from "../../../src/coordinator/agent-client/vol
 import { createLegacyRestic } from "../../../src/coordinator/volumes/legacy/restic-runner.ts";
 import { type BackupTarget, createRepositoryClient } from "../../../src/coordinator/volumes/repository-client.ts";
 import { installRestic, newestCommonFormat } from "../../../src/coordinator/volumes/restic-installation.ts";
-import { RESTORED_SNAPSHOT_FOLDER, SNAPSHOT_FOLDER } from "../../../src/core/model/function-files.ts";
+import { SNAPSHOT_FOLDER } from "../../../src/core/model/function-files.ts";
 import type { BackupHooks } from "../../../src/core/protocol/backup-calls.ts";
 import type { HostCommands } from "../../../src/ports/host-shell.ts";
 import { checkBackupFolder } from "../../../workers/agent/volumes/backup/check-folder.ts";
@@ -125,17 +125,48 @@ test("a backup refuses a volume whose folder is a symbolic link, because restic 
   expect(host.sh("ls repo")).toBe("");
 });
 
+const RESTORED = "volumes/davit-incoming-v1/_data";
+
 test("a restore uses a function's SQLite copies only if that backup made them, not if an interrupted backup left them", async () => {
-  const restoredNames = async (): Promise<readonly string[]> => {
+  const restoredDatabase = async (): Promise<string> => {
     await restic.restore(place, "data", "latest");
-    return readdirSync(join(host.root, "volumes/davit-incoming-v1/_data"));
+    return host.sh(`cat ${RESTORED}/notes.db`);
   };
-  const createCopies = `mkdir -p ${join(host.root, DATA, SNAPSHOT_FOLDER)}`;
-  host.program("docker", `#!/bin/sh\n${createCopies}\n`);
+  const copies = join(host.root, DATA, SNAPSHOT_FOLDER);
+  host.sh(`printf live >${DATA}/notes.db`);
+  host.program("docker", `#!/bin/sh\nmkdir -p ${copies}; printf copy >${copies}/notes.db\n`);
   await restic.backUp(place, { ...OPTIONS, hooks: { services: ["shop_db"], before: ["copy"] } });
-  expect(await restoredNames()).toContain(RESTORED_SNAPSHOT_FOLDER);
+  expect(await restoredDatabase()).toBe("copy");
   await restic.backUp(place, { ...OPTIONS, hooks: { services: ["shop_asleep"], before: ["copy"] } });
-  expect(await restoredNames()).not.toContain(RESTORED_SNAPSHOT_FOLDER);
+  expect(await restoredDatabase()).toBe("live");
+});
+
+test("a restore puts a function's SQLite copies in place at once, with the mode of the databases and without their journals", async () => {
+  await restic.backUp(place, OPTIONS);
+  host.sh(`cd repo/*/_data; mkdir -p db ${SNAPSHOT_FOLDER}/db ${SNAPSHOT_FOLDER}/deleted
+    for file in db/a db/a-wal db/a-shm db/a-journal db/other; do printf live >$file; done; chmod 660 db/a
+    printf copy >${SNAPSHOT_FOLDER}/db/a; printf copy >${SNAPSHOT_FOLDER}/deleted/b`);
+  await restic.restore(place, "data", "latest");
+  expect(readdirSync(join(host.root, RESTORED)).filter((name) => name.startsWith(".davit"))).toEqual([]);
+  expect(host.sh(`cd ${RESTORED}; grep -r . db deleted | sort; stat -c %a db/a`).trim().split("\n")).toEqual([
+    "db/a:copy",
+    "db/other:live",
+    "deleted/b:copy",
+    "660",
+  ]);
+});
+
+test.each([
+  ["a database's folder", `mkdir -p ${SNAPSHOT_FOLDER}/db; printf copy >${SNAPSHOT_FOLDER}/db/a; ln -s $OUTSIDE db`],
+  ["a database", `mkdir ${SNAPSHOT_FOLDER}; printf copy >${SNAPSHOT_FOLDER}/db; ln -s $OUTSIDE/a db`],
+  ["a SQLite copy", `mkdir ${SNAPSHOT_FOLDER}; printf live >db; chmod 666 db; ln -s $OUTSIDE/a ${SNAPSHOT_FOLDER}/db`],
+  ["the folder of the SQLite copies", `ln -s $OUTSIDE ${SNAPSHOT_FOLDER}`],
+])("a restore changes nothing outside the volume if %s is a symbolic link", async (_what, createFiles) => {
+  await restic.backUp(place, OPTIONS);
+  host.sh(`OUTSIDE=${host.root}/outside; mkdir -p outside; printf mine >outside/a; chmod 600 outside/a
+    cd repo/*/_data; ${createFiles}`);
+  await restic.restore(place, "data", "latest");
+  expect(host.sh("stat -c %a outside/*; cat outside/a")).toBe("600\nmine");
 });
 
 test("a backup that is much smaller than the last one removes no old backup", async () => {

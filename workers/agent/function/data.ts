@@ -1,25 +1,13 @@
 // Keeps the SQLite files in a function's data folder consistent in backups. A backup copies file after file, so before
-// it starts, a second process writes a snapshot of each database into the folder. After a restore, the runtime replaces
-// the databases with these snapshots. The runtime does so only if a restore has renamed the snapshot folder, so an
-// ordinary restart never loses a write.
+// it starts, a second process writes a snapshot of each database into the folder. A restore replaces the databases
+// with these snapshots (volumes/backup/sqlite-copies.ts). The runtime never does, so a start never loses a write.
 
-import {
-  closeSync,
-  existsSync,
-  fsyncSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readSync,
-  renameSync,
-  rmSync,
-} from "node:fs";
+import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import {
   FILE_VARIABLES,
-  RESTORED_SNAPSHOT_FOLDER,
   SNAPSHOT_ARGUMENTS,
   SNAPSHOT_FOLDER,
   UNFINISHED_SNAPSHOT_FOLDER,
@@ -36,7 +24,6 @@ type Copy = { readonly source: string; readonly target: string; readonly hasLog:
 
 /** Prepares the data folder for the function's own process. */
 export function openData(folder: string): void {
-  applyRestoredSnapshot(folder);
   // A snapshot that an interrupted backup has left would be in later backups, with old data.
   removeSnapshot(folder);
   process.once("exit", () => removeSnapshot(folder));
@@ -142,22 +129,6 @@ async function requestCopy(copy: Copy): Promise<string> {
   return await promise;
 }
 
-/** Replaces the databases with their restored snapshots. It is safe to call again after a crash at any point. */
-function applyRestoredSnapshot(folder: string): void {
-  const snapshot = join(folder, RESTORED_SNAPSHOT_FOLDER);
-  if (!existsSync(snapshot)) return;
-  for (const path of listFiles(snapshot)) {
-    const target = join(folder, path);
-    mkdirSync(dirname(target), { recursive: true });
-    // These files belong to the live database that the backup copied, and do not match the snapshot.
-    for (const suffix of ["-wal", "-shm", "-journal"]) rmSync(`${target}${suffix}`, { force: true });
-    syncFolder(dirname(target));
-    renameSync(join(snapshot, path), target);
-    syncFolder(dirname(target));
-  }
-  rmSync(snapshot, { recursive: true });
-}
-
 /**
  * Lists the files below a folder without following links. The data folder may contain the function's working directory,
  * which has a link back to the data folder, so following links would never end.
@@ -181,10 +152,4 @@ function readHeader(path: string): Buffer {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
   }
   return header;
-}
-
-function syncFolder(path: string): void {
-  const folder = openSync(path, "r");
-  fsyncSync(folder);
-  closeSync(folder);
 }

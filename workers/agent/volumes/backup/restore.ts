@@ -1,10 +1,9 @@
 // Restores a restic snapshot into a separate Docker volume: a staging volume for a restore, or a temporary volume for a
 // verification. The original volume is not changed.
 
-import { readdir, rename, rm } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { readdir } from "node:fs/promises";
+import { basename, dirname } from "node:path";
 import { DavitError } from "../../../../src/core/model/errors.ts";
-import { RESTORED_SNAPSHOT_FOLDER, SNAPSHOT_FOLDER } from "../../../../src/core/model/function-files.ts";
 import type { VolumeId } from "../../../../src/core/model/ids.ts";
 import { stagingName } from "../../../../src/core/model/staging-volume.ts";
 import {
@@ -20,6 +19,7 @@ import { createStaging, discardStaging } from "../staging.ts";
 import { dataPathOf } from "../transfer/volume-access.ts";
 import { findDifferences } from "./compare.ts";
 import { type Restic, resticError } from "./restic.ts";
+import { applySqliteCopies } from "./sqlite-copies.ts";
 import { walk } from "./walk.ts";
 
 /** restic 0.15 is the first version that can restore the holes of sparse files. */
@@ -34,23 +34,13 @@ export async function restoreSnapshot(restic: Restic, request: RestoreRequest): 
   try {
     const path = await createStaging(host, staging);
     await restoreInto(restic, request, path, "restore");
-    await markSnapshotAsRestored(path);
+    await applySqliteCopies(path);
     const { exitCode, stderrTail } = await host.run(["sync", "-f", path], { signal });
     if (exitCode !== 0) throw new DavitError("unavailable", `cannot write the restored data to disk: ${stderrTail}`);
   } catch (error) {
     await discardStaging(host, staging).catch(() => undefined);
     throw error;
   }
-}
-
-/**
- * The backup of a function (code that runs in davit's own runtime) has a folder with consistent copies of its SQLite
- * files. Renaming that folder tells the runtime to replace its SQLite files with these copies.
- */
-async function markSnapshotAsRestored(path: string): Promise<void> {
-  if (!(await readdir(path)).includes(SNAPSHOT_FOLDER)) return;
-  await rm(join(path, RESTORED_SNAPSHOT_FOLDER), { recursive: true, force: true });
-  await rename(join(path, SNAPSHOT_FOLDER), join(path, RESTORED_SNAPSHOT_FOLDER));
 }
 
 /** Rejects with `conflict` if the restored data differs from files that have not changed since the backup. */
