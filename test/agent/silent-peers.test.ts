@@ -126,6 +126,11 @@ describe("heartbeats", () => {
     expect(await pass(60)).toEqual(Array.from({ length: 60 }, () => "same"));
   });
 
+  test("a peer that accepts short heartbeats gets heartbeats with an empty type", async () => {
+    const { pass } = await connected({ acceptsHeartbeats: true, acceptsShortHeartbeats: true });
+    expect(await pass(2)).toEqual(["", ""]);
+  });
+
   test("a peer with a current agent gets heartbeats while it asks for them, and otherwise one in 30 seconds", async () => {
     const { stream, pass } = await connected({ acceptsHeartbeats: true, heartbeatsOnRequest: true });
     expect(await pass(60)).toEqual(["same", "same"]);

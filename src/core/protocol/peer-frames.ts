@@ -20,6 +20,7 @@ export type PeerChallenge = {
   readonly type: "challenge";
   readonly nonce: string;
   readonly acceptsHeartbeats?: true;
+  readonly acceptsShortHeartbeats?: true;
   readonly heartbeatsOnRequest?: true;
 };
 /**
@@ -29,8 +30,11 @@ export type PeerChallenge = {
 export type PeerAuth = { readonly type: "speak"; readonly token: string; readonly heartbeatsOnRequest?: true };
 /** The IDs of all of the publisher's ready tasks. Its other tasks are not ready. */
 export type PeerReady = { readonly type: "ready"; readonly tasks: readonly string[] };
-/** The last `ready` frame on this stream is still true. */
-export type PeerHeartbeat = { readonly type: "same" };
+/**
+ * The last `ready` frame on this stream is still true. The empty type is for receivers with `acceptsShortHeartbeats`.
+ * WireGuard pads packets to multiples of 16 bytes, and with that type a heartbeat is as small as an empty TCP packet.
+ */
+export type PeerHeartbeat = { readonly type: "same" | "" };
 export type PeerAck = { readonly type: "heard" };
 /** The receiver asks for heartbeats, the first one at once, or asks to end them. A new stream starts without them. */
 export type PeerWatch = { readonly type: "watch"; readonly isOn: boolean };
@@ -62,6 +66,9 @@ export function readTextField(frame: object, field: "nonce" | "token" | "nodeId"
 }
 
 /** Whether a field of a frame is `true`. */
-export function readFlag(frame: object, field: "acceptsHeartbeats" | "heartbeatsOnRequest" | "isOn"): boolean {
+export function readFlag(
+  frame: object,
+  field: "acceptsHeartbeats" | "acceptsShortHeartbeats" | "heartbeatsOnRequest" | "isOn",
+): boolean {
   return (frame as Readonly<Record<string, unknown>>)[field] === true;
 }

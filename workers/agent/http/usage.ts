@@ -8,6 +8,8 @@ import type { HttpHandlerContext } from "./context.ts";
 
 /** Timeout for the proxy's statistics. If the proxy hangs, the CPU and memory counters must still be returned. */
 const PROXY_TIMEOUT_MS = 2_000;
+/** The coordinator only compares container IDs, and whole ones would be a quarter of each reading. */
+const SHORT_ID_CHARS = 12;
 
 /**
  * Reads all counters. The ingress returns each service's traffic statistics in the field `figures`. There, `answers`
@@ -27,7 +29,7 @@ export async function readUsage({ core, ingress }: HttpHandlerContext): Promise<
     const { id, labels, startedAtMs = 0 } = container;
     const [taskId, counters] = [labels["davit.task"], containerCounters("", container)];
     if (taskId === undefined || counters === undefined) continue;
-    tasks[taskId] = { ...counters, containerId: id, ageMs: core.clock.nowMs() - startedAtMs };
+    tasks[taskId] = { ...counters, containerId: id.slice(0, SHORT_ID_CHARS), ageMs: core.clock.nowMs() - startedAtMs };
     // Yield to the event loop, so that a hundred containers do not delay heartbeats and DNS responses.
     await setImmediate();
   }

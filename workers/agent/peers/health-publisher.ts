@@ -6,7 +6,7 @@
 import { reasonOf } from "../../../src/core/model/errors.ts";
 import type { NodeId } from "../../../src/core/model/ids.ts";
 import type { MeshNode } from "../../../src/core/model/routes.ts";
-import { readFlag, readTextField } from "../../../src/core/protocol/peer-frames.ts";
+import { type PeerHeartbeat, readFlag, readTextField } from "../../../src/core/protocol/peer-frames.ts";
 import type { Clock, Timer } from "../../../src/ports/clock.ts";
 import type { Log } from "../../../src/ports/log.ts";
 import type { PeerStream } from "../../../src/ports/peer-links.ts";
@@ -160,6 +160,7 @@ class PeerConnection {
   #isStopped = false;
   /** Whether the peer understands heartbeats, as stated in its last `challenge` frame. */
   #acceptsHeartbeats = true;
+  #heartbeat: PeerHeartbeat = { type: "same" };
   /** Whether the peer asks for heartbeats when it needs them, as stated in the same frame. */
   #hasHeartbeatsOnRequest = false;
   #areHeartbeatsRequested = false;
@@ -276,7 +277,7 @@ class PeerConnection {
 
   sendHeartbeat(): void {
     this.#heartbeatAtMs = this.#context.clock.bootMs();
-    if (this.#hasReported && this.#acceptsHeartbeats) this.#stream?.send({ type: "same" });
+    if (this.#hasReported && this.#acceptsHeartbeats) this.#stream?.send(this.#heartbeat);
   }
 
   announce(nodeId: NodeId | undefined): void {
@@ -330,6 +331,7 @@ class PeerConnection {
     const nonce = frame.type === "challenge" ? readTextField(frame, "nonce") : undefined;
     if (nonce === undefined) return stream.close("the peer uses another protocol");
     this.#acceptsHeartbeats = readFlag(frame, "acceptsHeartbeats");
+    this.#heartbeat = { type: readFlag(frame, "acceptsShortHeartbeats") ? "" : "same" };
     this.#hasHeartbeatsOnRequest = readFlag(frame, "heartbeatsOnRequest");
     this.#context
       .sign(this.#peer.nodeId, nonce)

@@ -138,7 +138,13 @@ class IncomingStream {
       this.#events.onClosed();
     });
     this.#stream.onFrame((frame) => this.#handleFrame(frame));
-    this.#stream.send({ type: "challenge", nonce: this.#nonce, acceptsHeartbeats: true, heartbeatsOnRequest: true });
+    this.#stream.send({
+      type: "challenge",
+      nonce: this.#nonce,
+      acceptsHeartbeats: true,
+      acceptsShortHeartbeats: true,
+      heartbeatsOnRequest: true,
+    });
   }
 
   get watchedNode(): NodeId | undefined {
@@ -168,7 +174,7 @@ class IncomingStream {
     }
     if (this.#exceedsRateLimit()) return this.#disconnect("too many messages");
     if (this.#state === "authenticated" && frame.type === "watching") return this.#handleWatching(frame);
-    const isHeartbeat = frame.type === "same";
+    const isHeartbeat = frame.type === "same" || frame.type === "";
     const report = this.#state === "authenticated" ? parseReadyTasks(frame) : undefined;
     const tasks = isHeartbeat ? this.#lastReport : report;
     if (tasks === undefined) return this.#disconnect(`unknown message: ${JSON.stringify(frame.type).slice(0, 40)}`);
