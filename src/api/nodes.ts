@@ -7,7 +7,7 @@ import { ifUnchanged } from "../core/commands/if-match.ts";
 import { openInvitationsOf, revokeInvitation } from "../core/commands/invitations.ts";
 import { cancelHostCleanup, confirmDead, confirmUnknownHostDead, updateNode } from "../core/commands/nodes.ts";
 import { findByNameOrId } from "../core/commands/resolve.ts";
-import { isLost } from "../core/facts/nodes.ts";
+import { clusterOf, isLost } from "../core/facts/nodes.ts";
 import { hasTerminated, isDesiredOrNotTerminated } from "../core/facts/tasks.ts";
 import { evaluatePeer, type PeerMeasurement } from "../core/mesh/evaluate-peer.ts";
 import { ownValue } from "../core/model/own-value.ts";
@@ -16,13 +16,14 @@ import { invariant } from "../core/model/invariant.ts";
 import type { RemovedNode } from "../core/model/host-leftovers.ts";
 import { CONDITION_NAMES, describeCondition } from "../core/model/node-conditions.ts";
 import type { JoiningHostView, JoinProgress, NodeView, PeerCheckView, RemovedNodeView } from "../contract/nodes.ts";
-import type { Node, SshAddress, Task } from "../core/model/records.ts";
+import { DEFAULT_MESH_PORT, type Node, type SshAddress, type Task } from "../core/model/records.ts";
 import type { ResourceAmounts } from "../core/model/service-spec.ts";
 import { type State, versionKey, type World } from "../core/model/world.ts";
 import { genericResourceCount } from "../core/place/node-usage.ts";
 import { DEREGISTRATION_TIMEOUT_MS } from "../core/plan/plan-builder.ts";
 import { gatewaysOf, hasReached, leaseMsOf } from "../core/facts/sites.ts";
 import { formatMeshEndpoint } from "../core/model/mesh-endpoint.ts";
+import { onlyGatewaysOf } from "../core/routes/choose-relay.ts";
 import { meshNodeOf } from "../core/routes/cluster-routes.ts";
 import type { JoiningHost, NodeSessionStatus } from "./backend.ts";
 import { type Handlers, mutate, writeAuditEntry } from "./bind.ts";
@@ -300,7 +301,7 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
     subnet: node.subnet,
     meshAddress: mesh?.meshAddress ?? "",
     meshEndpoint: mesh === undefined ? "" : `${mesh.endpoint.host}:${mesh.endpoint.port}`,
-    ...edgeFieldsOf(world.state, node, sessionStatus),
+    ...edgeFieldsOf(world, node, sessionStatus),
     // For a confined token (one restricted to certain stacks), the address and the host key have already been blanked.
     hostKeyFingerprint: node.address.host === "" ? "" : fingerprintOf(node.hostKey),
     agentKey: node.agentKey,
@@ -314,20 +315,36 @@ function nodeView(world: World, node: Node, sessionStatus: NodeSessionStatus, ta
 }
 
 function edgeFieldsOf(
-  state: State,
+  world: World,
   node: Node,
   { upgradeProgress }: NodeSessionStatus,
 ): Pick<NodeView, "gateway" | "edge"> {
   const { gateway, edge } = node;
   if (edge === undefined) return optionalField("gateway", gateway && formatMeshEndpoint(gateway));
-  const gateways = gatewaysOf(state).flatMap((other) => (hasReached(state, node, other) ? other.name : []));
+  const gateways = gatewaysOf(world.state).flatMap((other) => (hasReached(world.state, node, other) ? other.name : []));
   const { site, bitsPerSecond } = edge;
   const upgrade = edge.upgrade && {
     hasFailed: edge.upgrade.error !== undefined,
     message: edge.upgrade.error ?? upgradeProgress ?? "waiting for the node, or for another node of its site",
   };
-  const optionalFields = { ...optionalField("bitsPerSecond", bitsPerSecond), ...optionalField("upgrade", upgrade) };
+  const optionalFields = {
+    ...optionalField("missedGateways", missedGatewaysOf(world, node)),
+    ...optionalField("bitsPerSecond", bitsPerSecond),
+    ...optionalField("upgrade", upgrade),
+  };
   return { edge: { site, leaseMs: leaseMsOf(node), gateways, ...optionalFields } };
+}
+
+function missedGatewaysOf({ state, presence }: World, node: Node): NonNullable<NodeView["edge"]>["missedGateways"] {
+  const reachedIds = onlyGatewaysOf(state, node);
+  if (reachedIds === undefined || presence.get(node.id) !== "ready") return undefined;
+  const port = clusterOf(state).meshPort ?? DEFAULT_MESH_PORT;
+  const missed = gatewaysOf(state).flatMap(({ id, name, gateway }) =>
+    gateway === undefined || reachedIds.includes(id) || presence.get(id) !== "ready"
+      ? []
+      : { name, address: formatMeshEndpoint({ port, ...gateway }) },
+  );
+  return missed.length === 0 ? undefined : missed;
 }
 
 type ConditionViews = NonNullable<NodeView["conditions"]>;

@@ -108,6 +108,8 @@ const nodeSchema = z
         leaseMs: integer,
         bitsPerSecond: optional(integer),
         gateways: z.array(text),
+        /** The ready gateways that the node does not reach, although it reaches another one. */
+        missedGateways: optional(z.array(z.object({ name: text, address: text }))),
         /** Set from `davit upgrade` until the agent has the coordinator's version. `message` is the step or the error. */
         upgrade: optional(z.object({ hasFailed: z.boolean(), message: text })),
       }),

@@ -48,6 +48,7 @@ const clusterProblemSchema = z
     problemVariant("node_memory_low", {}),
     problemVariant("node_mesh_down", {}),
     problemVariant("node_ingress_down", {}),
+    problemVariant("node_gateway_unreachable", {}),
     problemVariant("service_degraded", {
       cause: failureCauseSchema,
       taskId: optional(text),

@@ -204,3 +204,20 @@ test("the removal of an edge node says what to do if its link is down", async ()
   const { run } = await cluster();
   expect((await run("node rm pi1 --yes")).text).toContain("if its link is down, this fails after 2 minutes");
 });
+
+test("`davit status` warns while a connected edge node misses a gateway that is ready", async () => {
+  const { model, run, reach } = await cluster();
+  const statusText = async (): Promise<string> => {
+    // A change empties the API's cache.
+    await run(`node label n2 at=${model.nowMs++}`);
+    return (await run("status")).text.replaceAll(/\s+/g, " ");
+  };
+  await run("node update n2 --gateway two.example.com");
+  expect(await statusText()).not.toContain("gateway");
+  reach("pi1", "two.example.com");
+  expect(await statusText()).toMatch(
+    /pi1 does not reach every gateway.*no answer from n1 at one.example.com:51820.*Allow UDP .* site shop/,
+  );
+  model.presence.set(asId("n1"), "silent");
+  expect(await statusText()).not.toContain("every gateway");
+});

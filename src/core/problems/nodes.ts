@@ -51,6 +51,7 @@ export function nodeProblems(
           engineProblem(node) ?? degradedProblem(node) ?? runtimeProblem(node, rejectedTask),
           ...conditionProblems(node),
           diskProblem(node),
+          gatewayProblem(node),
           outdatedProblem(node, coordinatorVersion),
         ]
       : [connectionProblem]
@@ -253,6 +254,18 @@ function diskProblem({ measured: metrics, conditions = [] }: NodeView): ProblemD
     summary: "has a nearly full disk",
     reason,
     remedy: "Delete data on the host, or enlarge its disk. 'df -h' and 'docker system df' show the usage.",
+  };
+}
+
+function gatewayProblem({ name, edge }: NodeView): ProblemDetails | undefined {
+  if (edge?.missedGateways === undefined) return undefined;
+  const missed = edge.missedGateways.map((gateway) => `${gateway.name} at ${gateway.address}`).join(", ");
+  return {
+    kind: "node_gateway_unreachable",
+    severity: "warning",
+    summary: "does not reach every gateway",
+    reason: `it gets no answer from ${missed}, so it depends on the other gateways, which pass its traffic on`,
+    remedy: `Allow UDP to that address in the firewalls of the site ${edge.site} and of the gateway. If the site has only IPv4 or only IPv6, give the gateway a name with both addresses. sudo davit status on ${name} shows which gateways answer.`,
   };
 }
 
