@@ -221,3 +221,9 @@ test("`davit status` warns while a connected edge node misses a gateway that is 
   model.presence.set(asId("n1"), "silent");
   expect(await statusText()).not.toContain("every gateway");
 });
+
+test("the refusal to change the only gateway says when --force is safe, and that to remove it does not", async () => {
+  const { run } = await cluster();
+  expect((await run("node update n1 --gateway new.example.com")).text).toContain("If the old address keeps working");
+  expect((await run("node update n1 --gateway none")).text).not.toContain("old address");
+});

@@ -18,6 +18,9 @@ const SITE_NAME = /^[a-z0-9][a-z0-9.-]{0,62}$/;
 const MIN_LEASE_MS = 15_000;
 const MAX_LEASE_MS = 3_600_000;
 const MIN_BITS_PER_SECOND = 32_000;
+/** A device goes back to the last address that worked if a gateway does not answer at its new one. */
+const NEW_NAME_REMARK =
+  ". If the old address keeps working, as when you only give it a name, --force cuts no device off for good";
 
 type EdgeFields = Pick<Node, "gateway" | "gatewaySerial" | "edge">;
 
@@ -40,7 +43,8 @@ export function patchedEdgeFields(state: State, node: Node, patch: NodePatch): E
   const isChanged = !deepEqual(gateway ?? {}, node.gateway ?? {});
   if (isChanged) {
     if (gateway !== undefined) checkNewGateway(state, node, meshEndpointProblem(gateway));
-    if (patch.force !== true) checkGatewayIsNotNeeded(state, node, `cannot change the gateway ${node.name}`);
+    const remark = gateway === undefined ? "" : NEW_NAME_REMARK;
+    if (patch.force !== true) checkGatewayIsNotNeeded(state, node, `cannot change the gateway ${node.name}`, remark);
   }
   const edge = patchedEdgeSettings(node, patch);
   const serialField = isChanged ? { gatewaySerial: (node.gatewaySerial ?? 0) + 1 } : {};
@@ -62,7 +66,7 @@ function checkNewGateway(state: State, node: Node, addressProblem: string | unde
 }
 
 /** Throws `conflict` if the node is a gateway, and an edge node has reached no other one that is up. */
-export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string): void {
+export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string, remark = ""): void {
   if (node.gateway === undefined) return;
   const others = gatewaysOf(state).filter((other) => other.id !== node.id && !isStoredAsLost(state, other.id));
   const names = [...state.node.values()]
@@ -78,7 +82,7 @@ export function checkGatewayIsNotNeeded(state: State, node: Node, prefix: string
       ? "no other gateway is up. Repair one, or add a second gateway first: davit node update NODE --gateway HOST"
       : "wait until davit site ls shows a second gateway for each site";
   throw new DavitError("conflict", `${prefix}: ${names.join(", ")} reached no other gateway yet`, {
-    hint: `${advice}. Or use --force, and invite those devices again that do not come back`,
+    hint: `${advice}. Or use --force, and invite those devices again that do not come back${remark}`,
   });
 }
 
