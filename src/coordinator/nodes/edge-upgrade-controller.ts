@@ -45,8 +45,10 @@ export class EdgeUpgradeController extends Controller {
     for (const node of state.node.values()) {
       const { site = "", upgrade } = node.edge ?? {};
       if (upgrade === undefined || upgrade.error !== undefined || this.#busySites.has(site)) continue;
+      // The failures while a device was off must not delay the first attempt after its boot.
+      const key = `${node.id} ${state.nodeStatus.get(node.id)?.bootId ?? ""}`;
       if (this.context.worldOf(state).presence.get(node.id) === "ready")
-        this.jobs.run(node.id, () => this.#upgrade(node, site));
+        this.jobs.run(key, () => this.#upgrade(node, site));
     }
     return undefined;
   }
@@ -56,12 +58,16 @@ export class EdgeUpgradeController extends Controller {
     const report = ({ message }: JoinProgress): void => void this.#progress.set(node.id, message);
     let reason: string | undefined;
     this.#busySites.add(site);
+    this.#progress.set(node.id, "connect to the node");
     try {
       await upgrades.upgrade(node, {}, report, this.#stopping.signal);
     } catch (error) {
       reason = reasonOf(error);
       this.context.log.warn("cannot upgrade an edge node", { node: node.name, reason });
-      this.#progress.set(node.id, `it was interrupted and will continue: ${reason}`);
+      this.#progress.set(
+        node.id,
+        `it was interrupted, and continues within a minute once the node is ready: ${reason}`,
+      );
       if (!(error instanceof DavitError && PERMANENT_ERROR_CODES.has(error.code))) return { reason };
     } finally {
       this.#busySites.delete(site);

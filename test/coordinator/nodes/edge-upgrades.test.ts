@@ -20,10 +20,14 @@ function cluster(...errors: DavitError[]) {
     const error = errors.shift();
     if (error !== undefined) throw error;
   };
-  new EdgeUpgradeController(context, { upgrades: { upgrade }, commandContext: () => commandContext(0) }).start();
+  const controller = new EdgeUpgradeController(context, {
+    upgrades: { upgrade },
+    commandContext: () => commandContext(0),
+  });
+  controller.start();
   const request = (name: string) =>
     context.queue.commit((state) => requestEdgeUpgrade(asId(name))(state, commandContext(0)));
-  return { clock, model, context, attempts, request };
+  return { clock, model, context, controller, attempts, request };
 }
 
 test("each site upgrades one node at a time, and an offline node is upgraded when it is back", async () => {
@@ -56,4 +60,17 @@ test("an upgrade is repeated after a cut, but after a failed start only on reque
 test("a node of the main site cannot be upgraded in the background", async () => {
   const { model, request } = cluster();
   await expect(request(model.node("n1"))).rejects.toThrow("it is not an edge node");
+});
+
+test("an upgrade continues at once after the device has booted, and no longer shows the old error", async () => {
+  const errors = Array.from({ length: 7 }, () => new DavitError("unavailable", "no power"));
+  const { clock, model, context, controller, attempts, request } = cluster(...errors);
+  const id = model.edgeNode("pi1", "shop");
+  await request(id);
+  await clock.advance(140_000);
+  expect([attempts.length, controller.progressOf(id)]).toEqual([7, expect.stringContaining("no power")]);
+  model.state.nodeStatus.set(id, { ...(model.state.nodeStatus.get(id) ?? expect.fail("no status")), bootId: "new" });
+  context.notify();
+  await clock.advance(1_000);
+  expect([attempts.length, controller.progressOf(id)]).toEqual([8, "connect to the node"]);
 });
