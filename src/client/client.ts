@@ -59,7 +59,6 @@ const TIMEOUT_MS_BY_ROUTE: ReadonlyMap<string, number> = new Map([
   ["PUT /v1/services/{ref}", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/update", IMAGE_LOOKUP_TIMEOUT_MS],
   ["POST /v1/services/{ref}/restart", IMAGE_LOOKUP_TIMEOUT_MS],
-  ["GET /v1/nodes/{ref}/state", NODE_TIMEOUT_MS],
   ["POST /v1/nodes/{ref}/check", NODE_TIMEOUT_MS],
   ["POST /v1/images", LAYER_COPY_TIMEOUT_MS],
   ["GET /v1/standby/members", MEMBERS_TIMEOUT_MS],
@@ -87,7 +86,13 @@ export function createClient(target: ClientTarget | readonly ClientTarget[], opt
     const headers = ifMatch === undefined ? {} : { "if-match": `"${ifMatch}"` };
     const timeoutMs = TIMEOUT_MS_BY_ROUTE.get(route);
     const timeout = timeoutMs === undefined ? {} : { timeoutMs };
-    const request = { method: method as ApiRequest["method"], path: pathOf(pattern, rest), headers, ...timeout };
+    const request = {
+      method: method as ApiRequest["method"],
+      path: pathOf(pattern, rest),
+      headers,
+      ...timeout,
+      ...(route === "GET /v1/nodes/{ref}/state" && { waitsForNode: true as const }),
+    };
     return transport.json(body === undefined ? request : { ...request, body }) as Promise<ResponseOf<typeof route>>;
   };
   return Object.assign(callRoute, {
@@ -206,7 +211,7 @@ async function* streamLogs(
   path: string,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<LogMessage> {
-  for await (const { event, data } of openEventStream(transport, { method: "GET", path, signal })) {
+  for await (const { event, data } of openEventStream(transport, { method: "GET", path, signal, waitsForNode: true })) {
     if (event === "log") yield { kind: "line", ...(data as LogLine) };
     else if (event === "note") yield { kind: "note", ...(data as LogNote) };
   }

@@ -77,7 +77,7 @@ export async function openExec(transport: Transport, path: string, errorPrefix: 
     if (!(error instanceof DavitError) || error.code !== "timeout") throw error;
     // The coordinator answers only after the task's node has, so the silence may be that node's.
     throw new DavitError("timeout", `${errorPrefix}: the task's node or the coordinator does not answer`, {
-      hint: "see davit node ls. An edge node whose link is down counts as ready until its lease ends",
+      hint: "see davit node ls. An edge node whose link is down counts as ready until it misses a heartbeat",
       cause: error,
     });
   });

@@ -31,11 +31,10 @@ export type ClientOptions = {
   readonly headersTimeoutMs?: number;
   /** Appears in the server's log and audit trail, for example "davit/1.2.3". */
   readonly userAgent?: string;
-  /**
-   * Called with a message for the user when a request begins to wait for a primary (the active coordinator). Used only
-   * if the client has several targets.
-   */
+  /** Called with a message for the user when a request waits for a primary (the active coordinator), or for a node. */
   readonly onWait?: ((message: string) => void) | undefined;
+  /** How long a request waits for a node before `onWait` is called (default: 5 s). */
+  readonly nodeNoticeAfterMs?: number;
 };
 
 const DEFAULT_HEADERS_TIMEOUT_MS = 10_000;
@@ -44,6 +43,7 @@ const DEFAULT_HEADERS_TIMEOUT_MS = 10_000;
  * node up to 100 s, because it may have to log in over a slow link first.
  */
 export const NODE_TIMEOUT_MS = 110_000;
+const DEFAULT_NODE_NOTICE_AFTER_MS = 5_000;
 /** Size limit for a buffered response. A list of thousands of tasks is a few MiB. */
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
 /** Size limit for a download, which is held in memory to be checked before it is written. */
@@ -59,6 +59,8 @@ export type ApiRequest = {
   readonly signal?: AbortSignal | undefined;
   /** Overrides the timeout for the response headers. */
   readonly timeoutMs?: number;
+  /** The coordinator answers only after a node has. The request then waits longer, and says so. */
+  readonly waitsForNode?: true;
 };
 
 export type Transport = {
@@ -78,7 +80,9 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
     checkPathSegments(call.path);
     const payload = payloadOf(call);
     const dialledStream = target.kind === "dial" ? await dial(target, timeoutMs) : undefined;
-    return await sendRequest({ target, options, call, payload, timeoutMs: call.timeoutMs ?? timeoutMs, dialledStream });
+    const request = { target, options, call, payload, dialledStream };
+    if (call.waitsForNode === true) return await sendNodeRequest(request);
+    return await sendRequest({ ...request, timeoutMs: call.timeoutMs ?? timeoutMs });
   };
   const fetchResponse = async (call: ApiRequest): Promise<IncomingMessage> => {
     const result = await send(call);
@@ -99,11 +103,22 @@ export function createTransport(target: ClientTarget, options: ClientOptions): T
     bytes: async (call) => await readBytes(await fetchResponse(call), MAX_DOWNLOAD_BYTES),
     stream: fetchResponse,
     upgrade: async (call) => {
-      const result = await send({ timeoutMs: options.headersTimeoutMs ?? NODE_TIMEOUT_MS, ...call });
+      const result = await send({ ...call, waitsForNode: true });
       if (result.kind === "upgraded") return result;
       throw errorFromResponse(result.message.statusCode ?? 0, await readText(result.message));
     },
   };
+}
+
+async function sendNodeRequest(request: Omit<RequestContext, "timeoutMs">): Promise<RawResponse> {
+  const { headersTimeoutMs: timeoutMs = NODE_TIMEOUT_MS, nodeNoticeAfterMs, onWait } = request.options;
+  const notice = `waiting up to ${timeoutMs / 1_000} s for the node to answer; its link may be slow or down (see davit node ls) …`;
+  const timer = setTimeout(() => onWait?.(notice), nodeNoticeAfterMs ?? DEFAULT_NODE_NOTICE_AFTER_MS);
+  try {
+    return await sendRequest({ ...request, timeoutMs });
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 type RawResponse =

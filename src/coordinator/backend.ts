@@ -22,7 +22,7 @@ import type { Node, Task, Volume } from "../core/model/records.ts";
 import type { JoinProgress } from "../contract/nodes.ts";
 import type { State, World } from "../core/model/world.ts";
 import type { ExecQuery, LogQuery } from "../core/protocol/agent-api.ts";
-import { engineDownCondition, nodesAtSameAddress } from "../core/facts/nodes.ts";
+import { engineDownCondition, isOfflineEdgeNode, nodesAtSameAddress } from "../core/facts/nodes.ts";
 import { hasReleasedResources, isCompleted, isDesiredOrNotTerminated, leasedTasks } from "../core/facts/tasks.ts";
 import type { Clock } from "../ports/clock.ts";
 import type { NextRunTime } from "../core/model/job.ts";
@@ -285,7 +285,12 @@ function placedTask(input: BackendInput, id: TaskId): { readonly task: Task; rea
       },
     );
   }
-  return { task, node: nodeOf(input, task.nodeId) };
+  const node = nodeOf(input, task.nodeId);
+  if (isOfflineEdgeNode(input.coordinator.worldOf(input.queue.state), node.id))
+    throw new DavitError("unavailable", `cannot reach task ${id}: its node ${node.name} is offline`, {
+      hint: "try again when davit node ls shows the node as ready. davit status says what to check",
+    });
+  return { task, node };
 }
 
 function logCalls(
@@ -328,7 +333,7 @@ function execQuery({ argv, tty, cols, rows, user, workingDir, env }: TaskExecOpt
 /** Timeout for a drain without progress. The removal of a node fails if none of its tasks stops within this time. */
 const DRAIN_TIMEOUT_MS = 120_000;
 const DRAIN_POLL_INTERVAL_MS = 100;
-/** An edge node counts as ready for a whole lease after its link has failed. */
+/** An edge node still counts as ready for a while after its link has failed. */
 const EDGE_DRAIN_REMARK = ` (if its link is down, this fails after ${DRAIN_TIMEOUT_MS / 60_000} minutes; --force does not wait)`;
 
 /**

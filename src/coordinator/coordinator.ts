@@ -120,6 +120,7 @@ export class Coordinator {
     this.#presence = new PresenceController(context, {
       probeViaPeers: (id) => this.#sessions.probeThrough(id),
       isShuttingDown: (id) => this.#shuttingDownNodes.ids.has(id),
+      isAnswerOverdue: (id) => this.#sessions.isAnswerOverdue(id),
       refusesCoordinator: (id) => this.refusalReasonOf(id) !== undefined,
       onChange: () => {
         this.#lastAppliedRevisions = undefined;
@@ -222,6 +223,7 @@ export class Coordinator {
    */
   statusMessageOf(id: NodeId): string {
     if (!this.#sessions.isOpen(id)) return this.refusalReasonOf(id) ?? this.#sessions.connectionErrorOf(id);
+    if (isOfflineEdgeNode(this.worldOf(this.#input.queue.state), id)) return "it does not answer; its link may be down";
     return [...this.#sessions.assignmentProblemsOf(id), ...this.#routes.problems].join("; ");
   }
 

@@ -44,6 +44,7 @@ export class CoordinatorSide {
   routes: Routes["sections"] = {};
   heartbeats = 0;
   leaseMs = LEASE_MS;
+  edge: Node["edge"];
   isShuttingDown = false;
   revision = 1;
   sections: Assignments["sections"] = sectionsOf([NODE]);
@@ -138,6 +139,7 @@ export class CoordinatorSide {
       subnet: NODE.subnet,
       reserved: { cpus: 0, memoryBytes: 0, generic: {} },
       joinedAtMs: 0,
+      ...(this.edge && { edge: this.edge }),
     };
   }
 }

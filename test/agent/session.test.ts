@@ -36,6 +36,27 @@ async function connected(chain = CHAIN): Promise<{
   return { world, side, link, session };
 }
 
+test("an edge node's answer is overdue 20 s after an update that it has not confirmed, until its next frame", async () => {
+  const world = await agentWith(keys).start();
+  const side = new CoordinatorSide(keys, CHAIN, world.clock);
+  side.edge = { site: "shop", meshKey: "key" };
+  side.leaseMs = 300_000;
+  const { link, opening } = side.connect(world);
+  const session = await opening;
+  const isOverdueAfter = async (ms: number): Promise<boolean> => {
+    await world.clock.advance(ms);
+    return session.isAnswerOverdue;
+  };
+  session.sendAssignments();
+  expect(await isOverdueAfter(30_000)).toBe(false);
+  link.coordinator.isCut = true;
+  side.sections = sectionsOf([NODE, taskAssignmentOf(1)]);
+  side.revision = 2;
+  session.sendAssignments();
+  expect([await isOverdueAfter(20_000), await isOverdueAfter(1_000)]).toEqual([false, true]);
+  expect(await isOverdueAfter(60_000)).toBe(false);
+});
+
 test("assignments whose sending was postponed go out before the next renewal of the lease, which names their version", async () => {
   const { world, side, link, session } = await connected();
   session.sendAssignments();

@@ -63,3 +63,11 @@ test("the sizes of volumes arrive before the client gives up, although an edge n
     { node: "shop1", isUnreachable: true },
   ]);
 });
+
+test("a command for a task on an offline edge node fails at once, and names the node", async () => {
+  const { client, world, shop1 } = await deployed("node.site == shop");
+  world.presence.set(shop1, "silent");
+  await expect(client.exec("shop_web.shop1", { argv: ["true"], tty: false })).rejects.toThrow(
+    "its node shop1 is offline",
+  );
+});

@@ -67,6 +67,21 @@ describe("client transports", () => {
     expect(await checks).toEqual([]);
   });
 
+  test("exec and logs say that they wait for a node, and other requests do not", async () => {
+    const dial = async () => new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
+    const notices: string[] = [];
+    const client = createClient(
+      { kind: "dial", displayAddress: "ssh://h", dial },
+      { headersTimeoutMs: 20, nodeNoticeAfterMs: 0, onWait: (message) => notices.push(message) },
+    );
+    await Promise.allSettled([
+      client("GET /v1/version"),
+      client.exec("task", { argv: ["true"], tty: false }),
+      client.taskLogs("task").next(),
+    ]);
+    expect(notices).toEqual(Array.from({ length: 2 }, () => expect.stringContaining("for the node to answer")));
+  });
+
   test("the client times out when the server accepts but never responds, or when the dial never completes", async () => {
     const silent = createClient(
       {

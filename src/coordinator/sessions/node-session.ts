@@ -6,14 +6,16 @@
 import { isEdgeNode, leaseMsOf } from "../../core/facts/sites.ts";
 import { DavitError, reasonOf } from "../../core/model/errors.ts";
 import type { NodeId, TaskId } from "../../core/model/ids.ts";
-import type { EpochHistory } from "../../core/model/lease.ts";
+import { EDGE_OVERDUE_MS, type EpochHistory } from "../../core/model/lease.ts";
 import type { Node, TaskStatus } from "../../core/model/records.ts";
 import type { AppliedGenerations } from "../../core/model/world.ts";
 import { FIRST_PROTOCOL_WITH_PACKED_ROUTES } from "../../core/protocol/agent-features.ts";
 import {
   type AgentFrame,
   type ActivityFrame,
+  type AssignmentsFrame,
   type Challenge,
+  type RoutesFrame,
   CONFIG_PART_CHARS,
   type NodeMetricsFrame,
   type TaskStatusFrame,
@@ -21,6 +23,7 @@ import {
   type ConfigRequest,
   type Welcome,
 } from "../../core/protocol/frames.ts";
+import { jsonBytes } from "../../core/protocol/sizes.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Log } from "../../ports/log.ts";
 import type { ControlStream } from "../../ports/node-session.ts";
@@ -30,6 +33,9 @@ import type { RoutesUpdateCache } from "../documents/routes-updates.ts";
 import type { AssignmentSections } from "../documents/assignment-documents.ts";
 import { AssignmentSender } from "../documents/assignment-sender.ts";
 import { HandshakeReader } from "./handshake-reader.ts";
+
+/** An edge node gets the time to receive an update at 32 kbit/s. */
+const SLOWEST_BYTES_PER_MS = 4;
 
 /** The callbacks through which a session reports to its owner. */
 export interface SessionEvents {
@@ -106,6 +112,8 @@ export class NodeSession {
   #routes: RoutesSender | undefined;
   #closeReason: string | undefined;
   #hasChangedAssignments = false;
+  /** When an edge node must have answered the updates that were sent since its last frame. */
+  #answerDueAtMs: number | undefined;
 
   private constructor(node: Node, stream: ControlStream, context: SessionContext) {
     this.node = node;
@@ -187,7 +195,7 @@ export class NodeSession {
         snapshot: () => assignmentsOf(this.node.id),
         statusOf,
         isStreamFull: () => this.#stream.hasPendingLargeFrame === true,
-        send: (frame) => this.#stream.send(frame),
+        send: (frame) => this.#sendUpdate(frame),
       },
       welcome,
     );
@@ -199,11 +207,24 @@ export class NodeSession {
         encoding: (welcome.node.protocol ?? 1) >= FIRST_PROTOCOL_WITH_PACKED_ROUTES ? "packed" : "whole",
         onReady: () => onReadyForRoutes(this),
         bootMs: () => clock.bootMs(),
-        send: (frame) => this.#stream.send(frame),
+        send: (frame) => this.#sendUpdate(frame),
         onApplied: (routesApplied) => events.onProgress(this.node.id, { routesApplied }),
       },
       welcome.routes,
     );
+  }
+
+  #sendUpdate(frame: AssignmentsFrame | RoutesFrame): void {
+    if (isEdgeNode(this.node)) {
+      this.#answerDueAtMs ??= this.#context.clock.bootMs() + EDGE_OVERDUE_MS;
+      this.#answerDueAtMs += jsonBytes(frame) / SLOWEST_BYTES_PER_MS;
+    }
+    this.#stream.send(frame);
+  }
+
+  /** An agent confirms each update at once. So this shows a failed link long before an edge node's next heartbeat. */
+  get isAnswerOverdue(): boolean {
+    return this.#answerDueAtMs !== undefined && this.#context.clock.bootMs() >= this.#answerDueAtMs;
   }
 
   async #checkWelcome(welcome: Welcome): Promise<void> {
@@ -217,6 +238,7 @@ export class NodeSession {
   #receive(frame: AgentFrame): void {
     const { events } = this.#context;
     const { id } = this.node;
+    this.#answerDueAtMs = undefined;
     switch (frame.type) {
       case "heartbeat":
         return this.#handleHeartbeat(frame.seq);

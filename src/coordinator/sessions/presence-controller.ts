@@ -38,6 +38,8 @@ export type PresenceControllerInput = {
   readonly isShuttingDown: (id: NodeId) => boolean;
   /** True if the node responds but refuses this coordinator. */
   readonly refusesCoordinator?: (id: NodeId) => boolean;
+  /** True if an edge node has not answered an update in time. */
+  readonly isAnswerOverdue?: (id: NodeId) => boolean;
   /** Called when a node's presence changes, or when failover is suspended or resumed. The planner should then run. */
   readonly onChange: () => void;
 };
@@ -138,7 +140,7 @@ export class PresenceController extends Controller {
     const nodes = [...queue.state.node.values()];
     const deadNodeIds = new Set(nodes.filter((node) => node.confirmedDeadAtMs !== undefined).map((node) => node.id));
     const wasSuspended = this.#leases.failoverSuspended;
-    const tick = tickLeases(this.#leases, nodes, deadNodeIds, clock.bootMs());
+    const tick = tickLeases(this.#leases, nodes, deadNodeIds, clock.bootMs(), this.#input.isAnswerOverdue);
     this.#leases = tick.table;
     for (const id of tick.nodesToProbe) void this.#probe(id);
     const changed = [...tick.presence].filter(([id, presence]) => this.#presence.get(id) !== presence);

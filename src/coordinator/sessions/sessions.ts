@@ -187,6 +187,10 @@ export class Sessions {
     return this.#connections.get(id)?.session?.routesLagMs ?? 0;
   }
 
+  isAnswerOverdue(id: NodeId): boolean {
+    return this.#connections.get(id)?.session?.isAnswerOverdue === true;
+  }
+
   /** Tries to reach an unresponsive node through connected nodes. Resolves with true if a session is then open. */
   async probeThrough(id: NodeId): Promise<boolean> {
     const connection = this.#connections.get(id);

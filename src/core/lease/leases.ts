@@ -8,7 +8,7 @@
 
 import { isEdgeNode, leaseMsOf, longestLeaseMsOf } from "../facts/sites.ts";
 import type { NodeId } from "../model/ids.ts";
-import { HEARTBEAT_INTERVAL_MS, heartbeatIntervalMsOf, LEASE_MS } from "../model/lease.ts";
+import { EDGE_OVERDUE_MS, HEARTBEAT_INTERVAL_MS, heartbeatIntervalMsOf, LEASE_MS } from "../model/lease.ts";
 import type { Node } from "../model/records.ts";
 import type { Presence } from "../model/world.ts";
 
@@ -142,13 +142,14 @@ function isStalled({ lastTickMs }: LeaseTable, bootMs: number): boolean {
 /**
  * Updates the presence of all nodes. Call it at least every HEARTBEAT_INTERVAL_MS: after a longer gap every node gets a
  * full lease again. `holders` lists the nodes to track, in any order. `deadNodeIds` holds the nodes that an operator
- * confirmed dead; they do not count as silent.
+ * confirmed dead; they do not count as silent. `isAnswerOverdue` says whether an edge node has failed to confirm an update.
  */
 export function tickLeases(
   previousTable: LeaseTable,
   holders: readonly LeaseHolder[],
   deadNodeIds: ReadonlySet<NodeId>,
   bootMs: number,
+  isAnswerOverdue: (id: NodeId) => boolean = () => false,
 ): LeaseTick {
   const stalled = isStalled(previousTable, bootMs);
   const nodes = new Map<NodeId, NodeLease>();
@@ -172,7 +173,9 @@ export function tickLeases(
       nodesToProbe.push(id);
       nodes.set(id, { ...lease, indirectProbe: "pending", probedAtMs: bootMs });
     }
-    presence.set(id, presenceOf(node, nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended));
+    const byLease = presenceOf(node, nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended);
+    const isOverdue = isEdgeNode(node) && (isHeartbeatOverdue(lease, unresponsiveMs) || isAnswerOverdue(id));
+    presence.set(id, byLease === "ready" && isOverdue ? "silent" : byLease);
   }
   return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, nodesToProbe, connecting };
 }
@@ -186,6 +189,10 @@ function restartLease(node: LeaseHolder, lease: NodeLease, bootMs: number): Node
   return isReady
     ? { ...lease, renewedAtMs: bootMs, steadySinceMs: bootMs, indirectProbe: "none" }
     : initialLease(node, bootMs);
+}
+
+function isHeartbeatOverdue({ durationMs }: NodeLease, unresponsiveMs: number): boolean {
+  return unresponsiveMs >= heartbeatIntervalMsOf(durationMs) + EDGE_OVERDUE_MS;
 }
 
 /** A node of the main site is probed once. An edge node is probed repeatedly until it is lost. */

@@ -14,6 +14,11 @@ export const LEASE_MS = 6_000;
 export const HEARTBEAT_INTERVAL_MS = 2_000;
 /** Duration of an edge node's lease, unless the user sets another. */
 export const EDGE_LEASE_MS = 60_000;
+/**
+ * An edge node counts as silent once a heartbeat or an answer is this late, even within its lease. It then keeps its
+ * tasks, but nothing waits for it.
+ */
+export const EDGE_OVERDUE_MS = 20_000;
 /** How long a task with `on_lease_lost: stop` may run without a lease renewal, unless its service sets a duration. */
 export const DEFAULT_TASK_LEASE_MS = 60_000;
 

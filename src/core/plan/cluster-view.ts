@@ -15,6 +15,7 @@ import {
 import { missingPerReplicaVolumes } from "../facts/per-replica-volumes.ts";
 import { lastGoodVersion } from "../facts/rollouts.ts";
 import { sidecarsByMainId } from "../facts/sidecars.ts";
+import { leaseMsOf } from "../facts/sites.ts";
 import {
   taskReplacementDelayMs,
   hasTaskLease,
@@ -28,6 +29,7 @@ import {
 import { type LockedVolume, lockedVolumes } from "../facts/volume-transfers.ts";
 import { fencingToken } from "../model/fencing-token.ts";
 import type { IdSource, NodeId, ServiceId, TaskId } from "../model/ids.ts";
+import { heartbeatIntervalMsOf } from "../model/lease.ts";
 import { invariant } from "../model/invariant.ts";
 import type { JobRun, JobState } from "../model/job.ts";
 import type { Node, NodeStatus, Service, ServiceVersion, Task, Volume } from "../model/records.ts";
@@ -261,9 +263,12 @@ export class ClusterView {
     return isOfflineEdgeNode(this.#world, id);
   }
 
-  /** Whether an edge node is offline, but neither lost nor silent for `ms`. If so, plans again when that time is up. */
+  /**
+   * Whether an edge node is offline and not lost, and its outage may be shorter than `ms`. The outage may have begun just
+   * before a heartbeat. If so, plans again when that time is up.
+   */
   isOfflineForLessThan(id: NodeId, ms: number): boolean {
-    const remainingMs = ms - this.#world.unresponsiveMs(id);
+    const remainingMs = ms + heartbeatIntervalMsOf(leaseMsOf(this.node(id) ?? {})) - this.#world.unresponsiveMs(id);
     if (!this.isOfflineEdgeNode(id) || this.isLost(id) || remainingMs <= 0) return false;
     this.recheckIn(remainingMs);
     return true;

@@ -23,6 +23,7 @@ class Scene {
   pi: LeaseHolder;
   nowMs = 0;
   table;
+  isAnswerOverdue = false;
   readonly probeTimesMs: number[] = [];
 
   constructor(edge: EdgeSettings = SHOP) {
@@ -50,7 +51,7 @@ class Scene {
     while (this.nowMs < seconds * 1_000) {
       this.nowMs += stepMs;
       heartbeatReceived(this.table, MAIN_NODE, this.nowMs);
-      const tick = tickLeases(this.table, this.#holders, new Set(), this.nowMs);
+      const tick = tickLeases(this.table, this.#holders, new Set(), this.nowMs, () => this.isAnswerOverdue);
       this.table = tick.table;
       if (tick.nodesToProbe.includes(this.pi.id)) this.probeTimesMs.push(this.nowMs);
       presence = tick.presence.get(this.pi.id);
@@ -62,12 +63,22 @@ class Scene {
 describe("leases of edge nodes", () => {
   test("a silent edge node is lost only after its lease, one heartbeat interval and the time to reconnect", () => {
     const scene = new Scene().heartbeat();
-    expect([59, 60, 99, 100].map((seconds) => scene.presenceAt(seconds))).toEqual([
+    expect([39, 40, 99, 100].map((seconds) => scene.presenceAt(seconds))).toEqual([
       "ready",
       "silent",
       "silent",
       "lost",
     ]);
+  });
+
+  test("an edge node is silent within its lease while a heartbeat or an answer is overdue", () => {
+    const scene = new Scene({ ...SHOP, leaseMs: 300_000 }).heartbeat();
+    expect([scene.presenceAt(119), scene.presenceAt(120)]).toEqual(["ready", "silent"]);
+    expect(scene.heartbeat().presenceAt(121)).toBe("ready");
+    scene.isAnswerOverdue = true;
+    expect(scene.presenceAt(122)).toBe("silent");
+    scene.isAnswerOverdue = false;
+    expect(scene.presenceAt(123)).toBe("ready");
   });
 
   test("a silent edge node is probed every ten seconds from half of its lease until it is lost", () => {
@@ -98,7 +109,7 @@ describe("leases of edge nodes", () => {
   test("a shorter lease counts only after the longer one has run out, even if a heartbeat comes in between", () => {
     const scene = new Scene({ ...SHOP, leaseMs: 300_000 }).heartbeat().setLease(30_000);
     scene.presenceAt(10);
-    expect(scene.heartbeat().presenceAt(299)).toBe("ready");
+    expect(scene.heartbeat().presenceAt(299)).toBe("silent");
     expect([scene.heartbeat().presenceAt(358), scene.presenceAt(359)]).toEqual(["silent", "lost"]);
   });
 

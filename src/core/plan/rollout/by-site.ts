@@ -11,12 +11,13 @@ export const SHORT_OUTAGE_MS = 120_000;
 
 /**
  * Whether the slot's update has begun on an edge node that has just gone offline. The next site then waits, because
- * the new version may be the cause, and has not been proven yet.
+ * the new version may be the cause, and has not been proven yet. A node that has not reported the task was offline before.
  */
 export function isBrieflyInterrupted(view: ClusterView, { active }: Slot): boolean {
   return active.some(
     (task) =>
       task.isCurrent &&
+      task.status !== undefined &&
       !isHealthyOrCompleted(task) &&
       task.record.nodeId !== undefined &&
       view.isOfflineForLessThan(task.record.nodeId, SHORT_OUTAGE_MS),

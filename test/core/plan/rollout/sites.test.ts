@@ -32,6 +32,13 @@ function nodesWith(world: WorldModel, version: number) {
     .sort();
 }
 
+function silenceLab(world: WorldModel): void {
+  for (const id of [asId<"node">("lab1"), asId<"node">("lab2")]) {
+    world.presence.set(id, "silent");
+    world.heardMs.set(id, world.nowMs);
+  }
+}
+
 describe("placement", () => {
   test.each([
     [[], "n1"],
@@ -126,13 +133,20 @@ describe("rollouts", () => {
     const { world, update } = runningOn("node.edge == true");
     update();
     world.planUntilIdle();
-    for (const id of [asId<"node">("lab1"), asId<"node">("lab2")]) {
-      world.presence.set(id, "silent");
-      world.heardMs.set(id, world.nowMs);
-    }
-    world.run(SHORT_OUTAGE_MS - 10_000);
+    world.stepAgents();
+    silenceLab(world);
+    world.run(SHORT_OUTAGE_MS + 15_000);
     expect(nodesWith(world, 1)).toEqual(expect.arrayContaining(["shop1", "shop2"]));
     world.run(40_000);
+    expect(nodesWith(world, 2)).toEqual(expect.arrayContaining(["shop1", "shop2"]));
+  });
+
+  test("a site that turns out to be offline before its update has reached it does not keep its turn", () => {
+    const { world, update } = runningOn("node.edge == true");
+    update();
+    world.planUntilIdle();
+    silenceLab(world);
+    world.run(30_000);
     expect(nodesWith(world, 2)).toEqual(expect.arrayContaining(["shop1", "shop2"]));
   });
 

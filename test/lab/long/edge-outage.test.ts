@@ -1,0 +1,58 @@
+// Tests on real hosts that commands do not wait in silence for an edge node whose link is down within its lease.
+
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { type Cluster, waitUntil } from "../cluster.ts";
+import { invite, nodeView, startSites, untilReached } from "../edge-sites.ts";
+import { testLab } from "../lab.ts";
+import { LabStack } from "../stack.ts";
+
+const lab = testLab();
+const WAIT_MS = 150_000;
+let cluster: Cluster;
+let stack: LabStack;
+
+const till = (version: string) => ({
+  image: stack.image("v1"),
+  environment: { TILL_VERSION: version },
+  deploy: { mode: "global", placement: { constraints: ["node.edge == true"] } },
+  "x-davit": { update: { by_site: true } },
+});
+
+beforeAll(async () => {
+  cluster = await startSites(lab, { e1: "shop" });
+  stack = new LabStack(cluster, "s");
+  await lab.on("e1", await invite(cluster, "e1", "shop"));
+  await stack.mustDeploy({ till: till("1") });
+  await cluster.coordinator.must(["site", "update", "shop", "--lease", "1h"]);
+  // A new session takes the long lease at once.
+  await lab.on("e1", "systemctl restart davit-agent");
+  await untilReached(cluster, "e1", WAIT_MS);
+});
+afterAll(() => cluster.down());
+
+test("a deployment ends, and exec says what it waits for, although the lease lasts for another hour", async () => {
+  const { coordinator } = cluster;
+  const exec = () => coordinator.cli(["service", "exec", "s_till.e1", "true"]);
+  await lab.cut("shop", "all");
+  const waitingExec = exec();
+  await stack.mustDeploy({ till: till("2") });
+  expect(await coordinator.must(["node", "ls"])).toMatch(/e1 .* silent .*its link may be down/);
+  expect((await exec()).stderr).toContain("its node e1 is offline");
+  await lab.heal();
+  expect((await waitingExec).stderr).toContain("for the node to answer");
+  await untilReached(cluster, "e1", WAIT_MS);
+  await waitUntil("e1 runs the new version", WAIT_MS, async () => {
+    const { stdout } = await coordinator.cli(["service", "exec", "s_till.e1", "env"]);
+    return stdout.includes("TILL_VERSION=2");
+  });
+});
+
+test("status warns while the site's firewall blocks one gateway", async () => {
+  await lab.on("e1", `ip rule add pref 1 to ${lab.ip("n2")} ipproto udp blackhole`);
+  await waitUntil(
+    "e1 misses n2",
+    330_000,
+    async () => (await nodeView(cluster, "e1")).edge?.missedGateways !== undefined,
+  );
+  expect((await cluster.coordinator.cli(["status"])).stdout).toContain("does not reach every gateway");
+}, 400_000);
