@@ -210,13 +210,21 @@ function checkMovable(state: State, volume: Volume, prefix: string): void {
     });
 }
 
+const NAME_A_NODE_HINT =
+  "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move. If no global service mounts it any more, choose one node's data with davit volume use";
+
+/** The backups of a volume form one history, so they cannot hold the data of several nodes. */
+function exportInsteadHint({ name }: Volume): string {
+  return `save each node's data with davit volume export ${name} --node NODE > NODE.tar; davit volume ls lists the nodes. For scheduled backups, give each node a service and a volume of its own`;
+}
+
 /** Returns the node that has the volume's data. Throws `conflict` unless there is exactly one. */
-function dataNodeOf(state: State, volume: Volume, prefix: string): Node {
+function dataNodeOf(state: State, volume: Volume, prefix: string, severalNodesHint = NAME_A_NODE_HINT): Node {
   const nodeIds = dataNodesOf(state.volumePin.get(volume.id));
   const [id, ...otherNodeIds] = nodeIds;
   if (otherNodeIds.length > 0)
     throw new DavitError("conflict", `${prefix}: it has separate data on each of ${nodeIds.length} nodes`, {
-      hint: "for an import, an export or a restore, name one node with --node. The volumes of a global service cannot move. If no global service mounts it any more, choose one node's data with davit volume use",
+      hint: severalNodesHint,
     });
   const node = id === undefined ? undefined : state.node.get(id);
   if (node !== undefined) return node;
@@ -326,8 +334,11 @@ export function resolveDataSource(
   const volume = resolveDataVolume(state, ref, verb);
   const prefix = `cannot ${verb} ${volume.name}`;
   checkCopyable(volume, prefix);
+  const hint = verb === "export" ? NAME_A_NODE_HINT : exportInsteadHint(volume);
   const node =
-    nodeRef === undefined ? dataNodeOf(state, volume, prefix) : findByNameOrId("node", state.node.values(), nodeRef);
+    nodeRef === undefined
+      ? dataNodeOf(state, volume, prefix, hint)
+      : findByNameOrId("node", state.node.values(), nodeRef);
   // Only an export needs an agent that supports volume operations. Backups also work with older agents.
   checkNodeCanCopy(worldOf(state), node, prefix, verb === "export" ? undefined : FIRST_PROTOCOL_WITH_HOST_COMMANDS);
   return { volume, node };

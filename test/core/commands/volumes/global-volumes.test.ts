@@ -9,7 +9,8 @@ import { useVolumeData } from "../../../../src/core/commands/volumes/use-volume-
 import { volumeView } from "../../../../src/api/volumes/volume-views.ts";
 import { volumeProblems } from "../../../../src/core/problems/volumes.ts";
 import { planVolumeReplicas } from "../../../../src/core/commands/volumes/volume-replicas.ts";
-import { moveVolume } from "../../../../src/core/commands/volumes/volume-transfers.ts";
+import { backUpVolume } from "../../../../src/core/commands/volumes/volume-backups.ts";
+import { moveVolume, resolveDataSource } from "../../../../src/core/commands/volumes/volume-transfers.ts";
 import { abandonVolumeData } from "../../../../src/core/commands/volumes/volumes.ts";
 import { asId, type NodeId } from "../../../../src/core/model/ids.ts";
 import type { ServiceSpec } from "../../../../src/core/model/service-spec.ts";
@@ -208,6 +209,14 @@ test("when a database shares a volume with a global service, a backup reads the 
   const readiness = backupReadiness(shop.world.world(), { id: cluster.pin.id, repository: "/mnt/nas" }, run);
   expect(readiness).toMatchObject({ kind: "proceed", node: { id: dataNode } });
   expect(() => shop.run(moveVolume({ ref: "logs", worldOf }))).toThrow("separate data on each of 3 nodes");
+});
+
+test("the refusal to back up a global service's volume names an export, which works", () => {
+  const { shop, worldOf } = new SharedVolume([shipper()]);
+  expect(() => shop.run(backUpVolume({ ref: "logs", repository: "/mnt/nas", worldOf }))).toThrow(
+    expect.objectContaining({ hint: expect.stringContaining("davit volume export logs --node NODE") }),
+  );
+  expect(resolveDataSource(shop.world.state, { ref: "logs", node: "n3", worldOf }).node.name).toBe("n3");
 });
 
 test("a deployment warns once when a global service shares a volume with another service, even if the volume belongs to another stack", () => {
