@@ -32,7 +32,7 @@ afterAll(() => cluster.down());
 
 test("a deployment ends, and exec says what it waits for, although the lease lasts for another hour", async () => {
   const { coordinator } = cluster;
-  const exec = () => coordinator.cli(["service", "exec", "s_till.e1", "true"]);
+  const exec = () => coordinator.cli(["service", "exec", "s_till", "true"]);
   await lab.cut("shop", "all");
   const waitingExec = exec();
   await stack.mustDeploy({ till: till("2") });
@@ -42,17 +42,17 @@ test("a deployment ends, and exec says what it waits for, although the lease las
   expect((await waitingExec).stderr).toContain("for the node to answer");
   await untilReached(cluster, "e1", WAIT_MS);
   await waitUntil("e1 runs the new version", WAIT_MS, async () => {
-    const { stdout } = await coordinator.cli(["service", "exec", "s_till.e1", "env"]);
+    const { stdout } = await coordinator.cli(["service", "exec", "s_till", "env"]);
     return stdout.includes("TILL_VERSION=2");
   });
 });
 
 test("status warns while the site's firewall blocks one gateway", async () => {
+  const { meshAddress } = await nodeView(cluster, "n2");
   await lab.on("e1", `ip rule add pref 1 to ${lab.ip("n2")} ipproto udp blackhole`);
-  await waitUntil(
-    "e1 misses n2",
-    330_000,
-    async () => (await nodeView(cluster, "e1")).edge?.missedGateways !== undefined,
-  );
-  expect((await cluster.coordinator.cli(["status"])).stdout).toContain("does not reach every gateway");
-}, 400_000);
+  await waitUntil("status names the gateway", 2 * WAIT_MS, async () => {
+    // The agent notices the failure sooner on a link that is in use.
+    await lab.shell("e1", `ping -c 1 -W 1 -s 1000 ${meshAddress}`);
+    return (await cluster.coordinator.cli(["status"])).stdout.includes("no answer from n2");
+  });
+});
