@@ -488,7 +488,7 @@ async function waitForDrain(
         "timeout",
         `cannot remove ${node.name}: ${remaining.length} of its tasks are still there, and none has stopped for ${DRAIN_TIMEOUT_MS / 1_000} s`,
         {
-          hint: `list these tasks with davit ps --node ${node.name}, or use --force to remove the node anyway`,
+          hint: `list these tasks with davit ps --node ${node.name}, or use --force to remove the node anyway. It stays drained until you run davit node activate ${node.name}`,
         },
       );
     }
