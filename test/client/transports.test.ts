@@ -77,7 +77,7 @@ describe("client transports", () => {
     await Promise.allSettled([
       client("GET /v1/version"),
       client.exec("task", { argv: ["true"], tty: false }),
-      client.taskLogs("task").next(),
+      Array.fromAsync(client.taskLogs("task")),
     ]);
     expect(notices).toEqual(Array.from({ length: 2 }, () => expect.stringContaining("for the node to answer")));
   });
