@@ -55,4 +55,5 @@ test("status warns while the site's firewall blocks one gateway", async () => {
     await lab.shell("e1", `ping -c 1 -W 1 -s 1000 ${meshAddress}`);
     return (await cluster.coordinator.cli(["status"])).stdout.includes("no answer from n2");
   });
+  expect((await nodeView(cluster, "e1")).edge).toMatchObject({ gateways: ["n1"], missedGateways: [{ name: "n2" }] });
 });
