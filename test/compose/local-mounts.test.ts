@@ -39,7 +39,7 @@ describe("mounts of a missing or empty local folder", () => {
       },
     ]);
     expect(warnings(loaded)).toEqual([
-      `compose.yaml:1:38 services.web.volumes[0]: ${found}, so the container starts with an empty volume, shop_data`,
+      `compose.yaml:1:38 services.web.volumes[0]: ${found}, so the container starts with an empty volume`,
     ]);
   });
 
@@ -170,7 +170,7 @@ describe("declared volumes whose device is a local folder", () => {
       expect(services(loaded)["web"]?.template.container.mounts).toEqual([
         { kind: "volume", volume: "shop_data", target: "/data", readOnly: false },
       ]);
-      expect(warnings(loaded).join()).toContain("starts with an empty volume, shop_data");
+      expect(warnings(loaded).join()).toContain("starts with an empty volume");
     },
   );
 

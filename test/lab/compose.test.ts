@@ -57,8 +57,8 @@ test("deploying a Compose project uploads its bind-mounted files and makes all s
   const first = await deploy();
   expect(first.exitCode, first.stderr).toBe(0);
   for (const warning of [
-    "'./data' does not exist, so the container starts with an empty volume, ordinary_data",
-    "davit copies './uploads' into volume ordinary_uploads at the first deploy only",
+    "'./data' does not exist, so the container starts with an empty volume",
+    "davit copies './uploads' into a volume at the first deploy only",
     "'./app.conf' is read-only in the container",
     "host-gateway is the task's node: containers can reach its published ports",
   ])

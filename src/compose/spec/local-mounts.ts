@@ -206,17 +206,18 @@ export class LocalMounts {
     const parts = entries.length === 0 ? [] : configs.storeFolder(at, keyPath, source, entries);
     if (parts === undefined) return undefined;
     const { name } = this.#ensureVolume(mount, parts);
+    // The warnings do not name the volume, because the coordinator may choose another name. Its plan shows that name.
     if (entries.length > 0)
       reader.reportWarning(
         at,
         keyPath,
-        `davit copies '${source}' into volume ${name} at the first deploy only${readOnly || mount.volume !== undefined ? "" : "; with :ro, each deploy copies later changes too"}`,
+        `davit copies '${source}' into a volume at the first deploy only${readOnly || mount.volume !== undefined ? "" : "; with :ro, each deploy copies later changes too"}`,
       );
     else if (emptyReason !== "")
       reader.reportWarning(
         at,
         keyPath,
-        `'${source}' ${emptyReason}, so the container starts with an empty volume, ${name}${fileHint(target)}`,
+        `'${source}' ${emptyReason}, so the container starts with an empty volume${fileHint(target)}`,
       );
     return { kind: "volume", volume: name, target, readOnly };
   }
