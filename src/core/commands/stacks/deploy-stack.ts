@@ -41,6 +41,7 @@ import {
   deployVolume,
   findMountingServiceOutsideStack,
   describeKeptVolumes,
+  describeVolumesOfOtherPreviews,
   removeStackVolume,
   volumesFromBeforePreview,
 } from "./deploy-volumes.ts";
@@ -287,7 +288,10 @@ export function removeStack(input: {
       });
     }
     const warnings = removedVolumes.flatMap((volume) => removeStackVolume(deploy, volume));
-    warnings.push(...describeKeptVolumes(deploy, keptVolumes, input.volumes));
+    warnings.push(
+      ...describeKeptVolumes(deploy, keptVolumes, input.volumes),
+      ...describeVolumesOfOtherPreviews(deploy),
+    );
     const result = { stack: input.name, steps: deploy.steps, warnings: [...deploy.warnings, ...warnings] };
     return withMissingItemsResolved(state, (item) => isPartOfStack(item, input.name), deploy.changeSet.finish(result));
   };

@@ -201,6 +201,18 @@ export function describeKeptVolumes(
   return lines;
 }
 
+/** A preview's expiry keeps a volume while another stack mounts it. Warns that this stack's removal ends that. */
+export function describeVolumesOfOtherPreviews({ state, stack }: DeployContext): readonly string[] {
+  const services = [...state.service.values()].filter((service) => service.stack === stack);
+  return [...state.volume.values()]
+    .filter((volume) => volume.expiresAtMs !== undefined && volume.predatesPreview !== true && volume.stack !== stack)
+    .filter((volume) => services.some((service) => mountsVolume(state, service, volume)))
+    .map(
+      ({ name, stack: preview = "" }) =>
+        `volume ${name} belongs to the preview ${preview}. If no other stack mounts it when the preview expires, davit deletes it with the data of ${stack}. To keep it, deploy ${preview} again with --expires never`,
+    );
+}
+
 /** A host may have a Docker volume from before a preview that davit has not noticed yet. It must not be deleted. */
 function limitDeletionToCreatedVolumes(change: Change): Change {
   if (change.op !== "put" || change.kind !== "volumeDeletion") return change;

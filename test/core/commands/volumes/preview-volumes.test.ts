@@ -24,6 +24,19 @@ test("a deployment warns if it mounts a volume that is deleted when a preview ex
   expect(warnings()).toContain("volume data belongs to the preview shop");
 });
 
+test("the removal of a stack warns if a preview's expiry will now delete a volume that the stack has mounted", () => {
+  const shop = new Shop();
+  const blog = stackOf("blog", [serviceOf("blog", "web", { replicas: 1, volume: "data" })]);
+  const warnings = (): string => {
+    shop.run(deployStack({ ...blog, volumes: [{ ...volumeOf("blog", "data"), external: true }] }));
+    return shop.run(removeStack({ name: "blog", volumes: false })).warnings.join();
+  };
+  expect(warnings()).not.toContain("preview");
+  const { volume } = shop.world.state;
+  for (const one of volume.values()) volume.set(one.id, { ...one, expiresAtMs: shop.world.nowMs + 60_000 });
+  expect(warnings()).toContain("davit deletes it with the data of blog. To keep it, deploy shop again");
+});
+
 /** Makes shop a preview, moves its volume from n1 to n2, prunes the old copy, and returns the cluster. */
 async function movedPreview(isCreatedByCluster: boolean): Promise<HistoryCluster> {
   const cluster = new HistoryCluster();
