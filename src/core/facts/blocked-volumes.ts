@@ -110,16 +110,20 @@ export function volumeBlockReason(state: State, volume: Volume): VolumeBlockReas
           hint: `compare the nodes' data with davit volume ls and davit volume export --node, and choose one: ${chooseCommand}`,
         }
       : undefined;
-  const { nodes } = conflict;
+  const { nodes, successorNode } = conflict;
   if (nodes.length === 1 && conflict.lineages.length === 0)
     return {
       reason: `${nodes.join()} has data under this name that has no history, so davit cannot tell whether it is the newest`,
       hint: `to use it, run davit volume use ${volume.name} --node ${nodes.join()}. ${noCopyAdvice}`,
     };
+  const successorNote =
+    successorNode === undefined
+      ? ""
+      : `. The volume last changed to the data on ${successorNode}, for example by a promotion`;
   return {
     reason:
       nodes.length > 1
-        ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks`
+        ? `the copies on ${nodes.join(" and ")} may each have writes that the other lacks${successorNote}`
         : `the data history recorded on ${nodes.join()} says that the data there is not the current data`,
     hint: `compare the copies in davit volume ls, and choose one: ${chooseCommand}. The others stay until you run davit volume prune. ${noCopyAdvice}`,
   };

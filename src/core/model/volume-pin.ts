@@ -87,6 +87,8 @@ export type DataConflict = {
   readonly kind: "diverged" | "missing" | "untied";
   /** The names of the nodes involved in the conflict. */
   readonly nodes: readonly string[];
+  /** For `diverged`: the name of the node whose data had superseded that of all the others, if there is one. */
+  readonly successorNode?: string;
   /** The data versions of all copies. The copy that the user chooses gets a new version that supersedes them all. */
   readonly lineages: readonly Lineage[];
 };

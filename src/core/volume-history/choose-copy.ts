@@ -115,6 +115,15 @@ export function findNewestCopy(
   return chosen === undefined ? UNCHANGED : { kind: "use", nodeId: chosen.nodeId };
 }
 
+/** Returns the one of several conflicting copies that had superseded all the others, as after a promotion. */
+export function findSuccessor(copies: readonly DataCopy[], nodeIds: readonly NodeId[]): NodeId | undefined {
+  if (nodeIds.length < 2) return undefined;
+  const historyOn = (id: NodeId): DataCopy["history"] => copies.find(({ nodeId }) => nodeId === id)?.history;
+  return nodeIds.find((id) =>
+    nodeIds.every((other) => other === id || isBeforeGeneration(historyOn(other), historyOn(id)?.lineage)),
+  );
+}
+
 /** Returns the names of the nodes that have these generations, according to the histories of superseded copies. */
 function recordedNodesOf(copies: readonly DataCopy[], generations: readonly string[]): readonly string[] {
   const successors = copies.flatMap(({ history }) => history?.supersededBy ?? []);

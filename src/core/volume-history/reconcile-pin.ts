@@ -25,6 +25,7 @@ import {
   checkCopiesAgainstPin,
   checkJoinedCopies,
   findNewestCopy,
+  findSuccessor,
   reportedLineages,
 } from "./choose-copy.ts";
 import { copiesOf, type DataCopy, type Inventories, isMissingOnNode, nodesUsingVolume } from "./inventory.ts";
@@ -85,6 +86,8 @@ export function reconcileVolumePin(
       }))
         changeSet.addChange(change);
   }
+  // The pin has several nodes if tasks ran on each of them at a restore. The user chooses a copy by these times.
+  else if (pin.conflict?.kind === "diverged") next = withLastUsedTimes(state, pin, copies);
   next = withOutsidePaths(next, copies);
   if (!deepEqual(putPin(next), putPin(pin))) changeSet.addChange(putPin(next));
   // A restored coordinator can still have a task from its backup on a node whose data has since been superseded.
@@ -318,7 +321,9 @@ function applyChoice(
     const message = `volume ${volume.name} is blocked, because davit cannot tell which copy of its data is the newest: see davit status`;
     changeSet.addEvent({ type: "volume.conflict", subject, message });
   }
-  return { ...pin, conflict: { kind: choice.kind, nodes, lineages } };
+  const successorId = choice.kind === "diverged" ? findSuccessor(copies, choice.nodeIds) : undefined;
+  const successor = successorId === undefined ? {} : { successorNode: nodeName(state, successorId) };
+  return { ...pin, conflict: { kind: choice.kind, nodes, lineages, ...successor } };
 }
 
 /**
@@ -356,6 +361,21 @@ function relocateReplica(
   if (hasOtherRole || !inventories.has(record.nodeId)) changeSet.addChange({ op: "delete", kind: "volumeReplica", id });
 }
 
+/** Records when each stale copy was last used. During a conflict, it does so for the pinned data too. */
+function withLastUsedTimes(
+  state: State,
+  { staleUsedAtMs: previousTimes = {}, ...pin }: VolumePin,
+  copies: readonly DataCopy[],
+): VolumePin {
+  const replicaNodeId = volumeReplicaOf(state, pin.id)?.nodeId;
+  const times = [...(pin.staleNodeIds ?? []), ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
+    const copy = copies.find((other) => other.nodeId === nodeId);
+    const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
+    return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
+  });
+  return times.length === 0 ? pin : { ...pin, staleUsedAtMs: Object.fromEntries(times) };
+}
+
 /**
  * Adds the reported copies that are outdated to the pin's stale nodes, and removes the nodes whose copy no longer
  * exists.
@@ -363,13 +383,7 @@ function relocateReplica(
 function withReportedCopies(
   { state, inventories }: PinReconcileContext,
   { name }: Volume,
-  {
-    isMissing: wasMissing,
-    missingOnNodeIds: _missingOn,
-    staleUsedAtMs: previousTimes = {},
-    emptyNodeIds: previousEmpty = [],
-    ...pin
-  }: VolumePin,
+  { isMissing: wasMissing, missingOnNodeIds: _missingOn, emptyNodeIds: previousEmpty = [], ...pin }: VolumePin,
   copies: readonly DataCopy[],
 ): VolumePin {
   const others = copies.filter(({ nodeId }) => !pin.nodeIds.includes(nodeId));
@@ -382,12 +396,6 @@ function withReportedCopies(
     (nodeId) => !isMissingOnNode(inventories, nodeId, name),
   );
   const allStaleNodeIds = [...new Set([...remainingStaleNodeIds, ...superseded.map(({ nodeId }) => nodeId)])];
-  const replicaNodeId = volumeReplicaOf(state, pin.id)?.nodeId;
-  const lastUsedTimes = [...allStaleNodeIds, ...(pin.conflict === undefined ? [] : pin.nodeIds)].flatMap((nodeId) => {
-    const copy = copies.find((other) => other.nodeId === nodeId);
-    const usedAtMs = copy?.history?.usedAtMs ?? copy?.modifiedAtMs ?? previousTimes[nodeId];
-    return usedAtMs === undefined || nodeId === replicaNodeId ? [] : [[nodeId, usedAtMs] as const];
-  });
   const emptyNodeIds = allStaleNodeIds.filter((id) =>
     inventories.has(id) ? inventories.get(id)?.get(name)?.isEmpty === true : previousEmpty.includes(id),
   );
@@ -396,9 +404,7 @@ function withReportedCopies(
     nodeId !== undefined &&
     (inventories.has(nodeId) ? isMissingOnNode(inventories, nodeId, name) : wasMissing === true);
   return {
-    ...withHistoryNodes(pin, copies),
-    staleNodeIds: allStaleNodeIds,
-    ...(lastUsedTimes.length === 0 ? {} : { staleUsedAtMs: Object.fromEntries(lastUsedTimes) }),
+    ...withLastUsedTimes(state, { ...withHistoryNodes(pin, copies), staleNodeIds: allStaleNodeIds }, copies),
     ...(emptyNodeIds.length === 0 ? {} : { emptyNodeIds }),
     ...(isMissing ? { isMissing } : {}),
   };

@@ -18,7 +18,7 @@ import { backupReadiness } from "../../../src/core/commands/volumes/due-backups.
 import { abandonVolumeData, removeStaleData, removeVolume } from "../../../src/core/commands/volumes/volumes.ts";
 import { unchanged } from "../../../src/core/commands/command.ts";
 import { hasSameOriginAsLastBackup } from "../../../src/core/commands/volumes/kept-backups.ts";
-import { awaitVolumesOf } from "../../../src/core/commands/volumes/node-data.ts";
+import { awaitVolumesOf, putPin } from "../../../src/core/commands/volumes/node-data.ts";
 import { ownedStagingNames } from "../../../src/core/facts/staging-volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { emptyVolumeErrorMessage } from "../../../src/core/facts/volume-backups.ts";
@@ -145,6 +145,24 @@ test("when two copies of a volume were both written to, davit shows both, waits,
   await cluster.use("data", "n1");
   expect(cluster.view().hold).toBeUndefined();
   expect(cluster.disk("n2").writesOf("data")).toEqual(["a", "on n2"]);
+});
+
+test("a conflict after a restore of the coordinator names the promoted copy, and shows when each copy was used", async () => {
+  const cluster = await started(COPY);
+  const backup = copyState(cluster.shop.world.state);
+  cluster.setReady("n1", false);
+  await promote(cluster);
+  await cluster.write("on n2");
+  cluster.setReady("n1", true);
+  await cluster.restore(backup);
+  expect(cluster.view().hold?.reason).toContain("the other lacks. The volume last changed to the data on n2");
+  // If a task ran on each node at the restore, the volume is pinned to both.
+  const { staleUsedAtMs: _times, staleNodeIds = [], ...pin } = cluster.shop.pin ?? expect.fail("no pin");
+  await cluster.run(() => ({
+    ...unchanged(undefined),
+    changes: [putPin({ ...pin, nodeIds: [...pin.nodeIds, ...staleNodeIds] })],
+  }));
+  expect(cluster.view().lastUsed?.map(({ node }) => node)).toEqual(["n1", "n2"]);
 });
 
 test("a second copy that was promoted after the coordinator's backup is not listed as a second copy in a conflict", async () => {
