@@ -39,7 +39,7 @@ describe("mounts of a missing or empty local folder", () => {
       },
     ]);
     expect(warnings(loaded)).toEqual([
-      `compose.yaml:1:38 services.web.volumes[0]: ${found}, so the container starts with an empty volume`,
+      `compose.yaml:1:38 services.web.volumes[0]: ${found}, so its volume is empty at the first deploy`,
     ]);
   });
 
@@ -170,7 +170,7 @@ describe("declared volumes whose device is a local folder", () => {
       expect(services(loaded)["web"]?.template.container.mounts).toEqual([
         { kind: "volume", volume: "shop_data", target: "/data", readOnly: false },
       ]);
-      expect(warnings(loaded).join()).toContain("starts with an empty volume");
+      expect(warnings(loaded).join()).toContain("its volume is empty at the first deploy");
     },
   );
 

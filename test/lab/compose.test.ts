@@ -57,7 +57,7 @@ test("deploying a Compose project uploads its bind-mounted files and makes all s
   const first = await deploy();
   expect(first.exitCode, first.stderr).toBe(0);
   for (const warning of [
-    "'./data' does not exist, so the container starts with an empty volume",
+    "'./data' does not exist, so its volume is empty at the first deploy",
     "davit copies './uploads' into a volume at the first deploy only",
     "'./app.conf' is read-only in the container",
     "host-gateway is the task's node: containers can reach its published ports",

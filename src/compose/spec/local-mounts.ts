@@ -217,7 +217,7 @@ export class LocalMounts {
       reader.reportWarning(
         at,
         keyPath,
-        `'${source}' ${emptyReason}, so the container starts with an empty volume${fileHint(target)}`,
+        `'${source}' ${emptyReason}, so its volume is empty at the first deploy${fileHint(target)}`,
       );
     return { kind: "volume", volume: name, target, readOnly };
   }
