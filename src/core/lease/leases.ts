@@ -169,12 +169,12 @@ export function tickLeases(
     const lease = nodes.get(id) ?? initialLease(node, bootMs);
     const unresponsiveMs = bootMs - lease.renewedAtMs;
     if (lease.isConnecting === true && unresponsiveMs < LEASE_MS && !deadNodeIds.has(id)) connecting.add(id);
-    if (isProbeDue(node, lease, bootMs)) {
+    const isOverdue = isEdgeNode(node) && (isHeartbeatOverdue(lease, unresponsiveMs) || isAnswerOverdue(id));
+    if (isProbeDue(node, lease, bootMs, isOverdue)) {
       nodesToProbe.push(id);
       nodes.set(id, { ...lease, indirectProbe: "pending", probedAtMs: bootMs });
     }
     const byLease = presenceOf(node, nodes.get(id) ?? lease, unresponsiveMs, failoverSuspended);
-    const isOverdue = isEdgeNode(node) && (isHeartbeatOverdue(lease, unresponsiveMs) || isAnswerOverdue(id));
     presence.set(id, byLease === "ready" && isOverdue ? "silent" : byLease);
   }
   return { table: { nodes, failoverSuspended, lastTickMs: bootMs }, presence, nodesToProbe, connecting };
@@ -195,10 +195,14 @@ function isHeartbeatOverdue({ durationMs }: NodeLease, unresponsiveMs: number): 
   return unresponsiveMs >= heartbeatIntervalMsOf(durationMs) + EDGE_OVERDUE_MS;
 }
 
-/** A node of the main site is probed once. An edge node is probed repeatedly until it is lost. */
-function isProbeDue(node: LeaseHolder, lease: NodeLease, bootMs: number): boolean {
+/**
+ * A node of the main site is probed once. An edge node is probed repeatedly until it is lost, and as soon as it is overdue,
+ * because another gateway may reach it.
+ */
+function isProbeDue(node: LeaseHolder, lease: NodeLease, bootMs: number, isOverdue: boolean): boolean {
   const unresponsiveMs = bootMs - lease.renewedAtMs;
-  if (unresponsiveMs < heartbeatIntervalMsOf(lease.durationMs) * INDIRECT_PROBE_AFTER_INTERVALS) return false;
+  if (!isOverdue && unresponsiveMs < heartbeatIntervalMsOf(lease.durationMs) * INDIRECT_PROBE_AFTER_INTERVALS)
+    return false;
   if (lease.indirectProbe === "none") return true;
   if (!isEdgeNode(node) || unresponsiveMs >= edgeLostAfterMs(durationMsOf(node, lease))) return false;
   return bootMs - (lease.probedAtMs ?? 0) >= EDGE_PROBE_INTERVAL_MS;

@@ -87,6 +87,14 @@ describe("leases of edge nodes", () => {
     expect(scene.probeTimesMs).toEqual([30, 40, 50, 60, 70, 80, 90].map((seconds) => seconds * 1_000));
   });
 
+  test("an edge node with a long lease is probed as soon as its answer is overdue", () => {
+    const scene = new Scene({ ...SHOP, leaseMs: 3_600_000 }).heartbeat();
+    scene.presenceAt(29);
+    scene.isAnswerOverdue = true;
+    scene.presenceAt(45);
+    expect(scene.probeTimesMs).toEqual([30_000, 40_000]);
+  });
+
   test("silent edge nodes do not suspend failover, even if they are most of the nodes", () => {
     const scene = new Scene();
     expect(scene.presenceAt(100)).toBe("lost");
