@@ -5,6 +5,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { DockerEngine } from "../../workers/agent/engine/docker-engine.ts";
+import { DockerVolumes } from "../../workers/agent/engine/docker-volumes.ts";
 import { EngineHttp } from "../../workers/agent/engine/http-client.ts";
 import { MAX_IMAGE_VOLUMES } from "../../workers/agent/engine/image-volumes.ts";
 import { readLastLogLines } from "../../workers/agent/engine/run-command.ts";
@@ -126,3 +127,15 @@ test("an image with too many VOLUME paths is refused before any volume is create
   });
   expect([...methods]).toEqual(["GET"]);
 });
+
+test.each(["running", "paused"])(
+  "a volume's container that Docker lists as paused has its inspected state, because a full disk leaves the list outdated: %s",
+  async (state) => {
+    engine = await startSocketEngine((request) =>
+      new URL(request.url).pathname.endsWith("/containers/json")
+        ? Response.json([{ Id: "db", State: "paused" }])
+        : Response.json({ State: { Status: state } }),
+    );
+    expect(await new DockerVolumes(engine.socketPath).containersUsing("data")).toMatchObject([{ id: "db", state }]);
+  },
+);

@@ -1,9 +1,10 @@
 // Implements the EngineVolumes interface with Docker's HTTP API.
 
+import type { ContainerState, EngineContainer } from "../../../src/ports/container-engine.ts";
 import type { EngineVolume, EngineVolumes, MountingContainer } from "../../../src/ports/engine-volumes.ts";
 import { ignoreEngineErrors } from "./docker-engine.ts";
 import { EngineHttp } from "./http-client.ts";
-import { type ContainerListJson, readListedContainer } from "./wire.ts";
+import { type ContainerInspectJson, type ContainerListJson, readListedContainer } from "./wire.ts";
 
 /** Timeout for deleting a volume. Docker responds only after it has deleted every file. */
 const REMOVE_TIMEOUT_MS = 30 * 60_000;
@@ -47,12 +48,26 @@ export class DockerVolumes implements EngineVolumes {
   async containersUsing(name: string): Promise<readonly MountingContainer[]> {
     const query = { all: "1", filters: JSON.stringify({ volume: [name] }) };
     const call = { query, description: `list the containers of volume ${name}` };
-    return ((await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]).map((json) => ({
-      ...readListedContainer(json),
-      mounts: (json.Mounts ?? []).flatMap(({ Name, Destination }) =>
+    const containers: MountingContainer[] = [];
+    for (const json of (await this.#http.json("/containers/json", call)) as readonly ContainerListJson[]) {
+      const container = readListedContainer(json);
+      const mounts = (json.Mounts ?? []).flatMap(({ Name, Destination }) =>
         Name ? { volume: Name, target: Destination } : [],
-      ),
-    }));
+      );
+      containers.push({ ...container, state: await this.#currentStateOf(container), mounts });
+    }
+    return containers;
+  }
+
+  /**
+   * Docker updates its list only after it has saved a container to disk. If the disk is full when a pause ends, the list
+   * shows the container as paused from then on, although it writes.
+   */
+  async #currentStateOf({ id, state }: EngineContainer): Promise<ContainerState> {
+    if (state !== "paused") return state;
+    const call = { description: `inspect container ${id.slice(0, 12)}` };
+    const json = await ignoreEngineErrors(this.#http.json(`/containers/${id}/json`, call));
+    return json === undefined ? state : ((json as ContainerInspectJson).State.Status as ContainerState);
   }
 }
 
