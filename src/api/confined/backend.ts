@@ -13,6 +13,7 @@ import {
   confine,
   type Confinement,
 } from "../../core/confinement/confine.ts";
+import { splitForeignNames } from "../../core/confinement/foreign-names.ts";
 import { filteredError, type TextFilter, textFilter, withAdminNotes } from "../../core/confinement/hidden-texts.ts";
 import { visibleState } from "../../core/confinement/visible-state.ts";
 import { clusterOf } from "../../core/facts/nodes.ts";
@@ -185,10 +186,12 @@ function isAboutOwnSettings(eventType = ""): boolean {
 
 function confinedEvents(backend: Backend, pattern: string) {
   const ownEvents = (events: readonly DavitEvent[]): readonly DavitEvent[] => {
-    const own = events.filter(({ stack }) => matchesStack(pattern, stack));
-    if (own.length === 0) return own;
-    const filter = textFilter(backend.world().state, pattern);
-    return own.map((event) => (isAboutOwnSettings(event.type) ? event : filter(event)));
+    const own = events.filter(({ stack }) => matchesStack(pattern, stack)).map(splitForeignNames);
+    if (own.length === 0) return [];
+    // The stack's own settings may name anything, and hiding such a name elsewhere would reveal that it exists.
+    const formerNames = own.flatMap(([{ type }, names]) => (isAboutOwnSettings(type) ? [] : names));
+    const filter = textFilter(backend.world().state, pattern, formerNames);
+    return own.map(([event]) => (isAboutOwnSettings(event.type) ? event : filter(event)));
   };
   return {
     // Fills the page, because callers treat a page that is not full as the end of the log.

@@ -31,10 +31,15 @@ const EARLIER_BACKUPS_ADVICE = /If the volume lacks that data: davit volume rest
 const REASON_OF_HIDDEN_SERVICE = /\(hidden\) cannot run there:.*/s;
 const LOOPBACK_ADDRESS = /^(127\.|::1$)/;
 const ADMIN_COMMAND =
-  /davit (standby add|node (add|update)|secret create(?! --stack)|certificate add|upgrade)|--from PLACE/;
+  /davit (standby add|node (add|update|drain)|secret create(?! --stack)|certificate add|upgrade)|--from PLACE/;
 
-/** Returns the filter that hides what the token must not see. */
-export function textFilter(state: State, pattern: string): TextFilter {
+/** Returns the words of a text that could be names of objects. */
+export function namesIn(text: string): readonly string[] {
+  return [...text.matchAll(NAME)].flatMap(([, , name]) => name ?? []);
+}
+
+/** Returns the filter that hides what the token must not see. `formerNames` are of other stacks' objects that may be gone. */
+export function textFilter(state: State, pattern: string, formerNames: readonly string[] = []): TextFilter {
   const grants = grantsOfPattern(state, pattern);
   const objects = (["service", "volume", "network", "secret"] as const).flatMap((kind) =>
     [...state[kind].values()].map(({ name, stack }) => {
@@ -44,6 +49,7 @@ export function textFilter(state: State, pattern: string): TextFilter {
   );
   const visibleNames = new Set(objects.filter(({ isVisible }) => isVisible).map(({ name }) => name));
   const otherNames = new Set(objects.filter(({ isVisible }) => !isVisible).map(({ name }) => name));
+  for (const name of formerNames) if (!visibleNames.has(name)) otherNames.add(name);
   const otherStacks = new Set(objects.map(({ stack }) => stack).filter((stack) => !matchesStack(pattern, stack)));
   const addresses = new Set(nodeAddresses(state));
   // A "did you mean" suggestion is removed entirely. Even with the name hidden, it reveals that a similar name exists.

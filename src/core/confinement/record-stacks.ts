@@ -4,6 +4,7 @@
 
 import type { Change, EventDraft, RecordKind, RecordKinds } from "../model/records.ts";
 import { type State, versionKey } from "../model/world.ts";
+import { withForeignNames } from "./foreign-names.ts";
 
 /** Looks up the owners of related records in the first of `states` that has them. Undefined means no stack. */
 type StacksOf<Item> = (record: Item, states: readonly State[]) => readonly (string | undefined)[];
@@ -63,8 +64,15 @@ export const STACKS_OF_RECORD: { readonly [Kind in RecordKind]: StacksOf<RecordK
   clusterKey: "none",
 };
 
-/** Sets `stack` on each event whose subject belongs to a stack. `state` is the state before the changes. */
-export function withStacks(state: State, changes: readonly Change[], events: readonly EventDraft[]): EventDraft[] {
+/**
+ * Sets `stack` on each event whose subject belongs to a stack, and records the names of other stacks' objects in it.
+ * `state` is the state before the changes.
+ */
+export function withStacks(
+  state: State,
+  changes: readonly Change[],
+  events: readonly EventDraft[],
+): readonly EventDraft[] {
   const written = new Map(
     changes.flatMap((change) => (change.op === "put" ? [[change.record.id, change.record]] : [])),
   );
@@ -76,9 +84,10 @@ export function withStacks(state: State, changes: readonly Change[], events: rea
     if ("serviceId" in record) return ofTask(record as RecordKinds["task"], [state])[0];
     return "stack" in record && !("role" in record) ? (record.stack as string | undefined) : undefined;
   };
-  return events.map((event) => {
+  const withStack = events.map((event) => {
     const { kind, id } = event.subject;
     const stack = kind === "stack" ? id : stackOfRecord(kind === "problem" ? String(event.data?.["subjectId"]) : id);
     return stack === undefined ? event : { ...event, stack };
   });
+  return withForeignNames(state, withStack);
 }

@@ -104,7 +104,9 @@ describe("what errors and warnings tell a confined token", () => {
     await deploy(ci, stack());
     const { steps } = await deploy(ci, stack({ working_dir: "/srv/shop_data" }));
     expect(JSON.stringify(steps)).toContain("/srv/shop_data");
-    expect(JSON.stringify(await Array.fromAsync(ci.events({ past: true })))).toContain("/srv/shop_data");
+    const events = JSON.stringify(await Array.fromAsync(ci.events({ past: true })));
+    expect(events).toContain("/srv/shop_data");
+    expect(events).not.toContain("foreignNames");
   });
 
   test("when a granted port is already in use on a node, the error for a confined token does not name the program that uses the port", async () => {
@@ -140,6 +142,22 @@ describe("what errors and warnings tell a confined token", () => {
     const { message } = await refusal(Array.fromAsync(ci.exportVolume("ci_data", {})));
     expect(message).toContain("cannot connect to (hidden):22");
     expect(JSON.stringify(await Array.fromAsync(ci.events({ past: true })))).not.toContain(host);
+  });
+
+  test("an event about a move does not name another stack's volume that moved too, even after that volume is gone", async () => {
+    const { ci, client, backend } = await setUp();
+    await deploy(ci, WITH_DATA);
+    const volumes = { theirs: { name: "ci_data", external: true }, own: {} };
+    await deploy(client, stack({ volumes: ["theirs:/a", "own:/b"] }, { volumes }, "blog"));
+    backend.model.node("spare");
+    backend.run(10_000);
+    await client("POST /v1/volumes/{ref}/move", { ref: "ci_data", body: {} });
+    for (const { id, name } of backend.model.state.volume.values())
+      if (name === "blog_own") backend.model.state.volume.delete(id);
+    await client("PATCH /v1/grants/{name}", { name: "ci", body: { add: ["port=81"] } });
+    const events = JSON.stringify(await Array.fromAsync(ci.events({ past: true })));
+    expect(events).toMatch(/\(hidden\)[^"]*: the data is copied/);
+    expect(events).not.toContain("blog_own");
   });
 
   test("when a network is kept because another stack uses it, a stack-confined token does not see that stack's name, even after the stack was removed", async () => {
