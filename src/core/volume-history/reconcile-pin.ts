@@ -162,14 +162,18 @@ function withoutConflict({ conflict: _conflict, ...pin }: VolumePin): VolumePin 
   return pin;
 }
 
-/** Records on which nodes the current data has a history. A node that has not reported the volume keeps its entry. */
+/**
+ * Records on which nodes the current data has a history. A node that has not reported the volume keeps its entry. So
+ * does one with davit's own volume without a history, because its list may be from the middle of a move.
+ */
 function withHistoryNodes(
   { historyNodeIds: previous = [], ...pin }: VolumePin,
   copies: readonly DataCopy[],
 ): VolumePin {
   const historyNodeIds = (pin.createdOnNodeIds ?? []).filter((nodeId) => {
     const copy = copies.find((other) => other.nodeId === nodeId);
-    return copy === undefined ? previous.includes(nodeId) : copy.history !== undefined;
+    if (copy?.history !== undefined) return true;
+    return previous.includes(nodeId) && (copy === undefined || "davit.cluster" in copy.labels);
   });
   return historyNodeIds.length === 0 ? pin : { ...pin, historyNodeIds };
 }

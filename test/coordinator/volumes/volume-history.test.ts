@@ -3,6 +3,7 @@
 
 import { expect, test } from "vitest";
 import { AssignmentDocuments } from "../../../src/coordinator/documents/assignment-documents.ts";
+import { ChangeSet } from "../../../src/core/commands/change-set.ts";
 import { removeService, scaleService } from "../../../src/core/commands/services.ts";
 import { deployStack } from "../../../src/core/commands/stacks/deploy-stack.ts";
 import { confirmDead, confirmUnknownHostDead, updateNode } from "../../../src/core/commands/nodes.ts";
@@ -22,12 +23,13 @@ import { awaitVolumesOf, putPin } from "../../../src/core/commands/volumes/node-
 import { ownedStagingNames } from "../../../src/core/facts/staging-volumes.ts";
 import { clusterOf } from "../../../src/core/facts/nodes.ts";
 import { emptyVolumeErrorMessage } from "../../../src/core/facts/volume-backups.ts";
-import { asId } from "../../../src/core/model/ids.ts";
+import { asId, idSourceFrom } from "../../../src/core/model/ids.ts";
 import type { Volume } from "../../../src/core/model/records.ts";
 import { stagingName } from "../../../src/core/model/staging-volume.ts";
 import { applyChanges, copyState, type MutableState } from "../../../src/core/model/world.ts";
 import { volumeProblems } from "../../../src/core/problems/volumes.ts";
 import { reconcileInventories } from "../../../src/core/volume-history/reconcile-inventories.ts";
+import { reconcileVolumePin } from "../../../src/core/volume-history/reconcile-pin.ts";
 import { LAST_BACKUP_FILE } from "../../../workers/agent/volumes/last-backup.ts";
 import { commandContext } from "../../fakes/command-context.ts";
 import { serviceOf, stackOf } from "../../fakes/stacks.ts";
@@ -702,6 +704,24 @@ test("a task refuses a volume that Docker has created again right after a move, 
   shop.run(moveVolume({ ref: "data", node: "n2", worldOf: cluster.worldOf }));
   for (const { id } of shop.world.state.volumeTransfer.values()) shop.run(completeTransfer(id));
   shop.world.state.task.clear();
+  shop.settle();
+  cluster.disk("n2").put("data", []);
+  await expect(cluster.write("b")).rejects.toThrow("Docker has created another volume");
+});
+
+test("a task refuses a volume that Docker has created again, also if the node had listed it in the middle of the move", async () => {
+  const cluster = await started();
+  const { shop } = cluster;
+  shop.run(moveVolume({ ref: "data", node: "n2", worldOf: cluster.worldOf }));
+  for (const { id } of shop.world.state.volumeTransfer.values()) shop.run(completeTransfer(id));
+  shop.world.state.task.clear();
+  const labels = { "davit.cluster": "ours" };
+  const inventories = new Map([[asId<"node">("n2"), new Map([["data", { name: "data", labels }]])]]);
+  const { state } = shop.world;
+  const changeSet = new ChangeSet();
+  const context = { state, inventories, changeSet, nowMs: 0, newId: idSourceFrom("a"), unreportedHosts: [] };
+  for (const volume of state.volume.values()) reconcileVolumePin(context, volume, false);
+  applyChanges(state, changeSet.finish(undefined).changes);
   shop.settle();
   cluster.disk("n2").put("data", []);
   await expect(cluster.write("b")).rejects.toThrow("Docker has created another volume");
