@@ -93,7 +93,10 @@ const rm = buildCommand<{ readonly stack?: string }, string[], CliContext>({
       const retainedImages = await client("DELETE /v1/images/{name}", { name, ...flags });
       printResult(this, `${name} removed`);
       for (const { reference, services } of retainedImages)
-        printResult(this, `  ${shortReference(reference)} stays while versions of ${services.join(", ")} need it`);
+        printResult(
+          this,
+          `  ${shortReference(reference)} stays while versions of ${services.join(", ") || "other stacks' services"} need it`,
+        );
     }
   },
 });

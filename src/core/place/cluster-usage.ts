@@ -2,6 +2,7 @@
 // builds its own `ClusterUsage` from the state and updates it with every placement, so that no node is overcommitted.
 // A plan asks about few services, so the tasks of a service are counted by node only on demand.
 
+import { grantsOf } from "../confinement/stack-scope.ts";
 import { type Sidecar, sidecarsByMainId } from "../facts/sidecars.ts";
 import { declaredVolumeName } from "../facts/per-replica-volumes.ts";
 import { dataNodesOf, isGlobalService } from "../facts/tied-nodes.ts";
@@ -354,13 +355,20 @@ export class ClusterUsage {
     if (this.#hasTerminated(task)) return;
     const version = this.#versionOf(task);
     for (const { service, required } of version?.spec.template.placement.antiAffinity ?? []) {
-      if (!required || version === undefined) continue;
+      if (!required || version === undefined || !this.#mayExclude(version, service)) continue;
       const countsByService = usage.antiAffinityByTarget.get(service) ?? new Map<string, number>();
       usage.antiAffinityByTarget.set(
         service,
         countsByService.set(version.spec.name, (countsByService.get(version.spec.name) ?? 0) + sign),
       );
     }
+  }
+
+  /** A confined token's rule can name a service that another stack creates later. It binds that one only with a grant. */
+  #mayExclude({ isFromConfinedToken, spec: { stack = "" } }: ServiceVersion, serviceName: string): boolean {
+    if (isFromConfinedToken !== true) return true;
+    const service = this.#state.service.get(this.findServiceIdByName(serviceName) ?? "");
+    return service?.stack === stack || grantsOf(this.#state, stack).includes("priority");
   }
 
   #versionOf({ serviceId, specVersion }: Task, number = specVersion): ServiceVersion | undefined {

@@ -208,6 +208,21 @@ describe("names", () => {
     expect((await refusal(deploy(ci, foreign))).code).toBe("invalid_input");
   });
 
+  test("an anti-affinity against a removed service does not hold back another stack's later service of that name", async () => {
+    const { ci, client, backend } = await setUp();
+    const avoids = {
+      image: "web:v1",
+      deploy: { mode: "global" },
+      "x-davit": { anti_affinity: [{ service: "f_x", required: true }] },
+    };
+    await deploy(ci, stack({}, { services: { f_x: { image: "web:v1", deploy: { replicas: 0 } }, avoids } }));
+    await ci("DELETE /v1/services/{ref}", { ref: "ci_f_x" });
+    backend.run(10_000);
+    await deploy(client, stack({}, {}, "ci_f"));
+    backend.run(10_000);
+    expect(await client("GET /v1/services/{ref}", { ref: "ci_f_x" })).toMatchObject({ stack: "ci_f", running: 1 });
+  });
+
   test("Docker Hub's host in front of another registry's image does not make it a public image", async () => {
     const { ci } = await setUp();
     for (const host of ["docker.io", "index.docker.io", "docker.io/docker.io"])
