@@ -17,6 +17,8 @@ const MAX_METADATA_BYTES = 16 * 1024 * 1024;
  * label.
  */
 const METADATA_TYPES = "xXgLKV";
+/** How far after an archive's end another archive is looked for. Programs pad the end with far fewer zeros. */
+const MAX_PADDING_BYTES = 1024 * 1024;
 /** Offsets of the flag "another block of the sparse map follows" in the GNU format. */
 const SPARSE_FLAG_OFFSET = { inHeader: 482, inMap: 504 };
 
@@ -35,7 +37,8 @@ export type ArchiveContents = {
 };
 
 /**
- * Passes an archive through unchanged. Throws `invalid_input` if it is not a tar archive, or is corrupt or truncated.
+ * Passes an archive through unchanged. Throws `invalid_input` if it is not a tar archive, is corrupt or truncated,
+ * has a path that tar refuses, or is followed by another archive.
  * `action` starts the error message, for example "import shop_data". `onEnd` is called before the last chunk is passed
  * on, and may throw to reject the archive. `diskBytes` estimates the disk space that the unpacked entries need.
  */
@@ -49,8 +52,18 @@ export async function* validateTarStream(
   let buffered: Uint8Array[] = [];
   let readBytes = 0;
   let isFirstBlock = true;
+  // The archive's end is withheld until the bytes after it are checked, because tar succeeds as soon as it has that end.
+  const withheld: Uint8Array[] = [];
+  let bytesAfterEnd = 0;
+  function* releaseEnd(): Generator<Uint8Array> {
+    if (withheld.length === 0) return;
+    const bytes = Buffer.concat(withheld.splice(0));
+    if (hasAnotherArchive(bytes.subarray(bytes.length - bytesAfterEnd))) throw severalArchivesError(action);
+    yield bytes;
+  }
   for await (const chunk of chunks) {
-    for (let offset = 0; step.done !== true && offset < chunk.length;) {
+    let offset = 0;
+    while (step.done !== true && offset < chunk.length) {
       const part = chunk.subarray(offset, offset + step.value.bytes - readBytes);
       if (step.value.needsData) buffered.push(Uint8Array.from(part));
       offset += part.length;
@@ -60,9 +73,15 @@ export async function* validateTarStream(
       [buffered, readBytes, isFirstBlock] = [[], 0, false];
       if (step.done === true) onEnd(...step.value);
     }
-    yield chunk;
+    if (step.done !== true || bytesAfterEnd > MAX_PADDING_BYTES) {
+      yield chunk;
+      continue;
+    }
+    withheld.push(Uint8Array.from(chunk));
+    bytesAfterEnd += chunk.length - offset;
+    if (bytesAfterEnd > MAX_PADDING_BYTES) yield* releaseEnd();
   }
-  if (step.done === true) return;
+  if (step.done === true) return yield* releaseEnd();
   if (isFirstBlock && readBytes > 0) throw notTarError(action, Buffer.concat(buffered));
   const reason = isFirstBlock ? "the input is empty" : "the tar archive is cut off: its end is missing";
   throw new DavitError("invalid_input", `${action}: ${reason}`, {
@@ -103,6 +122,7 @@ function* readEntries(action: string): TarParser<[contents: ArchiveContents, dis
       continue;
     }
     const path = overrides.path ?? parsePath(header);
+    if (path.split("/").includes("..")) throw parentFolderError(action, path);
     const isFolder = type === "5" || type === "D" || path.endsWith("/");
     if (!isFolder) files++;
     diskBytes += isFolder ? DISK_BLOCK_BYTES : Math.ceil(size / DISK_BLOCK_BYTES) * DISK_BLOCK_BYTES;
@@ -117,6 +137,15 @@ function* readEntries(action: string): TarParser<[contents: ArchiveContents, dis
   if (!isZeroBlock(yield NEXT_BLOCK)) throw corruptArchiveError(action);
   const [leadingFolder = ""] = folders;
   return [folders.size === 1 && leadingFolder !== "" ? { files, leadingFolder } : { files }, diskBytes];
+}
+
+/** Other bytes after an archive's end are accepted, because some programs do not pad with zeros. */
+function hasAnotherArchive(afterEnd: Buffer): boolean {
+  for (let offset = 0; offset + BLOCK_BYTES <= afterEnd.length; offset += BLOCK_BYTES) {
+    const block = afterEnd.subarray(offset, offset + BLOCK_BYTES);
+    if (!isZeroBlock(block)) return hasValidChecksum(block);
+  }
+  return false;
 }
 
 function parseOverrides(type: string, data: Buffer): Overrides {
@@ -175,6 +204,19 @@ function notTarError(action: string, start: Buffer): DavitError {
     hint:
       format?.hint ??
       "for the files of a folder, send the output of: tar -c -C FOLDER . Load a database dump with davit service exec",
+  });
+}
+
+function severalArchivesError(action: string): DavitError {
+  const reason = "the input has several tar archives, and only the first would be unpacked";
+  return new DavitError("invalid_input", `${action}: ${reason}`, {
+    hint: "unpack them into one folder, then send the output of: tar -c -C FOLDER .",
+  });
+}
+
+function parentFolderError(action: string, path: string): DavitError {
+  return new DavitError("invalid_input", `${action}: the archive has a path with '..': ${JSON.stringify(path)}`, {
+    hint: "make the archive again with: tar -c -C FOLDER .",
   });
 }
 

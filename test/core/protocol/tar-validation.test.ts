@@ -68,3 +68,30 @@ test("no common top-level folder is reported for a tar archive with a single fil
   expect(await contentsOf(tarOf("touch a", "a"))).toEqual({ files: 1 });
   expect(await contentsOf(tarOf("mkdir a b; touch a/1", "a b"))).toEqual({ files: 1 });
 });
+
+test.each([100, 10_240, 5_000_000])(
+  "a tar archive that is followed by another one is rejected before its end is passed on (chunks of %i bytes)",
+  async (size) => {
+    const first = tarOf("touch a", "a");
+    const input = Buffer.concat([first, tarOf("head -c 2000000 /dev/zero > b", "b")]);
+    let passedBytes = 0;
+    const read = async (): Promise<void> => {
+      for await (const { length } of validateTarStream("import data", inPieces(input, [size]))) passedBytes += length;
+    };
+    await expect(read()).rejects.toThrow("the input has several tar archives");
+    expect(passedBytes).toBeLessThan(3 * 512);
+  },
+);
+
+test.each([
+  [0, 3_000_000],
+  [7, 2_000],
+])("a tar archive that is padded with the byte %i passes through unchanged", async (byte, length) => {
+  const input = Buffer.concat([CONTENT, Buffer.alloc(length, byte)]);
+  expect(Buffer.compare(await readThrough(input, [70_000, 999]), input)).toBe(0);
+});
+
+test("a tar archive with a path that leads to a parent folder is rejected, because tar would not unpack it", async () => {
+  await expect(contentsOf(tarOf("mkdir a; touch b", "-P -C a ../b"))).rejects.toThrow(`a path with '..': "../b"`);
+  expect(await contentsOf(tarOf("touch ..b c..", "..b c.."))).toEqual({ files: 2 });
+});
